@@ -11,12 +11,13 @@
 //! | `link.rs` | what is known of the connection, and the queue of commands for it |
 //! | `supervisor.rs` | the task that connects, notices loss and silence, and repeats unconfirmed releases |
 //! | `sender.rs` | the task that sends what is queued |
-//! | `session.rs` | one connection, and the commands on their way over it |
+//! | `session.rs`, `exchange.rs` | one connection; one pipeline of commands over it |
 //! | `comparing.rs` | the commands of new servers that do what scripts do on others |
 //! | `protocol.rs`, `script.rs` | commands, answers and scripts as they go over the wire |
 //! | `words.rs` | what servers say, made fit to be read |
 
 mod comparing;
+mod exchange;
 mod handshake;
 mod link;
 mod protocol;

@@ -1,11 +1,11 @@
-//! One connection to one master, and the commands on their way over it.
+//! One connection to one master: whether it has a vote, and in which form it takes commands.
 
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ::redis::{Cmd, Pipeline, RedisResult, Value, cmd};
+use ::redis::{Cmd, RedisResult, Value, cmd};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -107,21 +107,6 @@ impl Session {
         (BUSY + 2 * round_trip).min(LONGEST_LIMIT)
     }
 
-    /// Makes it the command that this server alone is sent.
-    fn make_own(&self, command: &mut Arc<Command>) {
-        if matches!(command.action, Action::ReleaseAndWake(_)) && !self.wakes() {
-            *command = command.without_queue();
-        }
-        let generation = self.status.generation.as_ref();
-        let server = ForServer {
-            generation: generation.filter(|_| command.action.counts()).cloned(),
-            tag: self.tag.clone(),
-        };
-        if server.generation.is_some() || server.tag.is_some() {
-            *command = command.for_server(server);
-        }
-    }
-
     /// The key of a lock that has this key on the server.
     pub(super) fn without_tag<'a>(&self, key: &'a [u8]) -> &'a [u8] {
         let tag = self.tag.as_deref().unwrap_or_default();
@@ -168,98 +153,23 @@ impl Session {
         eligibility.refusal(action, self.status.age, now)
     }
 
-    /// Sends these commands in order, and passes on the replies.
-    pub(super) async fn exchange(&self, commands: Vec<Queued>) {
-        let mut refused = self.send(commands, !self.knows_scripts).await;
-        while !refused.is_empty() {
-            // Boxed, to keep the future of the common path small.
-            refused = Box::pin(self.send_again(refused)).await;
+    /// Makes it the command that this server alone is sent.
+    pub(super) fn make_own(&self, command: &mut Arc<Command>) {
+        if matches!(command.action, Action::ReleaseAndWake(_)) && !self.wakes() {
+            *command = command.without_queue();
         }
-    }
-
-    /// Sends commands whose scripts were refused, with the scripts in full. If the server has lost them, it is given all of them again.
-    async fn send_again(&self, refused: Vec<Queued>) -> Vec<Queued> {
-        if self.has_lost_scripts.swap(false, Ordering::Relaxed) {
-            let load = protocol::load(&self.connection);
-            return tokio::join!(load, self.send(refused, true)).1;
-        }
-        self.send(refused, true).await
-    }
-
-    /// Sends commands in one go, with their scripts in full or by hash. Gives back what can be sent in another way, since the
-    /// server has refused a script.
-    async fn send(&self, mut commands: Vec<Queued>, in_full: bool) -> Vec<Queued> {
-        commands.retain(|queued| queued.command.action.is_release() || queued.reply.is_awaited());
-        if commands.is_empty() {
-            return commands;
-        }
-        for queued in &mut commands {
-            self.make_own(&mut queued.command);
-        }
-        let clock = self.record.eligibility.clock;
-        let asked = clock.now();
-        let mut connection = self.connection.clone();
-        if let [only] = &mut *commands
-            && !self.is_tracked(&only.command)
-        {
-            // The redis crate has less to do then.
-            let cmd = self.on_wire(&only.command, in_full);
-            let answer = connection.send_packed_command(&cmd).await;
-            drop(cmd);
-            if self.pass_on(only, answer, (asked, clock.now()), in_full) {
-                commands.clear();
-            }
-            return commands;
-        }
-        let pipeline = self.pipeline(&commands, in_full);
-        let answers = connection.send_packed_commands(&pipeline, 0, pipeline.len());
-        let mut answers = answers.await.map(Vec::into_iter);
-        let times = (asked, clock.now());
-        let mut next = || match &mut answers {
-            Ok(answers) => Ok(answers.next().unwrap_or(Value::Nil)),
-            Err(error) => Err(error.clone()),
+        let generation = self.status.generation.as_ref();
+        let server = ForServer {
+            generation: generation.filter(|_| command.action.counts()).cloned(),
+            tag: self.tag.clone(),
         };
-        commands.retain_mut(|queued| {
-            if self.is_tracked(&queued.command) {
-                // To the wish to be told.
-                let _ = next();
-            }
-            !self.pass_on(queued, next(), times, in_full)
-        });
-        commands
-    }
-
-    /// Passes the reply on, unless the command can be sent in another way: it is that, then. The times are those at which it was
-    /// sent, and answered.
-    fn pass_on(
-        &self,
-        queued: &mut Queued,
-        answer: RedisResult<Value>,
-        (asked, answered): (Moment, Moment),
-        in_full: bool,
-    ) -> bool {
-        if let Some(otherwise) = self.otherwise(&queued.command, &answer, in_full) {
-            queued.command = otherwise;
-            return false;
+        if server.generation.is_some() || server.tag.is_some() {
+            *command = command.for_server(server);
         }
-        let reply = self.read(&queued.command, answer, asked);
-        queued.reply.answer(reply, answered);
-        true
-    }
-
-    fn pipeline(&self, commands: &[Queued], in_full: bool) -> Pipeline {
-        let mut pipeline = Pipeline::with_capacity(commands.len());
-        for Queued { command, .. } in commands {
-            if self.is_tracked(command) {
-                pipeline.add_command(protocol::track_next_read());
-            }
-            pipeline.add_command(self.on_wire(command, in_full).into_owned());
-        }
-        pipeline
     }
 
     /// The command as this server takes it.
-    fn on_wire<'a>(&self, command: &'a Command, in_full: bool) -> Cow<'a, Cmd> {
+    pub(super) fn on_wire<'a>(&self, command: &'a Command, in_full: bool) -> Cow<'a, Cmd> {
         let in_full = || in_full.then(|| protocol::in_full(command)).flatten();
         match self.without_script(command).or_else(in_full) {
             Some(own) => Cow::Owned(own),
@@ -277,7 +187,7 @@ impl Session {
 
     /// What else can be sent if the server has refused a script. What is not called by its hash is never sent twice, whatever
     /// a server says, and to release twice is harmless (S7).
-    fn otherwise(
+    pub(super) fn otherwise(
         &self,
         command: &Arc<Command>,
         answer: &RedisResult<Value>,
@@ -300,7 +210,12 @@ impl Session {
         Some(command.without_queue())
     }
 
-    fn read(&self, command: &Command, answer: RedisResult<Value>, asked: Moment) -> Reply {
+    pub(super) fn read(
+        &self,
+        command: &Command,
+        answer: RedisResult<Value>,
+        asked: Moment,
+    ) -> Reply {
         let reply = protocol::read(command, answer);
         if matches!(reply, Err(Fault::Broken { .. })) || is_by_no_master(&reply) {
             self.give_up();
@@ -311,7 +226,7 @@ impl Session {
 
     /// Whether the command goes with the wish to be told of changes of the key: not for a shared lock, which changes with
     /// each of its holders.
-    fn is_tracked(&self, command: &Command) -> bool {
+    pub(super) fn is_tracked(&self, command: &Command) -> bool {
         let is_wished = match command.action {
             Action::Check => true,
             Action::Extend { .. } => self.takes_scripts && !command.token.is_shared(),
