@@ -23,6 +23,7 @@
 //! | [`Renewal`] | when a lease that is kept is extended |
 //! | [`Quarantine`], [`Age`] | for how long a master that came up has no vote |
 //! | [`Tenure`], [`Identity`] | who answers at an address, and since when |
+//! | [`Grant`], [`Takeover`] | whether a holder keeps the vote of a master that restarted |
 //!
 //! The algorithm is that of <https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/>.
 
@@ -34,6 +35,7 @@ mod lease;
 mod master_set;
 mod quarantine;
 mod quorum;
+mod reclaim;
 mod renewal;
 mod round;
 mod tally;
@@ -49,6 +51,7 @@ pub use lease::{InvalidTerms, Lease, Terms};
 pub use master_set::MasterSet;
 pub use quarantine::{Age, Identity, Quarantine, Tenure};
 pub use quorum::{InvalidQuorum, Quorum};
+pub use reclaim::{Grant, Takeover};
 pub use renewal::Renewal;
 pub use round::{
     Acquire, AcquireRound, AcquireVerdict, Extend, ExtendRound, ExtendVerdict, Fence, FenceRound,

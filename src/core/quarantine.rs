@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Moment, Ttl};
+use super::{Moment, Takeover, Ttl};
 
 /// By how much a server may report too long an uptime: it counts whole seconds
 /// of the clock, so that one that began 10 ms ago may say 1.
@@ -72,6 +72,11 @@ impl Quarantine {
     #[must_use]
     pub const fn with_overlap(self, overlap: Duration) -> Self {
         Self { overlap, ..self }
+    }
+
+    /// When a server of this age took over. `None` without a quarantine, because nothing may be reclaimed then (S20).
+    pub fn takeover(self, age: Age, now: Moment) -> Option<Takeover> {
+        self.longest.map(|_| Takeover::new(age, self.overlap, now))
     }
 
     /// For how long the master still has no vote on a lock with this TTL.
