@@ -27,6 +27,7 @@ mod sender;
 mod server_info;
 mod session;
 mod supervisor;
+mod topology;
 mod url;
 mod words;
 
