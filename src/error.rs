@@ -165,8 +165,8 @@ pub enum InvalidRequest {
     /// The retry policy can't be used.
     #[error(transparent)]
     Retry(#[from] InvalidRetry),
-    /// The masters would forget the lock before it has been held for so long
-    /// ([`min_hold`](crate::Request::min_hold)).
+    /// Never returned: a [`min_hold`](crate::Request::min_hold) may be longer than the TTL.
+    #[deprecated(note = "never returned: a min_hold may be longer than the TTL")]
     #[error("a min_hold of {min_hold:?} is longer than the TTL of {ttl:?}; ask for a longer TTL")]
     MinHold {
         /// What was asked for.

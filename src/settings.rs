@@ -6,6 +6,9 @@ use thiserror::Error;
 
 use crate::core::{Backoff, Drift, InvalidBackoff, InvalidTerms, InvalidTtl, Quorum, Terms, Ttl};
 
+/// The TTL of a lock, and so the length of the quarantine, unless configured otherwise.
+pub(crate) const DEFAULT_TTL: Duration = Duration::from_secs(10);
+
 /// What all requests of one coordinator have in common.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
@@ -13,6 +16,7 @@ pub(crate) struct Settings {
     pub(crate) drift: Drift,
     pub(crate) min_validity: Duration,
     pub(crate) ttl: Duration,
+    pub(crate) restart_quarantine: bool,
     pub(crate) max_ttl: Option<Duration>,
     pub(crate) wait: Wait,
     pub(crate) retry: Retry,
@@ -31,7 +35,8 @@ impl Default for Settings {
             quorum: Quorum::majority(1).expect("one master is a majority of one"),
             drift: Drift::default(),
             min_validity: Duration::ZERO,
-            ttl: Duration::from_secs(10),
+            ttl: DEFAULT_TTL,
+            restart_quarantine: true,
             max_ttl: None,
             wait: Wait::For(Duration::from_secs(15)),
             retry: Retry::default(),

@@ -84,3 +84,46 @@ async fn a_kept_lock_that_is_lost_is_a_line_whatever_its_name() {
         "{lines:?}"
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_lost_lock_is_logged_once_with_its_reason() {
+    let (log, _logging) = Log::begin();
+    let masters = masters::<3>();
+    let redlock = redlock(&masters);
+    redlock
+        .lock("released")
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
+    let deleted = redlock.lock("deleted").await.unwrap();
+    masters.iter().for_each(MemoryMaster::wipe);
+    deleted.release().await.unwrap_err();
+    let unwatched = redlock.lock("unwatched").await.unwrap();
+    let capped = redlock
+        .lock("capped")
+        .auto_extend()
+        .max_hold(ms(1_000))
+        .await
+        .unwrap();
+    let cut_off = redlock.lock("cut off").auto_extend().await.unwrap();
+    masters.iter().for_each(MemoryMaster::cut_off);
+    sleep(ms(20_000)).await;
+    drop((unwatched, capped, cut_off));
+    let lines = log.lines();
+    assert_eq!(lines.len(), 4, "{lines:?}");
+    for (name, reason) in [
+        ("deleted", "gone"),
+        ("unwatched", "deadline"),
+        ("capped", "max_hold"),
+        ("cut off", "deadline"),
+    ] {
+        assert!(
+            lines
+                .iter()
+                .any(|line| line.contains(name) && line.contains(reason)),
+            "{name}: {lines:?}"
+        );
+    }
+}

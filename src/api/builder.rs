@@ -47,7 +47,6 @@ pub struct Builder {
     quorum: Option<usize>,
     drift_factor: f64,
     drift_floor: Duration,
-    restart_quarantine: bool,
     connect_timeout: Duration,
     /// Its quorum and its drift are known when all is.
     settings: Settings,
@@ -61,7 +60,6 @@ impl Redlock {
             quorum: None,
             drift_factor: 0.01,
             drift_floor: Duration::from_millis(2),
-            restart_quarantine: true,
             connect_timeout: Duration::from_secs(1),
             settings: Settings::default(),
         }
@@ -245,7 +243,7 @@ impl Builder {
     /// there yet, as in tests, or where something else keeps a crashed master down
     /// for the longest TTL.
     pub fn restart_quarantine(mut self, on: bool) -> Self {
-        self.restart_quarantine = on;
+        self.settings.restart_quarantine = on;
         self
     }
 
@@ -340,7 +338,7 @@ impl Builder {
         let clock = clock_for(&sources)?;
         let eligibility = Eligibility {
             clock,
-            quarantine: match self.restart_quarantine {
+            quarantine: match settings.restart_quarantine {
                 true => Quarantine::of(settings.max_ttl.unwrap_or(settings.ttl)),
                 false => Quarantine::OFF,
             },

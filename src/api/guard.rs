@@ -107,6 +107,7 @@ impl Guard {
     pub async fn extend(&self, ttl: Duration) -> Result<Duration, ExtendError> {
         let masters = self.lease.claim().live_masters();
         let terms = masters.settings.terms(ttl)?;
+        self.lease.monitor_if_long(ttl);
         let limit = masters.time_limit();
         let extended = self.lease.extend(&masters, terms, limit).await;
         #[cfg(feature = "metrics")]
@@ -201,11 +202,23 @@ impl Guard {
         }
         let mut release = self.lease.release();
         let verdict = release.confirm().await;
-        if verdict == ReleaseVerdict::Released {
+        let replies = release.replies();
+        // Masters that restarted lack the key, but their quarantine has kept others out (S20).
+        let is_only_forgotten = verdict == ReleaseVerdict::NotHeld
+            && !was_over
+            && !self
+                .lease
+                .is_lost_without(replies.masters(), replies.refused());
+        if verdict == ReleaseVerdict::Released || is_only_forgotten {
             let (removed, masters) = release.removed();
             return Ok(Released { removed, masters });
         }
         let report = release.report();
+        if verdict == ReleaseVerdict::NotHeld && !was_over {
+            self.lease.log_loss(&LossReason::Gone {
+                report: report.clone(),
+            });
+        }
         match was_over || verdict == ReleaseVerdict::NotHeld {
             true => Err(ReleaseError::NotHeld { report }),
             false => Err(ReleaseError::Unconfirmed { report }),

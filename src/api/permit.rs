@@ -56,7 +56,7 @@ impl Kind for OneOf {
             let refused = match permit.contend(plainly).await {
                 Ok(guard) => {
                     guard.state().set_permit(number);
-                    let guard = request.keep(guard)?;
+                    request.keep(std::slice::from_ref(&guard)).await?;
                     return Ok(Permit { guard, number });
                 }
                 Err(error) => error.into_cause(),

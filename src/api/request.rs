@@ -3,9 +3,11 @@
 use std::fmt;
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
+use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use tokio::runtime::Handle;
 use tracing::Instrument;
 
@@ -19,7 +21,7 @@ use crate::core::{Terms, Ttl, is_helper_key};
 use crate::error::{InvalidRequest, LockError, as_text};
 use crate::lease::LeaseState;
 use crate::master::Action;
-use crate::settings::{Retry, Wait};
+use crate::settings::{InvalidTime, Retry, Wait};
 use crate::waiting::Contender;
 use crate::waiting::limits::WaitLimits;
 
@@ -188,8 +190,11 @@ impl<K: Kind> Request<K> {
     }
 
     /// Keeps the lock taken for at least this time, even if it is released before: for a
-    /// job that ten hosts begin at the same time, and that one of them is to run. The default is not at all; the TTL is
-    /// the most.
+    /// job that ten hosts begin at the same time, and that one of them is to run. The default is not at all.
+    ///
+    /// It may be longer than the TTL and `max_ttl`, up to 2^62 ms. That costs one more round trip, and the request fails if no
+    /// quorum confirms it. It does not lengthen the lease or the quarantine. So if a majority of masters restarts without
+    /// persistence after the release, the hold is forgotten.
     ///
     /// The release says that the lock is given up, as usual, and the masters keep it until the time is over. Nobody is
     /// woken then: those who wait look once a second.
@@ -311,7 +316,10 @@ impl<K> Request<K> {
         take: impl Fn(Ttl, &Masters) -> Result<Action, InvalidRequest>,
     ) -> Result<Guard, LockError> {
         match self.contend(take).await {
-            Ok(guard) => self.keep(guard),
+            Ok(guard) => {
+                self.keep(slice::from_ref(&guard)).await?;
+                Ok(guard)
+            }
             Err(error) => Err(self.name_the_holder(error).await),
         }
     }
@@ -343,16 +351,32 @@ impl<K> Request<K> {
         WaitLimits::begin(self.options.wait, self.options.retry)
     }
 
-    /// The lock is the caller's from now on: it is extended, and stays taken, as the caller wishes.
-    pub(crate) fn keep(&self, guard: Guard) -> Result<Guard, LockError> {
-        let lease = guard.state();
-        lease.claim().keep_taken_for(self.options.min_hold);
-        if self.options.auto_extend {
-            let terms = self.coordinator.settings.terms(self.options.ttl);
-            let terms = terms.map_err(InvalidRequest::from)?;
-            lease.extend_automatically(terms, self.options.max_hold);
+    /// The locks are the caller's from now on: they are extended, and stay taken, as the caller wishes. After an error the
+    /// caller drops the guards, which leaves no key.
+    pub(crate) async fn keep(&self, guards: &[Guard]) -> Result<(), LockError> {
+        let Options { ttl, min_hold, .. } = self.options;
+        let terms = || {
+            self.coordinator
+                .settings
+                .terms(ttl)
+                .map_err(InvalidRequest::from)
+        };
+        if min_hold > ttl {
+            let terms = terms()?;
+            let lengthened: Vec<_> = guards
+                .iter()
+                .map(|guard| guard.state().lengthen(min_hold, terms))
+                .collect();
+            try_join_all(lengthened).await?;
         }
-        Ok(guard)
+        for lease in guards.iter().map(Guard::state) {
+            lease.claim().keep_taken_for(min_hold);
+            match self.options.auto_extend {
+                true => lease.extend_automatically(terms()?, self.options.max_hold),
+                false => lease.monitor_if_long(ttl),
+            }
+        }
+        Ok(())
     }
 
     /// Adds who has the lock to the error that says that others have it, where owners have labels.
@@ -384,7 +408,7 @@ impl<K> Request<K> {
         }
         let Options { ttl, min_hold, .. } = self.options;
         if min_hold > ttl {
-            return Err(InvalidRequest::MinHold { min_hold, ttl });
+            Ttl::new(min_hold).map_err(InvalidTime::from)?;
         }
         Ok((key, self.coordinator.settings.terms(ttl)?))
     }

@@ -44,8 +44,8 @@ impl Kind for AllOf {
         loop {
             let (refused, error) = match all(&requests, wait_for, limits.left()).await {
                 Ok(guards) => {
-                    let kept = guards.into_iter().map(|guard| request.keep(guard));
-                    return Ok(Guards(kept.collect::<Result<_, _>>()?));
+                    request.keep(&guards).await?;
+                    return Ok(Guards(guards));
                 }
                 Err(refused) => refused,
             };

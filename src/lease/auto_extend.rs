@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{EARLY, LeaseState, LossReason};
+use super::LeaseState;
 use crate::coordinator::Masters;
 use crate::core::{Moment, Renewal, Terms};
-use crate::error::{ExtendError, as_text};
+use crate::error::ExtendError;
 use crate::runtime::random;
 
 pub(super) struct AutoExtend {
@@ -52,31 +52,17 @@ impl AutoExtend {
 
     pub(super) async fn extend(&mut self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) {
         self.retry = None;
-        // The lease has time for an answer that is late. A quarter of it leaves room for other tries.
-        let left = lease.remaining();
-        let limit = masters.time_limit().max(left / 4);
-        let limit = limit.min(left.saturating_sub(EARLY));
-        let extended = lease.extend(masters, self.terms, limit).await;
+        let extended = lease
+            .extend(masters, self.terms, lease.patience(masters))
+            .await;
         #[cfg(feature = "metrics")]
         crate::metrics::extended(&extended);
-        match extended {
-            Ok(_) => {}
-            Err(ExtendError::Unknown { report, .. }) => {
-                tracing::debug!(%report, "an extension is undecided, and tried again");
-                let left = lease.remaining();
-                let pause = Renewal::retry(left, random::number()).unwrap_or(left);
-                self.retry = Some(lease.now().after(pause));
-            }
-            Err(lost) => warn(lease, &lost),
+        // A loss has ended the lease, and is logged there.
+        if let Err(ExtendError::Unknown { report, .. }) = extended {
+            tracing::debug!(%report, "an extension is undecided, and tried again");
+            let left = lease.remaining();
+            let pause = Renewal::retry(left, random::number()).unwrap_or(left);
+            self.retry = Some(lease.now().after(pause));
         }
-    }
-}
-
-fn warn(lease: &LeaseState, lost: &ExtendError) {
-    if let Some(reason) = lease.loss()
-        && reason != LossReason::Released
-    {
-        let resource = as_text(lease.resource());
-        tracing::warn!(resource, %reason, %lost, "a lock that was extended automatically is lost");
     }
 }

@@ -2,11 +2,16 @@
 //! its section and the [task that looks after it](monitor) share this.
 
 mod auto_extend;
+mod extend;
+mod long;
 mod loss;
+mod min_hold;
 mod monitor;
+mod reclaim;
 mod watch;
 
 use std::future::{Future, poll_fn};
+use std::mem;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -19,15 +24,13 @@ use tokio_util::sync::CancellationToken;
 
 use self::auto_extend::AutoExtend;
 pub use self::loss::LossReason;
+use self::reclaim::Grants;
 pub(crate) use self::watch::Watches;
 use crate::coordinator::Masters;
-use crate::core::{ExtendRound, ExtendVerdict, Lease, LeaseLoss, MasterSet, Moment, Terms, Ttl};
-use crate::error::{ExtendError, LeaseTooShort};
-use crate::report::RoundReport;
-use crate::round;
+use crate::core::{Lease, MasterSet, Moment, Terms, Ttl};
+use crate::error::{LeaseTooShort, as_text};
 use crate::round::claim::Claim;
 use crate::round::release::Release;
-use crate::round::replies::Replies;
 use crate::runtime::mutex::lock;
 
 /// A loss is told this much before the deadline: what a timer of the runtime may be late by (S11).
@@ -52,6 +55,7 @@ pub(crate) struct LeaseState {
 
 struct State {
     lease: Lease,
+    grants: Grants,
     /// Why the lease is over. Once it is, it stays so.
     loss: Option<LossReason>,
     /// It is not extended any more, by `max_hold`.
@@ -66,6 +70,7 @@ impl LeaseState {
             resource,
             state: Mutex::new(State {
                 lease,
+                grants: Grants::new(lease),
                 loss: None,
                 capped: false,
                 lost_token: None,
@@ -119,60 +124,13 @@ impl LeaseState {
         Ok(())
     }
 
-    /// Extends the lease over these connections (S9, S10), if masters answer within this limit. There may be several extensions at
-    /// a time, since none shortens a key.
-    pub(crate) async fn extend(
-        self: &Arc<Self>,
-        masters: &Arc<Masters>,
-        terms: Terms,
-        limit: Duration,
-    ) -> Result<Duration, ExtendError> {
-        let old = self.lease();
-        let sent = match old.is_valid(self.now()) {
-            true => self.claim.extend(masters, terms.ttl()),
-            false => None,
-        };
-        let Some(mut replies) = sent else {
-            return Err(self.found_expired(Duration::ZERO, RoundReport::default()));
-        };
-        let started = replies.started();
-        let mut round = ExtendRound::new(masters.settings.quorum, terms, started, old);
-        let limit = limit.min(old.validity(started));
-        let verdict = round::run(&mut round, &mut replies, limit).await;
-        let elapsed = self.now().since(started);
-        match verdict {
-            ExtendVerdict::Renewed(lease) => {
-                if !self.renew(old, lease) {
-                    return Err(self.found_expired(elapsed, replies.report()));
-                }
-                self.restore_where_lost(replies, terms.ttl());
-                Ok(self.remaining())
-            }
-            ExtendVerdict::Lost(LeaseLoss::Gone) => {
-                let report = replies.report();
-                self.lose_and_release(LossReason::Gone {
-                    report: report.clone(),
-                });
-                Err(ExtendError::Lost { elapsed, report })
-            }
-            ExtendVerdict::Lost(LeaseLoss::Expired) if !self.lease().is_valid(self.now()) => {
-                Err(self.found_expired(elapsed, replies.report()))
-            }
-            // Another extension has moved the deadline meanwhile, or nothing is certain.
-            _ => Err(ExtendError::Unknown {
-                remaining: self.remaining(),
-                elapsed,
-                report: replies.report(),
-            }),
-        }
-    }
-
-    /// Ends the lease, and releases what may be left of it on all masters (S6).
-    fn found_expired(&self, elapsed: Duration, report: RoundReport) -> ExtendError {
-        if self.expire() != LossReason::Released {
-            self.claim.release_the_lost();
-        }
-        ExtendError::Lost { elapsed, report }
+    /// How long a round that nobody waits for may take: a quarter of the lease leaves room for retries.
+    fn patience(&self, masters: &Masters) -> Duration {
+        let left = self.lease().validity(self.now());
+        masters
+            .time_limit()
+            .max(left / 4)
+            .min(left.saturating_sub(EARLY))
     }
 
     /// Gives the key to the masters that refused it while it was taken, as soon as they may be free.
@@ -193,23 +151,10 @@ impl LeaseState {
         });
     }
 
-    /// Lets the masters that have not answered do so in the background; then those that lost the key are
-    /// given it back (S9).
-    fn restore_where_lost(self: &Arc<Self>, mut replies: Replies, ttl: Ttl) {
-        if replies.is_complete() && replies.refused().is_empty() {
-            return;
-        }
-        let lease = self.clone();
-        self.spawn(async move {
-            replies.settle().await;
-            lease.restore(replies.refused(), ttl).await;
-        });
-    }
-
     /// Gives the key to masters that don't have it: no vote (S9).
     async fn restore(&self, masters: MasterSet, ttl: Ttl) {
         if self.loss().is_none()
-            && let Some(mut replies) = self.claim.restore(masters, ttl)
+            && let Some(mut replies) = self.claim.restore(&self.claim.live_masters(), masters, ttl)
         {
             replies.settle().await;
             // A master doesn't tell a connection of what that connection itself has changed.
@@ -339,15 +284,21 @@ impl LeaseState {
     /// Ends the lease, and tells everybody; says why it is over, which may be
     /// something that came before.
     fn lose(&self, reason: LossReason) -> LossReason {
-        let lost_token = {
+        let (lease, lost_token) = {
             let mut state = self.state();
             if let Some(before) = &state.loss {
                 return before.clone();
             }
             state.loss = Some(reason.clone());
-            state.lease = Lease::until(Moment::default());
-            state.lost_token.clone()
+            let lease = mem::replace(&mut state.lease, Lease::until(Moment::default()));
+            (lease, state.lost_token.clone())
         };
+        match &reason {
+            LossReason::Released if lease.is_valid(self.now()) => {}
+            // Nobody had noticed.
+            LossReason::Released => self.log_loss(&LossReason::Expired),
+            reason => self.log_loss(reason),
+        }
         #[cfg(feature = "metrics")]
         crate::metrics::ended(&reason, self.now().since(self.claim.asked_at()));
         self.changed.notify_waiters();
@@ -355,6 +306,10 @@ impl LeaseState {
             token.cancel();
         }
         reason
+    }
+
+    pub(crate) fn log_loss(&self, reason: &LossReason) {
+        tracing::warn!(resource = as_text(self.resource()), %reason, "a lock was lost");
     }
 
     /// Moves the deadline from the old one to where a quorum confirmed it. If another extension has moved it

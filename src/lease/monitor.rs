@@ -43,13 +43,33 @@ pub(super) fn run(
                 Box::pin(auto_extend.extend(&lease, &masters)).await;
                 continue;
             }
-            tokio::select! {
+            // A master that is connected again is a suspect too.
+            let suspects = tokio::select! {
                 biased;
-                // A shared lock changes with each of its holders.
-                suspects = watch.suspects(), if !is_shared => Box::pin(check(&lease, &masters, suspects)).await,
-                () = rest(&lease, auto_extend.as_ref(), LONGEST_REST) => {}
+                suspects = watch.suspects() => suspects,
+                () = rest(&lease, auto_extend.as_ref(), LONGEST_REST) => MasterSet::EMPTY,
+            };
+            if !lease.reclaimable(&masters).is_empty() {
+                Box::pin(reclaim(&lease, &masters, auto_extend.as_mut())).await;
+            }
+            // A shared lock changes with each of its holders.
+            if !is_shared && !suspects.is_empty() {
+                Box::pin(check(&lease, &masters, suspects)).await;
             }
         }
+    }
+}
+
+/// Puts the key back now, not at the next planned extension (S20).
+async fn reclaim(
+    lease: &Arc<LeaseState>,
+    masters: &Arc<Masters>,
+    auto_extend: Option<&mut AutoExtend>,
+) {
+    match auto_extend.filter(|auto_extend| auto_extend.due_in(lease).is_some()) {
+        _ if lease.loss().is_some() => {}
+        Some(auto_extend) => auto_extend.extend(lease, masters).await,
+        None => lease.put_back(masters).await,
     }
 }
 
@@ -76,11 +96,7 @@ async fn check(lease: &LeaseState, masters: &Arc<Masters>, suspects: MasterSet) 
         return;
     }
     let replies = ask(lease, masters, MasterSet::first(masters.all.len())).await;
-    if masters
-        .settings
-        .quorum
-        .is_blocked_by(replies.refused().len())
-    {
+    if lease.is_lost_without(masters, replies.refused()) {
         let report = replies.report();
         lease.lose_and_release(LossReason::Gone { report });
     }

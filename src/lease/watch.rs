@@ -6,12 +6,17 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 
+use super::long::Unmonitored;
 use crate::core::MasterSet;
 use crate::runtime::mutex::lock;
 
 /// All locks that are watched.
 #[derive(Default)]
-pub(crate) struct Watches(Mutex<BTreeMap<Arc<[u8]>, Watchers>>);
+pub(crate) struct Watches {
+    keys: Mutex<BTreeMap<Arc<[u8]>, Watchers>>,
+    /// Those that may be watched soon.
+    pub(super) unmonitored: Unmonitored,
+}
 
 /// Several locks may have one key for a moment, when it is taken again after a loss.
 type Watchers = Vec<Arc<Suspects>>;
@@ -39,7 +44,7 @@ impl Watches {
             suspects: Arc::default(),
         };
         watch.suspects.add(suspects);
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.keys);
         all.entry(key.clone())
             .or_default()
             .push(watch.suspects.clone());
@@ -49,14 +54,14 @@ impl Watches {
 
     /// This master says that the key has changed.
     pub(crate) fn changed(&self, master: usize, key: &[u8]) {
-        for suspects in lock(&self.0).get(key).into_iter().flatten() {
+        for suspects in lock(&self.keys).get(key).into_iter().flatten() {
             suspects.add(MasterSet::only(master));
         }
     }
 
     /// What this master said before may be true no more.
     pub(crate) fn all_changed(&self, master: usize) {
-        for suspects in lock(&self.0).values().flatten() {
+        for suspects in lock(&self.keys).values().flatten() {
             suspects.add(MasterSet::only(master));
         }
     }
@@ -86,7 +91,7 @@ impl Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let mut all = lock(&self.watches.0);
+        let mut all = lock(&self.watches.keys);
         if let Some(watching) = all.get_mut(&self.key) {
             watching.retain(|other| !Arc::ptr_eq(other, &self.suspects));
             if watching.is_empty() {
@@ -119,6 +124,6 @@ mod tests {
         watches.all_changed(2);
         assert_eq!(second.suspects().now_or_never(), Some(MasterSet::only(2)));
         drop(second);
-        assert!(lock(&watches.0).is_empty());
+        assert!(lock(&watches.keys).is_empty());
     }
 }

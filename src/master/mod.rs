@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
-use crate::core::{Moment, Ttl};
+use crate::core::{Moment, Takeover, Ttl};
 use crate::master::token::ProcessName;
 
 pub(crate) use self::eligibility::Eligibility;
@@ -60,6 +60,9 @@ pub(crate) trait Master: Send + Sync {
 
     /// What the server calls the connection.
     fn origin(&self) -> Option<Origin>;
+
+    /// When the server of the latest connection took over (S20). `None` without a quarantine, or if it is not known.
+    fn takeover(&self) -> Option<Takeover>;
 
     /// Whether a connection is being made, and commands wait for it.
     fn is_connecting(&self) -> bool;

@@ -39,11 +39,20 @@ struct Sent {
     longest: Ttl,
     /// The masters that the key was restored on, or may yet be.
     restored: MasterSet,
+    /// Those of them that were sent the key over the connections of the library's thread, and not those of the takes.
+    reclaimed: MasterSet,
     phase: Phase,
     /// Until then, nobody else gets the lock, even if its owner releases it.
     taken_until: Moment,
     /// Its place in the queue of this process.
     place: Option<Place>,
+}
+
+impl Sent {
+    /// This TTL, or the rest of the minimum hold if that is longer.
+    fn or_min_hold(&self, ttl: Ttl) -> Ttl {
+        Ttl::new(self.taken_until.since(self.takes.now())).map_or(ttl, |hold| hold.max(ttl))
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -81,6 +90,7 @@ impl Claim {
                 takes,
                 longest: take.ttl().expect("taking gives a time"),
                 restored: MasterSet::EMPTY,
+                reclaimed: MasterSet::EMPTY,
                 phase: Phase::Asked,
                 taken_until: Moment::default(),
                 place: None,
@@ -164,9 +174,31 @@ impl Claim {
             return None;
         }
         sent.longest = ttl.max(sent.longest);
-        let taken = self.take.ttl().expect("taking gives a time");
+        let taken = sent.or_min_hold(self.take.ttl().expect("taking gives a time"));
         let command = self.command(Action::Extend { ttl, taken });
         Some(Replies::send(masters, &command))
+    }
+
+    /// Asks all masters to keep the key for this time from when it was asked for; `None` if that time is over.
+    pub(crate) fn lengthen(&self, min_hold: Duration) -> Option<Replies> {
+        let mut sent = self.sent();
+        let ttl = Ttl::new(min_hold.saturating_sub(sent.takes.elapsed()))
+            .ok()?
+            .max(sent.longest);
+        sent.longest = ttl;
+        Some(Replies::send(
+            &self.masters,
+            &self.command(Action::Extend { ttl, taken: ttl }),
+        ))
+    }
+
+    /// When this master's grant arrived, if it made one (S8).
+    pub(crate) fn granted_at(&self, master: usize) -> Option<Moment> {
+        let takes = &mut self.sent().takes;
+        takes.read();
+        takes
+            .arrived(master)
+            .filter(|_| takes.agreed().contains(master))
     }
 
     /// Asks some of the masters whether they still have the token, over any connections; they tell when that
@@ -185,16 +217,25 @@ impl Claim {
         &self.key
     }
 
-    /// Gives the key back to masters that lost it, if they have none (S9); `None` if a release was sent
+    /// Gives the key back to masters that lost it, if they have none (S9, S20); `None` if a release was sent
     /// before. What they answer counts for nothing.
-    pub(crate) fn restore(&self, lost: MasterSet, ttl: Ttl) -> Option<Replies> {
+    pub(crate) fn restore(
+        &self,
+        masters: &Arc<Masters>,
+        lost: MasterSet,
+        ttl: Ttl,
+    ) -> Option<Replies> {
         let mut sent = self.sent();
-        if sent.phase != Phase::Asked || lost.is_empty() {
+        if sent.phase != Phase::Asked || lost.is_empty() || self.masters.are_foreign() {
             return None;
         }
+        let ttl = sent.or_min_hold(ttl);
         sent.longest = ttl.max(sent.longest);
         let command = self.command(Action::Restore(ttl));
-        let replies = Replies::send_to(lost, &self.live_masters(), &command);
+        let replies = Replies::send_to(lost, masters, &command);
+        if !Arc::ptr_eq(masters, &self.masters) {
+            sent.reclaimed = sent.reclaimed.union(replies.may_have_agreed());
+        }
         sent.restored = sent.restored.union(replies.may_have_agreed());
         Some(replies)
     }
@@ -235,7 +276,8 @@ impl Claim {
             sent.longest,
             holders,
             (self.masters.clone(), in_flight),
-        );
+        )
+        .behind_reclaims(sent.reclaimed);
         match place.map(Place::leave) {
             // The next task has given up just now, or another process has just begun to wait.
             Some(true) => self.masters.wake_next(&self.key),
@@ -382,10 +424,10 @@ mod tests {
         assert!(claim.extend(&live_masters, ttl).is_some());
         claim.release_the_lost();
         assert!(claim.extend(&live_masters, ttl).is_none());
-        assert!(claim.restore(all, ttl).is_none());
+        assert!(claim.restore(&live_masters, all, ttl).is_none());
         drop(claim.release_for_good());
         assert!(claim.extend(&live_masters, ttl).is_none());
-        assert!(claim.restore(all, ttl).is_none());
+        assert!(claim.restore(&live_masters, all, ttl).is_none());
         drop(claim);
         redlock.settled().await;
         for master in &masters {

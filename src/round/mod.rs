@@ -10,14 +10,24 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use self::replies::Replies;
-use crate::core::{MasterSet, Operation, Round};
+use crate::core::{MasterSet, Operation, Round, Vote};
 use crate::runtime::timeout::within;
 
 /// Hears the masters until they have decided, for this long at most.
-pub(crate) async fn run<O: Operation>(
+pub(crate) fn run<O: Operation>(
     round: &mut Round<O>,
     replies: &mut Replies,
     limit: Duration,
+) -> impl Future<Output = O::Verdict> {
+    run_counting(round, replies, limit, Replies::vote)
+}
+
+/// The same, where `count` turns each master's reply into its vote.
+pub(crate) async fn run_counting<O: Operation>(
+    round: &mut Round<O>,
+    replies: &mut Replies,
+    limit: Duration,
+    mut count: impl FnMut(&Replies, usize) -> Vote,
 ) -> O::Verdict {
     let mut unread = replies.replied();
     let decided = within(limit, |context| {
@@ -27,7 +37,7 @@ pub(crate) async fn run<O: Operation>(
                 // After the deciding reply was processed (S2).
                 let now = replies.now();
                 for master in mem::replace(&mut unread, MasterSet::EMPTY).iter() {
-                    round.vote(master, replies.vote(master), now);
+                    round.vote(master, count(replies, master), now);
                 }
             }
             if round.is_decided() {

@@ -29,6 +29,8 @@ pub(crate) struct Release {
     holders: MasterSet,
     /// Over whose connections the key was asked for, and the masters that had not answered to that.
     takes: (Arc<Masters>, MasterSet),
+    /// The masters to which a reclaim may still be on its way, over the connections of the library's thread.
+    reclaimed: MasterSet,
     is_in_background: bool,
 }
 
@@ -49,12 +51,46 @@ impl Release {
             coordinator: coordinator.clone(),
             masters: masters.clone(),
             takes,
+            reclaimed: MasterSet::EMPTY,
             is_in_background: false,
             command,
             replies,
             ttl,
             holders,
         }
+    }
+
+    /// The key was reclaimed on these masters over other connections.
+    pub(crate) fn behind_reclaims(mut self, reclaimed: MasterSet) -> Self {
+        self.reclaimed = reclaimed;
+        self
+    }
+
+    /// Repeats the release on the connections of the reclaims, so that a late reclaim does not outlive it (S20). This waits for
+    /// the replies to the first release, because they say whether the lock was still held.
+    fn follow_reclaims(&self) {
+        if self.reclaimed.is_empty() {
+            return;
+        }
+        let lasting = self.coordinator.lasting_masters(&self.masters);
+        let action = match self.command.action {
+            keep @ Action::KeepFor(_) => keep,
+            _ => Action::Release,
+        };
+        let command = Command::new(action, self.command.key.clone(), self.command.token.clone());
+        let takes = (lasting.clone(), MasterSet::EMPTY);
+        drop(Self::send(
+            &self.coordinator,
+            &lasting,
+            command,
+            self.ttl,
+            self.reclaimed,
+            takes,
+        ));
+    }
+
+    pub(crate) fn replies(&self) -> &Replies {
+        &self.replies
     }
 
     /// Waits until the masters have decided, within the master time-out, and
@@ -98,6 +134,7 @@ impl Release {
             ttl: self.ttl,
             holders: self.holders,
             takes: self.takes.clone(),
+            reclaimed: self.reclaimed,
             is_in_background: true,
         };
         let unsettled = self.masters.unsettled();
@@ -147,7 +184,10 @@ impl Drop for Release {
             self.masters.queue.note_that_others_wait(&self.command.key);
         }
         match self.replies.is_complete() || self.is_in_background {
-            true => self.owe_the_rest(),
+            true => {
+                self.owe_the_rest();
+                self.follow_reclaims();
+            }
             false => self.go_on_in_background(),
         }
     }

@@ -96,6 +96,29 @@ impl Replies {
         }
     }
 
+    pub(crate) fn masters(&self) -> &Arc<Masters> {
+        &self.masters
+    }
+
+    /// When this master's reply arrived, if it was asked.
+    pub(crate) fn arrived(&self, master: usize) -> Option<Moment> {
+        match self.slots[master] {
+            Slot::Replied { latency, .. } => Some(self.started.after(latency?)),
+            _ => None,
+        }
+    }
+
+    /// Whether this master is in quarantine. As the reply to an extension, that means that it did extend the key.
+    pub(crate) fn is_quarantined(&self, master: usize) -> bool {
+        matches!(
+            self.slots[master],
+            Slot::Replied {
+                reply: Err(Fault::Quarantined { .. }),
+                ..
+            }
+        )
+    }
+
     /// The counts of the masters that granted a fenced lock.
     pub(crate) fn counts(&self) -> Vec<(usize, u64)> {
         let slots = self.slots.iter().enumerate();

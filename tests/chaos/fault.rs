@@ -11,6 +11,8 @@ use crate::clock;
 pub enum Kind {
     /// A master is killed, and starts again empty.
     Kill,
+    /// So are all masters at once: holders reclaim their locks.
+    KillAll,
     /// What follows: it has no vote for a while.
     Quarantine,
     /// A master is stopped, or a container paused, and goes on.
@@ -46,6 +48,7 @@ pub enum Kind {
 impl Kind {
     pub const ALL: &[Self] = &[
         Kind::Kill,
+        Kind::KillAll,
         Kind::Quarantine,
         Kind::Freeze,
         Kind::Delay,
@@ -64,7 +67,7 @@ impl Kind {
 
     pub fn color(self) -> &'static str {
         match self {
-            Kind::Kill | Kind::Die => "#222222",
+            Kind::Kill | Kind::KillAll | Kind::Die => "#222222",
             Kind::Quarantine => "#bbbbbb",
             Kind::Freeze | Kind::Stop => "#5b8fd0",
             Kind::Delay => "#c9b458",
@@ -83,6 +86,7 @@ impl Kind {
     pub fn name(self) -> &'static str {
         match self {
             Kind::Kill => "kill",
+            Kind::KillAll => "kill all",
             Kind::Quarantine => "quarantine",
             Kind::Freeze => "freeze",
             Kind::Delay => "delay",

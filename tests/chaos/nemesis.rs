@@ -1,7 +1,7 @@
 //! What breaks the masters and the workers, by a seed.
 //!
 //! It keeps to what the library promises to survive: at most two of five masters are without a vote
-//! at any time, be they down, cut off, or up again since less than the quarantine; clocks keep within
+//! at any time, be they down, cut off, or up again since less than the quarantine, unless all restart at once; clocks keep within
 //! the drift. Every now and then it rests, to see how fast it goes without faults.
 
 use std::collections::HashSet;
@@ -49,6 +49,7 @@ pub struct Nemesis {
 
 const OF_PROCESSES: &[(Kind, usize)] = &[
     (Kind::Kill, 16),
+    (Kind::KillAll, 3),
     (Kind::Freeze, 10),
     (Kind::Delay, 6),
     (Kind::Lag, 3),
@@ -142,6 +143,7 @@ impl Nemesis {
         match self.dice.weighted(kinds) {
             Kind::Clock => self.advance_clocks(&under.victims).await,
             Kind::Lag => self.lag(under).await,
+            Kind::KillAll => self.kill_all(under).await,
             Kind::ScriptFlush => self.flush_scripts(&under.victims).await,
             kind @ (Kind::Stop | Kind::Die) => self.strike_worker(kind, under),
             kind if under.masters() < MINORITY => self.strike_master(kind, under),
@@ -228,6 +230,24 @@ impl Nemesis {
             master.disturb(Cut::Lag(delay), length).await;
         });
         futures::future::join_all(lag).await;
+    }
+
+    /// All masters restart empty at once, while no other fault is on.
+    async fn kill_all(&mut self, under: &mut Under) {
+        under.all_ended().await;
+        let down = self.dice.millis(0..200);
+        let restarts = self
+            .masters
+            .iter()
+            .enumerate()
+            .map(async |(number, master)| {
+                let mark = self.faults.begin(Kind::KillAll, Victim::Master(number));
+                master.kill(down).await;
+                drop(mark);
+                let _mark = self.faults.begin(Kind::Quarantine, Victim::Master(number));
+                sleep(self.max_ttl + ROUNDING + RECONNECTION).await;
+            });
+        futures::future::join_all(restarts).await;
     }
 
     async fn flush_scripts(&self, spared: &HashSet<Victim>) {

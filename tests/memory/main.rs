@@ -13,6 +13,7 @@ mod losing;
 mod owners;
 mod permits;
 mod quarantine;
+mod reclaiming;
 mod releasing;
 mod rounds;
 mod setup;

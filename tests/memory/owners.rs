@@ -158,16 +158,16 @@ async fn what_was_not_held_does_not_stay() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_minimum_beyond_the_ttl_is_refused() {
+async fn a_minimum_beyond_what_redis_takes_is_refused() {
     let masters = masters::<3>();
     let request = redlock(&masters)
         .lock(KEY)
         .ttl(ms(1_000))
-        .min_hold(ms(1_001));
+        .min_hold(std::time::Duration::MAX);
     let refused = request.await.unwrap_err();
     assert!(matches!(
         refused,
-        LockError::Invalid(InvalidRequest::MinHold { .. })
+        LockError::Invalid(InvalidRequest::Time(_))
     ));
     assert_eq!(executed(&masters), [0; 3]);
 }

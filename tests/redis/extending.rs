@@ -66,3 +66,32 @@ async fn assert_taken(redlock: &Redlock, within: Duration) {
     })
     .await;
 }
+
+/// The first release documented this ACL line, which lacks `+pttl`.
+#[tokio::test]
+async fn s10_a_lock_is_extended_and_never_shortened_without_the_permission_pttl() {
+    let fleet = Fleet::start(1).await;
+    let line = "SETUSER redquorum on >password ~lock:* -@all +client|id +client|kill +client|tracking \
+        +client|caching +info +ping +set +get +del +pexpire +eval +evalsha +script|load";
+    let url = fleet[0].url();
+    inspect::ask::<()>(&url, redis::cmd("ACL").arg(Vec::from_iter(line.split(' ')))).await;
+    let builder = support::builder().masters([url.replace("://", "://redquorum:password@")]);
+    let lock = builder
+        .key_prefix("lock:")
+        .build()
+        .unwrap()
+        .lock("a")
+        .await
+        .unwrap();
+    let extended = lock.extend(600 * SECOND).await;
+    let version = inspect::info(&url, "server", "redis_version")
+        .await
+        .unwrap();
+    if version.starts_with("6.") {
+        return assert!(extended.unwrap_err().to_string().contains("+pttl"));
+    }
+    extended.unwrap();
+    lock.extend(20 * SECOND).await.unwrap();
+    assert!(inspect::ask::<u64>(&url, redis::cmd("PTTL").arg("lock:a")).await > 500_000);
+    lock.release().await.unwrap();
+}

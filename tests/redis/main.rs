@@ -36,6 +36,7 @@ mod owed;
 mod permits;
 mod replaced;
 mod replies;
+mod restarts;
 mod runtimes;
 mod scriptless;
 mod scripts;

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use super::MemoryMaster;
 use super::server::Reach;
-use crate::core::{Age, Moment, Ttl};
+use crate::core::{Age, Moment, Takeover, Ttl};
 use crate::master::{
     Command, Eligibility, Fault, Inspecting, Master, MasterState, Origin, ReplyTo,
     UnconfirmedRelease,
@@ -85,6 +85,13 @@ impl Master for MemoryMasterView {
 
     fn origin(&self) -> Option<Origin> {
         None
+    }
+
+    fn takeover(&self) -> Option<Takeover> {
+        self.master.up_for()?;
+        self.eligibility
+            .quarantine
+            .takeover(self.age(), self.eligibility.clock.now())
     }
 
     fn is_connecting(&self) -> bool {

@@ -12,7 +12,7 @@ use super::Timeouts;
 use super::route::Route;
 use super::server_info::ServerRecord;
 use super::session::{Queued, Session};
-use crate::core::Moment;
+use crate::core::{Age, Moment, Takeover};
 use crate::master::{Caller, Command, Fault, Origin, ReplyTo, UnconfirmedReleases};
 use crate::runtime::mutex::lock;
 
@@ -36,6 +36,8 @@ pub(super) struct Link {
     changed: Notify,
     /// The last connection that was ready for commands.
     last: Mutex<Option<Origin>>,
+    /// The age of the latest connection's server, which identifies it, and when it took over.
+    server: Mutex<Option<(Age, Takeover)>>,
     /// Why the last connection was lost, or could not be made.
     last_error: Mutex<Option<Arc<str>>>,
 }
@@ -118,6 +120,7 @@ impl Link {
             usual_limit: AtomicU64::new(0),
             changed: Notify::new(),
             last: Mutex::default(),
+            server: Mutex::default(),
             last_error: Mutex::default(),
         }
     }
@@ -213,6 +216,7 @@ impl Link {
 
     /// There is a connection: what has waited for it is sent before any other command, unless the master has no vote.
     pub(super) fn come_up(&self, session: &Arc<Session>) {
+        self.record_takeover(session);
         self.set(State::Up(session.clone()));
         let now = self.record.eligibility.clock.now();
         let refuse = |queued: &mut Queued| match session.refusal(queued.command.action, now) {
@@ -226,6 +230,28 @@ impl Link {
         lock(&self.line).queue.retain_mut(refuse);
         #[cfg(feature = "metrics")]
         crate::metrics::connected(self.route.address(), true);
+    }
+
+    fn record_takeover(&self, session: &Session) {
+        let (age, now) = (session.status.age, self.record.eligibility.clock.now());
+        let Some(mut takeover) = self.record.eligibility.quarantine.takeover(age, now) else {
+            return;
+        };
+        let mut server = lock(&self.server);
+        if let Some((known, before)) = *server {
+            takeover = before.followed_by(takeover);
+            if known != age {
+                // Another link may have found the new primary seconds ago, while this one still got grants from the old.
+                takeover =
+                    takeover.followed_by(Takeover::new(Age::since(now), Duration::ZERO, now));
+            }
+        }
+        *server = Some((age, takeover));
+    }
+
+    /// When the server of the latest connection took over (S20).
+    pub(super) fn takeover(&self) -> Option<Takeover> {
+        lock(&self.server).map(|(_, takeover)| takeover)
     }
 
     /// The last connection that was ready for commands.

@@ -43,7 +43,7 @@ use tokio::time::{Instant, timeout};
 use self::link::{Link, State};
 use self::session::Session;
 use super::{Command, Fault, Inspecting, Master, MasterState, Origin, ReplyTo, UnconfirmedRelease};
-use crate::core::{Moment, Ttl};
+use crate::core::{Moment, Takeover, Ttl};
 
 pub(crate) use self::protocol::wire;
 pub(crate) use self::route::Route;
@@ -154,6 +154,10 @@ impl Master for RedisMaster {
 
     fn origin(&self) -> Option<Origin> {
         self.link.last_origin()
+    }
+
+    fn takeover(&self) -> Option<Takeover> {
+        self.link.takeover()
     }
 
     fn is_connecting(&self) -> bool {

@@ -1,0 +1,41 @@
+//! A minimum hold that is longer than the TTL. Nobody works under the leftover key, so it is no lease: validity, `max_ttl` and
+//! quarantine go by the TTL alone.
+
+use std::time::Duration;
+
+use super::LeaseState;
+use crate::core::{AcquireRound, Refusal, Terms, Vote};
+use crate::error::LockError;
+use crate::round;
+use crate::round::replies::Replies;
+
+impl LeaseState {
+    /// Lengthens the key of a lock that was just won to the minimum hold, on a quorum. Until
+    /// `Claim::keep_taken_for` is called, a release still deletes the key: a failed or cancelled request leaves no long key.
+    pub(crate) async fn lengthen(&self, min_hold: Duration, terms: Terms) -> Result<(), LockError> {
+        let Some(mut replies) = self.claim.lengthen(min_hold) else {
+            return Ok(());
+        };
+        let masters = self.masters();
+        let mut round = AcquireRound::new(masters.settings.quorum, terms, replies.started());
+        // A master that is younger than the hold has lengthened the key all the same.
+        let count = |replies: &Replies, master| match replies.is_quarantined(master) {
+            true => Vote::Yes,
+            false => replies.vote(master),
+        };
+        let verdict =
+            round::run_counting(&mut round, &mut replies, self.patience(masters), count).await;
+        let refusal = match verdict.outcome() {
+            Err(refusal) => refusal,
+            Ok(_) if self.remaining() <= masters.settings.min_validity => Refusal::TooLate,
+            Ok(_) => {
+                // A command is only sent while somebody awaits its reply.
+                self.spawn(async move { replies.settle().await });
+                return Ok(());
+            }
+        };
+        Err(self
+            .claim
+            .refused(refusal, replies.report(), self.resource(), terms))
+    }
+}

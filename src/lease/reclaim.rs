@@ -1,0 +1,99 @@
+//! Each master's grant of a held lock, and where the holder may put its key back (S20). [`Grant`] decides.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::LeaseState;
+use super::extend::Deadline;
+use crate::coordinator::Masters;
+use crate::core::{Grant, Lease, MasterSet, Moment, Terms, Ttl};
+
+/// The grants of one lock.
+pub(super) struct Grants {
+    /// What a grant of the acquisition is worth. The claim knows which masters made one.
+    acquired: Lease,
+    /// By master. Empty until the first extension, so that a short lock allocates nothing.
+    extended: Box<[Grant]>,
+}
+
+impl Grants {
+    pub(super) fn new(acquired: Lease) -> Self {
+        Self {
+            acquired,
+            extended: Box::default(),
+        }
+    }
+}
+
+impl LeaseState {
+    fn grant(&self, master: usize) -> Grant {
+        let (acquired, mut grant) = {
+            let grants = &self.state().grants;
+            (
+                grants.acquired,
+                grants.extended.get(master).copied().unwrap_or_default(),
+            )
+        };
+        if grant == Grant::default()
+            && let Some(arrived) = self.claim.granted_at(master)
+        {
+            grant.record(acquired, arrived);
+        }
+        grant
+    }
+
+    pub(super) fn record_grant(&self, master: usize, lease: Lease, arrived: Moment) {
+        let grants = &mut self.state().grants.extended;
+        if grants.is_empty() {
+            *grants = vec![Grant::default(); self.masters().all.len()].into();
+        }
+        grants[master].record(lease, arrived);
+    }
+
+    pub(super) fn counts_in_quarantine(
+        &self,
+        masters: &Masters,
+        master: usize,
+        arrived: Moment,
+    ) -> bool {
+        let takeover = masters.all[master].takeover();
+        takeover.is_some_and(|takeover| self.grant(master).counts_in_quarantine(takeover, arrived))
+    }
+
+    pub(super) fn may_reclaim(&self, masters: &Masters, master: usize) -> bool {
+        let takeover = masters.all[master].takeover();
+        takeover.is_some_and(|takeover| self.grant(master).allows_reclaim(takeover, self.now()))
+    }
+
+    /// The masters that restarted or failed over since their grant, as these connections see them.
+    pub(super) fn reclaimable(&self, masters: &Masters) -> MasterSet {
+        let mut set = MasterSet::EMPTY;
+        for master in (0..masters.all.len()).filter(|master| self.may_reclaim(masters, *master)) {
+            set.insert(master);
+        }
+        set
+    }
+
+    /// Whether the lock is lost if these masters lack the key. Those that restarted still count for the holder.
+    pub(crate) fn is_lost_without(&self, masters: &Masters, missing: MasterSet) -> bool {
+        let gone = missing.without(self.reclaimable(masters));
+        masters.settings.quorum.is_blocked_by(gone.len())
+    }
+
+    /// Reclaims a lock that is not extended, for the rest of its lease. The lease ends if another owner is there already.
+    pub(super) async fn put_back(self: &Arc<Self>, masters: &Arc<Masters>) {
+        let (left, drift) = (self.remaining(), masters.settings.drift);
+        let ttl = Ttl::new(left).and_then(|ttl| Ttl::new(left.saturating_add(drift.of(ttl))));
+        let Ok(Ok(terms)) = ttl.map(|ttl| Terms::new(ttl, drift, Duration::ZERO)) else {
+            // The lease ends within a millisecond or so.
+            return;
+        };
+        let limit = self.patience(masters);
+        if let Err(error) = self
+            .extend_keys(masters, terms, limit, Deadline::Keep)
+            .await
+        {
+            tracing::debug!(%error, "no quorum has confirmed a reclaim");
+        }
+    }
+}

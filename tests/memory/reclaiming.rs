@@ -1,0 +1,212 @@
+//! Held locks through restarts (S20), and minimum holds that are longer than the TTL.
+
+use std::time::Duration;
+
+use futures::FutureExt;
+use redquorum::{ExtendError, Guard, LockError, LossReason, MemoryMaster, Redlock};
+use tokio::time::{sleep, timeout};
+
+use crate::setup::*;
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+fn restart(masters: &[MemoryMaster]) {
+    masters.iter().for_each(MemoryMaster::kill);
+    masters.iter().for_each(MemoryMaster::restart);
+}
+
+async fn one_of_each_kind(redlock: &Redlock) -> [Guard; 4] {
+    let lock = |name| redlock.lock(name).auto_extend();
+    [
+        lock(KEY).await.unwrap(),
+        lock("fenced").fenced().await.unwrap().into(),
+        lock("shared").shared().await.unwrap(),
+        lock("permit").one_of(1).await.unwrap().into(),
+    ]
+}
+
+#[tokio::test(start_paused = true)]
+async fn s20_locks_of_all_kinds_survive_any_number_of_restarts() {
+    for count in [1, 2, 5, 64] {
+        let masters = &masters::<64>()[..count];
+        let locks = one_of_each_kind(&redlock(masters)).await;
+        for pause in [1, 500, 2_000, 4_000, 4_000, 30_000] {
+            sleep(ms(pause)).await;
+            restart(masters);
+        }
+        sleep(ms(30_000)).await;
+        assert_backed(&locks[0], masters);
+        for lock in locks {
+            assert_eq!(lock.loss(), None, "{lock:?} on {count} masters");
+            assert_eq!(lock.release().await.unwrap().removed, count);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn s20_a_grant_that_has_ended_is_no_vote() {
+    let masters = masters::<3>();
+    let lock = redlock(&masters).lock(KEY).await.unwrap();
+    masters[0].kill();
+    for _ in 0..3 {
+        sleep(ms(4_000)).await;
+        lock.extend(ms(10_000)).await.unwrap();
+    }
+    masters[0].restart();
+    lock.extend(ms(10_000)).await.unwrap();
+    sleep(ms(100)).await;
+    assert_eq!(having(&masters, lock.token()), 3, "the key was given back");
+    masters[1].kill();
+    let extended = lock.extend(ms(10_000)).await;
+    assert!(
+        matches!(extended, Err(ExtendError::Unknown { .. })),
+        "{extended:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn s20_a_reply_after_the_verdict_moves_its_masters_grant() {
+    let masters = masters::<3>();
+    delay(&masters, &[10, 0, 0]);
+    let lock = redlock(&masters).lock(KEY).auto_extend().await.unwrap();
+    sleep(ms(25_000)).await;
+    masters[1].kill();
+    restart(&masters[..1]);
+    sleep(ms(25_000)).await;
+    assert_eq!(lock.loss(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s20_an_expired_or_deleted_lock_is_never_reclaimed() {
+    let masters = masters::<3>();
+    let redlock = redlock(&masters);
+    let deleted = redlock.lock(KEY).auto_extend().await.unwrap();
+    restart(&masters);
+    sleep(ms(2_000)).await;
+    assert_eq!(having(&masters, deleted.token()), 3);
+    masters.iter().for_each(MemoryMaster::wipe);
+    assert!(matches!(deleted.lost().await, LossReason::Gone { .. }));
+
+    let expired = redlock.lock(KEY).auto_extend().await.unwrap();
+    masters.iter().for_each(MemoryMaster::kill);
+    assert_eq!(expired.lost().await, LossReason::Expired);
+    heal(&masters).await;
+    expired.extend(ms(10_000)).await.unwrap_err();
+    sleep(ms(2_000)).await;
+    assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s20_nothing_is_reclaimed_without_the_quarantine() {
+    let masters = masters::<3>();
+    let redlock = builder(&masters).restart_quarantine(false).build().unwrap();
+    let lock = redlock.lock(KEY).auto_extend().await.unwrap();
+    restart(&masters);
+    assert!(matches!(lock.lost().await, LossReason::Gone { .. }));
+    assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s20_a_long_lock_that_nobody_watches_is_put_back_for_the_rest_of_its_lease() {
+    for (first_ttl, apart) in [(60_000, 0), (60_000, 12_000), (10_000, 0)] {
+        let masters = masters::<3>();
+        let lock = redlock(&masters)
+            .lock(KEY)
+            .ttl(ms(first_ttl))
+            .await
+            .unwrap();
+        if first_ttl < 60_000 {
+            lock.extend(ms(60_000)).await.unwrap();
+        }
+        let lease = lock.remaining();
+        restart(&masters[..1]);
+        sleep(ms(apart)).await;
+        restart(&masters[1..2]);
+        sleep(ms(12_000)).await;
+        let other = redlock(&masters).lock(KEY).try_once().await;
+        assert!(matches!(other, Err(LockError::Taken { .. })), "{other:?}");
+        assert_eq!(lock.remaining(), lease - ms(apart + 12_000));
+        assert_backed(&lock, &masters);
+        sleep(lock.remaining() + ms(700)).await;
+        assert_no_keys(&masters);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn s20_a_guard_turns_invalid_if_another_owner_came_first() {
+    let masters = masters::<3>();
+    let lock = redlock(&masters).lock(KEY).ttl(ms(60_000)).await.unwrap();
+    restart(&masters[..2]);
+    take_elsewhere(&masters[..2], None);
+    sleep(ms(1_500)).await;
+    assert!(!lock.is_valid());
+    assert_eq!(having(&masters, "other"), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s20_a_short_lock_costs_no_command_and_was_held_until_its_release() {
+    let masters = masters::<3>();
+    let lock = redlock(&masters).lock(KEY).await.unwrap();
+    restart(&masters);
+    sleep(ms(5_000)).await;
+    assert_eq!(executed(&masters), [1; 3]);
+    assert_eq!(lock.release().await.unwrap().removed, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_minimum_hold_lengthens_neither_the_lease_nor_the_quarantine() {
+    let masters = masters::<3>();
+    restart(&masters);
+    sleep(ms(10_001)).await;
+    let redlock = builder(&masters).max_ttl(ms(10_000)).build().unwrap();
+    let job = || redlock.lock(KEY).min_hold(23 * HOUR).auto_extend();
+    let lock = job().try_once().await.unwrap();
+    assert!(lock.remaining() < ms(10_000));
+    assert_eq!(masters[0].expires_in(KEY), Some(23 * HOUR));
+
+    restart(&masters);
+    sleep(ms(20_000)).await;
+    assert_eq!(masters[0].expires_in(KEY), Some(23 * HOUR - ms(20_000)));
+    lock.release().await.unwrap();
+    sleep(22 * HOUR).await;
+    assert!(matches!(
+        job().try_once().await,
+        Err(LockError::Taken { .. })
+    ));
+    sleep(HOUR).await;
+    assert!(job().try_once().await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_is_refused_or_cancelled_leaves_no_long_key() {
+    let masters = masters::<3>();
+    let redlock = redlock(&masters);
+    let both = || redlock.lock_all(["a", KEY]).min_hold(HOUR).try_once();
+    take_elsewhere(&masters[..2], Some(ms(100)));
+    both().await.unwrap_err();
+    heal(&masters).await;
+    assert_no_keys(&masters);
+
+    // Acquiring takes 20 ms, and lengthening 20 more.
+    for cancelled_at in [5, 15, 25, 35] {
+        delay(&masters, &[10; 3]);
+        timeout(ms(cancelled_at), both()).await.unwrap_err();
+        heal(&masters).await;
+        assert_no_keys(&masters);
+    }
+
+    delay(&masters, &[10; 3]);
+    let cut = sleep(ms(35)).map(|()| masters[..2].iter().for_each(MemoryMaster::cut_off));
+    let lose = sleep(ms(15)).map(|()| {
+        masters[..2]
+            .iter()
+            .for_each(|master| master.lose_replies(2))
+    });
+    let (refused, ..) = tokio::join!(both(), lose, cut);
+    assert!(
+        matches!(refused, Err(LockError::NoQuorum { .. })),
+        "{refused:?}"
+    );
+    heal(&masters).await;
+    assert_no_keys(&masters);
+}
