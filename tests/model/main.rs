@@ -18,6 +18,9 @@
 //! | `shared.rs` | the same for clients that share the lock |
 //! | `sound.rs` | the ways of saving states, held against doing without |
 //!
+//! `reclaim/`, `slots.rs`, `membership.rs` and `ticket.rs` are separate small models of one question each, built on
+//! `small.rs`. The rest of this page is about the main model.
+//!
 //! What is in the state, and what is not:
 //!
 //! - Time is in whole ticks, and unbounded: states keep distances from now alone,
@@ -44,12 +47,17 @@ mod fencing;
 mod holds;
 mod link;
 mod master;
+mod membership;
 mod mutations;
 mod promise;
 mod protocol;
+mod reclaim;
 mod request;
 mod setting;
 mod shared;
+mod slots;
+mod small;
 mod sound;
 mod step;
+mod ticket;
 mod world;

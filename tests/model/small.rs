@@ -1,0 +1,63 @@
+//! What the small models share: time in ticks, and running the checker.
+
+use std::fmt::Debug;
+use std::hash::Hash;
+use std::time::Duration;
+
+use redquorum::core::{Drift, Lease, Moment, Terms, Ttl};
+use stateright::{Checker, HasDiscoveries, Model};
+
+/// The present. States store distances from it, so time is unbounded and the state space finite.
+pub(crate) const NOW: Moment = ago(0);
+
+pub(crate) const fn ticks(count: u8) -> Duration {
+    Duration::from_millis(count as u64)
+}
+
+pub(crate) const fn ago(count: u8) -> Moment {
+    Moment::from_origin(ticks(u8::MAX - count))
+}
+
+/// The ticks left of a lease.
+pub(crate) fn left(lease: Lease) -> u8 {
+    lease.validity(NOW).as_millis().try_into().unwrap()
+}
+
+pub(crate) fn count_down(ticks: &mut u8) {
+    *ticks = ticks.saturating_sub(1);
+}
+
+pub(crate) fn terms(ttl: u8, drift: u8) -> Terms {
+    let drift = Drift::new(0.0, ticks(drift)).unwrap();
+    Terms::new(Ttl::new(ticks(ttl)).unwrap(), drift, Duration::ZERO).unwrap()
+}
+
+/// Exhaustive breadth-first exploration.
+pub(crate) trait Explore:
+    Model<State: Clone + Debug + Hash + PartialEq + Send + Sync, Action: Clone + Debug + PartialEq>
+    + Debug
+    + Send
+    + Sync
+    + 'static
+{
+    fn explore(self, until: HasDiscoveries) -> impl Checker<Self> {
+        let checker = self.checker().finish_when(until);
+        let checker = checker.spawn_bfs().join();
+        let states = checker.unique_state_count();
+        println!("{:?}: {states} states", checker.model());
+        checker
+    }
+
+    /// Asserts that every `always` property holds, and that every `sometimes` property is reached.
+    fn holds(self) {
+        self.explore(HasDiscoveries::AnyFailures)
+            .assert_properties();
+    }
+
+    /// Asserts that this property has a counterexample, and prints it.
+    fn violates(self, property: &'static str) {
+        let checker = self.explore(HasDiscoveries::AnyOf([property].into()));
+        let steps = checker.assert_any_discovery(property).into_actions();
+        println!("{property:?} fails in {} steps: {steps:?}", steps.len());
+    }
+}
