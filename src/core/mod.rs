@@ -28,6 +28,7 @@
 //! The algorithm is that of <https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/>.
 
 mod backoff;
+mod deprecated;
 mod drift;
 mod helper_key;
 mod lead;
@@ -42,6 +43,8 @@ mod tally;
 mod time;
 
 pub use backoff::{Backoff, InvalidBackoff};
+#[allow(deprecated)]
+pub use deprecated::{Evidence, Spread};
 pub use drift::{Drift, InvalidDrift};
 pub use helper_key::{helper_key, is_helper_key};
 #[cfg(feature = "redis")]

@@ -12,7 +12,7 @@ const ROUNDING: Duration = Duration::from_secs(1);
 /// For how long one process has had one and the same data, at the least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Age {
-    known: Moment,
+    pub(super) known: Moment,
     then: Duration,
 }
 
@@ -80,7 +80,8 @@ impl Quarantine {
     }
 
     /// For how long the master still has no vote on a lock with this TTL.
-    pub fn remaining(self, ttl: Ttl, age: Age, now: Moment) -> Duration {
+    pub fn remaining(self, ttl: Ttl, age: impl Into<Age>, now: impl Into<Moment>) -> Duration {
+        let (age, now): (Age, Moment) = (age.into(), now.into());
         match self.longest {
             Some(longest) => {
                 let quarantine = longest.max(ttl.as_duration()).saturating_add(self.overlap);

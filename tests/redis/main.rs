@@ -31,6 +31,7 @@ mod hung;
 mod killed;
 mod leases;
 mod lock;
+mod membership;
 mod order;
 mod owed;
 mod permits;

@@ -7,9 +7,9 @@ pub type ExtendRound = Round<Extend>;
 /// The old lease of a lock is extended on these terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extend {
-    terms: Terms,
-    started: Moment,
-    old: Lease,
+    pub(in crate::core) terms: Terms,
+    pub(in crate::core) started: Moment,
+    pub(in crate::core) old: Lease,
 }
 
 /// What is known of an extension.

@@ -28,7 +28,7 @@ pub trait Operation {
 /// One operation that all masters are asked for, from the first vote to the verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Round<O: Operation> {
-    operation: O,
+    pub(super) operation: O,
     tally: Tally,
     verdict: O::Verdict,
 }

@@ -1,0 +1,111 @@
+//! Released items that the library no longer uses.
+#![allow(deprecated)]
+
+use std::time::Duration;
+
+use super::{Age, ExtendRound, Lease, Moment};
+
+/// A master's age, and whether it is exempt from the quarantine.
+#[deprecated(note = "pass an `Age` to `Quarantine::remaining`")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Evidence {
+    /// For how long it has been up.
+    pub age: Age,
+    /// Whether it syncs every grant to disk before it replies.
+    pub keeps_all: bool,
+}
+
+/// For callers of [`Quarantine::remaining`](super::Quarantine::remaining) that pass evidence.
+impl From<&Evidence> for Age {
+    fn from(evidence: &Evidence) -> Self {
+        match evidence.keeps_all {
+            true => Age::known(Duration::MAX, Moment::default()),
+            false => evidence.age,
+        }
+    }
+}
+
+/// For callers of [`Quarantine::remaining`](super::Quarantine::remaining) that pass a clock.
+impl<F: FnOnce() -> Moment> From<F> for Moment {
+    fn from(clock: F) -> Self {
+        clock()
+    }
+}
+
+impl Age {
+    /// The larger of two ages of one process.
+    #[deprecated(note = "use `Tenure::find`")]
+    pub fn or_older(self, other: Age) -> Age {
+        let both_known = self.known.max(other.known);
+        std::cmp::max_by_key(other, self, |age| age.at(both_known))
+    }
+}
+
+impl Lease {
+    /// The one of two leases that ends first.
+    #[deprecated(note = "compare the deadlines")]
+    pub fn shorter(self, other: Lease) -> Lease {
+        Lease::until(self.deadline().min(other.deadline()))
+    }
+}
+
+impl ExtendRound {
+    /// The old lease or the requested one, whichever ends first.
+    #[deprecated(note = "an extension never shortens a key, so the old lease stands")]
+    pub fn standing(&self) -> Lease {
+        let extend = &self.operation;
+        extend.old.shorter(extend.terms.lease(extend.started))
+    }
+}
+
+/// The probability that a contender asks for a lock that has become free, in a time slot of one round trip.
+#[deprecated(note = "waiters queue instead; use `Backoff` to spread retries")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Spread {
+    level: u32,
+}
+
+/// Two steps of the level halve the probability.
+const STEP: u32 = 32;
+
+impl Spread {
+    /// Restores a saved [`level`](Self::level).
+    pub fn at(level: u32) -> Self {
+        Self {
+            level: level.min(2 * STEP * STEP),
+        }
+    }
+
+    /// Its whole state.
+    pub const fn level(self) -> u32 {
+        self.level
+    }
+
+    /// Lowers the probability: somebody asked in this slot.
+    pub fn taken(&mut self) {
+        self.level = self.decayed() + 2 * STEP;
+    }
+
+    /// Raises the probability: nobody asked in this slot, nor in the `before` slots before it.
+    pub fn idle(&mut self, before: u32) {
+        let fall = before.saturating_add(1).saturating_mul(STEP);
+        self.level = self.decayed().saturating_sub(fall);
+    }
+
+    /// Whether to ask in this slot, given a random number. Each missed release doubles the probability.
+    pub fn asks(self, missed: u32, random: u64) -> bool {
+        /// The square root of a half, times 2³².
+        const ROOT: u64 = 3_037_000_500;
+        let steps = (self.level / STEP).saturating_sub(missed.saturating_mul(2));
+        let chance = (1 << 32) >> (steps / 2);
+        let chance = match steps % 2 {
+            0 => chance,
+            _ => (chance * ROOT) >> 32,
+        };
+        random >> 32 < chance
+    }
+
+    fn decayed(self) -> u32 {
+        self.level - self.level / STEP
+    }
+}
