@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
+use redquorum::Redlock;
 use redquorum::blocking::block_on;
-use redquorum::{LockError, Redlock};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let masters = std::env::var("REDQUORUM_MASTERS")?;
@@ -15,19 +15,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .owner(std::env::var("HOSTNAME").unwrap_or_else(|_| "a host without a name".to_owned()))
         .build()?;
 
-    // It is extended while the job runs. And it stays taken for 30 s, for hosts whose clocks are late.
-    let request = redlock.lock("report:daily").ttl(Duration::from_secs(60));
-    let request = request.auto_extend().min_hold(Duration::from_secs(30));
-    let lock = match block_on(request.wait(Duration::from_secs(3))) {
-        Ok(lock) => lock,
-        Err(error) => match error.cause() {
-            LockError::Taken { holder, .. } => {
-                println!("{} does it", holder.as_deref().unwrap_or("another host"));
-                return Ok(());
-            }
-            _ => return Err(error.into()),
-        },
+    let day = Duration::from_secs(24 * 60 * 60);
+    let Some(run) = block_on(redlock.lock("report").once_per(day))? else {
+        println!("today's report was already started");
+        block_on(redlock.settled());
+        return Ok(());
     };
+    let lock = run.guard; // extended while the job runs
     for page in 1..=3 {
         lock.ensure(Duration::from_secs(1))?; // stop if the lock was lost
         println!("page {page}");

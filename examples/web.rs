@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Router, serve};
 use redis::{AsyncCommands, aio::MultiplexedConnection};
-use redquorum::{LockError, Redlock, ReleaseError};
+use redquorum::{Redlock, ReleaseError};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::task::TaskTracker;
 
@@ -24,13 +24,15 @@ struct Shop {
 }
 
 impl Shop {
-    /// Takes one piece from the stock; says how many are left.
-    async fn order(mut self, item: String) -> Result<u32, AnyError> {
+    /// Takes one piece from the stock; says how many are left, or `None` if it is sold out.
+    async fn order(mut self, item: String) -> Result<Option<u32>, AnyError> {
         let wait = Duration::from_secs(2); // The client does not wait for longer either.
         let name = format!("stock:{item}");
         let lock = self.redlock.lock(name).wait(wait).await?;
-        let stock: u32 = self.store.get(format!("{item}:stock")).await?;
-        let left = stock.checked_sub(1).ok_or("sold out")?;
+        let stock: Option<u32> = self.store.get(format!("{item}:stock")).await?;
+        let Some(left) = stock.unwrap_or(0).checked_sub(1) else {
+            return Ok(None);
+        };
         lock.ensure(Duration::from_secs(1))?; // for the two writes
         let () = self.store.set(format!("{item}:stock"), left).await?;
         let () = self.store.incr(format!("{item}:orders"), 1).await?;
@@ -40,29 +42,35 @@ impl Shop {
             // It is done, too. Another one may have been made at the same time: somebody should count the stock.
             Err(lost) => eprintln!("{item}: {lost}"),
         }
-        Ok(left)
+        Ok(Some(left))
     }
 }
 
 /// If the client disconnects, this future is dropped. The order goes on: it is a task of its own, and has the lock.
 async fn order(State(shop): State<Shop>, Path(item): Path<String>) -> (StatusCode, String) {
     let order = shop.orders.spawn(shop.clone().order(item));
-    match order.await {
-        Ok(Ok(left)) => (StatusCode::OK, format!("{left} left")),
-        Ok(Err(error)) if error.is::<LockError>() => {
-            (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
-        }
-        Ok(Err(error)) => (StatusCode::CONFLICT, error.to_string()),
-        Err(panicked) => (StatusCode::INTERNAL_SERVER_ERROR, panicked.to_string()),
+    match order.await.unwrap_or_else(|panicked| Err(panicked.into())) {
+        Ok(Some(left)) => (StatusCode::OK, format!("{left} left")),
+        Ok(None) => (StatusCode::CONFLICT, "sold out".to_owned()),
+        Err(error) => unavailable(error),
     }
 }
 
 async fn health(State(shop): State<Shop>) -> (StatusCode, String) {
     let masters = shop.redlock.masters().await;
     match masters.has_quorum() {
-        true => (StatusCode::OK, masters.to_string()),
-        false => (StatusCode::SERVICE_UNAVAILABLE, masters.to_string()),
+        true => (StatusCode::OK, "ok".to_owned()),
+        false => unavailable(masters),
     }
+}
+
+/// The cause names the masters, so it goes to the log and not to the customer.
+fn unavailable(cause: impl std::fmt::Display) -> (StatusCode, String) {
+    eprintln!("{cause}");
+    (
+        StatusCode::SERVICE_UNAVAILABLE,
+        "try again later".to_owned(),
+    )
 }
 
 #[tokio::main]

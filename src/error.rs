@@ -177,6 +177,16 @@ pub enum InvalidRequest {
     /// A share keeps nobody from taking another one.
     #[error("a shared lock can't have a min_hold")]
     SharedMinHold,
+    /// The period of [`once_per`](crate::Request::once_per), or its skew, is out of range.
+    #[error(
+        "a period of {period:?} with a skew of {skew:?} can't be used: the period must be 100 ms to 366 days, and longer than the skew"
+    )]
+    Period {
+        /// The period that was asked for.
+        period: Duration,
+        /// Its skew.
+        skew: Duration,
+    },
     /// There are no permits, or too many.
     #[error("there can't be {permits} permits, but 1 to {most}")]
     Permits {

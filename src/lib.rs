@@ -117,10 +117,13 @@ pub use crate::runtime::simulation;
 #[cfg(feature = "redis")]
 pub use crate::{
     api::{
+        admin::{AdminError, HolderInfo, HolderState, LockInfo, LockKind},
         builder::{Builder, ConfigError},
+        election::{Election, LeaderWatch, Leadership},
         guard::{Guard, Released},
         inspection::{Holder, Inspection},
         kind::{Fenced, FencedGuard, Kind, Plain, Shared},
+        once::{OncePer, Run},
         permit::{OneOf, Permit},
         redlock::Redlock,
         request::Request,

@@ -85,7 +85,7 @@ impl Shop {
     }
 
     /// Asks for something; disconnects after this time if there is no answer by then.
-    fn ask(&self, method: &str, path: &str, patience: Duration) -> Option<u16> {
+    fn ask(&self, method: &str, path: &str, patience: Duration) -> Option<(u16, String)> {
         let agent = ureq::Agent::config_builder().timeout_global(Some(patience));
         let agent: ureq::Agent = agent.http_status_as_error(false).build().into();
         let url = format!("http://{}/{path}", self.1);
@@ -93,7 +93,9 @@ impl Shop {
             "GET" => agent.get(url).call(),
             _ => agent.post(url).send_empty(),
         };
-        answer.ok().map(|answer| answer.status().as_u16())
+        let mut answer = answer.ok()?;
+        let body = answer.body_mut().read_to_string().ok()?;
+        Some((answer.status().as_u16(), body))
     }
 }
 
@@ -112,7 +114,7 @@ async fn stock_and_orders_agree_though_clients_disconnect_and_a_master_is_killed
     let shops = [Shop::open(&fleet, &store), Shop::open(&fleet, &store)];
     assert_eq!(
         shops[0].ask("GET", "health", Duration::from_secs(5)),
-        Some(200)
+        Some((200, "ok".to_owned()))
     );
     let number = async |key: &str| -> u64 {
         let number: Option<u64> = inspect::ask(&store.url(), redis::cmd("GET").arg(key)).await;
@@ -146,4 +148,52 @@ async fn stock_and_orders_agree_though_clients_disconnect_and_a_master_is_killed
     println!("{orders} orders, {stock} of {STOCK} left");
     assert_eq!(stock + orders, STOCK);
     assert!(orders > 100, "{orders}");
+}
+
+#[tokio::test]
+async fn customers_learn_nothing_about_the_masters() {
+    let (mut fleet, store) = (Fleet::start(1).await, Server::start().await);
+    let shop = Shop::open(&fleet, &store);
+    fleet[0].stop();
+    for (method, path) in [("POST", "orders/book"), ("GET", "health")] {
+        let answer = shop.ask(method, path, Duration::from_secs(20));
+        assert_eq!(answer, Some((503, "try again later".to_owned())));
+    }
+}
+
+#[tokio::test]
+async fn a_leader_that_is_interrupted_hands_over() {
+    use rustix::process::{Pid, Signal, kill_process};
+    use tokio::io::{AsyncBufReadExt, BufReader};
+
+    let fleet = Fleet::start(3).await;
+    let start = |name| {
+        let mut command = tokio::process::Command::from(example("leader"));
+        command
+            .arg(name)
+            .env("REDQUORUM_MASTERS", fleet.urls().join(","));
+        command
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .unwrap()
+    };
+    let says = async |child: &mut tokio::process::Child, wanted| {
+        let mut lines = BufReader::new(child.stdout.as_mut().unwrap()).lines();
+        let said = async { while lines.next_line().await.unwrap().unwrap() != wanted {} };
+        tokio::time::timeout(Duration::from_secs(30), said)
+            .await
+            .expect(wanted);
+    };
+    let mut first = start("first");
+    says(&mut first, "leader: first").await;
+    let mut second = start("second");
+    says(&mut second, "leader: first").await;
+    kill_process(
+        Pid::from_raw(first.id().unwrap() as i32).unwrap(),
+        Signal::INT,
+    )
+    .unwrap();
+    assert!(first.wait().await.unwrap().success());
+    says(&mut second, "leader: second").await;
 }

@@ -1,11 +1,14 @@
 //! What users call: from the configuration to the lock that is held.
 
+pub(crate) mod admin;
 pub(crate) mod builder;
 #[cfg(feature = "serde")]
 pub(crate) mod config;
+pub(crate) mod election;
 pub(crate) mod guard;
 pub(crate) mod inspection;
 pub(crate) mod kind;
+pub(crate) mod once;
 pub(crate) mod permit;
 pub(crate) mod redlock;
 pub(crate) mod request;

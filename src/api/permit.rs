@@ -20,7 +20,7 @@ use crate::settings::Wait;
 
 /// So many permits there may be: a client that finds one taken looks at all of them, which takes a server a
 /// millisecond then.
-const MOST: usize = 1_024;
+pub(crate) const MOST: usize = 1_024;
 
 /// One of some permits; see [`Request::one_of`].
 #[derive(Clone, Copy, Debug)]

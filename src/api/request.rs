@@ -66,7 +66,7 @@ pub(crate) struct Options {
     auto_extend: bool,
     max_hold: Duration,
     pub(crate) min_hold: Duration,
-    finish_on_loss: bool,
+    pub(crate) finish_on_loss: bool,
 }
 
 impl Request {

@@ -12,6 +12,7 @@ mod health;
 mod memory;
 mod redis;
 mod reply;
+pub(crate) mod survey;
 pub(crate) mod token;
 mod unconfirmed;
 
@@ -85,6 +86,9 @@ pub(crate) trait Master: Send + Sync {
     /// Who has each of these locks, unless the master has no vote on a lock with this TTL. It has this time to answer,
     /// once there is a connection. Must be polled in a tokio runtime.
     fn inspect<'a>(&'a self, keys: &'a [Arc<[u8]>], ttl: Ttl, limit: Duration) -> Inspecting<'a>;
+
+    /// Reads locks for a listing. Must be polled in a tokio runtime.
+    fn survey<'a>(&'a self, survey: survey::Survey<'a>) -> survey::Surveying<'a>;
 
     /// A command went unanswered for the whole time-out. Until the master
     /// answers again, it is not asked for locks.

@@ -56,6 +56,12 @@ impl Token {
         }
     }
 
+    /// A value that is already on the masters.
+    pub(crate) fn stored(text: &str, is_shared: bool) -> Self {
+        let text = text.into();
+        Self { text, is_shared }
+    }
+
     /// The token as it is stored.
     pub(crate) fn as_str(&self) -> &str {
         &self.text

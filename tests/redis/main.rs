@@ -28,6 +28,7 @@ mod fenced_processes;
 mod fencing;
 mod guarded;
 mod hung;
+mod jobs;
 mod killed;
 mod leases;
 mod lock;

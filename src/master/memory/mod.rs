@@ -3,6 +3,7 @@
 
 mod counter;
 mod server;
+mod survey;
 mod view;
 
 use std::collections::BTreeMap;

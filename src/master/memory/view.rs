@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout};
 use super::MemoryMaster;
 use super::server::Reach;
 use crate::core::{Age, Moment, Takeover, Ttl};
+use crate::master::survey::{Survey, Surveying};
 use crate::master::{
     Command, Eligibility, Fault, Inspecting, Master, MasterState, Origin, ReplyTo,
     UnconfirmedRelease,
@@ -140,6 +141,10 @@ impl Master for MemoryMasterView {
                 asked.map(move |shares| shares.map_err(late)).boxed()
             }
         }
+    }
+
+    fn survey<'a>(&'a self, survey: Survey<'a>) -> Surveying<'a> {
+        Box::pin(super::survey::run(&self.master, survey))
     }
 
     fn fell_silent(&self) {

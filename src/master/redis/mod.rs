@@ -27,6 +27,7 @@ mod sender;
 mod server_info;
 mod session;
 mod supervisor;
+mod survey;
 mod topology;
 mod url;
 mod words;
@@ -44,6 +45,7 @@ use self::link::{Link, State};
 use self::session::Session;
 use super::{Command, Fault, Inspecting, Master, MasterState, Origin, ReplyTo, UnconfirmedRelease};
 use crate::core::{Moment, Takeover, Ttl};
+use crate::master::survey::{Survey, Surveying};
 
 pub(crate) use self::protocol::wire;
 pub(crate) use self::route::Route;
@@ -200,6 +202,10 @@ impl Master for RedisMaster {
                 }
             }
         })
+    }
+
+    fn survey<'a>(&'a self, survey: Survey<'a>) -> Surveying<'a> {
+        Box::pin(survey::run(&self.link, survey))
     }
 
     fn fell_silent(&self) {

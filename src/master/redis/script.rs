@@ -34,6 +34,7 @@ scripts! {
     KEEP: "keep";
     JOIN: "join";
     INSPECT: "inspect";
+    SURVEY: "survey";
 }
 
 /// The scripts that are called by their hashes.

@@ -1,0 +1,96 @@
+//! What a listing shows.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use thiserror::Error;
+
+use crate::report::RoundReport;
+
+/// A lock or semaphore in use; see [`Redlock::list`](crate::Redlock::list).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LockInfo {
+    /// Its name, without the key prefix. It comes from the masters: escape it before you print it.
+    pub resource: Vec<u8>,
+    /// How it is held.
+    pub kind: LockKind,
+    /// Its holders: one for each share, or for each permit in use.
+    pub holders: Vec<HolderInfo>,
+    /// The number of processes in its queue. The tasks of one process count once, and waiters that only poll
+    /// are not counted.
+    pub waiters: usize,
+}
+
+/// How a lock is held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum LockKind {
+    /// By one holder, with or without a fencing token.
+    Exclusive,
+    /// By [readers](crate::Request::shared).
+    Shared,
+    /// As the [permits](crate::Request::one_of) of a semaphore.
+    Permits,
+}
+
+/// One holder in a [`LockInfo`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HolderInfo {
+    /// Its [label](crate::Builder::owner), if it has one. Escape it before you print it.
+    pub owner: Option<String>,
+    /// The value on the masters.
+    pub token: String,
+    /// The time until the lock expires, unless it is extended.
+    pub remaining: Duration,
+    /// The number of its permit.
+    pub permit: Option<usize>,
+    /// Whether anybody works under the lock.
+    pub state: HolderState,
+    pub(super) key: Arc<[u8]>,
+}
+
+/// Why a key is still on the masters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HolderState {
+    /// It has not been released. The holder is working, or has died.
+    Held,
+    /// It was released, and stays for its [minimum hold](crate::Request::min_hold).
+    MinHold,
+    /// It was detached, and its ticket has not been resumed yet.
+    Detached,
+}
+
+/// Too few masters answered to list or unlock.
+#[derive(Clone, Debug, Error)]
+#[error("fewer than {needed} of {} masters answered; check those with a fault [{report}]", report.masters().len())]
+#[non_exhaustive]
+pub struct AdminError {
+    /// How many masters must answer.
+    pub needed: usize,
+    /// Each master, with its fault.
+    pub report: RoundReport,
+}
+
+impl fmt::Display for LockKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Exclusive => "exclusive",
+            Self::Shared => "shared",
+            Self::Permits => "permits",
+        })
+    }
+}
+
+impl fmt::Display for HolderState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Held => "held",
+            Self::MinHold => "min-hold",
+            Self::Detached => "detached",
+        })
+    }
+}

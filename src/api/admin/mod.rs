@@ -1,0 +1,8 @@
+//! For operators: list the locks on the masters, and free one by force.
+
+mod info;
+mod list;
+mod unlock;
+mod value;
+
+pub use self::info::{AdminError, HolderInfo, HolderState, LockInfo, LockKind};

@@ -1,0 +1,152 @@
+//! Leader election: a fenced lock that is awaited and extended without a time limit.
+
+use std::future::Future;
+use std::ops::Deref;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use crate::{
+    Fenced, FencedGuard, Guard, HoldError, Holder, Inspection, LeaseHandle, LockError, Redlock,
+    ReleaseError, Request, Wait,
+};
+
+/// How often an observer asks the masters who leads.
+const POLL: Duration = Duration::from_millis(250);
+
+impl Redlock {
+    /// The election with this name. The leader is the holder of the [lock](Self::lock) of that name, and
+    /// observers know it by its [label](crate::Builder::owner). Nothing is sent yet.
+    pub fn election(&self, name: impl AsRef<[u8]>) -> Election {
+        let mut retry = self.coordinator.settings.retry;
+        retry.attempts = None;
+        let request = self.lock(name).fenced().wait(Wait::Forever).retry(retry);
+        Election {
+            redlock: self.clone(),
+            request: request.auto_extend().max_hold(Duration::MAX),
+        }
+    }
+}
+
+/// Elects one leader among any number of candidates; see [`Redlock::election`].
+///
+/// The builder's limits on waiting, attempts and `max_hold` don't apply. All futures must be polled in a tokio runtime.
+#[derive(Clone, Debug)]
+#[must_use = "an election does nothing until you campaign or watch"]
+pub struct Election {
+    redlock: Redlock,
+    request: Request<Fenced>,
+}
+
+impl Election {
+    /// How long a dead leader blocks its successor. The default is the builder's; see [`Request::ttl`].
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.request = self.request.ttl(ttl);
+        self
+    }
+
+    /// Waits until this candidate leads, however long others lead or the masters are down.
+    ///
+    /// # Errors
+    ///
+    /// Only those that waiting can't cure, such as [`LockError::Invalid`].
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future withdraws the candidate.
+    pub async fn campaign(&self) -> Result<Leadership, LockError> {
+        self.request.clone().await.map(Leadership)
+    }
+
+    /// Campaigns, runs `work` as the leader, then resigns. If the leadership is lost, `work` is dropped.
+    /// The term is the handle's [`fencing_token`](LeaseHandle::fencing_token).
+    ///
+    /// # Errors
+    ///
+    /// As for [`Request::hold`], and so is cancel safety.
+    pub async fn lead<F, S>(&self, work: F) -> Result<S::Output, HoldError<S::Output>>
+    where
+        F: FnOnce(LeaseHandle) -> S,
+        S: Future,
+    {
+        self.request.clone().hold(work).await
+    }
+
+    /// The current leader; `None` if no quorum of masters names one. Use it for routing and display. Only a
+    /// valid [`Leadership`] entitles a process to act as the leader.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future changes nothing.
+    pub async fn leader(&self) -> Option<Holder> {
+        match self.redlock.inspect(&self.request.resource).await {
+            Inspection::Held(mut holders) => holders.pop(),
+            Inspection::Free | Inspection::Unclear => None,
+        }
+    }
+
+    /// Follows who leads, without being a candidate.
+    pub fn watch(&self) -> LeaderWatch {
+        LeaderWatch {
+            election: self.clone(),
+            reported: None,
+        }
+    }
+}
+
+/// The leader's [`Guard`]. Stop leading when it is [`lost`](Guard::lost).
+#[derive(Debug)]
+#[must_use = "dropping the leadership resigns"]
+pub struct Leadership(FencedGuard);
+
+impl Leadership {
+    /// A number that is greater for each later leader: the [fencing token](FencedGuard::fencing_token).
+    pub fn term(&self) -> u64 {
+        self.0.fencing_token()
+    }
+
+    /// Steps down, and wakes the next candidate. A process that campaigns again at once may be re-elected.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Guard::release`], and so are panics and cancel safety.
+    pub async fn resign(self) -> Result<(), ReleaseError> {
+        self.0.release().await.map(drop)
+    }
+}
+
+impl Deref for Leadership {
+    type Target = Guard;
+
+    fn deref(&self) -> &Guard {
+        &self.0
+    }
+}
+
+/// An observer of an election; see [`Election::watch`].
+#[derive(Debug)]
+pub struct LeaderWatch {
+    election: Election,
+    /// The token in the last result, once there was a result.
+    reported: Option<Option<String>>,
+}
+
+impl LeaderWatch {
+    /// Returns the [leader](Election::leader): at once on the first call, and then whenever it differs from
+    /// the last result. It polls every 250 ms, so it can miss a shorter term.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future changes nothing.
+    pub async fn changed(&mut self) -> Option<Holder> {
+        loop {
+            let leader = self.election.leader().await;
+            let token = Some(leader.as_ref().map(|leader| leader.token.clone()));
+            if self.reported != token {
+                self.reported = token;
+                return leader;
+            }
+            sleep(POLL).await;
+        }
+    }
+}

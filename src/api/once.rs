@@ -1,0 +1,227 @@
+//! Runs a job once per period.
+//!
+//! Two ordinary locks do that. The job's own lock keeps runs from overlapping. Its holder then acquires the
+//! period's marker, and leaves it behind as a minimum hold. A holder that finds the marker taken skips the run.
+
+use std::future::{Future, IntoFuture};
+use std::pin::Pin;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use tokio::time::sleep;
+
+use crate::api::section::hold;
+use crate::core::helper_key;
+use crate::{
+    Fenced, Guard, HoldError, Inspection, InvalidRequest, Kind, LeaseHandle, LockError, Plain,
+    Request,
+};
+
+/// Cron starts jobs on whole minutes, so this puts the boundary as far from any start as it can be.
+const SKEW: Duration = Duration::from_secs(30);
+
+const SHORTEST: Duration = Duration::from_millis(100);
+const LONGEST: Duration = Duration::from_secs(366 * 24 * 60 * 60);
+
+impl Request<Plain> {
+    /// Grants the lock at most once per period, among all clients. The others get `None`.
+    ///
+    /// The period is 100 ms to 366 days, in whole milliseconds. Periods count from the Unix epoch on the caller's
+    /// wall clock, and begin early by the [skew](OncePer::skew). A run belongs to the period in which it acquires
+    /// the lock, and uses that period up even if it fails.
+    ///
+    /// The lock is [extended automatically](Self::auto_extend), so runs don't overlap. The [wait](Self::wait)
+    /// limits how long to wait for the run of an earlier period.
+    pub fn once_per(self, period: Duration) -> OncePer {
+        OncePer::new(self, period)
+    }
+}
+
+impl Request<Fenced> {
+    /// Like `once_per` of a plain request, with a fencing token; see [`OncePer`].
+    pub fn once_per(self, period: Duration) -> OncePer<Fenced> {
+        OncePer::new(self, period)
+    }
+}
+
+/// A request made by [`Request::once_per`]. Await it for an `Option<`[`Run`]`>`, or call [`hold`](Self::hold).
+///
+/// # Errors
+///
+/// As for a [`Request`]. The cause [`LockError::Taken`] means that an earlier run still holds the lock or, if the
+/// request does not wait, that another client is just starting this one.
+///
+/// # Cancel safety
+///
+/// Dropping the future releases the lock. If the marker was being written, the period may be used up.
+#[derive(Clone, Debug)]
+#[must_use = "a request does nothing until it is awaited"]
+pub struct OncePer<K = Plain> {
+    request: Request<K>,
+    period: Duration,
+    skew: Duration,
+}
+
+/// The right to run a job in one period.
+#[derive(Debug)]
+#[non_exhaustive]
+#[must_use = "the lock is released as soon as the run is dropped"]
+pub struct Run<G = Guard> {
+    /// The job's lock. Keep it until the job ends.
+    pub guard: G,
+    /// The nominal start of the period: a multiple of the period after the Unix epoch.
+    pub period_start: SystemTime,
+    /// The name of the period's marker. [Unlock](crate::Redlock::unlock) it to allow another run in this period.
+    pub marker: Vec<u8>,
+}
+
+impl<K: Kind> OncePer<K> {
+    fn new(request: Request<K>, period: Duration) -> Self {
+        let fraction = Duration::from_nanos((period.subsec_nanos() % 1_000_000).into());
+        Self {
+            request: request.auto_extend(),
+            period: period - fraction,
+            skew: SKEW.min(period / 2),
+        }
+    }
+
+    /// How long before its nominal start a period begins, so that a host that starts early counts for the right
+    /// one. The default is 30 s, or half the period if that is less. It must be less than the period, and the
+    /// same in all clients.
+    pub fn skew(mut self, skew: Duration) -> Self {
+        self.skew = skew;
+        self
+    }
+
+    /// Runs the section under the lock, or returns `None` if this period already has its run.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Request::hold`].
+    pub async fn hold<F, S>(self, section: F) -> Result<Option<S::Output>, HoldError<S::Output>>
+    where
+        F: FnOnce(LeaseHandle) -> S,
+        S: Future,
+        K::Guard: Into<Guard>,
+    {
+        let finish_on_loss = self.request.options.finish_on_loss;
+        match self.await? {
+            Some(run) => hold(run.guard.into(), section, finish_on_loss)
+                .await
+                .map(Some),
+            None => Ok(None),
+        }
+    }
+
+    async fn acquire(self) -> Result<Option<Run<K::Guard>>, LockError> {
+        let Self { period, skew, .. } = self;
+        if !(SHORTEST..=LONGEST).contains(&period) || skew >= period {
+            return Err(InvalidRequest::Period { period, skew }.into());
+        }
+        self.request.plain(&self.marker(self.current())).check()?;
+        let mut limits = self.request.limits()?;
+        let mut request = self.request.clone();
+        while let Some(guard) = self.lock_unless_marked(request).await? {
+            let start = self.current();
+            match self.mark(start).await {
+                // This process was paused for so long that another run's marker may have expired.
+                Ok(()) if self.marker_life(start).is_zero() => {}
+                Ok(()) => {
+                    let (period_start, marker) = (UNIX_EPOCH + start, self.marker(start));
+                    return Ok(Some(Run {
+                        guard,
+                        period_start,
+                        marker,
+                    }));
+                }
+                Err(error) if is_taken(&error) => break,
+                Err(error) if error.report().is_none() => return Err(error),
+                Err(error) => limits.count(error)?,
+            }
+            // Another client may have better luck with the masters.
+            drop(guard);
+            limits.pause().await;
+            request = self.request.clone().wait(limits.left());
+        }
+        Ok(None)
+    }
+
+    async fn lock_unless_marked(&self, request: Request<K>) -> Result<Option<K::Guard>, LockError> {
+        let acquired = tokio::select! {
+            biased;
+            acquired = request.into_future() => acquired,
+            () = self.until_marked() => return Ok(None),
+        };
+        match acquired {
+            Ok(guard) => Ok(Some(guard)),
+            Err(error) if is_taken(&error) && self.is_marked().await => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Writes the marker. Only the holder of the job's lock does, so there are no split votes.
+    async fn mark(&self, start: Duration) -> Result<(), LockError> {
+        let request = self.request.plain(&self.marker(start));
+        request
+            .min_hold(self.marker_life(start))
+            .try_once()
+            .await
+            .map(drop)
+    }
+
+    /// Lets a waiter leave as soon as another client starts the run, instead of when that run ends.
+    async fn until_marked(&self) {
+        let longest = Duration::from_secs(1).min(self.period / 10);
+        let mut pause = SHORTEST / 10;
+        loop {
+            sleep(pause).await;
+            if self.is_marked().await {
+                return;
+            }
+            pause = longest.min(2 * pause);
+        }
+    }
+
+    async fn is_marked(&self) -> bool {
+        let marker = [self.marker(self.current())];
+        match self.request.coordinator.inspect(&marker).await.pop() {
+            // Without the suffix, it is an attempt that may still fail.
+            Some(Inspection::Held(holders)) => {
+                holders.iter().any(|holder| holder.token.ends_with("-kept"))
+            }
+            _ => false,
+        }
+    }
+
+    /// The nominal start of the current period, since the epoch.
+    fn current(&self) -> Duration {
+        let now = self.now().as_millis();
+        Duration::from_millis((now - now % self.period.as_millis()) as u64)
+    }
+
+    /// A marker outlives its period by another period, for hosts whose clocks are behind.
+    fn marker_life(&self, start: Duration) -> Duration {
+        (start + 2 * self.period).saturating_sub(self.now())
+    }
+
+    fn now(&self) -> Duration {
+        UNIX_EPOCH.elapsed().unwrap_or_default() + self.skew
+    }
+
+    fn marker(&self, start: Duration) -> Vec<u8> {
+        let name = format!("once:{}:{}", self.period.as_millis(), start.as_millis());
+        helper_key(&self.request.resource, &name)
+    }
+}
+
+fn is_taken(error: &LockError) -> bool {
+    matches!(error.cause(), LockError::Taken { .. })
+}
+
+impl<K: Kind> IntoFuture for OncePer<K> {
+    type Output = Result<Option<Run<K::Guard>>, LockError>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.acquire())
+    }
+}

@@ -1,0 +1,21 @@
+//! The features of `docs/jobs.md`.
+
+mod election;
+mod listing;
+mod once;
+mod process;
+
+use std::time::Duration;
+
+use redquorum::Builder;
+
+use crate::support;
+
+/// A limit that only a failing test reaches.
+const PATIENCE: Duration = Duration::from_secs(20);
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn builder(urls: Vec<String>) -> Builder {
+    let builder = support::builder().masters(urls);
+    builder.master_timeout(Duration::from_secs(5))
+}
