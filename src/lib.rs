@@ -133,7 +133,7 @@ pub use crate::{
     core::Vote,
     error::{ExtendError, InvalidRequest, LeaseTooShort, LockError, ReleaseError},
     lease::LossReason,
-    master::{Fault, InvalidUrl, MasterState, MasterStates},
+    master::{Credentials, CredentialsRequest, Fault, InvalidUrl, MasterState, MasterStates},
     report::{MasterReport, RoundReport},
     settings::{InvalidRetry, InvalidTime, Retry, Wait},
 };

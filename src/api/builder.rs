@@ -1,6 +1,9 @@
 //! Configuration: what a coordinator is built from, and what is refused.
 
+mod security;
+
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +14,9 @@ use crate::api::source::{Source, check_distinct, clock_for};
 use crate::coordinator::Coordinator;
 use crate::core::{Drift, InvalidDrift, InvalidQuorum, InvalidTtl, Quarantine, Quorum, Ttl};
 use crate::error::as_text;
-use crate::master::{Eligibility, InvalidUrl, RedisClient, Route, Timeouts};
+use crate::master::{
+    CredentialSources, Eligibility, InvalidUrl, Network, RedisClient, Route, Timeouts, TlsFiles,
+};
 use crate::settings::{InvalidRetry, InvalidTime, Retry, Settings, Wait};
 
 /// The least time-out for one command.
@@ -48,6 +53,8 @@ pub struct Builder {
     drift_factor: f64,
     drift_floor: Duration,
     connect_timeout: Duration,
+    credentials: CredentialSources,
+    tls: TlsFiles,
     /// Its quorum and its drift are known when all is.
     settings: Settings,
 }
@@ -61,6 +68,8 @@ impl Redlock {
             drift_factor: 0.01,
             drift_floor: Duration::from_millis(2),
             connect_timeout: Duration::from_secs(1),
+            credentials: CredentialSources::default(),
+            tls: TlsFiles::default(),
             settings: Settings::default(),
         }
     }
@@ -110,10 +119,11 @@ impl Builder {
         self.source(source.map(Source::Redis).map_err(ConfigError::from))
     }
 
-    /// Adds so many masters of a Redis Cluster: three or five, and no more than it has shards. Some of its nodes are
-    /// enough. All clients must name the same number of masters.
+    /// Adds a Redis Cluster as so many masters, as a rule three. Some of its nodes are enough. All clients must name the
+    /// same number of masters.
     ///
-    /// Each lock has a key on each of these shards. While one of them fails over, the others go on.
+    /// Each master is a fixed slot, and a lock has a key in each. That is safe with any number of shards. If the slots are
+    /// on different shards, locks are granted while one fails over; otherwise [`Redlock::masters`] names the slots to move.
     ///
     /// ```
     /// use redquorum::Redlock;
@@ -127,6 +137,9 @@ impl Builder {
         nodes: impl IntoIterator<Item = U>,
         masters: usize,
     ) -> Self {
+        if let Err(too_many) = Quorum::majority(masters.max(1)) {
+            return self.source(Err(too_many.into()));
+        }
         let nodes: Vec<U> = nodes.into_iter().collect();
         match Route::of_cluster(nodes.iter().map(AsRef::as_ref), masters) {
             Ok(sources) => sources.into_iter().fold(self, |builder, source| {
@@ -137,7 +150,7 @@ impl Builder {
     }
 
     /// Adds masters by clients of the `redis` crate, for what a URL can't say
-    /// (client certificates, say). Their TCP settings and protocol version are
+    /// (a different certificate for each, say). Their TCP settings and protocol version are
     /// overridden: no delay, and RESP3 where the server has it. Nothing is sent
     /// through the client itself.
     pub fn redis_clients(self, clients: impl IntoIterator<Item = RedisClient>) -> Self {
@@ -278,8 +291,9 @@ impl Builder {
         self
     }
 
-    /// How long it may take to make a connection, from the first packet to the first
-    /// command. Connections are made in the background: no attempt waits for longer
+    /// The limit for each step of making a connection: TCP, TLS and login together; each of the two steps of the
+    /// handshake; a query to a sentinel or cluster node.
+    /// Connections are made in the background: no attempt waits for longer
     /// than the master time-out.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
@@ -312,7 +326,7 @@ impl Builder {
         self
     }
 
-    /// Checks the configuration. Does no I/O: that some or all masters are down
+    /// Checks the configuration and the files that it names. Connects to nothing: that some or all masters are down
     /// is no reason to fail, and the first lock decides. Needs no runtime.
     ///
     /// # Errors
@@ -335,6 +349,14 @@ impl Builder {
             Ttl::new(longest).map_err(ConfigError::MaxTtl)?;
         }
         settings.terms(settings.ttl)?;
+        if !self.tls.is_empty() && !sources.iter().any(Source::uses_tls) {
+            return Err(ConfigError::TlsUnused);
+        }
+        let files = self.credentials.check().and_then(|()| self.tls.check());
+        files.map_err(|error| ConfigError::File {
+            path: error.path,
+            reason: error.reason,
+        })?;
         let clock = clock_for(&sources)?;
         let eligibility = Eligibility {
             clock,
@@ -349,9 +371,10 @@ impl Builder {
             command: settings.master_timeout,
             connect: self.connect_timeout,
         };
+        let mut network = Network::new(timeouts, self.credentials, self.tls);
         let open = |(master, source): (usize, Source)| {
             let address = source.address().clone();
-            (address, source.opener(master, timeouts, &eligibility))
+            (address, source.opener(master, &mut network, &eligibility))
         };
         let sources = sources.into_iter().enumerate().map(open).collect();
         let coordinator = Coordinator::new(sources, settings, clock);
@@ -435,6 +458,17 @@ pub enum ConfigError {
     /// The pauses between attempts can't be used, or no attempt is allowed.
     #[error(transparent)]
     Retry(#[from] InvalidRetry),
+    /// A password or certificate file can't be used.
+    #[error("the file {path:?} can't be used: {reason}")]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it. Never quotes its content.
+        reason: String,
+    },
+    /// Certificates were given, but all connections would be in plain text.
+    #[error("a CA file or client certificate is set, but no URL uses TLS: write rediss://")]
+    TlsUnused,
     /// A time-out is so short that healthy masters would fail it.
     #[error("a {of} time-out of {timeout:?} is too short; the least is {least:?}")]
     TimeoutTooShort {

@@ -107,8 +107,9 @@ impl Redlock {
 
     /// How each master is just now: whether it is connected, whether it would
     /// have a vote on a lock with the default TTL and why not, and how long it
-    /// takes to answer. Each is asked (`PING`); those that are not connected yet
-    /// are given the connect time-out. Shown, it is a table:
+    /// takes to answer. Each is sent a write that changes nothing, over this runtime's connection and over the one that
+    /// extends locks. Connections that are being made are awaited, for six connect timeouts at most.
+    /// Shown, it is a table:
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) {
@@ -129,7 +130,17 @@ impl Redlock {
         let settings = &self.coordinator.settings;
         let ttl = Ttl::new(settings.ttl).expect("it was checked when this was built");
         let masters = self.coordinator.masters(&Handle::current());
-        let states = masters.all.iter().map(|master| master.state(ttl));
+        let lasting = self.coordinator.lasting_masters(&masters);
+        let states = (0..masters.all.len()).map(|master| {
+            let (own, lasting) = (&masters.all[master], &lasting.all[master]);
+            async move {
+                if Arc::ptr_eq(own, lasting) {
+                    return own.state(ttl).await;
+                }
+                let (own, lasting) = tokio::join!(own.state(ttl), lasting.state(ttl));
+                own.worse(lasting)
+            }
+        });
         MasterStates::new(join_all(states).await, settings.quorum.needed())
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::api::builder::ConfigError;
 use crate::coordinator::Opener;
-use crate::master::{Eligibility, Route, Timeouts};
+use crate::master::{Eligibility, Network, Route};
 use crate::runtime::clock::Clock;
 
 /// A master that is yet to be built.
@@ -25,15 +25,19 @@ impl Source {
         }
     }
 
+    pub(super) fn uses_tls(&self) -> bool {
+        matches!(self, Source::Redis(route) if route.uses_tls())
+    }
+
     /// What makes this master for each runtime.
     pub(super) fn opener(
         self,
         master: usize,
-        timeouts: Timeouts,
+        network: &mut Network,
         eligibility: &Eligibility,
     ) -> Opener {
         match self {
-            Source::Redis(source) => source.opener(master, timeouts, eligibility),
+            Source::Redis(source) => Box::new(network.opener(source, master, eligibility)),
             #[cfg(feature = "testing")]
             Source::Memory(master) => {
                 let eligibility = eligibility.clone();

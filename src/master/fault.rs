@@ -73,9 +73,39 @@ pub enum Fault {
         /// The server's own words.
         cause: Arc<str>,
     },
+    /// It was not asked: the [provider](crate::Builder::credentials) failed or timed out, or a password or certificate
+    /// file can't be read. The client keeps retrying.
+    #[error("no credentials: {cause}")]
+    Credentials {
+        /// What failed.
+        cause: Arc<str>,
+    },
+    /// The server answers, but grants no locks in its present state or role. Found by a health check or while
+    /// connecting; a command that it refuses is [`Rejected`](Self::Rejected).
+    #[error("{cause} ({remedy})")]
+    Unusable {
+        /// What is wrong, as a rule in the server's own words.
+        cause: Arc<str>,
+        /// What an operator can do.
+        remedy: &'static str,
+    },
 }
 
 impl Fault {
+    pub(crate) fn unreachable(cause: impl Into<Arc<str>>) -> Self {
+        Fault::Unreachable {
+            cause: cause.into(),
+        }
+    }
+
+    /// The text for a place that already says that there is no connection.
+    pub(crate) fn cause(&self) -> Arc<str> {
+        match self {
+            Fault::Unreachable { cause } => cause.clone(),
+            other => other.to_string().into(),
+        }
+    }
+
     /// Whether it is sure that the server did nothing to the lock.
     pub(crate) fn did_nothing(&self) -> bool {
         !matches!(self, Fault::TimedOut { .. } | Fault::Broken { .. })

@@ -1,5 +1,6 @@
 //! What can be said of the masters at any time, for health pages.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +26,12 @@ pub struct MasterState {
     pub latency: Option<Duration>,
     /// Why the last connection was lost, or could not be made, however long ago.
     pub last_error: Option<Arc<str>>,
+    /// Behind Sentinel or in a cluster: the address of the server that it is connected to.
+    pub server: Option<Arc<str>>,
+    /// In a cluster: the slot that has this vote.
+    pub slot: Option<usize>,
+    /// What needs attention although it costs no vote, such as an eviction policy or a server that can't be identified.
+    pub warnings: Vec<Arc<str>>,
 }
 
 impl MasterState {
@@ -50,13 +57,34 @@ impl MasterState {
             age: None,
             latency: None,
             last_error: None,
+            server: None,
+            slot: None,
+            warnings: Vec::new(),
+        }
+    }
+
+    /// The worse of two connections to one master: locks are acquired over one, and extended over the other.
+    pub(crate) fn worse(self, other: Self) -> Self {
+        let rank = |state: &Self| {
+            (
+                !state.votes(),
+                state.votes().then_some(state.warnings.len()),
+            )
+        };
+        if rank(&other) > rank(&self) {
+            other
+        } else {
+            self
         }
     }
 
     fn cells(&self) -> [String; 6] {
         let known = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
         [
-            self.address.to_string(),
+            match &self.server {
+                Some(server) => format!("{} at {server}", self.address),
+                None => self.address.to_string(),
+            },
             if self.connected { "yes" } else { "no" }.to_owned(),
             match &self.fault {
                 None => "yes".to_owned(),
@@ -100,9 +128,55 @@ impl MasterStates {
         self.needed
     }
 
-    /// Whether a lock that nobody holds could be had.
+    /// Whether a lock that nobody holds could be acquired and extended.
     pub fn has_quorum(&self) -> bool {
         self.voting() >= self.needed
+    }
+
+    /// How many more servers may fail, whichever they are, without losing the quorum. `None` if there is no quorum now.
+    /// A cluster node with several voter slots takes all their votes with it. Replicas don't count, because a failover
+    /// suspends the vote.
+    pub fn tolerance(&self) -> Option<usize> {
+        let spare = self.voting().checked_sub(self.needed)?;
+        let votes =
+            |masters: Vec<&MasterState>| masters.iter().filter(|master| master.votes()).count();
+        let mut votes: Vec<usize> = self.by_server().into_values().map(votes).collect();
+        votes.sort_unstable();
+        let lost = votes.iter().rev().scan(0, |lost, votes| {
+            *lost += votes;
+            Some(*lost)
+        });
+        Some(lost.take_while(|lost| *lost <= spare).count())
+    }
+
+    /// The [warnings](MasterState::warnings) of all masters, each with its address, and the slots to move where a
+    /// cluster node has several votes. The wording may change.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for master in &self.masters {
+            let own = master.warnings.iter();
+            warnings.extend(own.map(|warning| format!("{}: {warning}", master.address)));
+        }
+        for (server, masters) in self.by_server() {
+            let slots: Vec<_> = masters
+                .iter()
+                .filter_map(|master| Some(format!("slot {}", master.slot?)))
+                .collect();
+            if slots.len() > 1 {
+                let (votes, extra) = (slots.len(), slots[1..].join(" and "));
+                warnings.push(format!("{server} has {votes} votes, which fail together: move {extra}, so that each voter slot has its own shard"));
+            }
+        }
+        warnings
+    }
+
+    fn by_server(&self) -> BTreeMap<&str, Vec<&MasterState>> {
+        let mut servers: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for master in &self.masters {
+            let server = master.server.as_deref().unwrap_or(&master.address);
+            servers.entry(server).or_default().push(master);
+        }
+        servers
     }
 }
 
@@ -127,12 +201,21 @@ impl fmt::Display for MasterStates {
                 .collect();
             writeln!(f, "{}", line.trim_end())?;
         }
+        for warning in self.warnings() {
+            writeln!(f, "warning: {warning}")?;
+        }
         write!(
             f,
             "{} of {} masters vote, {} must",
             self.voting(),
             self.masters.len(),
             self.needed
-        )
+        )?;
+        match self.tolerance() {
+            None => Ok(()),
+            Some(0) => write!(f, "; no server may fail"),
+            Some(1) => write!(f, "; 1 more server may fail"),
+            Some(servers) => write!(f, "; {servers} more servers may fail"),
+        }
     }
 }

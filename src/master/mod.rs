@@ -27,8 +27,8 @@ use crate::core::{Moment, Takeover, Ttl};
 use crate::master::token::ProcessName;
 
 pub(crate) use self::eligibility::Eligibility;
-pub use self::redis::InvalidUrl;
-pub(crate) use self::redis::{RedisClient, Route, Timeouts};
+pub(crate) use self::redis::{CredentialSources, Network, RedisClient, Route, Timeouts, TlsFiles};
+pub use self::redis::{Credentials, CredentialsRequest, InvalidUrl};
 pub(crate) use command::{Action, Ask, Command, ForServer, LOOK};
 pub use fault::Fault;
 pub(crate) use fault::in_millis;

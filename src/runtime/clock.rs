@@ -29,6 +29,8 @@ impl Clock {
 
 #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
 fn since_boot() -> Duration {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
     use rustix::time::{ClockId, clock_gettime};
 
     #[cfg(not(target_vendor = "apple"))]
@@ -37,7 +39,14 @@ fn since_boot() -> Duration {
     const COUNTS_SLEEP: ClockId = ClockId::Monotonic;
 
     let time = clock_gettime(COUNTS_SLEEP);
-    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+    let time = Duration::new(time.tv_sec as u64, time.tv_nsec as u32);
+    if cfg!(target_vendor = "apple") {
+        // Apple derives this clock from the wall clock, and it can step back by microseconds. An expired lease must stay expired.
+        static LATEST: AtomicU64 = AtomicU64::new(0);
+        let latest = LATEST.fetch_max(time.as_nanos() as u64, Ordering::Relaxed);
+        return time.max(Duration::from_nanos(latest));
+    }
+    time
 }
 
 #[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]

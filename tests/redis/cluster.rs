@@ -2,12 +2,12 @@
 
 use crate::support;
 
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::admitted::admitted;
 use crate::sentinel::{Failure, Last, works};
-use redquorum::{Fault, Inspection, Redlock, Wait};
+use redquorum::{Inspection, LockError, Redlock, Wait};
 use support::inspect;
 use support::server::Server;
 use support::shards::Shards;
@@ -188,11 +188,12 @@ async fn a_node_that_can_t_be_reached_where_the_cluster_says_is_named() {
     let mut slots = redis::cmd("CLUSTER");
     slots.arg("ADDSLOTSRANGE").arg(0).arg(16_383);
     inspect::ask::<()>(&shards.nodes[0].url(), &slots).await;
-    let refused = redlock(&shards).lock("a").wait(SECOND).await.unwrap_err();
-    assert!(
-        refused.to_string().contains("found at 127.0.0.1:1: "),
-        "{refused}"
-    );
+    let redlock = redlock(&shards);
+    eventually("the announced address is named", 20 * SECOND, async || {
+        let refused = redlock.lock("a").try_once().await.unwrap_err();
+        refused.to_string().contains("found at 127.0.0.1:1: ")
+    })
+    .await;
 }
 
 /// Moves a slot with all its keys, as the tool does.
@@ -256,23 +257,32 @@ async fn a_lock_is_kept_while_its_slots_move() {
 }
 
 #[tokio::test]
-async fn s14_a_cluster_of_one_shard_is_one_vote() {
+async fn s14_voter_slots_on_one_node_all_vote_and_the_slots_to_move_are_named() {
     let shards = Shards::start(1, 0).await;
-    let redlock = redlock(&shards);
-    eventually("all are connected", 5 * SECOND, async || {
-        let states = redlock.masters().await;
-        states.masters().iter().all(|master| master.connected)
-    })
-    .await;
-    let states = redlock.masters().await;
-    assert_eq!(states.voting(), 1, "{states}");
-    let same = |fault: &Option<Fault>| matches!(fault, Some(Fault::SameServer { .. }));
-    let faults = states.masters().iter().filter(|master| same(&master.fault));
-    let named: HashSet<_> = faults.map(|master| master.address.clone()).collect();
-    assert_eq!(named.len(), 2, "{states}");
-    let refused = redlock.lock("a").try_once().await.unwrap_err();
-    assert!(
-        refused.to_string().contains("the same server as"),
-        "{refused}"
-    );
+    for voters in [1, 2, 3, 64] {
+        let builder = support::builder()
+            .cluster(shards.urls(), voters)
+            .master_timeout(5 * SECOND);
+        let here = admitted(builder.clone()).await;
+        let lock = here.lock(voters.to_string()).await.unwrap();
+        let refused = admitted(builder)
+            .await
+            .lock(voters.to_string())
+            .try_once()
+            .await
+            .unwrap_err();
+        assert!(matches!(refused, LockError::Taken { .. }), "{refused}");
+        lock.release().await.unwrap();
+        let states = here.masters().await;
+        assert_eq!(states.tolerance(), Some(0), "{states}");
+        assert_eq!(states.warnings().len(), usize::from(voters > 1));
+        assert_eq!(
+            states
+                .to_string()
+                .contains("move slot 8192 and slot 13653,"),
+            voters == 3
+        );
+    }
+    // A node that has all slots also works as an independent master.
+    admitted(support::builder().masters(shards.urls())).await;
 }

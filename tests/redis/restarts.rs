@@ -230,7 +230,10 @@ async fn s20_a_late_reclaim_does_not_outlive_the_release() {
         proxy.requests_waiting() > 0
     })
     .await;
-    until_all_vote(&redlock).await;
+    eventually("this runtime is connected again", SOON, async || {
+        redlock.inspect("a").await == redquorum::Inspection::Free
+    })
+    .await;
     let sets = fleet[0].commandstats("set").await;
     assert_eq!(lock.release().await.unwrap().removed, 0);
     proxy.release_held();

@@ -274,7 +274,7 @@ impl Worker {
     }
 
     async fn look_at_masters(&mut self) {
-        let limit = self.world.setting.connect_timeout + SLACK;
+        let limit = self.world.setting.connect_timeout * 6 + SLACK;
         let redlock = self.redlock.clone();
         let states = self.in_time("masters", limit, redlock.masters()).await;
         self.tell(format_args!("{} masters vote", states.voting()));

@@ -149,6 +149,8 @@ impl World {
     fn observe(&self, master: usize, client: i64, words: &[Vec<u8>], reply: &Reply) -> Kind {
         let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
         match &*words {
+            // The probe of a health check.
+            [b"SET", _, _, b"XX"] => {}
             [b"SET", key, token, ..] => {
                 self.observe_take(master, client, key, token, reply);
                 return Kind::Take;

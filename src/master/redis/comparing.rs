@@ -2,7 +2,7 @@
 
 use ::redis::{Cmd, RedisResult, cmd};
 
-use super::protocol::{allowed, ask};
+use super::probe;
 use super::route::Connection;
 use crate::master::{Action, Command};
 
@@ -18,14 +18,15 @@ pub(super) enum Comparing {
 impl Comparing {
     /// Tries what the server offers, on a key that no lock has.
     pub(super) async fn find(connection: &Connection, prefix: &[u8]) -> RedisResult<Option<Self>> {
-        let key = [prefix, b"{none}:since"].concat();
-        for comparing in [Self::DelIfEq, Self::DelEx] {
-            let delete = comparing.delete(&key, "none");
-            if allowed(ask(connection.clone(), &delete).await)?.is_some() {
-                return Ok(Some(comparing));
-            }
-        }
-        Ok(None)
+        let key = probe::key(prefix);
+        let offers = |comparing: Self| connection.ask_optional(comparing.delete(&key, "none"));
+        Ok(
+            match tokio::try_join!(offers(Self::DelIfEq), offers(Self::DelEx))? {
+                (Some(_), _) => Some(Self::DelIfEq),
+                (_, Some(_)) => Some(Self::DelEx),
+                _ => None,
+            },
+        )
     }
 
     /// Deletes the key if this is its value.

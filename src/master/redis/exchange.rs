@@ -11,7 +11,7 @@ use crate::core::Moment;
 impl Session {
     /// Sends these commands in order, and passes on the replies.
     pub(super) async fn exchange(&self, commands: Vec<Queued>) {
-        let mut refused = self.send(commands, !self.knows_scripts).await;
+        let mut refused = self.send(commands, !self.capabilities.knows_scripts).await;
         while !refused.is_empty() {
             // Boxed, to keep the future of the common path small.
             refused = Box::pin(self.send_again(refused)).await;

@@ -9,17 +9,25 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Timeouts;
-use super::route::Route;
+use super::route::{Dialer, Discovery, Route};
 use super::server_info::ServerRecord;
 use super::session::{Queued, Session};
 use crate::core::{Age, Moment, Takeover};
 use crate::master::{Caller, Command, Fault, Origin, ReplyTo, UnconfirmedReleases};
 use crate::runtime::mutex::lock;
 
+/// A silent connection is given up after this many command time-outs, at least
+/// a second.
+const PATIENCE: u32 = 20;
+const LEAST_PATIENCE: Duration = Duration::from_secs(1);
+
 /// What is known of the connection to one master, and the commands for it. The supervisor alone changes the
 /// state; everybody reads it.
 pub(super) struct Link {
     pub(super) route: Route,
+    pub(super) dialer: Arc<Dialer>,
+    /// Finds the master, if it can move.
+    pub(super) discovery: Option<Arc<Discovery>>,
     pub(super) timeouts: Timeouts,
     pub(super) record: Arc<ServerRecord>,
     pub(super) unconfirmed: UnconfirmedReleases,
@@ -74,7 +82,7 @@ pub(super) enum State {
         since: Instant,
     },
     /// There is no connection.
-    Down { cause: Arc<str> },
+    Down { fault: Fault },
 }
 
 impl State {
@@ -90,9 +98,7 @@ impl State {
             State::Silent { since, .. } => Fault::Silent {
                 since: since.elapsed(),
             },
-            State::Down { cause } => Fault::Unreachable {
-                cause: cause.clone(),
-            },
+            State::Down { fault } => fault.clone(),
         }
     }
 }
@@ -100,14 +106,17 @@ impl State {
 impl Link {
     pub(super) fn new(
         route: Route,
-        timeouts: Timeouts,
+        dialer: Arc<Dialer>,
+        discovery: Option<Arc<Discovery>>,
         record: Arc<ServerRecord>,
         caller: Caller,
     ) -> Self {
         Self {
             record,
             route,
-            timeouts,
+            timeouts: dialer.timeouts,
+            dialer,
+            discovery,
             unconfirmed: UnconfirmedReleases::default(),
             caller,
             owed: Notify::new(),
@@ -166,7 +175,19 @@ impl Link {
             }
         };
         // Whoever connects says why there is none when its time is over.
-        let _ = timeout(self.timeouts.connect + self.timeouts.command, decided).await;
+        let limit = self
+            .timeouts
+            .provider()
+            .saturating_add(self.timeouts.connect);
+        let _ = timeout(limit, decided).await;
+    }
+
+    /// How long a silent connection is waited for.
+    pub(super) fn patience(&self) -> Duration {
+        self.timeouts
+            .command
+            .saturating_mul(PATIENCE)
+            .max(LEAST_PATIENCE)
     }
 
     /// Queues a command, unless the master has no vote, or can't be reached.
@@ -234,7 +255,7 @@ impl Link {
 
     fn record_takeover(&self, session: &Session) {
         let (age, now) = (session.status.age, self.record.eligibility.clock.now());
-        let Some(mut takeover) = self.record.eligibility.quarantine.takeover(age, now) else {
+        let Some(mut takeover) = session.status.eligibility.quarantine.takeover(age, now) else {
             return;
         };
         let mut server = lock(&self.server);
@@ -266,13 +287,14 @@ impl Link {
 
     /// The connection is lost, or could not be made, for this reason. While it is made anew at once, commands
     /// wait for it.
-    pub(super) fn lose(&self, cause: Arc<str>, is_made_anew_at_once: bool) {
-        *lock(&self.last_error) = Some(cause.clone());
+    pub(super) fn lose(&self, fault: Fault, is_made_anew_at_once: bool) {
+        *lock(&self.last_error) = Some(fault.cause());
         if is_made_anew_at_once {
             self.set(State::Connecting);
         } else {
-            self.set(State::Down { cause });
-            let fault = self.state().fault();
+            self.set(State::Down {
+                fault: fault.clone(),
+            });
             let queued = mem::take(&mut lock(&self.line).queue);
             for mut queued in queued {
                 queued.reply.refuse(fault.clone());

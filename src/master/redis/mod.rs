@@ -5,22 +5,32 @@
 //! |---|---|
 //! | `mod.rs` | the master as the rest sees it |
 //! | `url.rs` | masters from URLs and from the caller's own clients |
-//! | `route/` | the way to a master, and where one of sentinels or of a cluster is just now (`finder.rs`) |
-//! | `handshake.rs` | a connection is made: subscribed, its scripts loaded, the lost one before closed |
+//! | `network.rs` | builds the masters of one `Redlock` |
+//! | `route/` | discovery, TLS, credentials: everything up to an authenticated connection |
+//! | `handshake.rs`, `capabilities.rs` | making a connection ready for commands; what its server can do |
 //! | `server_info/` | what a server tells of itself before its first vote, and since when it has its data (`mark.rs`) |
 //! | `link.rs` | what is known of the connection, and the queue of commands for it |
 //! | `supervisor.rs` | the task that connects, notices loss and silence, and repeats unconfirmed releases |
+//! | `upkeep.rs` | periodic checks of an open connection, and the renewal of its login |
+//! | `health.rs`, `probe.rs` | whether a lock could be acquired there |
+//! | `refusal.rs`, `notices.rs` | what a server's errors mean; what is logged about a master |
 //! | `sender.rs` | the task that sends what is queued |
 //! | `session.rs`, `exchange.rs` | one connection; one pipeline of commands over it |
 //! | `comparing.rs` | the commands of new servers that do what scripts do on others |
 //! | `protocol.rs`, `script.rs` | commands, answers and scripts as they go over the wire |
 //! | `words.rs` | what servers say, made fit to be read |
 
+mod capabilities;
 mod comparing;
 mod exchange;
 mod handshake;
+mod health;
 mod link;
+mod network;
+mod notices;
+mod probe;
 mod protocol;
+mod refusal;
 mod route;
 mod script;
 mod sender;
@@ -28,7 +38,7 @@ mod server_info;
 mod session;
 mod supervisor;
 mod survey;
-mod topology;
+mod upkeep;
 mod url;
 mod words;
 
@@ -37,18 +47,18 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::redis::cmd;
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use self::link::{Link, State};
-use self::session::Session;
 use super::{Command, Fault, Inspecting, Master, MasterState, Origin, ReplyTo, UnconfirmedRelease};
 use crate::core::{Moment, Takeover, Ttl};
 use crate::master::survey::{Survey, Surveying};
 
+pub(crate) use self::network::Network;
 pub(crate) use self::protocol::wire;
-pub(crate) use self::route::Route;
+pub(crate) use self::route::{CredentialSources, Route, TlsFiles};
+pub use self::route::{Credentials, CredentialsRequest};
 pub use self::url::InvalidUrl;
 pub(crate) use ::redis::{Client as RedisClient, Cmd};
 
@@ -57,8 +67,15 @@ pub(crate) use ::redis::{Client as RedisClient, Cmd};
 pub(crate) struct Timeouts {
     /// For one command.
     pub(crate) command: Duration,
-    /// For a connection, from the first packet to its admission.
+    /// For each step of setting up a connection.
     pub(crate) connect: Duration,
+}
+
+impl Timeouts {
+    /// For a credentials provider, which may need several connections of its own.
+    fn provider(self) -> Duration {
+        self.connect.saturating_mul(5)
+    }
 }
 
 pub(crate) struct RedisMaster {
@@ -72,60 +89,6 @@ impl RedisMaster {
         Self {
             supervisor: supervisor::start(&link),
             link,
-        }
-    }
-
-    async fn look_at(&self, ttl: Ttl) -> MasterState {
-        let link = &self.link;
-        link.decided().await;
-        let state = match link.session() {
-            Ok(session) => self.ping(&session, ttl).await,
-            Err(fault) => MasterState {
-                connected: matches!(fault, Fault::Silent { .. }),
-                ..MasterState::unconnected(link.route.address().clone(), fault)
-            },
-        };
-        MasterState {
-            last_error: link.last_error(),
-            ..state
-        }
-    }
-
-    async fn ping(&self, session: &Session, ttl: Ttl) -> MasterState {
-        let eligibility = &self.link.record.eligibility;
-        let status = &session.status;
-        let limit = self.link.timeouts.command;
-        let asked = Instant::now();
-        let answer = timeout(
-            limit,
-            protocol::ask(session.connection.clone(), &cmd("PING")),
-        )
-        .await;
-        let latency = asked.elapsed();
-        let now = eligibility.clock.now();
-        let quarantined = || eligibility.quarantined(ttl, status.age, now);
-        let fault = match answer {
-            Err(_) => {
-                session.silent.notify_one();
-                Some(Fault::TimedOut { after: latency })
-            }
-            Ok(Err(error)) if !protocol::is_answer(&error) => {
-                session.give_up();
-                Some(Fault::Broken {
-                    cause: protocol::describe(&error).into(),
-                })
-            }
-            Ok(_) => status.barred.clone().or_else(quarantined),
-        };
-        let is_broken = matches!(fault, Some(Fault::Broken { .. }));
-        let has_answered = !is_broken && !matches!(fault, Some(Fault::TimedOut { .. }));
-        MasterState {
-            address: self.link.route.address().clone(),
-            connected: !is_broken,
-            age: Some(status.age.at(now)),
-            latency: has_answered.then_some(latency),
-            fault,
-            last_error: None,
         }
     }
 }
@@ -168,7 +131,7 @@ impl Master for RedisMaster {
 
     fn tracks(&self) -> bool {
         let session = self.link.session();
-        session.is_ok_and(|session| session.status.barred.is_none() && session.tracks)
+        session.is_ok_and(|session| session.status.barred.is_none() && session.capabilities.tracks)
     }
 
     fn queue_server(&self) -> Option<u64> {
@@ -182,14 +145,14 @@ impl Master for RedisMaster {
     }
 
     fn state(&self, ttl: Ttl) -> Pin<Box<dyn Future<Output = MasterState> + Send + '_>> {
-        Box::pin(self.look_at(ttl))
+        Box::pin(health::check(&self.link, ttl))
     }
 
     fn inspect<'a>(&'a self, keys: &'a [Arc<[u8]>], ttl: Ttl, limit: Duration) -> Inspecting<'a> {
         Box::pin(async move {
             self.link.decided().await;
             let session = self.link.session()?;
-            let eligibility = &self.link.record.eligibility;
+            let eligibility = &session.status.eligibility;
             let quarantined =
                 eligibility.quarantined(ttl, session.status.age, eligibility.clock.now());
             match session.status.barred.clone().or(quarantined) {

@@ -95,7 +95,9 @@ pub(super) fn is_refused(answer: &RedisResult<Value>) -> bool {
 /// Whether the user may not run the script. What is forbidden inside of it has no code of its own.
 pub(super) fn is_not_allowed(answer: &RedisResult<Value>) -> bool {
     let is_said_in = |code: &str, detail: Option<&str>| {
-        code == "NOPERM" || detail.is_some_and(|text| text.starts_with("The user executing"))
+        // Redis 6 and 7.0; later versions and Valkey.
+        let signs = ["The user executing", "ACL failure in script"];
+        code == "NOPERM" || detail.is_some_and(|text| signs.iter().any(|sign| text.contains(sign)))
     };
     match answer {
         Ok(Value::ServerError(error)) => is_said_in(error.code(), error.details()),

@@ -9,11 +9,11 @@ use ::redis::{Cmd, RedisResult, Value, cmd};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::comparing::Comparing;
-use super::protocol;
-use super::route::Connection;
+use super::capabilities::Capabilities;
+use super::route::{Connection, Endpoint};
 use super::server_info::{ServerRecord, ServerStatus};
-use crate::core::Moment;
+use super::{protocol, refusal};
+use crate::core::{Moment, Ttl};
 use crate::master::{Action, Command, Fault, ForServer, Reply, ReplyTo};
 use crate::runtime::mutex::lock;
 
@@ -22,8 +22,8 @@ use crate::runtime::mutex::lock;
 /// server 41 µs, as much as seven locks: for a thousand clients it is 0.8 % of a core.
 pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
-/// By how much a look may come late.
-const LATE: Duration = Duration::from_secs(1);
+/// How long a master that can move keeps its vote after it was last confirmed. The overlap of a failover relies on this.
+const CONFIRMED_FOR: Duration = Duration::from_secs(6);
 
 /// What a busy machine may add to any round trip.
 const BUSY: Duration = Duration::from_millis(10);
@@ -41,28 +41,21 @@ pub(super) struct Queued {
 pub(super) struct Session {
     pub(super) record: Arc<ServerRecord>,
     pub(super) connection: Connection,
-    /// What the server has to delete a lock without a script.
-    pub(super) comparing: Option<Comparing>,
-    pub(super) takes_scripts: bool,
-    /// The server has the scripts that are called by their hashes. Otherwise they are always sent in full.
-    pub(super) knows_scripts: bool,
-    /// The server has lost these scripts.
+    pub(super) endpoint: Endpoint,
+    pub(super) capabilities: Capabilities,
+    /// The server has lost the scripts that are called by hash.
     pub(super) has_lost_scripts: AtomicBool,
+    /// The ACL has refused a command inside a queue script, which the handshake can't foresee.
+    pub(super) is_queue_denied: AtomicBool,
+    pub(super) troubles: Mutex<Troubles>,
     /// What is before all keys on the server.
     pub(super) tag: Option<Arc<str>>,
-    /// Where the server is.
-    pub(super) place: String,
     /// When the server was last found to be the master, if another one may take its place elsewhere.
     pub(super) confirmed: Option<Mutex<Moment>>,
     /// Whether the server has a vote.
     pub(super) status: ServerStatus,
     /// A number for the server, the same to all its clients.
     pub(super) server: u64,
-    /// The server tells of changes of the keys that were checked.
-    pub(super) tracks: bool,
-    /// The server can wake this process from the queues of locks. Old servers can't, and an ACL or a proxy
-    /// may forbid it.
-    pub(super) wakes: AtomicBool,
     /// How long the server takes to answer, in microseconds.
     pub(super) round_trip: AtomicU64,
     /// A command was found broken off, or the server is no master any more. The supervisor hears of that.
@@ -70,6 +63,15 @@ pub(super) struct Session {
     pub(super) broken: Notify,
     /// A command went unanswered for the whole time-out.
     pub(super) silent: Notify,
+}
+
+/// What is wrong on a connection that stays open.
+#[derive(Default)]
+pub(super) struct Troubles {
+    /// Why the server refused a write. Commands are still sent, so it votes again as soon as it recovers.
+    pub(super) writes: Option<Fault>,
+    /// Why the login could not be renewed.
+    pub(super) renewal: Option<Arc<str>>,
 }
 
 impl Session {
@@ -80,25 +82,19 @@ impl Session {
     }
 
     pub(super) fn wakes(&self) -> bool {
-        self.wakes.load(Ordering::Relaxed)
+        self.capabilities.wakes && !self.is_queue_denied.load(Ordering::Relaxed)
     }
 
     /// Measures how long the server takes to answer. If that was longer than usual it is measured again, since
     /// the server may have been stopped.
     pub(super) async fn measure(&self) -> RedisResult<()> {
-        let mut took = self.ping().await?;
+        let mut took = ping(&self.connection).await?;
         if took > self.usual_limit() {
-            took = self.ping().await?;
+            took = ping(&self.connection).await?;
         }
         let micros = took.as_micros() as u64;
         self.round_trip.store(micros, Ordering::Relaxed);
         Ok(())
-    }
-
-    async fn ping(&self) -> RedisResult<Duration> {
-        let asked = Instant::now();
-        protocol::allowed(protocol::ask(self.connection.clone(), &cmd("PING")).await)?;
-        Ok(asked.elapsed())
     }
 
     /// How long an answer takes at the most, as a rule.
@@ -124,7 +120,7 @@ impl Session {
     /// server was stopped for some time, the server may not know that either.
     pub(super) fn is_outdated(&self, now: Moment) -> bool {
         let confirmed = self.confirmed.as_ref();
-        confirmed.is_some_and(|confirmed| now.since(*lock(confirmed)) > LOOK_AGAIN + LATE)
+        confirmed.is_some_and(|confirmed| now.since(*lock(confirmed)) > CONFIRMED_FOR)
     }
 
     /// Why the server is not asked for that, if it is not: it has no vote (S13, S14).
@@ -141,7 +137,7 @@ impl Session {
         if action.counts() && self.status.generation.is_none() {
             return Some(Fault::NoGeneration);
         }
-        if !self.takes_scripts
+        if !self.capabilities.takes_scripts
             && let Action::Extend { ttl, taken } = action
             && ttl > taken
         {
@@ -149,8 +145,32 @@ impl Session {
                 cause: "without scripts, it can't extend a lock to more than its first TTL".into(),
             });
         }
-        let eligibility = &self.record.eligibility;
+        let eligibility = &self.status.eligibility;
         eligibility.refusal(action, self.status.age, now)
+    }
+
+    /// Why the server would not grant a free lock with this TTL, as far as is known without asking.
+    pub(super) fn vote_fault(&self, ttl: Ttl, now: Moment) -> Option<Fault> {
+        let refused = lock(&self.troubles).writes.clone();
+        self.refusal(Action::Take(ttl), now).or(refused)
+    }
+
+    /// The same for the default TTL. Any shorter TTL has the same quarantine.
+    pub(super) fn default_vote_fault(&self) -> Option<Fault> {
+        let shortest = Ttl::new(Duration::from_millis(1)).expect("a valid TTL");
+        self.vote_fault(shortest, self.record.eligibility.clock.now())
+    }
+
+    /// Acts on an error that is about the server rather than one command.
+    pub(super) fn note_refusal(&self, cause: &str) {
+        if let Some(target) = refusal::moved_to(cause) {
+            self.record.redirected(self.status.age, target);
+        }
+        if refusal::is_by_no_master(cause) || cause.starts_with("NOAUTH") {
+            self.give_up();
+        } else if let Some(fault) = refusal::unusable(cause) {
+            lock(&self.troubles).writes = Some(fault);
+        }
     }
 
     /// Makes it the command that this server alone is sent.
@@ -180,8 +200,8 @@ impl Session {
     /// The command without a script, where the server has one for it. A release takes Valkey 9 0.6 µs then,
     /// and 4.2 by a script.
     fn without_script(&self, command: &Command) -> Option<Cmd> {
-        let is_needed = !self.takes_scripts || command.action == Action::Release;
-        let comparing = self.comparing.filter(|_| is_needed);
+        let is_needed = !self.capabilities.takes_scripts || command.action == Action::Release;
+        let comparing = self.capabilities.comparing.filter(|_| is_needed);
         comparing?.without_script(command)
     }
 
@@ -196,6 +216,12 @@ impl Session {
         if !protocol::is_refused(answer) {
             return None;
         }
+        if protocol::is_not_allowed(answer)
+            && let Err(error) = answer.clone().and_then(Value::extract_error)
+        {
+            let warning = format!("its ACL lacks a permission: {}", protocol::describe(&error));
+            self.record.notices.warn("permissions", &warning);
+        }
         if !in_full && protocol::is_no_script(answer) && command.action.is_called_by_hash() {
             self.has_lost_scripts.store(true, Ordering::Relaxed);
             return Some(command.clone());
@@ -205,7 +231,8 @@ impl Session {
         };
         // Something is wrong with the queue.
         if protocol::is_not_allowed(answer) {
-            self.wakes.store(false, Ordering::Relaxed);
+            self.is_queue_denied.store(true, Ordering::Relaxed);
+            self.record.notices.say_it_does_not_wake();
         }
         Some(command.without_queue())
     }
@@ -217,10 +244,12 @@ impl Session {
         asked: Moment,
     ) -> Reply {
         let reply = protocol::read(command, answer);
-        if matches!(reply, Err(Fault::Broken { .. })) || is_by_no_master(&reply) {
-            self.give_up();
+        match &reply {
+            Err(Fault::Broken { .. }) => self.give_up(),
+            Err(Fault::Rejected { cause }) => self.note_refusal(cause),
+            _ => {}
         }
-        let eligibility = &self.record.eligibility;
+        let eligibility = &self.status.eligibility;
         eligibility.weigh(command.action, reply, self.status.age, asked)
     }
 
@@ -229,20 +258,16 @@ impl Session {
     pub(super) fn is_tracked(&self, command: &Command) -> bool {
         let is_wished = match command.action {
             Action::Check => true,
-            Action::Extend { .. } => self.takes_scripts && !command.token.is_shared(),
+            Action::Extend { .. } => self.capabilities.takes_scripts && !command.token.is_shared(),
             _ => false,
         };
-        self.tracks && is_wished
+        self.capabilities.tracks && is_wished
     }
 }
 
-/// A master has become a replica since it was admitted, or the slot has moved to another node of the cluster: the next
-/// connection finds out (S13, S14).
-fn is_by_no_master(reply: &Reply) -> bool {
-    let says = |cause: &str| {
-        ["READONLY", "MOVED"]
-            .iter()
-            .any(|sign| cause.contains(sign))
-    };
-    matches!(reply, Err(Fault::Rejected { cause }) if says(cause))
+/// Measures one round trip. A refusal is an answer too.
+pub(super) async fn ping(connection: &Connection) -> RedisResult<Duration> {
+    let asked = Instant::now();
+    protocol::allowed(connection.ask(cmd("PING")).await)?;
+    Ok(asked.elapsed())
 }

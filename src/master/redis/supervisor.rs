@@ -12,19 +12,17 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::handshake::{self, Pushes};
+use super::handshake::{self, Opened};
 use super::link::{Link, State};
-use super::session::{LOOK_AGAIN, Queued, Session};
-use super::{protocol, sender, server_info};
+use super::notices::VoteLog;
+use super::route::Pushes;
+use super::sender;
+use super::session::{Queued, Session};
+use super::upkeep::{self, SILENT};
 use crate::core::{Backoff, Ttl};
 use crate::master::token::Token;
 use crate::master::{Action, Command, Fault, Inbox, Origin, ReplyTo, UnconfirmedRelease};
 use crate::runtime::random;
-
-/// A silent connection is given up after this many command time-outs, at least
-/// a second.
-const PATIENCE: u32 = 20;
-const LEAST_PATIENCE: Duration = Duration::from_secs(1);
 
 /// How often unconfirmed releases are repeated on a connection that stands: the server was slow, or
 /// rejected them.
@@ -45,9 +43,6 @@ const LAST_FAILURES: u32 = 6;
 /// A connection that stood for less than this counts as a failed attempt.
 const STABLE: Duration = Duration::from_secs(1);
 
-/// Why a connection to a server that hangs is given up.
-const SILENT: &str = "it was silent for too long";
-
 /// Has the link looked after until nobody uses the master any more.
 pub(super) fn start(link: &Arc<Link>) -> AbortHandle {
     let link = link.clone();
@@ -56,7 +51,10 @@ pub(super) fn start(link: &Arc<Link>) -> AbortHandle {
         while let Err(ended) = tokio::spawn(run(link.clone())).await {
             tracing::error!(master = %link.route.address(), %ended, "the task that keeps the connection");
             let cause = "a panic ended the task that kept the connection; its message says why";
-            link.lose(cause.into(), false);
+            link.lose(Fault::unreachable(cause), false);
+            if link.closed.is_cancelled() {
+                return;
+            }
             sleep(LONGEST_RECONNECT).await;
         }
     });
@@ -66,24 +64,28 @@ pub(super) fn start(link: &Arc<Link>) -> AbortHandle {
 async fn run(link: Arc<Link>) {
     // Since a connection was lost that had stood for a while.
     let mut attempts = 0;
+    let mut log = link.record.notices.vote_log();
     loop {
         attempts += 1;
-        let cause = match open(&link).await {
-            Ok((session, pushes)) => {
+        let fault = match Box::pin(handshake::open(&link)).await {
+            Ok(opened) => {
                 tracing::debug!(master = %link.route.address(), "connected");
                 let began = Instant::now();
-                let cause = attend(&link, &session, pushes).await;
+                let cause = attend(&link, opened, &mut log).await;
                 // Nobody should wait for a server that hangs.
                 if began.elapsed() >= STABLE && cause != SILENT {
                     attempts = 0;
                 }
-                cause.to_owned()
+                Fault::unreachable(cause)
             }
-            Err(cause) => cause,
+            Err(fault) => fault,
         };
-        tracing::debug!(master = %link.route.address(), cause, "no connection");
+        tracing::debug!(master = %link.route.address(), cause = &*fault.cause(), "no connection");
         let is_made_anew_at_once = attempts == 0;
-        link.lose(cause.into(), is_made_anew_at_once);
+        if !is_made_anew_at_once && !link.closed.is_cancelled() {
+            log.report(Some(&fault));
+        }
+        link.lose(fault, is_made_anew_at_once);
         let pause = match is_made_anew_at_once {
             true => Duration::ZERO,
             false => pause(attempts - 1),
@@ -97,18 +99,6 @@ async fn run(link: Arc<Link>) {
             return;
         }
     }
-}
-
-async fn open(link: &Link) -> Result<(Arc<Session>, Pushes), String> {
-    let cause = match timeout(link.timeouts.connect, handshake::open(link)).await {
-        Ok(Ok(opened)) => return Ok(opened),
-        Ok(Err(error)) => protocol::describe(&error),
-        Err(_) => format!("no connection within {:?}", link.timeouts.connect),
-    };
-    Err(match link.route.found() {
-        Some(place) => format!("found at {place}: {cause}"),
-        None => cause,
-    })
 }
 
 /// Waits until nobody uses the master any more, and no release is owed to it. It looks once: `attend` calls it again after
@@ -128,14 +118,21 @@ fn pause(failures: u32) -> Duration {
 }
 
 /// Looks after a connection that stands; returns what ended it.
-async fn attend(link: &Arc<Link>, session: &Arc<Session>, mut pushes: Pushes) -> &'static str {
+async fn attend(link: &Arc<Link>, opened: Opened, log: &mut VoteLog<'_>) -> &'static str {
+    let Opened {
+        ref session,
+        mut pushes,
+        login,
+    } = opened;
+    let mut report_vote = || log.report(session.default_vote_fault().as_ref());
+    report_vote();
     repeat_releases(link, session).await;
     link.come_up(session);
     let sender = sender::run(link.clone(), session.clone());
     let mut sender = AbortOnDropHandle::new(tokio::spawn(sender));
     link.caller.listener.all_changed();
     let mut repeat = pin!(sleep(REPEAT));
-    let mut outdated = pin!(outdated(link, session));
+    let mut upkeep = pin!(upkeep::run(link, session, login));
     loop {
         tokio::select! {
             biased;
@@ -143,11 +140,12 @@ async fn attend(link: &Arc<Link>, session: &Arc<Session>, mut pushes: Pushes) ->
             () = session.broken.notified() => return "the connection broke",
             _ = &mut sender => return "the task that sends has ended",
             () = unused(link) => return "nobody uses it any more",
-            cause = &mut outdated => return cause,
+            cause = &mut upkeep => return cause,
             () = session.silent.notified() => {
                 tokio::select! {
                     biased;
                     () = hear_pushes(link, session, &mut pushes) => return "the server closed the connection",
+                    cause = &mut upkeep => return cause,
                     answer = answers_again(link, session) => if let Err(cause) = answer {
                         return cause;
                     },
@@ -156,36 +154,9 @@ async fn attend(link: &Arc<Link>, session: &Arc<Session>, mut pushes: Pushes) ->
             () = link.owed.notified() => repeat_releases(link, session).await,
             () = &mut repeat => {
                 repeat_releases(link, session).await;
+                report_vote();
                 repeat.set(sleep(REPEAT));
             }
-        }
-    }
-}
-
-/// Waits until what was found of the server when it was admitted may be true no more.
-async fn outdated(link: &Link, session: &Session) -> &'static str {
-    loop {
-        sleep(LOOK_AGAIN).await;
-        if session.status.barred.is_some() {
-            return "it is no master: asked again";
-        }
-        let clock = link.record.eligibility.clock;
-        if session.is_outdated(clock.now()) {
-            return "it has not been seen as the master lately";
-        }
-        let leads_here = timeout(patience(link), link.route.leads_to(&session.place));
-        if !leads_here.await.unwrap_or(false) {
-            return "no majority of sentinels says that it is still the master";
-        }
-        let answer = server_info::generation(session.connection.clone());
-        match timeout(patience(link), answer).await {
-            // A server that is busy with a script doesn't say.
-            Ok(Ok(found)) if found.is_none() || found == session.status.generation => {
-                session.confirm(clock.now());
-            }
-            Ok(Ok(_)) => return "the server or its data are not the same any more",
-            Ok(Err(_)) => return "the connection broke",
-            Err(_) => return SILENT,
         }
     }
 }
@@ -203,6 +174,10 @@ async fn hear_pushes(link: &Link, session: &Session, pushes: &mut Pushes) {
             },
             PushKind::Message => {
                 let (news, key) = handshake::news(&push);
+                // A cluster broadcasts each message, so the connections of the other voters get it too.
+                if !key.starts_with(session.tag.as_deref().unwrap_or_default().as_bytes()) {
+                    continue;
+                }
                 let key = session.without_tag(key);
                 let concerns_somebody = match news {
                     b"free" => link.caller.listener.woken(key),
@@ -228,12 +203,6 @@ fn wake_next(link: &Link, key: &[u8]) {
     link.send_blindly(&command);
 }
 
-/// For how long a silent connection is waited for.
-fn patience(link: &Link) -> Duration {
-    let patience = link.timeouts.command.saturating_mul(PATIENCE);
-    patience.max(LEAST_PATIENCE)
-}
-
 /// Waits until the silent connection answers; the error says why it doesn't.
 async fn answers_again(link: &Link, session: &Arc<Session>) -> Result<(), &'static str> {
     let since = Instant::now();
@@ -241,7 +210,7 @@ async fn answers_again(link: &Link, session: &Arc<Session>) -> Result<(), &'stat
         session: session.clone(),
         since,
     });
-    match timeout(patience(link), session.measure()).await {
+    match timeout(link.patience(), session.measure()).await {
         Err(_) => return Err(SILENT),
         Ok(Err(_)) => return Err("the connection broke"),
         Ok(Ok(())) => {}
@@ -263,7 +232,12 @@ async fn repeat_releases(link: &Link, session: &Session) {
         .filter_map(|release| release.asked_over.as_ref())
         .collect();
     for origin in asked_over {
-        match timeout(patience(link), handshake::kill(session, origin)).await {
+        let kill = handshake::kill(
+            &session.connection,
+            session.status.run_id.as_ref(),
+            Some(origin),
+        );
+        match timeout(link.patience(), kill).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) => return session.give_up(),
             Err(_) => return session.silent.notify_one(),
@@ -276,7 +250,7 @@ async fn repeat_releases(link: &Link, session: &Session) {
             command: release(link, owed),
             reply: ReplyTo::new(&inbox, number),
         });
-        let sent = timeout(patience(link), session.exchange(releases.collect()));
+        let sent = timeout(link.patience(), session.exchange(releases.collect()));
         let is_silent = sent.await.is_err();
         let (first, now) = (are_settled.len(), Instant::now());
         are_settled.resize(first + some.len(), false);

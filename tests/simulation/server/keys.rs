@@ -158,6 +158,9 @@ impl Server {
             Value::Text(_) => self.options.ignores_nx,
             Value::Set(_) => self.options.ignores_nx || self.options.overwrites_sets,
         };
+        if options.if_present && taken.is_none() {
+            return Reply::Nil;
+        }
         if options.if_absent && taken.is_some_and(|entry| !is_ignored(entry)) {
             return Reply::Nil;
         }
@@ -212,6 +215,7 @@ impl Server {
 #[derive(Default)]
 struct SetOptions {
     if_absent: bool,
+    if_present: bool,
     millis: Option<u64>,
 }
 
@@ -222,6 +226,7 @@ impl SetOptions {
         while let Some(word) = words.next() {
             match &*text(word).to_ascii_uppercase() {
                 "NX" => options.if_absent = true,
+                "XX" => options.if_present = true,
                 "PX" => match words.next().map(|millis| number(millis)) {
                     Some(Some(millis)) if millis > 0 => options.millis = Some(millis as u64),
                     Some(Some(_)) => {

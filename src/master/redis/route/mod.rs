@@ -1,203 +1,167 @@
-//! The way to a master, and a connection over it.
+//! How a master is found and connected to.
+//!
+//! | file | job |
+//! |---|---|
+//! | `mod.rs` | a master as configured: at a fixed address, behind sentinels, or a slot of a cluster |
+//! | `discovery.rs`, `node.rs`, `cluster.rs` | where a master that can move is now |
+//! | `dialer.rs`, `endpoint.rs`, `connection.rs` | opening a connection to any server |
+//! | `credentials.rs`, `tls.rs`, `files.rs` | passwords, tokens and certificates |
 
-pub(super) mod finder;
+mod cluster;
+mod connection;
+mod credentials;
+mod dialer;
+mod discovery;
+mod endpoint;
+mod files;
+mod node;
+mod tls;
 
-use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
 
-use ::redis::aio::MultiplexedConnection;
-use ::redis::{AsyncConnectionConfig, Client, ConnectionAddr, ConnectionInfo, RedisResult};
+use ::redis::{Client, ConnectionAddr};
 
-use self::finder::Finder;
-use crate::runtime::mutex::lock;
-#[cfg(feature = "testing")]
-use crate::runtime::simulation::Connector;
+pub(super) use self::connection::Connection;
+pub(crate) use self::credentials::CredentialSources;
+pub(super) use self::credentials::Login;
+pub use self::credentials::{Credentials, CredentialsRequest};
+pub(super) use self::dialer::{Dialer, Pushes};
+pub(super) use self::discovery::Discovery;
+use self::discovery::Group;
+pub(super) use self::endpoint::Endpoint;
+pub(crate) use self::tls::TlsFiles;
+use super::InvalidUrl;
 
-/// How a master is reached.
+/// A master as configured.
 #[derive(Clone)]
 pub(crate) struct Route {
-    client: Box<Client>,
+    pub(super) endpoint: Box<Endpoint>,
     /// What the master is called: the same for all ways to write one host.
     address: Arc<str>,
-    /// Who knows where the master is, if it moves.
-    finder: Option<Arc<Finder>>,
-    /// Where it was last, to be named in errors.
-    found: Arc<Mutex<Option<String>>>,
-    /// Makes the stream, instead of TCP.
-    #[cfg(feature = "testing")]
-    connector: Option<Arc<dyn Connector>>,
-}
-
-/// A connection. Clones share it; it is closed when the last is dropped.
-#[derive(Clone)]
-pub(super) struct Connection {
-    inner: MultiplexedConnection,
-    /// Over TCP, the crate itself looks after the task that drives it.
-    #[cfg(feature = "testing")]
-    _driver: Option<Arc<Driver>>,
+    /// Who knows where the master is, if it can move.
+    pub(super) group: Option<Arc<Group>>,
+    /// In a cluster: the slot that has the vote, and the hash tag that puts a key into it.
+    slot: Option<(usize, Arc<str>)>,
 }
 
 impl Route {
     pub(crate) fn new(client: Client) -> Self {
-        let address = client.get_connection_info().addr();
-        let address = match address {
-            // The path of a socket is another if its letters are.
-            ConnectionAddr::Unix(_) => address.to_string(),
-            _ => address.to_string().to_ascii_lowercase(),
+        let info = client.get_connection_info();
+        let address = match info.addr() {
+            // Paths are case-sensitive.
+            path @ ConnectionAddr::Unix(_) => path.to_string(),
+            host => host.to_string().to_ascii_lowercase(),
         };
         Self {
-            client: Box::new(client),
+            endpoint: Box::new(Endpoint::new(info.clone())),
             address: address.into(),
-            finder: None,
-            found: Arc::default(),
-            #[cfg(feature = "testing")]
-            connector: None,
+            group: None,
+            slot: None,
         }
     }
 
-    /// The same to a master that moves, and is called this.
-    pub(crate) fn found_by(self, finder: Finder, address: String) -> Self {
-        Self {
-            address: address.into(),
-            finder: Some(Arc::new(finder)),
-            ..self
-        }
+    /// The primary of a Sentinel group. Its URL has the group's name in place of a host.
+    pub(crate) fn of_sentinels<'a>(
+        master: &str,
+        sentinels: impl Iterator<Item = &'a str>,
+    ) -> Result<Self, InvalidUrl> {
+        let route = Self::parse(master)?;
+        let (name, _) = route.endpoint.address();
+        let mut seeds = seeds(&name, sentinels)?;
+        seeds.iter_mut().for_each(|seed| seed.is_sentinel = true);
+        Ok(Self {
+            address: format!("{name} (sentinels)").into(),
+            group: Some(group(seeds, &route.endpoint, Some(name))),
+            ..route
+        })
     }
 
-    /// Whether another server may take the master's place, and be reached in another way.
-    pub(super) fn moves(&self) -> bool {
-        self.finder.is_some()
-    }
-
-    /// How to connect to the master where it is now.
-    pub(super) async fn find(&self) -> RedisResult<ConnectionInfo> {
-        let known = self.client.get_connection_info();
-        let Some(finder) = &self.finder else {
-            return Ok(known.clone());
-        };
-        let found = finder.find(known).await?;
-        *lock(&self.found) = Some(found.addr().to_string());
-        Ok(found)
-    }
-
-    /// Whether the master is still at this place, as far as those know who may move it. An old primary that is cut off with
-    /// some of its replicas does not know that there is another one.
-    pub(super) async fn leads_to(&self, place: &str) -> bool {
-        match self.finder.as_deref() {
-            Some(Finder::Sentinels { .. }) => {
-                let found = self.find().await;
-                found.is_ok_and(|found| found.addr().to_string() == place)
+    /// The voters of a cluster, by the URLs of some of its nodes.
+    pub(crate) fn of_cluster<'a>(
+        nodes: impl Iterator<Item = &'a str>,
+        voters: usize,
+    ) -> Result<Vec<Self>, InvalidUrl> {
+        let seeds = seeds("", nodes)?;
+        let first = Box::new(seeds[0].clone());
+        let group = group(seeds, &first, None);
+        let voter = |slot| {
+            let tag = cluster::tag(slot);
+            Self {
+                endpoint: first.clone(),
+                address: format!("{} (cluster, keys {tag}…)", first.name()).into(),
+                group: Some(group.clone()),
+                slot: Some((slot, tag.into())),
             }
-            // A node of a cluster finds out by itself that it is cut off.
-            Some(Finder::Cluster { .. }) | None => true,
-        }
-    }
-
-    /// What is before all keys there.
-    pub(super) fn tag(&self) -> Option<Arc<str>> {
-        self.finder.as_ref().and_then(|finder| finder.tag())
-    }
-
-    /// Where the master was found, if it moves.
-    pub(super) fn found(&self) -> Option<String> {
-        lock(&self.found).clone()
-    }
-
-    /// The same over the connector's streams.
-    #[cfg(feature = "testing")]
-    pub(crate) fn over(self, connector: Arc<dyn Connector>) -> Self {
-        Self {
-            connector: Some(connector),
-            ..self
-        }
-    }
-
-    /// Whether time is tokio's, as it is where streams are simulated.
-    #[cfg(feature = "testing")]
-    pub(crate) fn is_simulated(&self) -> bool {
-        self.connector.is_some()
-    }
-
-    pub(super) fn client(&self) -> &Client {
-        &self.client
+        };
+        Ok(cluster::slots(voters).map(voter).collect())
     }
 
     pub(crate) fn address(&self) -> &Arc<str> {
         &self.address
     }
 
-    /// Connects by this client, which has the way's address.
-    pub(super) async fn connect(
-        &self,
-        client: &Client,
-        config: &AsyncConnectionConfig,
-    ) -> RedisResult<Connection> {
-        #[cfg(feature = "testing")]
-        if let Some(connector) = &self.connector {
-            return simulate(&**connector, client, config).await;
-        }
-        #[cfg(feature = "tls-rustls")]
-        if let ::redis::ConnectionAddr::TcpTls { .. } = client.get_connection_info().addr() {
-            provide_crypto();
-        }
-        let inner = client.get_multiplexed_async_connection_with_config(config);
-        Ok(Connection {
-            inner: inner.await?,
-            #[cfg(feature = "testing")]
-            _driver: None,
-        })
+    pub(super) fn slot(&self) -> Option<usize> {
+        self.slot.as_ref().map(|(slot, _)| *slot)
+    }
+
+    /// What is before all keys there.
+    pub(super) fn tag(&self) -> Option<Arc<str>> {
+        self.slot.as_ref().map(|(_, tag)| tag.clone())
+    }
+
+    pub(crate) fn uses_tls(&self) -> bool {
+        let mut seeds = self.group.iter().flat_map(|group| &group.seeds);
+        self.endpoint.uses_tls() || seeds.any(Endpoint::uses_tls)
+    }
+
+    /// The same over the connector's streams.
+    #[cfg(feature = "testing")]
+    pub(crate) fn over(
+        mut self,
+        connector: Arc<dyn crate::runtime::simulation::Connector>,
+    ) -> Self {
+        self.endpoint.connector = Some(connector);
+        self
+    }
+
+    /// Whether time is tokio's, as it is where streams are simulated.
+    #[cfg(feature = "testing")]
+    pub(crate) fn is_simulated(&self) -> bool {
+        self.endpoint.connector.is_some()
     }
 }
 
-/// Without a crypto provider, rustls panics: the redis crate brings none, and where a
-/// program has two, rustls does not choose. What the program itself has installed
-/// stays. So that it has the time for that, this is not done before the first
-/// connection with TLS.
-#[cfg(feature = "tls-rustls")]
-fn provide_crypto() {
-    // The error says that there is one already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+/// The servers at these URLs, each once: a sentinel that is listed twice must not be a majority.
+fn seeds<'a>(
+    group: &str,
+    urls: impl Iterator<Item = &'a str>,
+) -> Result<Vec<Endpoint>, InvalidUrl> {
+    let mut routes = urls.map(Route::parse).collect::<Result<Vec<_>, _>>()?;
+    if routes.is_empty() {
+        return Err(InvalidUrl {
+            url: group.to_owned(),
+            reason: "nobody is named who knows where it is".into(),
+        });
+    }
+    let mut seen = BTreeSet::new();
+    routes.retain(|route| seen.insert(route.address.clone()));
+    Ok(routes.into_iter().map(|route| *route.endpoint).collect())
 }
 
-#[cfg(feature = "testing")]
-async fn simulate(
-    connector: &dyn Connector,
-    client: &Client,
-    config: &AsyncConnectionConfig,
-) -> RedisResult<Connection> {
-    let info = client.get_connection_info();
-    let stream = connector.connect(&info.addr().to_string()).await?;
-    let settings = info.redis_settings();
-    let connecting = MultiplexedConnection::new_with_config(settings, stream, config.clone());
-    let (inner, driver) = connecting.await?;
-    let driver = Driver(tokio::spawn(driver).abort_handle());
-    Ok(Connection {
-        inner,
-        _driver: Some(Arc::new(driver)),
+fn group(seeds: Vec<Endpoint>, template: &Endpoint, name: Option<String>) -> Arc<Group> {
+    let hosts = seeds.iter().map(|seed| seed.address().0);
+    let names: BTreeSet<_> = hosts
+        .filter(|host| host.parse::<IpAddr>().is_err())
+        .collect();
+    let template = Endpoint {
+        tls_names: names.into_iter().collect(),
+        ..template.clone()
+    };
+    Arc::new(Group {
+        seeds,
+        template,
+        name,
     })
-}
-
-/// The task that drives a connection, until this is dropped.
-#[cfg(feature = "testing")]
-struct Driver(tokio::task::AbortHandle);
-
-#[cfg(feature = "testing")]
-impl Drop for Driver {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-impl Deref for Connection {
-    type Target = MultiplexedConnection;
-
-    fn deref(&self) -> &MultiplexedConnection {
-        &self.inner
-    }
-}
-
-impl DerefMut for Connection {
-    fn deref_mut(&mut self) -> &mut MultiplexedConnection {
-        &mut self.inner
-    }
 }

@@ -3,10 +3,9 @@
 
 use std::time::Duration;
 
-use ::redis::{RedisResult, Value, cmd, from_redis_value};
+use ::redis::{RedisResult, cmd, from_redis_value};
 
 use crate::core::helper_key;
-use crate::master::redis::protocol::{allowed, ask};
 use crate::master::redis::route::Connection;
 
 /// For how long a mark stays after nobody needs it any more. A server whose mark has
@@ -27,7 +26,7 @@ fn key(prefix: &[u8], name: &str) -> Vec<u8> {
 /// The time in the mark: this one, if there was no mark before. `None` if the server
 /// allows no mark.
 pub(super) async fn leave(
-    connection: Connection,
+    connection: &Connection,
     prefix: &[u8],
     name: &str,
     time: Duration,
@@ -36,18 +35,17 @@ pub(super) async fn leave(
     let mut set = cmd("SET");
     set.arg(&key).arg(time.as_micros() as u64).arg("NX");
     set.arg("PX").arg(LIFE.as_millis() as u64);
-    match allowed(ask(connection.clone(), &set).await)? {
-        Some(Value::Nil) => {
-            let found = allowed(ask(connection, cmd("GET").arg(&key)).await)?;
-            let micros = found.and_then(|time| from_redis_value(time).ok());
-            Ok(micros.map(Duration::from_micros))
-        }
-        set => Ok(set.map(|_| time)),
-    }
+    let get = cmd("GET").arg(&key).take();
+    let (_, found) =
+        tokio::try_join!(biased; connection.ask_optional(set), connection.ask_optional(get))?;
+    let micros = found.and_then(|time| from_redis_value(time).ok());
+    Ok(micros.map(Duration::from_micros))
 }
 
 /// Takes the mark away.
-pub(super) async fn remove(connection: Connection, prefix: &[u8], name: &str) -> RedisResult<()> {
-    allowed(ask(connection, cmd("DEL").arg(key(prefix, name))).await)?;
+pub(super) async fn remove(connection: &Connection, prefix: &[u8], name: &str) -> RedisResult<()> {
+    connection
+        .ask_optional(cmd("DEL").arg(key(prefix, name)).take())
+        .await?;
     Ok(())
 }

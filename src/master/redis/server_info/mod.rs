@@ -1,30 +1,32 @@
 //! What a server tells of itself on each connection, before its first vote on it
 //! (S13, S14).
 
+mod info;
 mod mark;
+mod succession;
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ::redis::{ErrorKind, RedisResult, ServerErrorKind, Value, cmd, from_redis_value};
 
-use super::protocol::{allowed, ask};
-use super::route::Connection;
-use super::words::in_short;
-use crate::core::{Age, Identity, Moment, Quarantine, Tenure};
+pub(super) use self::info::Info;
+use self::succession::{Arrival, Succession};
+use super::notices::Notices;
+use super::route::{Connection, Route};
+use crate::core::{Age, Moment, Quarantine};
 use crate::master::{Eligibility, Fault};
 use crate::runtime::mutex::lock;
 
-/// What is known of the server behind one address, over all connections to it.
+/// What is known of the servers behind one master, over all connections to it.
 pub(super) struct ServerRecord {
+    /// Its quarantine lacks the overlap. Votes go by [`ServerStatus::eligibility`].
     pub(super) eligibility: Eligibility,
+    pub(super) notices: Notices,
     master: usize,
-    address: Arc<str>,
-    tenure: Mutex<Tenure>,
-    warned: AtomicBool,
-    said: AtomicBool,
+    route: Route,
+    succession: Mutex<Succession>,
 }
 
 /// What one connection found.
@@ -36,196 +38,164 @@ pub(super) struct ServerStatus {
     /// and when a replica is promoted, so that an older state has another (S16).
     pub(super) generation: Option<Arc<str>>,
     pub(super) age: Age,
+    /// Its quarantine includes this server's overlap with the previous one.
+    pub(super) eligibility: Eligibility,
+    pub(super) is_cluster_node: bool,
+    /// The guarantees that are missing on this server.
+    pub(super) warnings: Vec<Arc<str>>,
     /// Why it has no vote, however old it is.
     pub(super) barred: Option<Fault>,
 }
 
-/// What `INFO` says. An ACL may forbid it, and proxies know other fields.
-#[derive(Debug, Default, PartialEq)]
-struct Info {
-    run_id: Option<Arc<str>>,
-    replid: Option<Arc<str>>,
-    uptime: Option<Duration>,
-    /// The server's time, since 1970.
-    time: Option<Duration>,
-    /// It refuses all but a few commands until it has its data.
-    is_loading: bool,
-    is_replica: bool,
-    /// It was a replica, and has been a master since it has its `replid`.
-    is_promoted: bool,
-    /// It has no replicas, and had none lately.
-    is_alone: bool,
-    appends: bool,
-    eviction: Option<String>,
-}
-
 impl ServerRecord {
-    pub(super) fn new(eligibility: Eligibility, master: usize, address: Arc<str>) -> Self {
+    pub(super) fn new(eligibility: Eligibility, master: usize, route: Route) -> Self {
         Self {
             eligibility,
+            notices: Notices::new(route.address().clone()),
             master,
-            address,
-            tenure: Mutex::default(),
-            warned: AtomicBool::new(false),
-            said: AtomicBool::new(false),
+            route,
+            succession: Mutex::default(),
         }
     }
 
-    /// Asks the server what it is. One that is still loading its data can't tell yet
+    /// Decides from when the server at `place` has a vote. One that is still loading its data can't tell yet
     /// whether it has them all.
-    pub(super) async fn admit(&self, connection: Connection) -> RedisResult<ServerStatus> {
-        let info = Info::ask(connection.clone()).await?;
+    pub(super) async fn admit(
+        &self,
+        connection: &Connection,
+        mut info: Info,
+        place: &str,
+    ) -> RedisResult<ServerStatus> {
         if info.is_loading {
             let loading = ErrorKind::Server(ServerErrorKind::BusyLoading);
             return Err((loading, "it is loading its data").into());
         }
-        // The answer's time: the uptime in it is older.
-        let answered = self.eligibility.clock.now();
-        let mark = self.mark(connection, &info).await?;
-        self.warn_of_eviction(&info);
-        Ok(self.enter(info, mark, answered))
+        // Where failovers are expected, a server that can't rule out a promotion is treated as promoted.
+        info.is_promoted |= info.hides_promotions && self.route.group.is_some();
+        let mark = self.mark(connection, &mut info).await?;
+        // The time is read after the answers, so the server is at least as old as they say.
+        let status = self.enter(info, mark, place, self.eligibility.clock.now());
+        for warning in &status.warnings {
+            self.notices.warn(warning, warning);
+        }
+        Ok(status)
+    }
+
+    /// The server of this age says that the slot is at another address now.
+    pub(super) fn redirected(&self, by: Age, to: &str) {
+        lock(&self.succession).redirected(by, to);
     }
 
     /// Since when the server has its data, where a mark has to say that: by the
     /// server's clock.
-    async fn mark(&self, connection: Connection, info: &Info) -> RedisResult<Option<Duration>> {
-        if info.is_replica || self.eligibility.quarantine == Quarantine::OFF {
+    async fn mark(
+        &self,
+        connection: &Connection,
+        info: &mut Info,
+    ) -> RedisResult<Option<Duration>> {
+        let needs_mark = !info.is_replica && (info.is_promoted || info.appends);
+        if !needs_mark || self.eligibility.quarantine == Quarantine::OFF {
             return Ok(None);
         }
-        let (Some(time), Some(replid)) = (info.time, &info.replid) else {
+        if info.time.is_none() {
+            info.time = time(connection).await?;
+        }
+        let (Some(time), Some(generation)) = (info.time, info.generation()) else {
             return Ok(None);
         };
         let prefix = &self.eligibility.key_prefix;
         if info.appends && !info.is_alone {
             // Its replicas have the mark too, and may become masters by a restart.
-            mark::remove(connection.clone(), prefix, mark::DATA).await?;
+            mark::remove(connection, prefix, mark::DATA).await?;
         }
         if info.is_promoted {
-            return mark::leave(connection, prefix, replid, time).await;
+            return mark::leave(connection, prefix, &generation, time).await;
         }
-        if info.appends && info.is_alone && syncs_always(connection.clone()).await? {
+        if info.is_alone && syncs_always(connection).await? {
             let start = time.saturating_sub(info.uptime.unwrap_or_default());
             return mark::leave(connection, prefix, mark::DATA, start).await;
         }
         Ok(None)
     }
 
-    /// Once a master.
-    pub(super) fn say_it_does_not_wake(&self) {
-        if !self.said.swap(true, Ordering::Relaxed) {
-            tracing::info!(
-                master = %self.address,
-                "it can't wake this process when a lock is released: waiting by backoff alone"
-            );
-        }
-    }
-
-    fn enter(&self, info: Info, mark: Option<Duration>, answered: Moment) -> ServerStatus {
-        let claimed = match &info.run_id {
-            Some(run_id) => {
-                let voters = &self.eligibility.voters;
-                voters.claim(run_id, self.master, &self.address)
-            }
-            None => Ok(()),
-        };
-        let barred = match claimed {
+    fn enter(
+        &self,
+        info: Info,
+        mark: Option<Duration>,
+        place: &str,
+        answered: Moment,
+    ) -> ServerStatus {
+        let barred = match self.claim_vote(&info) {
+            _ if info.is_sentinel => Some(Fault::Unusable {
+                cause: "it is a sentinel".into(),
+                remedy: "configure it under `sentinel`, with the name of its group",
+            }),
             _ if info.is_replica => Some(Fault::Replica),
             Ok(()) => None,
             Err(other) => Some(Fault::SameServer { other }),
         };
+        let arrival = match (&self.route.group, self.route.slot()) {
+            (None, _) => Arrival::Fixed,
+            (_, Some(_)) if info.is_promoted => Arrival::Promoted(place),
+            _ => Arrival::Moved,
+        };
         let says = info.age(mark, answered);
+        let (age, overlap) =
+            lock(&self.succession).enter(info.identity(mark), says, arrival, answered);
+        let mut eligibility = self.eligibility.clone();
+        eligibility.quarantine = eligibility.quarantine.with_overlap(overlap);
         ServerStatus {
-            age: lock(&self.tenure).find(info.identity(mark), says, answered),
+            age,
+            eligibility,
+            is_cluster_node: info.is_cluster_node,
+            warnings: barred
+                .as_ref()
+                .map_or_else(|| info.warnings(), |_| Vec::new()),
             generation: info.generation(),
             run_id: info.run_id,
             barred,
         }
     }
 
-    fn warn_of_eviction(&self, info: &Info) {
-        if let Some(policy) = &info.eviction
-            && !self.warned.swap(true, Ordering::Relaxed)
-        {
-            tracing::warn!(
-                master = %self.address,
-                policy,
-                "its maxmemory-policy can evict locks: set it to noeviction"
-            );
-        }
+    /// One server has one vote (S14). In a cluster a vote belongs to a slot: each voter has its own key, so two quorums
+    /// share a key wherever the slots are.
+    fn claim_vote(&self, info: &Info) -> Result<(), Arc<str>> {
+        let Some(process) = info.process() else {
+            return Ok(());
+        };
+        let voter = format!("{process}{}", self.route.tag().unwrap_or_default());
+        self.eligibility
+            .voters
+            .claim(&voter.into(), self.master, self.route.address())
     }
+}
+
+/// The server's clock, which `INFO` lacks before Redis 6.2.
+async fn time(connection: &Connection) -> RedisResult<Option<Duration>> {
+    let time = connection.ask_optional(cmd("TIME")).await?;
+    let time = time.and_then(|time| from_redis_value(time).ok());
+    Ok(time.map(|(secs, micros)| {
+        Duration::from_secs(secs).saturating_add(Duration::from_micros(micros))
+    }))
 }
 
 /// What the server that answers on this connection calls what it has: another one than
 /// when it was admitted, if another server or another process answers now.
-pub(super) async fn generation(connection: Connection) -> RedisResult<Option<Arc<str>>> {
+pub(super) async fn generation(connection: &Connection) -> RedisResult<Option<Arc<str>>> {
     Ok(Info::ask(connection).await?.generation())
-}
-
-impl Info {
-    async fn ask(connection: Connection) -> RedisResult<Self> {
-        let info = allowed(ask(connection, &cmd("INFO")).await)?;
-        let info = info.and_then(|info| from_redis_value::<String>(info).ok());
-        Ok(Self::parse(&info.unwrap_or_default()))
-    }
-
-    fn generation(&self) -> Option<Arc<str>> {
-        self.replid.clone().or_else(|| self.run_id.clone())
-    }
-
-    /// What it is recognised by. A replica is recognised by nothing: as a master it may
-    /// lack what its own had granted.
-    fn identity(&self, mark: Option<Duration>) -> Identity {
-        let data = mark.filter(|_| !self.is_promoted);
-        Identity {
-            process: self.run_id.clone().filter(|_| !self.is_replica),
-            promotion: self.replid.clone().filter(|_| self.is_promoted),
-            data: data.map(|since| since.as_micros().to_string().into()),
-        }
-    }
-
-    /// For how long it says to have its data: not for as long as the process is up, if
-    /// they came from another server.
-    fn age(&self, mark: Option<Duration>, answered: Moment) -> Age {
-        let marked = mark.and_then(|since| Some(self.time?.saturating_sub(since)));
-        let uptime = self.uptime.filter(|_| !self.is_promoted);
-        let says = marked.or(uptime);
-        says.map_or(Age::since(answered), |age| Age::reported(age, answered))
-    }
-
-    fn parse(text: &str) -> Self {
-        let fields: HashMap<&str, &str> = text
-            .lines()
-            .filter_map(|line| line.trim_end().split_once(':'))
-            .collect();
-        let number = |name| fields.get(name).and_then(|text| text.parse().ok());
-        let policy = fields.get("maxmemory_policy");
-        let id = |name| fields.get(name).filter(|id| !id.is_empty());
-        Self {
-            run_id: id("run_id").map(|id| (*id).into()),
-            replid: id("master_replid").map(|id| (*id).into()),
-            uptime: number("uptime_in_seconds").map(Duration::from_secs),
-            time: number("server_time_usec").map(Duration::from_micros),
-            is_loading: fields.get("loading") == Some(&"1"),
-            is_replica: fields.get("role") == Some(&"slave"),
-            is_promoted: id("master_replid2")
-                .is_some_and(|id| id.bytes().any(|digit| digit != b'0')),
-            is_alone: fields.get("repl_backlog_active") == Some(&"0"),
-            appends: fields.get("aof_enabled") == Some(&"1"),
-            eviction: policy
-                .filter(|policy| policy.starts_with("volatile-") || policy.starts_with("allkeys-"))
-                .map(in_short),
-        }
-    }
 }
 
 /// Whether the append-only file is on disk before a command is answered, while it
 /// is rewritten too. A server that doesn't say so is taken for one that loses
 /// something.
-async fn syncs_always(connection: Connection) -> RedisResult<bool> {
+async fn syncs_always(connection: &Connection) -> RedisResult<bool> {
     let mut config = cmd("CONFIG");
     // One pattern for both settings: before version 7 there is room for one.
     config.arg("GET").arg("*appendfsync*");
-    Ok(allowed(ask(connection, &config).await)?.is_some_and(says_always))
+    Ok(connection
+        .ask_optional(config)
+        .await?
+        .is_some_and(says_always))
 }
 
 fn says_always(config: Value) -> bool {
@@ -241,60 +211,6 @@ mod tests {
     use super::*;
     use crate::runtime::clock::Clock;
 
-    const INFO: &str = "# Server\r\nredis_version:7.0.15\r\nrun_id:b1\r\n\
-        uptime_in_seconds:70\r\nuptime_in_days:0\r\n\r\n# Memory\r\nmaxmemory_policy:";
-
-    #[test]
-    fn info_is_read_as_far_as_it_goes() {
-        let master = Info {
-            run_id: Some("b1".into()),
-            uptime: Some(Duration::from_secs(70)),
-            ..Info::default()
-        };
-        let read = Info::parse(&format!(
-            "{INFO}noeviction\r\nrole:master\r\naof_enabled:0\r\n"
-        ));
-        assert_eq!(read, master);
-        let with_replid = Info {
-            replid: Some("c2".into()),
-            time: Some(Duration::from_micros(1_797_525_715_549_357)),
-            is_alone: true,
-            ..master
-        };
-        let replication = "server_time_usec:1797525715549357\r\nmaster_replid:c2\r\n\
-            repl_backlog_active:0\r\nmaster_replid2:";
-        let read = Info::parse(&format!("{INFO}noeviction\r\n{replication}000000\r\n"));
-        assert_eq!(read, with_replid);
-        let promoted = Info {
-            is_promoted: true,
-            ..with_replid
-        };
-        let read = Info::parse(&format!("{INFO}noeviction\r\n{replication}0000c1\r\n"));
-        assert_eq!(read, promoted);
-        for policy in ["volatile-lru", "volatile-ttl", "allkeys-random"] {
-            let read = Info::parse(&format!(
-                "{INFO}{policy}\r\nrole:slave\r\naof_enabled:1\r\n"
-            ));
-            let replica = Info {
-                is_replica: true,
-                appends: true,
-                eviction: Some(policy.to_owned()),
-                ..Info::parse(&format!("{INFO}noeviction"))
-            };
-            assert_eq!(read, replica);
-        }
-        for strange in [
-            "",
-            "\r\n",
-            "+OK",
-            "run_id",
-            "run_id:",
-            "uptime_in_seconds:soon\r\n",
-        ] {
-            assert_eq!(Info::parse(strange), Info::default());
-        }
-    }
-
     fn record() -> ServerRecord {
         let eligibility = Eligibility {
             clock: Clock::System,
@@ -302,7 +218,7 @@ mod tests {
             voters: Arc::default(),
             key_prefix: Arc::default(),
         };
-        ServerRecord::new(eligibility, 0, "a".into())
+        ServerRecord::new(eligibility, 0, Route::parse("redis://a").unwrap())
     }
 
     fn secs(secs: u64) -> Duration {
@@ -339,7 +255,7 @@ mod tests {
         let record = record();
         answers.map(|(answered, info, mark)| {
             let answered = Moment::from_origin(secs(answered));
-            let standing = record.enter(info, mark.map(secs), answered);
+            let standing = record.enter(info, mark.map(secs), "a", answered);
             standing.age.at(answered).as_secs()
         })
     }

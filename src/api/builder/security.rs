@@ -1,0 +1,82 @@
+//! The builder's options for credentials and TLS.
+
+use std::fmt::Display;
+use std::path::PathBuf;
+
+use super::Builder;
+use crate::master::{Credentials, CredentialsRequest};
+
+impl Builder {
+    /// Gets the login for each server from an async provider, for tokens that expire and passwords that rotate. It
+    /// replaces the login in the URLs of masters, cluster nodes and sentinels.
+    ///
+    /// The answer is cached for each server. The provider is asked again halfway to the [expiry](Credentials::expires_in),
+    /// and when a server refuses the login. Open connections to masters then authenticate again, and keep their locks.
+    ///
+    /// A call that fails, or takes more than five [connect timeouts](Self::connect_timeout), is retried within a second.
+    /// Until then open connections keep their login, and a master without a connection reports
+    /// [`Fault::Credentials`](crate::Fault::Credentials). The error's text is shown and logged, so keep secrets out of it.
+    ///
+    /// Calls may run concurrently, and may be cancelled. They must not block: some run on the thread that extends locks.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use redquorum::{Credentials, Redlock};
+    /// # async fn iam_token(_: &str) -> std::io::Result<String> { Ok(String::new()) }
+    ///
+    /// let redlock = Redlock::builder()
+    ///     .masters(["redis://10.0.0.1"])
+    ///     .credentials(|server| async move {
+    ///         let login = Credentials::new(iam_token(&server.host).await?).username("app");
+    ///         Ok::<_, std::io::Error>(login.expires_in(Duration::from_secs(900)))
+    ///     })
+    ///     .build()?;
+    /// # Ok::<_, redquorum::ConfigError>(())
+    /// ```
+    pub fn credentials<F, E>(
+        mut self,
+        provider: impl Fn(CredentialsRequest) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<Credentials, E>> + Send + 'static,
+        E: Display,
+    {
+        self.credentials.set_provider(provider);
+        self
+    }
+
+    /// Reads the password of masters and cluster nodes from a file: one line of UTF-8, with or without a line ending.
+    /// The user name comes from the URL (`redis://app@host`). The file takes precedence over the URL's password and
+    /// over a [provider](Self::credentials).
+    ///
+    /// It is read again every second, and when a server refuses the password. [`build`](Self::build) fails if it is unusable.
+    pub fn password_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.credentials.password_file = Some(path.into());
+        self
+    }
+
+    /// Like [`password_file`](Self::password_file), for sentinels. It is read again when one refuses the password.
+    pub fn sentinel_password_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.credentials.sentinel_password_file = Some(path.into());
+        self
+    }
+
+    /// Trusts the certificate authorities in this PEM file, and no others, for all `rediss://` servers.
+    ///
+    /// The file is read again for each connection. [`build`](Self::build) fails if it is unusable, or if no URL uses TLS.
+    pub fn tls_ca_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.tls.ca = Some(path.into());
+        self
+    }
+
+    /// Presents a client certificate to all `rediss://` servers. Both files are PEM. The key must be unencrypted, and
+    /// with `tls-native-tls` in PKCS #8 format. They are read and checked like the [CA file](Self::tls_ca_file).
+    pub fn tls_client_certificate(
+        mut self,
+        certificate: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+    ) -> Self {
+        self.tls.client = Some((certificate.into(), key.into()));
+        self
+    }
+}

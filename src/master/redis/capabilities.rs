@@ -1,0 +1,79 @@
+//! What a server supports and allows this user. Old versions, ACLs and proxies each take something away.
+
+use ::redis::{ErrorKind, RedisResult, cmd};
+
+use super::comparing::Comparing;
+use super::route::Connection;
+use super::{protocol, refusal};
+use crate::master::Fault;
+use crate::master::token::ProcessName;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Capabilities {
+    /// Its command to delete a lock without a script.
+    pub(super) comparing: Option<Comparing>,
+    pub(super) takes_scripts: bool,
+    /// Scripts are loaded and can be called by hash. Otherwise they are always sent in full.
+    pub(super) knows_scripts: bool,
+    /// It reports changes of the keys that were checked.
+    pub(super) tracks: bool,
+    /// It can wake this process from the queue of a lock.
+    pub(super) wakes: bool,
+}
+
+impl Capabilities {
+    /// Turns on what the server offers, in one round trip; two if it refuses `SCRIPT LOAD`.
+    pub(super) async fn negotiate(
+        connection: &Connection,
+        prefix: &[u8],
+        process: ProcessName,
+    ) -> RedisResult<Self> {
+        let tracking = cmd("CLIENT")
+            .arg(&["TRACKING", "ON", "OPTIN", "NOLOOP"])
+            .take();
+        let (tracking, caching, subscribed, knows_scripts, comparing) = tokio::try_join!(
+            biased;
+            connection.ask_optional(tracking),
+            connection.ask_optional(protocol::track_next_read()),
+            subscribe(connection.clone(), process),
+            protocol::load(connection),
+            Comparing::find(connection, prefix),
+        )?;
+        let takes_scripts = knows_scripts || allows_eval(connection).await?;
+        Ok(Self {
+            comparing,
+            takes_scripts,
+            knows_scripts,
+            tracks: tracking.is_some() && caching.is_some(),
+            wakes: subscribed && takes_scripts,
+        })
+    }
+
+    /// Why a server with no more than this has no vote.
+    pub(super) fn fault(self) -> Option<Fault> {
+        let cause = "it allows neither EVAL nor DELIFEQ nor DELEX, so that locks can't be released";
+        (!self.takes_scripts && self.comparing.is_none()).then(|| Fault::Rejected {
+            cause: cause.into(),
+        })
+    }
+}
+
+pub(super) async fn allows_eval(connection: &Connection) -> RedisResult<bool> {
+    let script = cmd("EVAL").arg("return 1").arg(0).take();
+    Ok(connection.ask_optional(script).await?.is_some())
+}
+
+/// Has the server wake this process from the queues of locks. RESP2 has no room for that.
+async fn subscribe(mut connection: Connection, process: ProcessName) -> RedisResult<bool> {
+    match connection.subscribe(protocol::channel(process)).await {
+        Ok(()) => Ok(true),
+        Err(error) if refusal::is_of_all_commands(&error) => Err(error),
+        Err(error)
+            if protocol::is_answer(&error) || error.kind() == ErrorKind::InvalidClientConfig =>
+        {
+            tracing::debug!(cause = protocol::describe(&error), "goes on without");
+            Ok(false)
+        }
+        Err(error) => Err(error),
+    }
+}

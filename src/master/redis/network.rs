@@ -1,0 +1,67 @@
+//! Builds the masters of one `Redlock`, which share a dialer, and a discovery for each group.
+
+use std::sync::Arc;
+
+use super::link::Link;
+use super::route::{CredentialSources, Dialer, Discovery, Route, TlsFiles};
+use super::server_info::ServerRecord;
+use super::{RedisMaster, Timeouts};
+use crate::master::{Caller, Eligibility, Master};
+
+pub(crate) struct Network {
+    dialer: Arc<Dialer>,
+    discoveries: Vec<Arc<Discovery>>,
+}
+
+impl Network {
+    pub(crate) fn new(timeouts: Timeouts, credentials: CredentialSources, tls: TlsFiles) -> Self {
+        Self {
+            dialer: Arc::new(Dialer::new(timeouts, credentials, tls)),
+            discoveries: Vec::new(),
+        }
+    }
+
+    /// What makes this master for each runtime. What is known of the server is the same for all.
+    pub(crate) fn opener(
+        &mut self,
+        route: Route,
+        master: usize,
+        eligibility: &Eligibility,
+    ) -> impl Fn(Caller) -> Arc<dyn Master> + use<> {
+        let mut eligibility = eligibility.clone();
+        if let Some(tag) = route.tag() {
+            eligibility.key_prefix = [tag.as_bytes(), &eligibility.key_prefix].concat().into();
+        }
+        let discovery = self.discovery(&route, &eligibility.key_prefix);
+        let dialer = self.dialer.clone();
+        let record = Arc::new(ServerRecord::new(eligibility, master, route.clone()));
+        move |caller| {
+            let link = Link::new(
+                route.clone(),
+                dialer.clone(),
+                discovery.clone(),
+                record.clone(),
+                caller,
+            );
+            Arc::new(RedisMaster::new(link))
+        }
+    }
+
+    fn discovery(&mut self, route: &Route, key_prefix: &[u8]) -> Option<Arc<Discovery>> {
+        let group = route.group.as_ref()?;
+        if let Some(shared) = self
+            .discoveries
+            .iter()
+            .find(|known| Arc::ptr_eq(&known.group, group))
+        {
+            return Some(shared.clone());
+        }
+        let new = Arc::new(Discovery::new(
+            group.clone(),
+            self.dialer.clone(),
+            key_prefix,
+        ));
+        self.discoveries.push(new.clone());
+        Some(new)
+    }
+}

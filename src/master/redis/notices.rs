@@ -1,0 +1,88 @@
+//! Log lines about one master, written once per `Redlock` however many connections it has.
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex};
+
+use crate::master::Fault;
+use crate::runtime::mutex::lock;
+
+pub(super) struct Notices {
+    master: Arc<str>,
+    topics: Mutex<HashSet<Box<str>>>,
+    vote: Mutex<Vote>,
+}
+
+#[derive(Default)]
+struct Vote {
+    /// On how many connections the master has no vote.
+    failing: usize,
+    is_logged_as_lost: bool,
+}
+
+impl Notices {
+    pub(super) fn new(master: Arc<str>) -> Self {
+        Self {
+            master,
+            topics: Mutex::default(),
+            vote: Mutex::default(),
+        }
+    }
+
+    /// Logs the first warning on each topic.
+    pub(super) fn warn(&self, topic: &str, warning: &str) {
+        if lock(&self.topics).insert(topic.into()) {
+            tracing::warn!(master = %self.master, "{warning}");
+        }
+    }
+
+    /// The next warning on this topic is news again.
+    pub(super) fn resolve(&self, topic: &str) {
+        lock(&self.topics).remove(topic);
+    }
+
+    pub(super) fn say_it_does_not_wake(&self) {
+        if lock(&self.topics).insert("waking".into()) {
+            tracing::info!(
+                master = %self.master,
+                "it can't wake this process when a lock is released: waiting by backoff alone"
+            );
+        }
+    }
+
+    pub(super) fn vote_log(&self) -> VoteLog<'_> {
+        VoteLog {
+            notices: self,
+            is_failing: false,
+        }
+    }
+}
+
+/// One connection's part in the log. The vote is lost when the first connection fails, and back when the last recovers.
+pub(super) struct VoteLog<'a> {
+    notices: &'a Notices,
+    is_failing: bool,
+}
+
+impl VoteLog<'_> {
+    pub(super) fn report(&mut self, fault: Option<&Fault>) {
+        let mut vote = lock(&self.notices.vote);
+        vote.failing -= usize::from(self.is_failing);
+        self.is_failing = fault.is_some();
+        vote.failing += usize::from(self.is_failing);
+        if vote.is_logged_as_lost == (vote.failing > 0) {
+            return;
+        }
+        vote.is_logged_as_lost = vote.failing > 0;
+        let master = &self.notices.master;
+        match fault {
+            Some(fault) => tracing::warn!(%master, %fault, "the master has no vote"),
+            None => tracing::info!(%master, "the master votes again"),
+        }
+    }
+}
+
+impl Drop for VoteLog<'_> {
+    fn drop(&mut self) {
+        lock(&self.notices.vote).failing -= usize::from(self.is_failing);
+    }
+}

@@ -1,0 +1,142 @@
+//! The slots of a cluster: which of them vote, and which node has each.
+
+use std::collections::HashSet;
+use std::ops::RangeInclusive;
+
+use ::redis::{Value, from_redis_value_ref};
+
+use super::endpoint::Address;
+use crate::master::Fault;
+
+const SLOTS: usize = 16_384;
+
+/// Stands for the host of a node that should announce a host name and has none.
+const UNKNOWN_HOST: &str = "?";
+
+/// One node's answer to `CLUSTER SLOTS`.
+#[derive(Default)]
+pub(super) struct SlotMap {
+    owners: Vec<(RangeInclusive<usize>, Address)>,
+    /// Primaries and replicas.
+    pub(super) nodes: HashSet<Address>,
+    pub(super) ids: HashSet<String>,
+}
+
+impl SlotMap {
+    /// A node without a host is on the host that was `asked`.
+    pub(super) fn parse(ranges: &Value, asked: &str) -> Self {
+        let mut map = Self::default();
+        for range in ranges.as_sequence().unwrap_or_default() {
+            let Some([Value::Int(first), Value::Int(last), primary, replicas @ ..]) =
+                range.as_sequence()
+            else {
+                continue;
+            };
+            if let Some(primary) = map.add_node(primary, asked) {
+                map.owners.push((*first as usize..=*last as usize, primary));
+            }
+            for replica in replicas {
+                map.add_node(replica, asked);
+            }
+        }
+        map
+    }
+
+    fn add_node(&mut self, node: &Value, asked: &str) -> Option<Address> {
+        let [host, port, rest @ ..] = node.as_sequence()? else {
+            return None;
+        };
+        let host: Option<String> = from_redis_value_ref(host).ok()?;
+        let host = host
+            .filter(|host| !host.is_empty())
+            .unwrap_or_else(|| asked.to_owned());
+        let address = (host, from_redis_value_ref(port).ok()?);
+        self.ids.extend(
+            rest.first()
+                .and_then(|id| from_redis_value_ref::<String>(id).ok()),
+        );
+        if address.0 != UNKNOWN_HOST {
+            self.nodes.insert(address.clone());
+        }
+        Some(address)
+    }
+
+    pub(super) fn owner(&self, slot: usize) -> Result<Address, Fault> {
+        match self.owners.iter().find(|(slots, _)| slots.contains(&slot)) {
+            Some((_, (host, _))) if host == UNKNOWN_HOST => Err(Fault::Unusable {
+                cause: format!("the node with slot {slot} announces no host name").into(),
+                remedy: "set cluster-announce-hostname, or cluster-preferred-endpoint-type ip",
+            }),
+            Some((_, owner)) => Ok(owner.clone()),
+            None => Err(Fault::unreachable(format!("nobody has slot {slot}"))),
+        }
+    }
+}
+
+/// The slots of so many voters: the middle of each part of the cluster. So they are on as many nodes, if the slots are
+/// spread evenly.
+pub(super) fn slots(voters: usize) -> impl Iterator<Item = usize> {
+    (0..voters).map(move |voter| (2 * voter + 1) * SLOTS / (2 * voters))
+}
+
+/// What is before each key of a voter, so that the key is in this slot: the same for all clients.
+pub(super) fn tag(slot: usize) -> String {
+    let mut numbers = (0..).map(|number: usize| number.to_string());
+    let number = numbers.find(|number| usize::from(crc16(number.as_bytes())) % SLOTS == slot);
+    format!("{{{}}}", number.expect("each slot has its numbers"))
+}
+
+/// The checksum by which a cluster finds the slot of a key (CRC-16/XMODEM).
+fn crc16(text: &[u8]) -> u16 {
+    text.iter().fold(0, |sum, byte| {
+        (0..8).fold(sum ^ u16::from(*byte) << 8, |sum, _| match sum >> 15 {
+            0 => sum << 1,
+            _ => sum << 1 ^ 0x1021,
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Clients of different versions have to agree, so these never change.
+    #[test]
+    fn the_keys_of_each_voter_have_a_slot_of_their_own() {
+        assert_eq!(crc16(b"123456789"), 0x31c3);
+        assert_eq!(slots(1).collect::<Vec<_>>(), [8_192]);
+        assert_eq!(slots(3).collect::<Vec<_>>(), [2_730, 8_192, 13_653]);
+        for voters in [1, 2, 3, 5, 64] {
+            for slot in slots(voters) {
+                let tag = tag(slot);
+                let number = tag.trim_matches(['{', '}']);
+                assert_eq!(usize::from(crc16(number.as_bytes())) % SLOTS, slot);
+            }
+        }
+    }
+
+    #[test]
+    fn the_masters_of_all_slots_are_found() {
+        let text = |text: &str| Value::BulkString(text.as_bytes().to_vec());
+        let node = |host, port| Value::Array(vec![host, Value::Int(port), text("id")]);
+        let range = |first, last, node| {
+            let replica = Value::Array(vec![text("replica"), Value::Int(1), text("id")]);
+            Value::Array(vec![Value::Int(first), Value::Int(last), node, replica])
+        };
+        let ranges = Value::Array(vec![
+            range(0, 99, node(text("a"), 1)),
+            range(100, 200, node(text(""), 2)),
+            range(201, 300, node(Value::Nil, 3)),
+            range(301, 400, node(text("?"), 4)),
+        ]);
+        let map = SlotMap::parse(&ranges, "asked");
+        for (slot, host, port) in [(99, "a", 1), (100, "asked", 2), (300, "asked", 3)] {
+            assert_eq!(map.owner(slot), Ok((host.to_owned(), port)));
+        }
+        let fault = |slot| map.owner(slot).unwrap_err().to_string();
+        assert!(fault(301).contains("cluster-announce-hostname"));
+        assert!(fault(401).contains("nobody has slot 401"));
+        assert_eq!(map.nodes.len(), 4, "three primaries and the replica");
+        assert!(SlotMap::parse(&Value::Nil, "asked").nodes.is_empty());
+    }
+}

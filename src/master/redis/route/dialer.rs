@@ -1,0 +1,234 @@
+//! Opens and authenticates every connection: to masters, sentinels and cluster nodes.
+
+use std::net::{IpAddr, SocketAddr};
+
+use ::redis::io::AsyncDNSResolver;
+use ::redis::{
+    AsyncConnectionConfig, ConnectionInfo, ErrorKind, ProtocolVersion, PushInfo, RedisError,
+    RedisFuture, RedisResult, ServerErrorKind, cmd,
+};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use super::connection::Connection;
+use super::credentials::{CredentialSources, Login, Logins};
+use super::endpoint::{Endpoint, with_address};
+use super::tls::TlsFiles;
+use crate::master::Fault;
+use crate::master::redis::protocol::describe;
+use crate::master::redis::{Timeouts, refusal};
+
+/// How many commands may wait to be written: more than there ever are, since a
+/// silent master is not asked. (No memory is set aside for them.) In the crate's
+/// default queue of 50, a command that found it full could be overtaken by a
+/// later one (S7).
+const QUEUE: usize = 1 << 20;
+
+/// Pushes of the server, and the news that the connection has ended. A server
+/// without RESP3 sends neither: there the loss shows at the next command.
+pub(crate) type Pushes = mpsc::UnboundedReceiver<PushInfo>;
+
+pub(crate) struct Dialer {
+    pub(crate) timeouts: Timeouts,
+    logins: Logins,
+    tls: TlsFiles,
+}
+
+impl Dialer {
+    pub(crate) fn new(timeouts: Timeouts, credentials: CredentialSources, tls: TlsFiles) -> Self {
+        Self {
+            timeouts,
+            logins: Logins::new(credentials, timeouts.provider()),
+            tls,
+        }
+    }
+
+    /// Limits one step of setting up a connection to the connect timeout.
+    pub(crate) async fn step<T>(
+        &self,
+        step: impl Future<Output = RedisResult<T>>,
+    ) -> RedisResult<T> {
+        let limit = self.timeouts.connect;
+        let late = |_| Err(std::io::Error::other(format!("no connection within {limit:?}")).into());
+        timeout(limit, step).await.unwrap_or_else(late)
+    }
+
+    /// Connects and logs in. If the server refuses a cached login, a fresh one is tried at once.
+    pub(crate) async fn open(
+        &self,
+        endpoint: &Endpoint,
+    ) -> Result<(Connection, Pushes, Login), Fault> {
+        let info = timeout(
+            self.timeouts.provider(),
+            self.tls.apply(endpoint.info.clone()),
+        )
+        .await;
+        let info = info.unwrap_or_else(|_| Err("reading the TLS files timed out".into()));
+        let info = info.map_err(|cause| Fault::Credentials {
+            cause: cause.into(),
+        })?;
+        let server = endpoint.request();
+        let mut cached = self.logins.cached(&server);
+        loop {
+            let (login, is_fresh) = match cached.take() {
+                Some(login) => (login, false),
+                None => (self.logins.fetch(&server).await?, true),
+            };
+            let error = match self.verify(endpoint, &with_login(&info, &login)).await {
+                Ok((connection, pushes)) => return Ok((connection, pushes, login)),
+                Err(error) => error,
+            };
+            let is_refused = refusal::is_of_login(&error);
+            if is_refused {
+                self.logins.forget(&server);
+            }
+            if is_fresh || !is_refused {
+                return Err(refusal::of_connecting(&error));
+            }
+        }
+    }
+
+    pub(crate) fn renews(&self, endpoint: &Endpoint) -> bool {
+        self.logins.can_change(&endpoint.request())
+    }
+
+    /// Authenticates an open connection again if its credentials have changed. `AUTH` keeps subscriptions and
+    /// tracking, and a refused one leaves the old login in place. (The redis crate's own provider is not used, because it
+    /// stops renewing after one refusal.)
+    pub(crate) async fn renew(
+        &self,
+        endpoint: &Endpoint,
+        connection: &Connection,
+        old: &Login,
+    ) -> Result<Login, Fault> {
+        let server = endpoint.request();
+        let new = match self.logins.cached(&server) {
+            Some(login) if !login.refresh_in().is_zero() => login,
+            _ => self.logins.fetch(&server).await?,
+        };
+        let info = with_login(&endpoint.info, &new);
+        let settings = info.redis_settings();
+        if let Some(password) = settings.password().filter(|_| !new.is_same(old)) {
+            let auth = cmd("AUTH").arg(settings.username()).arg(password).take();
+            if let Err(error) = self.step(connection.ask(auth)).await {
+                self.logins.remember(&server, old);
+                return Err(Fault::Credentials {
+                    cause: describe(&error).into(),
+                });
+            }
+        }
+        Ok(new)
+    }
+
+    /// Sentinels and clusters announce IP addresses by default, while certificates carry host names. So a certificate
+    /// that is not valid for the address is checked against the names that the user configured for the group.
+    async fn verify(
+        &self,
+        endpoint: &Endpoint,
+        info: &ConnectionInfo,
+    ) -> RedisResult<(Connection, Pushes)> {
+        let is_rejected = |result: &RedisResult<_>| matches!(result, Err(error) if error.to_string().contains("certificate"));
+        let by_address = self.negotiate(endpoint, info, None).await;
+        let (host, port) = endpoint.address();
+        if let (true, Ok(ip)) = (is_rejected(&by_address), host.parse()) {
+            for name in endpoint.tls_names.iter() {
+                let named = with_address(info, (name.clone(), port));
+                let by_name = self.negotiate(endpoint, &named, Some(Pinned(ip))).await;
+                if !is_rejected(&by_name) {
+                    return by_name;
+                }
+            }
+        }
+        by_address
+    }
+
+    async fn negotiate(
+        &self,
+        endpoint: &Endpoint,
+        info: &ConnectionInfo,
+        ip: Option<Pinned>,
+    ) -> RedisResult<(Connection, Pushes)> {
+        let connect = |protocol| self.step(connect(endpoint, info.clone(), ip, protocol));
+        match connect(ProtocolVersion::RESP3).await {
+            Err(error) if speaks_no_resp3(&error) => {
+                tracing::debug!(cause = describe(&error), "no RESP3: going on with RESP2");
+                connect(ProtocolVersion::RESP2).await
+            }
+            result => result,
+        }
+    }
+}
+
+fn with_login(info: &ConnectionInfo, login: &Login) -> ConnectionInfo {
+    let mut settings = info.redis_settings().clone();
+    if let Some(username) = &login.credentials.username {
+        settings = settings.set_username(username);
+    }
+    if let Some(password) = &login.credentials.password {
+        settings = settings.set_password(password);
+    }
+    info.clone().set_redis_settings(settings)
+}
+
+async fn connect(
+    #[cfg_attr(not(feature = "testing"), expect(unused_variables))] endpoint: &Endpoint,
+    info: ConnectionInfo,
+    ip: Option<Pinned>,
+    protocol: ProtocolVersion,
+) -> RedisResult<(Connection, Pushes)> {
+    let (sender, pushes) = mpsc::unbounded_channel();
+    let mut config = AsyncConnectionConfig::new()
+        .set_connection_timeout(None)
+        .set_response_timeout(None)
+        .set_pipeline_buffer_size(QUEUE);
+    if protocol == ProtocolVersion::RESP3 {
+        config = config.set_push_sender(sender);
+    }
+    if let Some(ip) = ip {
+        config = config.set_dns_resolver(ip);
+    }
+    // The name of the library would take one more permission, and is unknown to
+    // servers before 7.2.
+    let settings = info.redis_settings().clone().set_skip_set_lib_name();
+    let tcp = info.tcp_settings().clone().set_nodelay(true);
+    let info = info
+        .set_redis_settings(settings.set_protocol(protocol))
+        .set_tcp_settings(tcp);
+    #[cfg(feature = "testing")]
+    if let Some(connector) = &endpoint.connector {
+        return Ok((
+            Connection::simulate(&**connector, info, config).await?,
+            pushes,
+        ));
+    }
+    Ok((Connection::open(info, &config).await?, pushes))
+}
+
+/// Resolves any name to one address.
+#[derive(Clone, Copy)]
+struct Pinned(IpAddr);
+
+impl AsyncDNSResolver for Pinned {
+    fn resolve<'a, 'b: 'a>(
+        &'a self,
+        _host: &'b str,
+        port: u16,
+    ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
+        let only = std::iter::once(SocketAddr::new(self.0, port));
+        Box::pin(std::future::ready(Ok(Box::new(only) as Box<_>)))
+    }
+}
+
+/// Old servers don't know `HELLO`, proxies may refuse it, and an ACL may forbid
+/// it. A server that takes no more clients refuses anything.
+fn speaks_no_resp3(error: &RedisError) -> bool {
+    let full = error
+        .detail()
+        .is_some_and(|detail| detail.starts_with("max number of clients"));
+    let refused = matches!(
+        error.kind(),
+        ErrorKind::RESP3NotSupported
+            | ErrorKind::Server(ServerErrorKind::NoPerm | ServerErrorKind::ResponseError)
+    ) || error.code() == Some("NOPROTO");
+    refused && !full
+}

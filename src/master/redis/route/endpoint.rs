@@ -1,0 +1,77 @@
+//! One server to connect to.
+
+use std::sync::Arc;
+
+use ::redis::{ConnectionAddr, ConnectionInfo};
+
+use super::credentials::CredentialsRequest;
+
+/// A host and a port.
+pub(super) type Address = (String, u16);
+
+#[derive(Clone)]
+pub(crate) struct Endpoint {
+    pub(super) info: ConnectionInfo,
+    pub(super) is_sentinel: bool,
+    /// Configured host names that the certificate may carry, if the server was announced by IP address.
+    pub(super) tls_names: Arc<[String]>,
+    /// Makes the stream, instead of TCP.
+    #[cfg(feature = "testing")]
+    pub(super) connector: Option<Arc<dyn crate::runtime::simulation::Connector>>,
+}
+
+impl Endpoint {
+    pub(super) fn new(info: ConnectionInfo) -> Self {
+        Self {
+            info,
+            is_sentinel: false,
+            tls_names: Arc::default(),
+            #[cfg(feature = "testing")]
+            connector: None,
+        }
+    }
+
+    /// The same settings at another address.
+    pub(super) fn at(&self, address: Address) -> Self {
+        Self {
+            info: with_address(&self.info, address),
+            ..self.clone()
+        }
+    }
+
+    pub(super) fn address(&self) -> Address {
+        match self.info.addr() {
+            ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } => {
+                (host.clone(), *port)
+            }
+            other => (other.to_string(), 0),
+        }
+    }
+
+    /// The address as reports show it.
+    pub(crate) fn name(&self) -> String {
+        self.info.addr().to_string()
+    }
+
+    pub(super) fn uses_tls(&self) -> bool {
+        matches!(self.info.addr(), ConnectionAddr::TcpTls { .. })
+    }
+
+    pub(super) fn request(&self) -> CredentialsRequest {
+        let (host, port) = self.address();
+        CredentialsRequest {
+            host,
+            port,
+            is_sentinel: self.is_sentinel,
+        }
+    }
+}
+
+pub(super) fn with_address(info: &ConnectionInfo, new: Address) -> ConnectionInfo {
+    let mut address = info.addr().clone();
+    match &mut address {
+        ConnectionAddr::TcpTls { host, port, .. } => (*host, *port) = new,
+        _ => address = ConnectionAddr::Tcp(new.0, new.1),
+    }
+    info.clone().set_addr(address)
+}

@@ -1,0 +1,164 @@
+//! One sentinel or cluster node, and the task that queries it over a reused connection.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::redis::{Cmd, RedisResult, Value, cmd};
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+use super::{Connection, Dialer, Endpoint};
+use crate::core::Moment;
+use crate::master::Fault;
+use crate::master::redis::protocol::{describe, is_answer};
+use crate::master::redis::refusal;
+use crate::runtime::background;
+use crate::runtime::clock::Clock;
+
+/// Lookups within this time share one answer.
+const SHARED_FOR: Duration = Duration::from_millis(200);
+
+/// A healthy cluster is not queried, so connections to all its nodes are not kept for ever.
+const IDLE: Duration = Duration::from_secs(30);
+
+/// What the nodes of one group are asked.
+#[derive(Clone)]
+pub(super) enum Query {
+    Primary {
+        group: String,
+    },
+    /// A node that is cut off still lists its old slots. Only a command with a key, `probe`, reveals that.
+    Slots {
+        probe: Cmd,
+    },
+}
+
+#[derive(Clone)]
+pub(super) struct Response {
+    pub(super) value: Arc<Value>,
+    /// The node had this view at that time or later.
+    pub(super) asked: Moment,
+    /// The node says that its cluster is down.
+    pub(super) down: Option<Fault>,
+}
+
+type Respond = oneshot::Sender<Result<Response, Fault>>;
+
+/// The task ends when this is dropped.
+pub(super) struct Node {
+    pub(super) endpoint: Endpoint,
+    task: Option<mpsc::UnboundedSender<Respond>>,
+}
+
+impl Node {
+    pub(super) fn new(endpoint: Endpoint) -> Self {
+        Self {
+            endpoint,
+            task: None,
+        }
+    }
+
+    /// The task runs on the library's thread, so that all runtimes can share it.
+    pub(super) fn ask(
+        &mut self,
+        dialer: &Arc<Dialer>,
+        query: &Query,
+    ) -> impl Future<Output = Result<Response, Fault>> + use<> {
+        self.task.take_if(|task| task.is_closed());
+        let task = self.task.get_or_insert_with(|| {
+            let (task, requests) = mpsc::unbounded_channel();
+            let worker = Worker {
+                endpoint: self.endpoint.clone(),
+                dialer: dialer.clone(),
+                query: query.clone(),
+                connection: None,
+            };
+            background::runtime()
+                .unwrap_or_else(Handle::current)
+                .spawn(worker.run(requests));
+            task
+        });
+        let (respond, response) = oneshot::channel();
+        // If the task has ended, the response says so.
+        let _ = task.send(respond);
+        async {
+            response
+                .await
+                .unwrap_or_else(|_| Err(Fault::unreachable("a panic ended the query")))
+        }
+    }
+}
+
+struct Worker {
+    endpoint: Endpoint,
+    dialer: Arc<Dialer>,
+    query: Query,
+    connection: Option<Connection>,
+}
+
+impl Worker {
+    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Respond>) {
+        let mut last = None;
+        loop {
+            match timeout(IDLE, requests.recv()).await {
+                Err(_) => self.connection = None,
+                Ok(None) => return,
+                Ok(Some(respond)) => {
+                    last.take_if(|(_, at)| Clock::System.now().since(*at) > SHARED_FOR);
+                    let (response, _) = match &last {
+                        Some(last) => last,
+                        None => last.insert((self.ask().await, Clock::System.now())),
+                    };
+                    // Other nodes may have decided the lookup already.
+                    let _ = respond.send(response.clone());
+                }
+            }
+        }
+    }
+
+    async fn ask(&mut self) -> Result<Response, Fault> {
+        loop {
+            let (connection, is_new) = match self.connection.take() {
+                Some(connection) => (connection, false),
+                None => (self.dialer.open(&self.endpoint).await?.0, true),
+            };
+            let response = self.dialer.step(self.query.send(&connection)).await;
+            // The server may have closed a reused connection, or its token may have expired.
+            let is_lost =
+                matches!(&response, Err(error) if !is_answer(error) || refusal::is_of_login(error));
+            self.connection = (!is_lost).then_some(connection);
+            if is_new || !is_lost {
+                return response.map_err(|error| refusal::of_connecting(&error));
+            }
+        }
+    }
+}
+
+impl Query {
+    async fn send(&self, connection: &Connection) -> RedisResult<Response> {
+        let asked = Clock::System.now();
+        let (value, down) = match self {
+            Query::Primary { group } => {
+                let primary = cmd("SENTINEL")
+                    .arg("GET-MASTER-ADDR-BY-NAME")
+                    .arg(group)
+                    .take();
+                (connection.ask(primary).await, None)
+            }
+            Query::Slots { probe } => {
+                let slots = connection.ask(cmd("CLUSTER").arg("SLOTS").take());
+                let (slots, probed) = tokio::join!(slots, connection.ask(probe.clone()));
+                let cause = probed.err().map(|error| describe(&error));
+                // "Hash slot not served" has the same code, and is about one slot only.
+                let down = cause.filter(|cause| cause.starts_with("CLUSTERDOWN The cluster"));
+                (slots, down.as_deref().and_then(refusal::unusable))
+            }
+        };
+        Ok(Response {
+            value: Arc::new(value?),
+            asked,
+            down,
+        })
+    }
+}

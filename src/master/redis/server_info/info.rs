@@ -1,0 +1,197 @@
+//! Reads `INFO`.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::redis::{RedisResult, cmd, from_redis_value};
+
+use crate::core::{Age, Identity, Moment};
+use crate::master::redis::route::Connection;
+use crate::master::redis::words::in_short;
+
+const UNIDENTIFIED: &str = "it can't be identified, so a failover or a second address of it can give a lock two \
+    holders, each reconnect starts a quarantine, and there are no fenced locks: allow +info, or use a server with a run_id";
+
+const HIDES_PROMOTIONS: &str = "its INFO lacks replication ids, so a promotion can go unnoticed and give a lock two \
+    holders: run it without failover";
+
+/// What `INFO` says. An ACL may forbid it, and proxies know other fields.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Info {
+    pub(crate) run_id: Option<Arc<str>>,
+    pub(super) replid: Option<Arc<str>>,
+    pub(super) uptime: Option<Duration>,
+    /// The server's time, since 1970.
+    pub(super) time: Option<Duration>,
+    /// It refuses all but a few commands until it has its data.
+    pub(super) is_loading: bool,
+    pub(super) is_replica: bool,
+    /// It was a replica, and has been a master since it has its `replid`.
+    pub(super) is_promoted: bool,
+    /// It has no replicas, and had none lately.
+    pub(super) is_alone: bool,
+    /// It has no `master_replid2`, by which a promotion would show.
+    pub(super) hides_promotions: bool,
+    pub(super) is_sentinel: bool,
+    pub(super) is_cluster_node: bool,
+    pub(super) appends: bool,
+    pub(super) eviction: Option<String>,
+}
+
+impl Info {
+    pub(crate) async fn ask(connection: &Connection) -> RedisResult<Self> {
+        let info = connection.ask_optional(cmd("INFO")).await?;
+        let info = info.and_then(|info| from_redis_value::<String>(info).ok());
+        Ok(Self::parse(&info.unwrap_or_default()))
+    }
+
+    pub(super) fn generation(&self) -> Option<Arc<str>> {
+        self.replid.clone().or_else(|| self.run_id.clone())
+    }
+
+    /// Dragonfly has no `run_id`, but a new replication id in each process. A replica shows that of its master.
+    pub(super) fn process(&self) -> Option<Arc<str>> {
+        self.run_id
+            .clone()
+            .or_else(|| self.replid.clone().filter(|_| !self.is_replica))
+    }
+
+    /// The guarantees that are missing on such a server.
+    pub(super) fn warnings(&self) -> Vec<Arc<str>> {
+        let mut warnings = Vec::new();
+        if self.process().is_none() {
+            warnings.push(UNIDENTIFIED.into());
+        } else if self.hides_promotions {
+            warnings.push(HIDES_PROMOTIONS.into());
+        }
+        if let Some(policy) = &self.eviction {
+            warnings.push(
+                format!("its maxmemory-policy {policy} can evict locks: set it to noeviction")
+                    .into(),
+            );
+        }
+        warnings
+    }
+
+    /// What it is recognised by. A replica is recognised by nothing: as a master it may
+    /// lack what its own had granted.
+    pub(super) fn identity(&self, mark: Option<Duration>) -> Identity {
+        let data = mark.filter(|_| !self.is_promoted);
+        Identity {
+            process: self.process().filter(|_| !self.is_replica),
+            promotion: self.replid.clone().filter(|_| self.is_promoted),
+            data: data.map(|since| since.as_micros().to_string().into()),
+        }
+    }
+
+    /// For how long it says to have its data: not for as long as the process is up, if
+    /// they came from another server.
+    pub(super) fn age(&self, mark: Option<Duration>, answered: Moment) -> Age {
+        let marked = mark.and_then(|since| Some(self.time?.saturating_sub(since)));
+        let uptime = self.uptime.filter(|_| !self.is_promoted);
+        let says = marked.or(uptime);
+        says.map_or(Age::since(answered), |age| Age::reported(age, answered))
+    }
+
+    fn parse(text: &str) -> Self {
+        let fields: HashMap<&str, &str> = text
+            .lines()
+            .filter_map(|line| line.trim_end().split_once(':'))
+            .collect();
+        let number = |name| fields.get(name).and_then(|text| text.parse().ok());
+        let policy = fields.get("maxmemory_policy");
+        // All zeros stands for no id.
+        let id = |name| {
+            fields
+                .get(name)
+                .filter(|id| id.bytes().any(|digit| digit != b'0'))
+        };
+        let mode = fields.get("redis_mode").or(fields.get("server_mode"));
+        Self {
+            run_id: id("run_id").map(|id| (*id).into()),
+            replid: id("master_replid").map(|id| (*id).into()),
+            uptime: number("uptime_in_seconds").map(Duration::from_secs),
+            time: number("server_time_usec").map(Duration::from_micros),
+            is_loading: fields.get("loading") == Some(&"1"),
+            is_replica: matches!(fields.get("role"), Some(&"slave" | &"replica")),
+            is_promoted: id("master_replid2").is_some(),
+            hides_promotions: id("master_replid").is_none()
+                || !fields.contains_key("master_replid2"),
+            is_sentinel: mode == Some(&"sentinel"),
+            is_cluster_node: mode == Some(&"cluster"),
+            is_alone: fields.get("repl_backlog_active") == Some(&"0"),
+            appends: fields.get("aof_enabled") == Some(&"1"),
+            eviction: policy
+                .filter(|policy| policy.starts_with("volatile-") || policy.starts_with("allkeys-"))
+                .map(in_short),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INFO: &str = "# Server\r\nredis_version:7.0.15\r\nrun_id:b1\r\n\
+        uptime_in_seconds:70\r\nuptime_in_days:0\r\n\r\n# Memory\r\nmaxmemory_policy:";
+
+    #[test]
+    fn info_is_read_as_far_as_it_goes() {
+        let master = Info {
+            run_id: Some("b1".into()),
+            uptime: Some(Duration::from_secs(70)),
+            hides_promotions: true,
+            ..Info::default()
+        };
+        let read = Info::parse(&format!(
+            "{INFO}noeviction\r\nrole:master\r\naof_enabled:0\r\n"
+        ));
+        assert_eq!(read, master);
+        let with_replid = Info {
+            replid: Some("c2".into()),
+            time: Some(Duration::from_micros(1_797_525_715_549_357)),
+            is_alone: true,
+            hides_promotions: false,
+            ..master
+        };
+        let replication = "server_time_usec:1797525715549357\r\nmaster_replid:c2\r\n\
+            repl_backlog_active:0\r\nmaster_replid2:";
+        let read = Info::parse(&format!("{INFO}noeviction\r\n{replication}000000\r\n"));
+        assert_eq!(read, with_replid);
+        let promoted = Info {
+            is_promoted: true,
+            ..with_replid
+        };
+        let read = Info::parse(&format!("{INFO}noeviction\r\n{replication}0000c1\r\n"));
+        assert_eq!(read, promoted);
+        for policy in ["volatile-lru", "volatile-ttl", "allkeys-random"] {
+            let read = Info::parse(&format!(
+                "{INFO}{policy}\r\nrole:slave\r\naof_enabled:1\r\n"
+            ));
+            let replica = Info {
+                is_replica: true,
+                appends: true,
+                eviction: Some(policy.to_owned()),
+                ..Info::parse(&format!("{INFO}noeviction"))
+            };
+            assert_eq!(read, replica);
+        }
+        for strange in [
+            "",
+            "\r\n",
+            "+OK",
+            "run_id",
+            "run_id:",
+            "uptime_in_seconds:soon\r\n",
+        ] {
+            assert_eq!(
+                Info::parse(strange),
+                Info {
+                    hides_promotions: true,
+                    ..Info::default()
+                }
+            );
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Periodic work on an open connection: checks that it still leads to the master, and renews its login.
+
+use std::future::pending;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::link::Link;
+use super::route::Login;
+use super::session::{LOOK_AGAIN, Session};
+use super::{health, probe, protocol, server_info};
+use crate::runtime::mutex::lock;
+
+/// How often a master that can move is confirmed: by the sentinels, or by the cluster node itself.
+const FOLLOW: Duration = Duration::from_secs(1);
+
+pub(super) const SILENT: &str = "it was silent for too long";
+const BROKEN: &str = "the connection broke";
+
+/// Runs until the connection must be replaced, and says why.
+pub(super) async fn run(link: &Link, session: &Session, login: Login) -> &'static str {
+    tokio::select! {
+        biased;
+        cause = check_server(link, session) => cause,
+        cause = follow(link, session) => cause,
+        never = renew_login(link, session, login) => never,
+    }
+}
+
+async fn check_server(link: &Link, session: &Session) -> &'static str {
+    loop {
+        sleep(LOOK_AGAIN).await;
+        if session.status.barred.is_some() {
+            return "it is no master: asked again";
+        }
+        match timeout(
+            link.patience(),
+            server_info::generation(&session.connection),
+        )
+        .await
+        {
+            Ok(Ok(found)) if found.is_none() || found == session.status.generation => {}
+            Ok(Ok(_)) => return "the server or its data are not the same any more",
+            Ok(Err(error)) if error.code() == Some("BUSY") => {}
+            Ok(Err(_)) => return BROKEN,
+            Err(_) => return SILENT,
+        }
+        if lock(&session.troubles).writes.is_some() {
+            let probed = timeout(link.patience(), health::probe_writes(session));
+            if probed.await.is_err() {
+                return SILENT;
+            }
+        }
+    }
+}
+
+async fn follow(link: &Link, session: &Session) -> &'static str {
+    let Some(discovery) = &link.discovery else {
+        return pending().await;
+    };
+    let eligibility = &link.record.eligibility;
+    loop {
+        sleep(FOLLOW).await;
+        let now = eligibility.clock.now();
+        if session.is_outdated(now) {
+            return "it has not been seen as the master lately";
+        }
+        if link.route.slot().is_some() {
+            // A cluster node finds out by itself that it was replaced or is cut off.
+            let probed = session
+                .connection
+                .ask(probe::ownership(&eligibility.key_prefix));
+            match timeout(link.patience(), probed).await {
+                Ok(Ok(_)) => {}
+                Ok(Err(error)) if protocol::is_answer(&error) => {
+                    session.note_refusal(&protocol::describe(&error))
+                }
+                Ok(Err(_)) => return BROKEN,
+                Err(_) => return SILENT,
+            }
+            session.confirm(now);
+            continue;
+        }
+        // An old primary that is cut off with a replica never does. So without a majority of sentinels, the last
+        // confirmation runs out however healthy the primary looks.
+        match discovery.locate(None).await {
+            Ok((primary, asked)) if primary.name() == session.endpoint.name() => {
+                session.confirm(asked)
+            }
+            Ok(_) => return "the sentinels name another primary",
+            Err(fault) => tracing::debug!(master = %link.route.address(), %fault, "not confirmed"),
+        }
+    }
+}
+
+async fn renew_login(link: &Link, session: &Session, mut login: Login) -> ! {
+    const TOPIC: &str = "renewal";
+    if !link.dialer.renews(&session.endpoint) {
+        pending::<()>().await;
+    }
+    loop {
+        sleep(login.refresh_in()).await;
+        match link
+            .dialer
+            .renew(&session.endpoint, &session.connection, &login)
+            .await
+        {
+            Ok(renewed) => {
+                login = renewed;
+                lock(&session.troubles).renewal = None;
+                link.record.notices.resolve(TOPIC);
+            }
+            Err(fault) => {
+                let warning = format!("its login could not be renewed, and is retried: {fault}");
+                link.record.notices.warn(TOPIC, &warning);
+                lock(&session.troubles).renewal = Some(warning.into());
+                sleep(login.retry_in()).await;
+            }
+        }
+    }
+}
