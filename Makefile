@@ -1,23 +1,33 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo test interop tls model mutants simulate chaos test-compose test-servers lint docs features bench bench-core bench-instructions bench-life ci
+.PHONY: help demo test test-long check-install interop tls model mutants simulate chaos test-compose test-servers lint docs features bench bench-core bench-instructions bench-life ci
+
+UNOPTIMISED = --config .cargo/unoptimised.toml
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 20
 
 demo: ## Show the library at work on five local masters
 	@scripts/need redis-server cc
-	cargo run --release --example demo
+	CARGO_INCREMENTAL=0 cargo $(UNOPTIMISED) run -p redquorum-demo -- $(ARGS)
 
 test: ## Run the tests on local masters
 	@scripts/need redis-server cc
 	cargo test
 	cargo test -p redquorum-cli
 
-interop: ## Run the tests against other libraries on the same masters
-	@scripts/need redis-server cc python3-venv
+test-long: ## Run the long tests of the library and the command line, one at a time
+	@scripts/need redis-server cc
+	cargo test -p redquorum -p redquorum-cli --tests --no-fail-fast -- long_ --ignored --nocapture --test-threads=1
+
+check-install: ## Install the last commit from a git URL and from its packages, and take locks
+	scripts/check-install
+
+interop: ## Run the tests against released versions and other libraries on the same masters
+	@scripts/need redis-server cc git python3-venv
 	python3 -m venv target/python
 	target/python/bin/pip install --quiet --disable-pip-version-check -r benches/tests/python/requirements.txt
-	cargo test -p redquorum-benches
+	scripts/build-released
+	cargo $(UNOPTIMISED) test -p redquorum-benches
 
 tls: ## Take locks over TLS, with each TLS feature alone
 	scripts/test-tls

@@ -1,9 +1,9 @@
 //! The library at work: four processes share one lock on five masters, two of
-//! which fail on the way.
+//! which fail on the way. Then all five restart under a held lock, which is kept.
 //!
 //! ```sh
-//! cargo run --release --example demo                  # updates lost: 0
-//! cargo run --release --example demo -- --unlocked    # the same without the lock
+//! make demo                    # updates lost: 0
+//! make demo ARGS=--unlocked    # the same without the lock
 //! ```
 //!
 //! Each worker process adds one to a counter that lives on a sixth server, as
@@ -26,8 +26,9 @@
 //! | `faults.rs` | what is done to the masters, and when |
 //! | `progress.rs` | what is shown meanwhile |
 //! | `summary.rs` | what came of it, and whether that is right |
+//! | `restart.rs` | the restart of all masters under a held lock |
 //!
-//! It needs `redis-server` on the path, and about sixteen seconds: masters have no
+//! It needs `redis-server` on the path, and about twenty seconds: masters have no
 //! vote in the first.
 
 #![allow(unreachable_pub)]
@@ -37,9 +38,18 @@ mod crew;
 mod faults;
 mod figures;
 mod progress;
+mod restart;
 mod summary;
-#[path = "../../tests/support/mod.rs"]
-mod support;
+#[allow(dead_code)]
+#[path = "../../../tests/support"]
+mod support {
+    pub mod fleet;
+    pub mod inspect;
+    pub mod proxy;
+    pub mod resp;
+    pub mod server;
+    pub mod wait;
+}
 mod worker;
 
 use std::error::Error;
@@ -84,7 +94,7 @@ async fn main() -> ExitCode {
 async fn demonstrate(locked: bool) -> ExitCode {
     tokio::select! {
         outcome = play(locked) => match outcome {
-            Ok(summary) => summary.show(),
+            Ok(status) => status,
             Err(error) => {
                 eprintln!("The demonstration failed: {error}");
                 ExitCode::FAILURE
@@ -99,7 +109,7 @@ async fn demonstrate(locked: bool) -> ExitCode {
 
 /// Sets the stage, lets the workers work while masters fail, and looks at what
 /// is left. Servers and workers end with the values that stand for them.
-async fn play(locked: bool) -> Result<Summary, AnyError> {
+async fn play(locked: bool) -> Result<ExitCode, AnyError> {
     let mut masters = Fleet::start(MASTERS).await;
     let server = Server::start().await;
     announce(locked);
@@ -117,14 +127,19 @@ async fn play(locked: bool) -> Result<Summary, AnyError> {
     let figures = crew.stop().await?;
     let took = began.elapsed();
     let settled = masters.wait_until_no_keys(SETTLING).await;
-    Ok(Summary {
+    let summary = Summary {
         locked,
         took,
         figures,
         counter: Counter::at(&server.url()).await?.look().await?,
         settled,
         masters: summary::of_masters(&masters, &history).await,
-    })
+    };
+    let status = summary.show();
+    if locked {
+        restart::under_a_held_lock(&mut masters).await?;
+    }
+    Ok(status)
 }
 
 /// Masters that have just come up have no vote for a TTL, since they may have

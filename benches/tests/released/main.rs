@@ -1,0 +1,124 @@
+//! Released clients beside the current one, on the same masters. `make interop` builds them.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use futures::future::join_all;
+use redquorum_benches::process::Process;
+use redquorum_benches::support::{self, fleet::Fleet};
+
+const RELEASES: [&str; 2] = ["7c263dc", "9b23a16"];
+const CURRENT: &str = "current";
+const RESOURCE: &str = "stock";
+
+struct Client(Process);
+
+impl Client {
+    fn start(version: &str, fleet: &Fleet) -> Self {
+        let program = format!(
+            "{}/../target/debug/client-{version}",
+            env!("CARGO_MANIFEST_DIR")
+        );
+        assert!(
+            std::fs::exists(&program).unwrap(),
+            "run scripts/build-released first"
+        );
+        Self(Process::start(
+            program,
+            [vec![RESOURCE.to_owned()], fleet.urls()].concat(),
+        ))
+    }
+
+    /// The fencing token, if the client holds the lock after this order.
+    async fn does(&mut self, order: &str) -> Option<u64> {
+        self.0.tell(&order).await;
+        self.0.answer().await
+    }
+}
+
+#[tokio::test]
+async fn released_and_current_clients_exclude_each_other() {
+    for release in RELEASES {
+        let fleet = Fleet::start(3).await;
+        let mut clients = [release, CURRENT].map(|version| Client::start(version, &fleet));
+        for order in ["lock", "lock", "fence", "fence"] {
+            let [holder, other] = &mut clients;
+            for order in [order, "extend"] {
+                holder.does(order).await.unwrap();
+                assert_eq!(other.does("try").await, None, "{release} after {order}");
+            }
+            holder.does("release").await;
+            clients.reverse();
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_read_lock_and_a_released_writer_exclude_each_other() {
+    for release in RELEASES {
+        let fleet = Fleet::start(3).await;
+        let builder = support::builder().masters(fleet.urls());
+        let redlock = builder
+            .master_timeout(Duration::from_secs(5))
+            .build()
+            .unwrap();
+        let mut writer = Client::start(release, &fleet);
+        let share = redlock.lock(RESOURCE).shared().auto_extend().await.unwrap();
+        assert_eq!(writer.does("try").await, None, "{release}");
+        share.release().await.unwrap();
+        writer.does("lock").await.unwrap();
+        let refused = redlock.lock(RESOURCE).shared().try_once().await;
+        assert!(
+            matches!(refused, Err(redquorum::LockError::Taken { .. })),
+            "{release}"
+        );
+    }
+}
+
+/// Consecutive tokens show that each version continues the stored counter instead of starting from the clock.
+#[tokio::test]
+async fn s16_all_versions_continue_one_fencing_counter() {
+    let fleet = Fleet::start(1).await;
+    let mut tokens = Vec::new();
+    for version in RELEASES
+        .into_iter()
+        .flat_map(|release| [release, CURRENT, release])
+    {
+        let mut client = Client::start(version, &fleet);
+        tokens.push(client.does("fence").await.unwrap());
+        client.does("release").await;
+    }
+    assert!(tokens.is_sorted_by(|a, b| a + 1 == *b), "{tokens:?}");
+}
+
+#[tokio::test]
+async fn on_a_busy_lock_tokens_increase_and_no_version_starves() {
+    const GRANTS: usize = 600;
+    for release in RELEASES {
+        let fleet = Fleet::start(3).await;
+        let (is_held, tokens) = (Cell::new(false), RefCell::new(Vec::new()));
+        let contend = async |version| {
+            let mut client = Client::start(version, &fleet);
+            let mut grants = 0;
+            while tokens.borrow().len() < GRANTS {
+                let token = client.does("fence").await.unwrap();
+                assert!(!is_held.replace(true), "two holders beside {release}");
+                tokens.borrow_mut().push(token);
+                tokio::time::sleep(Duration::from_millis(5)).await;
+                is_held.set(false);
+                client.does("release").await;
+                grants += 1;
+            }
+            grants
+        };
+        let grants: Vec<usize> =
+            join_all([release, release, CURRENT, CURRENT].map(|version| contend(version))).await;
+        println!("two clients of {release}, two current ones: {grants:?}");
+        assert!(tokens.borrow().is_sorted_by(|a, b| a < b), "{tokens:?}");
+        // A starved client gets about one grant in 200.
+        assert!(
+            grants.iter().all(|grants| *grants >= GRANTS / 50),
+            "{release}: {grants:?}"
+        );
+    }
+}
