@@ -122,7 +122,9 @@ impl HandOver {
         let age = Age::known(ticks(master.age), NOW);
         let quarantine =
             Quarantine::of(ticks(self.ttl)).remaining(terms(self.ttl, 0).ttl(), age, NOW);
-        if !matches || !quarantine.is_zero() || master.agreed[party] {
+        // A detach yields no lease, so masters in quarantine take part.
+        let votes = quarantine.is_zero() || party == TICKET;
+        if !matches || !votes || master.agreed[party] {
             return None;
         }
         master.snapshot = master.key.replace((token, self.ttl_of(party)));
