@@ -1,5 +1,6 @@
 //! What all locks of one [`Redlock`](crate::Redlock) share, and its masters.
 
+use std::any::Any;
 use std::mem;
 use std::process;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -8,15 +9,47 @@ use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
-use crate::core::MasterSet;
-use crate::lease::Watches;
+use crate::core::{MasterSet, lead};
 use crate::master::token::ProcessName;
-use crate::master::{Caller, Listener, Master};
+use crate::master::{Caller, Listener, Master, Opener, permits};
 use crate::runtime::background;
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
 use crate::settings::Settings;
-use crate::waiting::LocalQueue;
+
+/// A layer above this one that keeps state beside the connections, and hears what the masters push. That layer gets its own
+/// type back by a downcast, so that nothing here depends on it.
+pub(crate) trait Subscriber: Any + Send + Sync {
+    /// See [`Listener::changed`].
+    fn changed(&self, master: usize, key: &[u8]);
+
+    /// See [`Listener::all_changed`].
+    fn connected(&self, master: usize);
+}
+
+/// The requests of a process that wait for locks.
+pub(crate) trait Waiters: Subscriber {
+    /// See [`Listener::woken`].
+    fn woken(&self, master: usize, key: &[u8]) -> bool;
+
+    /// See [`Listener::wanted`]. The lock was acquired under the name `holder`.
+    fn wanted(&self, holder: ProcessName, key: &[u8]) -> bool;
+
+    /// See [`Listener::lost`].
+    fn disconnected(&self, master: usize);
+
+    /// This process has released a lock that had no hand-over, such as a read lock.
+    fn released(&self, key: &[u8]);
+
+    /// A release of this process has woken another process.
+    fn woke_another(&self, key: &[u8]);
+}
+
+/// Makes the subscribers: the waiters once for each process, the watches once for each runtime.
+pub(crate) struct Subscribers {
+    pub(crate) waiters: fn() -> Arc<dyn Waiters>,
+    pub(crate) watches: fn() -> Arc<dyn Subscriber>,
+}
 
 /// The coordinator of all locks of one [`Redlock`](crate::Redlock).
 pub(crate) struct Coordinator {
@@ -24,16 +57,14 @@ pub(crate) struct Coordinator {
     clock: Clock,
     /// The masters' addresses, and what connects to them.
     sources: Vec<(Arc<str>, Opener)>,
+    subscribers: Subscribers,
     process: Mutex<Process>,
 }
-
-/// Begins to connect to one of the masters.
-pub(crate) type Opener = Box<dyn Fn(Caller) -> Arc<dyn Master> + Send + Sync>;
 
 /// What one process has. A process that is forked from it begins anew.
 struct Process {
     id: u32,
-    queue: Arc<LocalQueue>,
+    waiters: Arc<dyn Waiters>,
     unsettled: Arc<watch::Sender<()>>,
     /// Taking and releasing are fastest over connections in the caller's runtime.
     runtimes: Vec<Arc<Masters>>,
@@ -46,9 +77,9 @@ pub(crate) struct Masters {
     pub(crate) all: Vec<Arc<dyn Master>>,
     pub(crate) runtime: Handle,
     /// The locks whose holders hear of it when masters lose the key.
-    pub(crate) watches: Arc<Watches>,
+    pub(crate) watches: Arc<dyn Subscriber>,
     /// Where the tasks of this process wait for one another.
-    pub(crate) queue: Arc<LocalQueue>,
+    pub(crate) waiters: Arc<dyn Waiters>,
     /// What is entered in the queues of processes for those who wait over these connections. It is a part of their tokens.
     pub(crate) name: ProcessName,
     /// Each release of this process that goes on in the background has a receiver.
@@ -57,12 +88,18 @@ pub(crate) struct Masters {
 }
 
 impl Coordinator {
-    pub(crate) fn new(sources: Vec<(Arc<str>, Opener)>, settings: Settings, clock: Clock) -> Self {
+    pub(crate) fn new(
+        sources: Vec<(Arc<str>, Opener)>,
+        settings: Settings,
+        clock: Clock,
+        subscribers: Subscribers,
+    ) -> Self {
         Self {
             settings: Arc::new(settings),
             clock,
             sources,
-            process: Mutex::new(Process::begin()),
+            process: Mutex::new(Process::begin(&subscribers)),
+            subscribers,
         }
     }
 
@@ -112,12 +149,13 @@ impl Coordinator {
     }
 
     fn open(&self, runtime: &Handle, process: &Process) -> Masters {
-        let watches: Arc<Watches> = Arc::default();
+        let watches = (self.subscribers.watches)();
         let name = ProcessName::fresh();
         let open = |(master, (_, open)): (usize, &(_, Opener))| {
             let listener = Listeners {
                 master,
-                queue: process.queue.clone(),
+                name,
+                waiters: process.waiters.clone(),
                 watches: watches.clone(),
             };
             open(Caller {
@@ -132,7 +170,7 @@ impl Coordinator {
             all: self.sources.iter().enumerate().map(open).collect(),
             runtime: runtime.clone(),
             watches,
-            queue: process.queue.clone(),
+            waiters: process.waiters.clone(),
             name,
             unsettled: process.unsettled.clone(),
             process: process.id,
@@ -143,7 +181,10 @@ impl Coordinator {
         let mut process = lock(&self.process);
         if process.id != process::id() {
             // What the parent's threads were doing to it just then is not known.
-            mem::forget(mem::replace(&mut *process, Process::begin()));
+            mem::forget(mem::replace(
+                &mut *process,
+                Process::begin(&self.subscribers),
+            ));
         }
         process
     }
@@ -164,10 +205,10 @@ impl Coordinator {
 }
 
 impl Process {
-    fn begin() -> Self {
+    fn begin(subscribers: &Subscribers) -> Self {
         Self {
             id: process::id(),
-            queue: Arc::default(),
+            waiters: (subscribers.waiters)(),
             unsettled: Arc::new(watch::Sender::new(())),
             runtimes: Vec::new(),
         }
@@ -196,6 +237,18 @@ impl Masters {
         set
     }
 
+    /// The first of these masters in the order that all clients share for this key. It breaks ties and keeps the queue, so
+    /// masters that can't wake this process are left out. All permits of a semaphore have the same order.
+    pub(crate) fn first_in_order(&self, key: &[u8], some: MasterSet) -> Option<usize> {
+        let able = some
+            .iter()
+            .filter_map(|index| Some((index, self.all[index].queue_server()?)));
+        match permits::of(key) {
+            Some((semaphore, _)) => lead(able, &semaphore),
+            None => lead(able, key),
+        }
+    }
+
     /// How long a round waits for its masters: as long as the slowest of them may take, as a rule, and
     /// never less than the master time-out.
     pub(crate) fn time_limit(&self) -> Duration {
@@ -212,29 +265,31 @@ impl Masters {
 /// Those who hear what a master tells.
 struct Listeners {
     master: usize,
-    queue: Arc<LocalQueue>,
-    watches: Arc<Watches>,
+    name: ProcessName,
+    waiters: Arc<dyn Waiters>,
+    watches: Arc<dyn Subscriber>,
 }
 
 impl Listener for Listeners {
     fn changed(&self, key: &[u8]) {
         self.watches.changed(self.master, key);
+        self.waiters.changed(self.master, key);
     }
 
     fn all_changed(&self) {
-        self.watches.all_changed(self.master);
-        self.queue.connected();
+        self.watches.connected(self.master);
+        self.waiters.connected(self.master);
     }
 
     fn woken(&self, key: &[u8]) -> bool {
-        self.queue.wake(key)
+        self.waiters.woken(self.master, key)
     }
 
     fn wanted(&self, key: &[u8]) -> bool {
-        self.queue.wanted(key)
+        self.waiters.wanted(self.name, key)
     }
 
     fn lost(&self) {
-        self.queue.lost(self.master);
+        self.waiters.disconnected(self.master);
     }
 }

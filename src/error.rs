@@ -101,11 +101,15 @@ impl LockError {
         }
     }
 
-    /// The same, without the wait.
-    pub(crate) fn into_cause(self) -> LockError {
-        match self {
-            LockError::WaitedTooLong { last, .. } => last.into_cause(),
-            other => other,
+    /// The outcome of a request, as a label of metrics.
+    #[cfg(feature = "metrics")]
+    pub(crate) fn label<T>(result: &Result<T, Self>) -> &'static str {
+        match result.as_ref().err().map(Self::cause) {
+            None => "granted",
+            Some(Self::Taken { .. }) => "taken",
+            Some(Self::NoQuorum { .. }) => "no_quorum",
+            Some(Self::ValidityUsedUp { .. }) => "too_late",
+            Some(_) => "invalid",
         }
     }
 
@@ -198,6 +202,12 @@ pub enum InvalidRequest {
     /// Several locks were asked for, and none was named.
     #[error("no resource was named")]
     NoResources,
+    /// [`lock_all`](crate::Redlock::lock_all) was given too many different resources.
+    #[error("more than {most} resources were named; lock them in groups, or use one lock for many")]
+    TooManyResources {
+        /// How many there may be.
+        most: usize,
+    },
 }
 
 /// Why an extension did not renew the lease.
@@ -231,6 +241,18 @@ pub enum ExtendError {
     /// The TTL can't be used; nothing was sent, and the lease stands.
     #[error(transparent)]
     Invalid(#[from] InvalidTime),
+}
+
+#[cfg(feature = "metrics")]
+impl ExtendError {
+    /// The outcome of an extension, as a label of metrics.
+    pub(crate) fn label<T>(result: &Result<T, Self>) -> &'static str {
+        match result {
+            Ok(_) => "renewed",
+            Err(Self::Lost { .. }) => "lost",
+            Err(_) => "unknown",
+        }
+    }
 }
 
 /// Why a release could not confirm that the lock was held until then.

@@ -91,6 +91,8 @@ mod error;
 #[cfg(feature = "redis")]
 pub mod guide;
 #[cfg(feature = "redis")]
+mod kinds;
+#[cfg(feature = "redis")]
 mod lease;
 #[cfg(feature = "redis")]
 mod master;
@@ -122,7 +124,7 @@ pub use crate::{
         election::{Election, LeaderWatch, Leadership},
         guard::{Guard, Released},
         inspection::{Holder, Inspection},
-        kind::{Fenced, FencedGuard, Kind, Plain, Shared},
+        kind::{Fenceable, Fenced, FencedGuard, Kind, Plain, Shared},
         once::{OncePer, Run},
         permit::{OneOf, Permit},
         redlock::Redlock,

@@ -3,45 +3,73 @@
 
 use std::time::Duration;
 
-use crate::error::{ExtendError, LockError};
-use crate::lease::LossReason;
+use metrics::{
+    Gauge, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
+};
+
+const REQUESTS: &str = "redquorum_requests_total";
+const WAIT: &str = "redquorum_wait_seconds";
+const EXTENSIONS: &str = "redquorum_extensions_total";
+const HOLD: &str = "redquorum_hold_seconds";
+const HELD: &str = "redquorum_locks_held";
+const WAITING: &str = "redquorum_requests_waiting";
+const CONNECTED: &str = "redquorum_master_connected";
+
+/// Describes the metrics to the recorder that is installed now.
+pub(crate) fn describe() {
+    describe_counter!(REQUESTS, "Lock requests that have ended, by outcome");
+    describe_histogram!(WAIT, Unit::Seconds, "Time from a request to its outcome");
+    describe_counter!(EXTENSIONS, "Lease extensions, by outcome");
+    describe_histogram!(
+        HOLD,
+        Unit::Seconds,
+        "Time from the winning attempt to the release or loss"
+    );
+    describe_gauge!(HELD, "Locks acquired and not yet released or found lost");
+    describe_gauge!(WAITING, "Requests that are waiting for a lock");
+    describe_gauge!(CONNECTED, "1 if the master is connected, else 0");
+}
 
 /// A request for a lock has ended.
-pub(crate) fn asked<T>(result: &Result<T, LockError>, waited: Duration) {
-    let outcome = match result.as_ref().err().map(LockError::cause) {
-        None => "granted",
-        Some(LockError::Taken { .. }) => "taken",
-        Some(LockError::NoQuorum { .. }) => "no_quorum",
-        Some(LockError::ValidityUsedUp { .. }) => "too_late",
-        Some(_) => "invalid",
-    };
-    metrics::counter!("redquorum_requests_total", "outcome" => outcome).increment(1);
-    metrics::histogram!("redquorum_wait_seconds", "outcome" => outcome).record(waited);
+pub(crate) fn asked(outcome: &'static str, waited: Duration) {
+    counter!(REQUESTS, "outcome" => outcome).increment(1);
+    histogram!(WAIT, "outcome" => outcome).record(waited);
 }
 
 /// An extension has ended.
-pub(crate) fn extended(result: &Result<Duration, ExtendError>) {
-    let outcome = match result {
-        Ok(_) => "renewed",
-        Err(ExtendError::Lost { .. }) => "lost",
-        Err(_) => "unknown",
-    };
-    metrics::counter!("redquorum_extensions_total", "outcome" => outcome).increment(1);
+pub(crate) fn extended(outcome: &'static str) {
+    counter!(EXTENSIONS, "outcome" => outcome).increment(1);
 }
 
-/// A lock that was held for so long is not held any more.
-pub(crate) fn ended(reason: &LossReason, held: Duration) {
-    let reason = match reason {
-        LossReason::Released => "released",
-        LossReason::Expired => "expired",
-        LossReason::Gone { .. } => "gone",
-        LossReason::MaxHold => "max_hold",
-    };
-    metrics::histogram!("redquorum_hold_seconds", "end" => reason).record(held);
+/// A lease has begun.
+pub(crate) fn acquired() {
+    gauge!(HELD).increment(1);
+}
+
+/// A lease has ended after this time.
+pub(crate) fn ended(reason: &'static str, held: Duration) {
+    gauge!(HELD).decrement(1);
+    histogram!(HOLD, "end" => reason).record(held);
 }
 
 /// A master can be asked for locks from now on, or can't.
 pub(crate) fn connected(master: &str, is_connected: bool) {
-    let value = if is_connected { 1.0 } else { 0.0 };
-    metrics::gauge!("redquorum_master_connected", "master" => master.to_owned()).set(value);
+    gauge!(CONNECTED, "master" => master.to_owned()).set(u8::from(is_connected));
+}
+
+/// Counts a request as waiting until it is dropped.
+pub(crate) struct Waiting(Gauge);
+
+impl Waiting {
+    pub(crate) fn begin() -> Self {
+        let gauge = gauge!(WAITING);
+        gauge.increment(1);
+        Self(gauge)
+    }
+}
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        self.0.decrement(1);
+    }
 }

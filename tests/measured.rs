@@ -56,3 +56,34 @@ fn requests_holds_and_extensions_are_counted_by_what_came_of_them() {
         assert_eq!(recorded.get(name), Some(&count), "{name}: {recorded:?}");
     }
 }
+
+#[test]
+fn gauges_follow_holders_and_waiters_and_every_metric_is_described() {
+    let recorder = DebuggingRecorder::new();
+    let runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = { runtime }.enable_all().start_paused(true).build().unwrap();
+    metrics::with_local_recorder(&recorder, || {
+        runtime.block_on(async {
+            let redlock = Redlock::builder()
+                .memory_masters(&[MemoryMaster::new("m")])
+                .build()
+                .unwrap();
+            drop(redlock.lock("a").await.unwrap());
+            let _held = redlock.lock_all(["a", "b", "c"]).await.unwrap();
+            let waiters =
+                ["a", "a", "b"].map(|name| tokio::spawn(redlock.lock(name).into_future()));
+            sleep(Duration::from_secs(1)).await;
+            waiters[0].abort();
+            sleep(Duration::from_secs(1)).await;
+            let mut gauges = BTreeMap::new();
+            for (key, _, description, value) in recorder.snapshotter().snapshot().into_vec() {
+                assert!(description.is_some(), "{key:?}");
+                if let DebugValue::Gauge(value) = value {
+                    gauges.insert(key.key().name().to_owned(), value.0);
+                }
+            }
+            assert_eq!(gauges["redquorum_locks_held"], 3.0);
+            assert_eq!(gauges["redquorum_requests_waiting"], 2.0);
+        });
+    });
+}

@@ -11,7 +11,6 @@ use thiserror::Error;
 
 use crate::api::redlock::Redlock;
 use crate::api::source::{Source, check_distinct, clock_for};
-use crate::coordinator::Coordinator;
 use crate::core::{Drift, InvalidDrift, InvalidQuorum, InvalidTtl, Quarantine, Quorum, Ttl};
 use crate::error::as_text;
 use crate::master::{
@@ -377,10 +376,7 @@ impl Builder {
             (address, source.opener(master, &mut network, &eligibility))
         };
         let sources = sources.into_iter().enumerate().map(open).collect();
-        let coordinator = Coordinator::new(sources, settings, clock);
-        Ok(Redlock {
-            coordinator: Arc::new(coordinator),
-        })
+        Ok(Redlock::assemble(sources, settings, clock))
     }
 }
 

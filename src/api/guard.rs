@@ -111,7 +111,7 @@ impl Guard {
         let limit = masters.time_limit();
         let extended = self.lease.extend(&masters, terms, limit).await;
         #[cfg(feature = "metrics")]
-        crate::metrics::extended(&extended);
+        crate::metrics::extended(ExtendError::label(&extended));
         extended
     }
 

@@ -6,10 +6,10 @@ use std::ops::Deref;
 
 use crate::api::guard::{Guard, Released};
 use crate::api::request::Request;
-use crate::coordinator::Masters;
-use crate::core::Ttl;
 use crate::error::{InvalidRequest, LockError, ReleaseError};
-use crate::master::{Action, Ask};
+use crate::kinds::exclusive::Exclusive;
+use crate::kinds::fenced::fenced;
+use crate::kinds::shared::Reader;
 
 /// What a request asks for: [`Plain`], [`Fenced`], [`Shared`], [`OneOf`](crate::OneOf) or
 /// [`AllOf`](crate::AllOf), and nothing else.
@@ -21,6 +21,18 @@ pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'sta
     fn acquire(
         request: &Request<Self>,
     ) -> impl Future<Output = Result<Self::Guard, LockError>> + Send;
+
+    #[doc(hidden)]
+    fn into_guards(held: Self::Guard) -> Vec<Guard>;
+}
+
+/// The kinds that can be [fenced](Request::fenced): [`Plain`] and [`AllOf`](crate::AllOf).
+pub trait Fenceable: Kind {
+    /// The same kind with fencing tokens.
+    type Fenced: Kind;
+
+    #[doc(hidden)]
+    fn fenced(&self) -> Self::Fenced;
 }
 
 pub(crate) mod sealed {
@@ -43,28 +55,37 @@ impl sealed::Sealed for Plain {}
 impl sealed::Sealed for Fenced {}
 impl sealed::Sealed for Shared {}
 
-/// How an ordinary lock is taken.
-pub(crate) fn plainly(ttl: Ttl, _: &Masters) -> Result<Action, InvalidRequest> {
-    Ok(Action::Take(ttl))
+impl Fenceable for Plain {
+    type Fenced = Fenced;
+
+    fn fenced(&self) -> Fenced {
+        Fenced
+    }
 }
 
 impl Kind for Plain {
     type Guard = Guard;
 
+    fn into_guards(held: Guard) -> Vec<Guard> {
+        vec![held]
+    }
+
     async fn acquire(request: &Request<Self>) -> Result<Guard, LockError> {
-        request.acquire(plainly).await
+        let lock = Exclusive::new(request.target(&request.resource)?);
+        request.acquire(&lock).await
     }
 }
 
 impl Kind for Fenced {
     type Guard = FencedGuard;
 
+    fn into_guards(held: FencedGuard) -> Vec<Guard> {
+        vec![held.guard]
+    }
+
     async fn acquire(request: &Request<Self>) -> Result<FencedGuard, LockError> {
-        let fenced = |ttl, masters: &Masters| {
-            let life = masters.settings.counter_life(ttl)?;
-            Ok(Action::TakeFenced(Ask { ttl, life }))
-        };
-        let guard = request.acquire(fenced).await?;
+        let lock = fenced(request.target(&request.resource)?)?;
+        let guard = request.acquire(&lock).await?;
         let fence = guard.fence();
         Ok(FencedGuard {
             guard,
@@ -76,12 +97,16 @@ impl Kind for Fenced {
 impl Kind for Shared {
     type Guard = Guard;
 
+    fn into_guards(held: Guard) -> Vec<Guard> {
+        vec![held]
+    }
+
     async fn acquire(request: &Request<Self>) -> Result<Guard, LockError> {
         if !request.options.min_hold.is_zero() {
             return Err(InvalidRequest::SharedMinHold.into());
         }
-        let shared = |ttl, masters: &Masters| Ok(Action::TakeShared(ttl, Some(masters.name)));
-        request.acquire(shared).await
+        let lock = Reader(request.target(&request.resource)?);
+        request.acquire(&lock).await
     }
 }
 

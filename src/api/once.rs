@@ -105,7 +105,7 @@ impl<K: Kind> OncePer<K> {
     {
         let finish_on_loss = self.request.options.finish_on_loss;
         match self.await? {
-            Some(run) => hold(run.guard.into(), section, finish_on_loss)
+            Some(run) => hold(vec![run.guard.into()], section, finish_on_loss)
                 .await
                 .map(Some),
             None => Ok(None),
@@ -117,7 +117,7 @@ impl<K: Kind> OncePer<K> {
         if !(SHORTEST..=LONGEST).contains(&period) || skew >= period {
             return Err(InvalidRequest::Period { period, skew }.into());
         }
-        self.request.plain(&self.marker(self.current())).check()?;
+        self.request.check(&self.marker(self.current()).into())?;
         let mut limits = self.request.limits()?;
         let mut request = self.request.clone();
         while let Some(guard) = self.lock_unless_marked(request).await? {

@@ -7,11 +7,17 @@ use futures::future::join_all;
 use tokio::runtime::Handle;
 
 use crate::api::inspection::Inspection;
+use crate::api::permit::check_count;
 use crate::api::request::Request;
 use crate::api::several::AllOf;
-use crate::coordinator::Coordinator;
+use crate::coordinator::{Coordinator, Subscribers};
 use crate::core::Ttl;
-use crate::master::MasterStates;
+use crate::error::InvalidRequest;
+use crate::lease::Watches;
+use crate::master::{MasterStates, Opener, permits};
+use crate::runtime::clock::Clock;
+use crate::settings::Settings;
+use crate::waiting::LocalQueue;
 
 /// A coordinator of locks over N independent masters. Make one and share it: clones
 /// are cheap, and use the same connections.
@@ -21,6 +27,23 @@ pub struct Redlock {
 }
 
 impl Redlock {
+    /// Connects the layers.
+    pub(super) fn assemble(
+        sources: Vec<(Arc<str>, Opener)>,
+        settings: Settings,
+        clock: Clock,
+    ) -> Self {
+        #[cfg(feature = "metrics")]
+        crate::metrics::describe();
+        let subscribers = Subscribers {
+            waiters: || Arc::new(LocalQueue::default()),
+            watches: || Arc::new(Watches::default()),
+        };
+        Self {
+            coordinator: Arc::new(Coordinator::new(sources, settings, clock, subscribers)),
+        }
+    }
+
     /// Asks for the lock of a resource. Its bytes become the key on the masters as
     /// they are, after the configured prefix.
     ///
@@ -36,8 +59,10 @@ impl Redlock {
 
     /// Asks for the locks of several resources: for all of them or none. A resource that is named twice counts once.
     ///
-    /// Each of them is an ordinary lock. While one of them is taken, the others are released, so that there is no
-    /// deadlock, whatever others do.
+    /// There may be 1 to 10 000 resources; otherwise the request is [invalid](InvalidRequest::TooManyResources).
+    ///
+    /// Each is an ordinary lock. Busy ones are waited for in sorted order, and the earlier ones are kept meanwhile. After half a
+    /// second without progress (later up to half the TTL) those are released, so there is no deadlock, whatever order others use.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), Box<dyn std::error::Error>> {
@@ -51,14 +76,8 @@ impl Redlock {
         &self,
         resources: impl IntoIterator<Item = R>,
     ) -> Request<AllOf> {
-        let mut names: Vec<Arc<[u8]>> = Vec::new();
-        for resource in resources {
-            if !names.iter().any(|name| **name == *resource.as_ref()) {
-                names.push(resource.as_ref().into());
-            }
-        }
-        let resources = names.into();
-        self.lock([]).of_kind(AllOf { resources })
+        let names = resources.into_iter().map(|name| name.as_ref().into());
+        self.lock([]).of_kind(AllOf::new(names))
     }
 
     /// Who has the lock of a resource just now, and for how long at least: for people who look for the reason why
@@ -86,6 +105,38 @@ impl Redlock {
     pub async fn inspect(&self, resource: impl AsRef<[u8]>) -> Inspection {
         let mut found = self.coordinator.inspect(&[resource]).await;
         found.pop().expect("one was asked for")
+    }
+
+    /// [Inspects](Self::inspect) each of several resources, in the given order. Panics and cancel safety are the same.
+    pub async fn inspect_all<R: AsRef<[u8]>>(
+        &self,
+        resources: impl IntoIterator<Item = R>,
+    ) -> Vec<Inspection> {
+        let names: Vec<Vec<u8>> = resources
+            .into_iter()
+            .map(|name| name.as_ref().into())
+            .collect();
+        let mut found = Vec::with_capacity(names.len());
+        // One script for very many keys would block the masters.
+        for batch in names.chunks(1_024) {
+            found.extend(self.coordinator.inspect(batch).await);
+        }
+        found
+    }
+
+    /// [Inspects](Self::inspect) each [permit](Request::one_of) of a resource, by number. Panics and cancel safety are the same.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidRequest::Permits`] unless there are 1 to 1 024 permits.
+    pub async fn inspect_permits(
+        &self,
+        resource: impl AsRef<[u8]>,
+        permits: usize,
+    ) -> Result<Vec<Inspection>, InvalidRequest> {
+        let semaphore = permits::semaphore(resource.as_ref());
+        let names = (0..check_count(permits)?).map(|number| permits::permit(&semaphore, number));
+        Ok(self.inspect_all(names).await)
     }
 
     /// Waits until no release goes on in the background: of guards and requests that

@@ -13,17 +13,17 @@ use tracing::Instrument;
 
 use crate::api::guard::Guard;
 use crate::api::inspection::Inspection;
-use crate::api::kind::{Fenced, Kind, Plain, Shared};
+use crate::api::kind::{Fenceable, Kind, Plain, Shared};
 use crate::api::permit::OneOf;
 use crate::api::section::{HoldError, LeaseHandle, hold};
-use crate::coordinator::{Coordinator, Masters};
+use crate::coordinator::Coordinator;
 use crate::core::{Terms, Ttl, is_helper_key};
 use crate::error::{InvalidRequest, LockError, as_text};
+use crate::kinds::Target;
 use crate::lease::LeaseState;
-use crate::master::Action;
 use crate::settings::{InvalidTime, Retry, Wait};
-use crate::waiting::Contender;
 use crate::waiting::limits::WaitLimits;
+use crate::waiting::{self, Access, Contender};
 
 /// A key may have this many bytes. A name of 16 MiB refused nine of ten other locks for
 /// seconds, since all commands to a master travel on one connection.
@@ -110,12 +110,13 @@ impl Request {
     /// Each permit is a lock of its own. Permit 3 of `gpu` is the lock `{gpu}:permit:3`. All clients must ask for the same
     /// number of permits. There may be 1 to 1 024.
     ///
-    /// If all permits are taken, the request waits for one of them, and looks for another one once a second. So permits
-    /// are not given in the order of arrival.
+    /// If all permits are taken, requests wait in order of arrival, and any release wakes the first of them.
     pub fn one_of(self, permits: usize) -> Request<OneOf> {
         self.of_kind(OneOf { permits })
     }
+}
 
+impl<K: Fenceable> Request<K> {
     /// Asks for a lock with a [fencing token](crate::FencedGuard::fencing_token): a
     /// number that is greater for each later owner. With it, the protected resource
     /// can refuse the late write of a former owner.
@@ -129,8 +130,11 @@ impl Request {
     ///
     /// All clients that write to the resource must ask for it: a lock that is not
     /// fenced is not counted.
-    pub fn fenced(self) -> Request<Fenced> {
-        self.of_kind(Fenced)
+    ///
+    /// Of [several resources](crate::Redlock::lock_all), each has a [token of its own](crate::Guards::fencing_token).
+    pub fn fenced(self) -> Request<K::Fenced> {
+        let kind = self.kind.fenced();
+        self.of_kind(kind)
     }
 }
 
@@ -237,7 +241,7 @@ impl<K: Kind> Request<K> {
     /// ```
     ///
     /// The lock is released whatever becomes of the section: when it returns,
-    /// fails, panics, or is cancelled.
+    /// fails, panics, or is cancelled. Of [several locks](crate::Redlock::lock_all), the loss of one ends the section.
     ///
     /// # Errors
     ///
@@ -255,18 +259,18 @@ impl<K: Kind> Request<K> {
     where
         F: FnOnce(LeaseHandle) -> S,
         S: Future,
-        K::Guard: Into<Guard>,
     {
         let finish_on_loss = self.options.finish_on_loss;
         let guard = self.auto_extend().get().await?;
-        hold(guard.into(), section, finish_on_loss).await
+        hold(K::into_guards(guard), section, finish_on_loss).await
     }
 
     /// Makes one attempt, without waiting for others to release the lock. If several
     /// clients ask for a free lock at the same moment, one of them gets it.
     ///
     /// It takes at most the [master time-out](crate::Builder::master_timeout), or
-    /// twice that for a [fenced](Self::fenced) lock whose counters have come apart.
+    /// twice that for a [fenced](Self::fenced) lock whose counters have come apart. A permit takes two more round trips
+    /// for each one that turns out to be taken. Several resources take a few more if only some of them are free.
     ///
     /// # Errors
     ///
@@ -287,7 +291,7 @@ impl<K: Kind> Request<K> {
         let began = std::time::Instant::now();
         let result = K::acquire(self).instrument(span).await;
         #[cfg(feature = "metrics")]
-        crate::metrics::asked(&result, began.elapsed());
+        crate::metrics::asked(LockError::label(&result), began.elapsed());
         result
     }
 }
@@ -310,40 +314,32 @@ impl<K> Request<K> {
         }
     }
 
-    /// Waits for the lock of the resource, and gives it to the caller. `take` says how the masters are asked.
-    pub(crate) async fn acquire(
-        &self,
-        take: impl Fn(Ttl, &Masters) -> Result<Action, InvalidRequest>,
-    ) -> Result<Guard, LockError> {
-        match self.contend(take).await {
-            Ok(guard) => {
-                self.keep(slice::from_ref(&guard)).await?;
-                Ok(guard)
-            }
-            Err(error) => Err(self.name_the_holder(error).await),
-        }
+    /// Checks the request for this resource, and finds the masters for the caller's runtime.
+    pub(crate) fn target(&self, resource: &Arc<[u8]>) -> Result<Target<'_>, LockError> {
+        let (key, terms) = self.check(resource)?;
+        let runtime = Handle::try_current().map_err(|_| LockError::NoRuntime)?;
+        Ok(Target {
+            coordinator: &self.coordinator,
+            masters: self.coordinator.masters(&runtime),
+            resource: resource.clone(),
+            key,
+            terms,
+        })
     }
 
-    /// Waits for the lock of the resource. It is not extended yet: of several locks, all must be had first.
-    pub(crate) async fn contend(
+    /// Waits for one lock, and gives it to the caller.
+    pub(crate) async fn acquire(
         &self,
-        take: impl Fn(Ttl, &Masters) -> Result<Action, InvalidRequest>,
+        contender: &impl Contender<Won = Arc<LeaseState>>,
     ) -> Result<Guard, LockError> {
-        let (key, terms) = self.check()?;
-        let mut limits = self.limits()?;
-        let runtime = Handle::try_current().map_err(|_| LockError::NoRuntime)?;
-        let masters = self.coordinator.masters(&runtime);
-        let contender = Contender {
-            coordinator: &self.coordinator,
-            take: take(terms.ttl(), &masters)?,
-            masters: &masters,
-            resource: &self.resource,
-            key: &key,
-            terms,
+        let guard = match waiting::acquire(contender, &mut self.limits()?).await {
+            Ok(lease) => Guard::new(lease),
+            // A semaphore has no one holder.
+            Err(error) if matches!(contender.access(), Access::OneOf(_)) => return Err(error),
+            Err(error) => return Err(Box::pin(self.name_the_holder(&self.resource, error)).await),
         };
-        let (claim, lease) = contender.acquire(&mut limits).await?;
-        let lease = LeaseState::new(claim, self.resource.clone(), lease);
-        Ok(Guard::new(lease))
+        self.keep(slice::from_ref(&guard)).await?;
+        Ok(guard)
     }
 
     /// How long and how often this request may try.
@@ -380,11 +376,11 @@ impl<K> Request<K> {
     }
 
     /// Adds who has the lock to the error that says that others have it, where owners have labels.
-    pub(crate) async fn name_the_holder(&self, mut error: LockError) -> LockError {
+    pub(crate) async fn name_the_holder(&self, resource: &[u8], mut error: LockError) -> LockError {
         if self.coordinator.settings.owner.is_some()
             && let Some(holder) = error.holder_mut()
             && let Some(Inspection::Held(holders)) =
-                self.coordinator.inspect(&[&self.resource]).await.pop()
+                self.coordinator.inspect(&[resource]).await.pop()
         {
             *holder = holders.into_iter().find_map(|holder| holder.owner);
         }
@@ -392,9 +388,9 @@ impl<K> Request<K> {
     }
 
     /// Refuses what no attempt could serve. Gives the key, and the terms of the lock.
-    pub(crate) fn check(&self) -> Result<(Arc<[u8]>, Terms), InvalidRequest> {
-        let key = self.coordinator.key(&self.resource);
-        if self.resource.is_empty() {
+    pub(crate) fn check(&self, resource: &Arc<[u8]>) -> Result<(Arc<[u8]>, Terms), InvalidRequest> {
+        let key = self.coordinator.key(resource);
+        if resource.is_empty() {
             return Err(InvalidRequest::EmptyResource);
         }
         if key.len() > LONGEST_KEY {

@@ -3,13 +3,17 @@
 use std::fmt;
 use std::future::Future;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::future::Either;
+use futures::stream::FuturesUnordered;
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::guard::Guard;
+use crate::api::several::release_all;
 use crate::error::{LeaseTooShort, LockError, ReleaseError};
 use crate::lease::LeaseState;
 use crate::lease::LossReason;
@@ -19,7 +23,7 @@ use crate::lease::LossReason;
 /// On every way out the section is dropped before the guard: nothing of it runs
 /// when the lock is released.
 pub(crate) async fn hold<F, S>(
-    guard: Guard,
+    guards: Vec<Guard>,
     section: F,
     finish_on_loss: bool,
 ) -> Result<S::Output, HoldError<S::Output>>
@@ -27,7 +31,7 @@ where
     F: FnOnce(LeaseHandle) -> S,
     S: Future,
 {
-    let lease = guard.lease();
+    let lease = LeaseHandle::of_all(&guards);
     let ended = {
         let mut section = pin!(section(lease.clone()));
         tokio::select! {
@@ -43,25 +47,26 @@ where
         }
     };
     match ended {
-        Ok(value) => release(guard, value).await,
+        Ok(value) => release(guards, value).await,
         Err((reason, value)) => Err(HoldError::Lost { reason, value }),
     }
 }
 
 /// Releases the lock; says if the masters know that it had been lost before the
 /// section ended.
-async fn release<T>(guard: Guard, value: T) -> Result<T, HoldError<T>> {
-    match guard.release().await {
-        Err(ReleaseError::NotHeld { report }) => Err(HoldError::Lost {
-            reason: LossReason::Gone { report },
-            value: Some(value),
-        }),
-        Err(unconfirmed) => {
-            tracing::debug!(%unconfirmed, "the release of a section's lock");
-            Ok(value)
+async fn release<T>(guards: Vec<Guard>, value: T) -> Result<T, HoldError<T>> {
+    for error in release_all(guards).await {
+        match error {
+            ReleaseError::NotHeld { report } => {
+                return Err(HoldError::Lost {
+                    reason: LossReason::Gone { report },
+                    value: Some(value),
+                });
+            }
+            unconfirmed => tracing::debug!(%unconfirmed, "the release of a section's lock"),
         }
-        Ok(_) => Ok(value),
     }
+    Ok(value)
 }
 
 /// What a section sees of its lock: how long it may rely on it. A handle can't release
@@ -69,14 +74,47 @@ async fn release<T>(guard: Guard, value: T) -> Result<T, HoldError<T>> {
 ///
 /// Clones see the same lease. A handle can outlive the lock, and then says that
 /// it was [released](LossReason::Released).
+///
+/// Under [several locks](crate::Redlock::lock_all), it is valid while all of them are. Its resource and tokens are those of
+/// the first; [`each`](Self::each) gives the others.
 #[derive(Clone)]
 pub struct LeaseHandle {
     lease: Arc<LeaseState>,
+    group: Option<Arc<Group>>,
+}
+
+/// The leases of a section that holds more than one lock.
+struct Group {
+    leases: Vec<Arc<LeaseState>>,
+    lost_token: OnceLock<CancellationToken>,
 }
 
 impl LeaseHandle {
     pub(crate) fn new(lease: Arc<LeaseState>) -> Self {
-        Self { lease }
+        Self { lease, group: None }
+    }
+
+    fn of_all(guards: &[Guard]) -> Self {
+        let group = || Group {
+            leases: guards.iter().map(Guard::state).cloned().collect(),
+            lost_token: OnceLock::new(),
+        };
+        Self {
+            lease: guards[0].state().clone(),
+            group: (guards.len() > 1).then(group).map(Arc::new),
+        }
+    }
+
+    fn leases(&self) -> impl Iterator<Item = &Arc<LeaseState>> {
+        match &self.group {
+            Some(group) => group.leases.iter(),
+            None => std::slice::from_ref(&self.lease).iter(),
+        }
+    }
+
+    /// A handle for each lock, in the order in which the resources were named.
+    pub fn each(&self) -> impl Iterator<Item = LeaseHandle> {
+        self.leases().cloned().map(Self::new)
     }
 
     /// What is locked, as it was asked for: without the key prefix.
@@ -104,7 +142,10 @@ impl LeaseHandle {
     /// How much is left of the lease; zero when it is over. An extension may
     /// make it more.
     pub fn remaining(&self) -> Duration {
-        self.lease.remaining()
+        self.leases()
+            .map(|lease| lease.remaining())
+            .min()
+            .unwrap_or_default()
     }
 
     /// Whether any of the lease is left, and the lock was not found lost.
@@ -119,7 +160,7 @@ impl LeaseHandle {
     ///
     /// [`LeaseTooShort`] if less is left.
     pub fn ensure(&self, wanted: Duration) -> Result<(), LeaseTooShort> {
-        self.lease.ensure(wanted)
+        self.leases().try_for_each(|lease| lease.ensure(wanted))
     }
 
     /// Waits until the lock is not held any more, and says why; see
@@ -129,18 +170,45 @@ impl LeaseHandle {
     ///
     /// Dropping the future changes nothing; any number of them can wait.
     pub fn lost(&self) -> impl Future<Output = LossReason> + Send + use<> {
-        self.lease.clone().lost()
+        if self.group.is_none() {
+            return Either::Left(self.lease.clone().lost());
+        }
+        let mut losses: FuturesUnordered<_> =
+            self.leases().cloned().map(LeaseState::lost).collect();
+        let handle = self.clone();
+        Either::Right(std::future::poll_fn(move |context| match handle.loss() {
+            // After a pause of the process, the clock knows before any task has run.
+            Some(reason) => std::task::Poll::Ready(reason),
+            None => losses
+                .poll_next_unpin(context)
+                .map(|loss| loss.expect("a group has leases")),
+        }))
     }
 
     /// A token that is cancelled when the lock is not held any more; see
     /// [`Guard::lost_token`].
     pub fn lost_token(&self) -> CancellationToken {
-        self.lease.lost_token()
+        let Some(group) = &self.group else {
+            return self.lease.lost_token();
+        };
+        let token = group.lost_token.get_or_init(|| {
+            let token = CancellationToken::new();
+            let (lost, cancelled) = (self.lost(), token.clone());
+            self.lease.claim().lasting_runtime().spawn(async move {
+                lost.await;
+                cancelled.cancel();
+            });
+            token
+        });
+        if self.loss().is_some() {
+            token.cancel();
+        }
+        token.clone()
     }
 
     /// Why the lock is not held any more; `None` while it is.
     pub fn loss(&self) -> Option<LossReason> {
-        self.lease.loss()
+        self.leases().find_map(|lease| lease.loss())
     }
 }
 

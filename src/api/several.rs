@@ -1,5 +1,6 @@
 //! Several locks at once: all of them or none.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::future::Future;
 use std::ops::Deref;
@@ -9,108 +10,91 @@ use std::time::Duration;
 use futures::future::{join_all, select_all};
 
 use crate::api::guard::Guard;
-use crate::api::kind::{Kind, plainly, sealed};
+use crate::api::kind::{Fenceable, Kind, sealed};
 use crate::api::request::Request;
-use crate::core::Refusal;
 use crate::error::{ExtendError, InvalidRequest, LeaseTooShort, LockError, ReleaseError};
+use crate::kinds::exclusive::Exclusive;
+use crate::kinds::fenced::fenced;
+use crate::kinds::several::{self, BATCH};
 use crate::lease::LossReason;
-use crate::settings::Wait;
+
+/// The most resources of one request. Acquiring many more would use up a good part of the default TTL.
+const MOST: usize = 10_000;
 
 /// Several locks at once; see [`Redlock::lock_all`](crate::Redlock::lock_all).
 #[derive(Clone, Debug)]
 pub struct AllOf {
-    pub(crate) resources: Arc<[Arc<[u8]>]>,
+    resources: Arc<[Arc<[u8]>]>,
+    is_fenced: bool,
+}
+
+impl AllOf {
+    /// Drops duplicates, and stops reading as soon as there are too many.
+    pub(super) fn new(resources: impl Iterator<Item = Arc<[u8]>>) -> Self {
+        let mut seen = HashSet::new();
+        let distinct = resources.filter(|name| seen.insert(name.clone()));
+        Self {
+            resources: distinct.take(MOST + 1).collect(),
+            is_fenced: false,
+        }
+    }
 }
 
 impl sealed::Sealed for AllOf {}
 
+impl Fenceable for AllOf {
+    type Fenced = Self;
+
+    fn fenced(&self) -> Self {
+        Self {
+            is_fenced: true,
+            ..self.clone()
+        }
+    }
+}
+
 impl Kind for AllOf {
     type Guard = Guards;
 
-    /// Asks for all locks at the same time. If one is refused, it releases the others, waits for that one alone, and
-    /// then asks for the others. So nobody waits while it holds a lock, and there is no deadlock, whatever others do.
+    fn into_guards(held: Guards) -> Vec<Guard> {
+        held.0
+    }
+
     async fn acquire(request: &Request<Self>) -> Result<Guards, LockError> {
-        let resources = request.kind.resources.iter();
-        let requests: Vec<Request> = resources.map(|name| request.plain(name)).collect();
-        if requests.is_empty() {
-            return Err(InvalidRequest::NoResources.into());
+        let Self {
+            resources,
+            is_fenced,
+        } = &request.kind;
+        match resources.len() {
+            0 => return Err(InvalidRequest::NoResources.into()),
+            1..=MOST => {}
+            _ => return Err(InvalidRequest::TooManyResources { most: MOST }.into()),
         }
-        for request in &requests {
-            request.check()?;
+        let mut locks = Vec::with_capacity(resources.len());
+        for resource in resources.iter() {
+            let target = request.target(resource)?;
+            locks.push(match is_fenced {
+                true => fenced(target)?,
+                false => Exclusive::new(target),
+            });
         }
-        let mut limits = request.limits()?;
-        // The one that was refused last: it is waited for before the others are asked for again.
-        let mut wait_for = None;
-        loop {
-            let (refused, error) = match all(&requests, wait_for, limits.left()).await {
-                Ok(guards) => {
-                    request.keep(&guards).await?;
-                    return Ok(Guards(guards));
-                }
-                Err(refused) => refused,
-            };
-            let is_taken = matches!(error, LockError::Taken { .. });
-            let is_late = matches!(error, LockError::ValidityUsedUp { .. });
-            if let Err(error) = limits.count(error) {
-                return Err(requests[refused].name_the_holder(error).await);
-            }
-            // Those who want the same locks don't come together again.
-            if !is_taken || wait_for.is_some() {
-                limits.pause().await;
-            }
-            // The leases last the longest if all locks are asked for at the same time.
-            wait_for = (!is_late).then_some(refused);
-        }
+        let guards: Vec<Guard> = match several::acquire(&locks, &mut request.limits()?).await {
+            Ok(leases) => leases.into_iter().map(Guard::new).collect(),
+            Err((resource, error)) => return Err(request.name_the_holder(&resource, *error).await),
+        };
+        request.keep(&guards).await?;
+        Ok(Guards(guards))
     }
 }
 
-/// Waits for the first of these locks, if there is one, and makes one attempt for each of the others. The error
-/// says which lock was refused: none is held then.
-async fn all(
-    requests: &[Request],
-    first: Option<usize>,
-    wait: Duration,
-) -> Result<Vec<Guard>, (usize, LockError)> {
-    let refused = |number: usize| move |error: LockError| (number, error.into_cause());
-    let held = match first {
-        Some(first) => {
-            let request = requests[first].clone().wait(wait);
-            Some((
-                first,
-                request.contend(plainly).await.map_err(refused(first))?,
-            ))
-        }
-        None => None,
-    };
-    let others = requests.iter().enumerate();
-    let others = others.filter(|(number, _)| Some(*number) != first);
-    let others = others.map(|(number, request)| async move {
-        let request = request.clone().wait(Wait::No);
-        let guard = request.contend(plainly).await.map_err(refused(number))?;
-        Ok((number, guard))
-    });
-    let others = join_all(others).await.into_iter();
-    let mut all = others.chain(held.map(Ok)).collect::<Result<Vec<_>, _>>()?;
-    all.sort_unstable_by_key(|(number, _)| *number);
-    for (number, guard) in &all {
-        requests[*number]
-            .still_has(guard)
-            .map_err(refused(*number))?;
+/// Releases all of these locks, and returns the errors.
+pub(super) async fn release_all(guards: Vec<Guard>) -> Vec<ReleaseError> {
+    let (mut guards, mut errors) = (guards.into_iter(), Vec::new());
+    while guards.len() > 0 {
+        let released = join_all(guards.by_ref().take(BATCH).map(Guard::release)).await;
+        errors.extend(released.into_iter().filter_map(Result::err));
     }
-    Ok(all.into_iter().map(|(_, guard)| guard).collect())
-}
-
-impl Request {
-    /// The last of several locks may have taken so long that this one is over by then (S2).
-    fn still_has(&self, guard: &Guard) -> Result<(), LockError> {
-        if guard.remaining() > self.coordinator.settings.min_validity {
-            return Ok(());
-        }
-        let (_, terms) = self.check()?;
-        let claim = guard.state().claim();
-        let report = claim.report();
-        Err(claim.refused(Refusal::TooLate, report, &self.resource, terms))
-    }
+    errors
 }
 
 /// Several locks that are held. Dropping them releases them all in the background.
@@ -120,6 +104,14 @@ impl Request {
 pub struct Guards(Vec<Guard>);
 
 impl Guards {
+    /// The [fencing token](crate::FencedGuard::fencing_token) of one resource. `None` if the request was not
+    /// [fenced](Request::fenced), or did not name the resource.
+    pub fn fencing_token(&self, resource: impl AsRef<[u8]>) -> Option<u64> {
+        self.iter()
+            .find(|guard| guard.resource() == resource.as_ref())?
+            .fence()
+    }
+
     /// How much is left of the lease that ends first.
     pub fn remaining(&self) -> Duration {
         let remaining = self.0.iter().map(Guard::remaining);
@@ -157,7 +149,10 @@ impl Guards {
     ///
     /// Of the first lock that was not extended. Others may have been.
     pub async fn extend(&self, ttl: Duration) -> Result<Duration, ExtendError> {
-        let extended = join_all(self.0.iter().map(|guard| guard.extend(ttl))).await;
+        let mut extended = Vec::new();
+        for batch in self.0.chunks(BATCH) {
+            extended.extend(join_all(batch.iter().map(|guard| guard.extend(ttl))).await);
+        }
         extended.into_iter().collect::<Result<Vec<_>, _>>()?;
         Ok(self.remaining())
     }
@@ -168,10 +163,8 @@ impl Guards {
     ///
     /// Of the first lock whose release has an error. All are released.
     pub async fn release(self) -> Result<(), ReleaseError> {
-        let released = join_all(self.0.into_iter().map(Guard::release)).await;
-        released
-            .into_iter()
-            .try_for_each(|released| released.map(drop))
+        let errors = release_all(self.0).await;
+        errors.into_iter().next().map_or(Ok(()), Err)
     }
 }
 

@@ -4,8 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use crate::api::builder::ConfigError;
-use crate::coordinator::Opener;
-use crate::master::{Eligibility, Network, Route};
+use crate::master::{Eligibility, Network, Opener, Route};
 use crate::runtime::clock::Clock;
 
 /// A master that is yet to be built.

@@ -56,7 +56,7 @@ impl AutoExtend {
             .extend(masters, self.terms, lease.patience(masters))
             .await;
         #[cfg(feature = "metrics")]
-        crate::metrics::extended(&extended);
+        crate::metrics::extended(ExtendError::label(&extended));
         // A loss has ended the lease, and is logged there.
         if let Err(ExtendError::Unknown { report, .. }) = extended {
             tracing::debug!(%report, "an extension is undecided, and tried again");

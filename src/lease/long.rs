@@ -24,7 +24,7 @@ impl LeaseState {
         if ttl <= DEFAULT_TTL || !self.masters().settings.restart_quarantine {
             return;
         }
-        let watches = &self.masters().watches;
+        let watches = &self.masters().watches();
         let mut leases = lock(&watches.unmonitored.0);
         leases.push(Arc::downgrade(self));
         if leases.len() == 1 {

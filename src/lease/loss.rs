@@ -28,3 +28,16 @@ pub enum LossReason {
     #[error("the lock was released by its owner")]
     Released,
 }
+
+#[cfg(feature = "metrics")]
+impl LossReason {
+    /// The reason as a label of metrics.
+    pub(super) fn label(&self) -> &'static str {
+        match self {
+            Self::Released => "released",
+            Self::Expired => "expired",
+            Self::Gone { .. } => "gone",
+            Self::MaxHold => "max_hold",
+        }
+    }
+}

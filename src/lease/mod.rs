@@ -79,6 +79,8 @@ impl LeaseState {
             is_monitored: AtomicBool::new(false),
             permit: OnceLock::new(),
         });
+        #[cfg(feature = "metrics")]
+        crate::metrics::acquired();
         lease.restore_where_refused();
         lease
     }
@@ -159,7 +161,7 @@ impl LeaseState {
             replies.settle().await;
             // A master doesn't tell a connection of what that connection itself has changed.
             for master in replies.agreed().iter() {
-                self.masters().watches.changed(master, self.claim.key());
+                self.masters().watches().changed(master, self.claim.key());
             }
         }
     }
@@ -300,7 +302,7 @@ impl LeaseState {
             reason => self.log_loss(reason),
         }
         #[cfg(feature = "metrics")]
-        crate::metrics::ended(&reason, self.now().since(self.claim.asked_at()));
+        crate::metrics::ended(reason.label(), self.now().since(self.claim.asked_at()));
         self.changed.notify_waiters();
         if let Some(token) = lost_token {
             token.cancel();

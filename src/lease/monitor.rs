@@ -35,7 +35,7 @@ pub(super) fn run(
         }
         let masters = lease.claim.lasting_masters();
         let all = MasterSet::first(masters.all.len());
-        let watch = masters.watches.begin(lease.claim.key(), all);
+        let watch = masters.watches().begin(lease.claim.key(), all);
         let is_shared = lease.claim.token().is_shared();
         while lease.until_told().is_ok() {
             if let Some(auto_extend) = auto_extend.as_mut().filter(|auto| auto.is_due(&lease)) {

@@ -1,5 +1,6 @@
 //! The locks whose holders want to hear of it when masters lose the key.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::mem;
 use std::sync::{Arc, Mutex};
@@ -7,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 
 use super::long::Unmonitored;
+use crate::coordinator::{Masters, Subscriber};
 use crate::core::MasterSet;
 use crate::runtime::mutex::lock;
 
@@ -64,6 +66,26 @@ impl Watches {
         for suspects in lock(&self.keys).values().flatten() {
             suspects.add(MasterSet::only(master));
         }
+    }
+}
+
+impl Subscriber for Watches {
+    fn changed(&self, master: usize, key: &[u8]) {
+        self.changed(master, key);
+    }
+
+    fn connected(&self, master: usize) {
+        self.all_changed(master);
+    }
+}
+
+impl Masters {
+    /// The locks that are watched over these connections.
+    pub(super) fn watches(&self) -> Arc<Watches> {
+        let watches: Arc<dyn Any + Send + Sync> = self.watches.clone();
+        watches
+            .downcast()
+            .expect("every coordinator is built with watches")
     }
 }
 

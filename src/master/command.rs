@@ -3,6 +3,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::core::{Ttl, helper_key};
+use crate::master::queue::{Join, Score};
 use crate::master::token::{ProcessName, Token};
 
 /// A process that waits and is not woken looks this often: a holder may have died, an operator may
@@ -69,9 +70,16 @@ pub(crate) enum Action {
     ReleaseAndWake(ProcessName),
     /// Have the key live for this time, if its value is the token. Nobody is woken.
     KeepFor(Ttl),
-    /// Join the queue of processes as this one, which has waited for so long: the answer is how long to
-    /// rest.
-    Join(ProcessName, Duration),
+    /// Join the lock's queue. If the first process still has this score, it is silent and loses its place.
+    Join(Join, Option<Score>),
+    /// Find up to `wanted` free permits of the semaphore, or else join its queue.
+    JoinSemaphore {
+        join: Join,
+        permits: u16,
+        wanted: u8,
+    },
+    /// Leave the semaphore's queue.
+    Leave(ProcessName),
     /// See whether the key's value is the token, and be told when that changes.
     Check,
     /// See for how long the key lives, whoever has it: the answer is how long to rest.
@@ -91,16 +99,10 @@ impl Action {
             | Action::ReleaseAndWake(_)
             | Action::KeepFor(_)
             | Action::Join(..)
+            | Action::JoinSemaphore { .. }
+            | Action::Leave(_)
             | Action::Check
             | Action::Look => None,
-        }
-    }
-
-    /// The same, without regard to the processes that wait in the queue.
-    pub(crate) fn before_others(self) -> Self {
-        match self {
-            Action::TakeShared(ttl, _) => Action::TakeShared(ttl, None),
-            other => other,
         }
     }
 
@@ -109,11 +111,11 @@ impl Action {
         matches!(self, Action::TakeFenced(_) | Action::Raise { .. })
     }
 
-    /// Whether a lock is given up by it. Anything else is left out if nobody waits for the answer when its turn comes.
+    /// Whether a lock or a place in a queue is given up by it. Anything else is left out if nobody waits for the answer when its turn comes.
     pub(crate) fn is_release(self) -> bool {
         matches!(
             self,
-            Action::Release | Action::ReleaseAndWake(_) | Action::KeepFor(_)
+            Action::Release | Action::ReleaseAndWake(_) | Action::KeepFor(_) | Action::Leave(_)
         )
     }
 
@@ -128,6 +130,7 @@ impl Action {
                 | Action::Release
                 | Action::ReleaseAndWake(_)
                 | Action::Join(..)
+                | Action::JoinSemaphore { .. }
         )
     }
 }
@@ -177,11 +180,16 @@ impl Command {
     }
 
     fn beside(&self, name: &str) -> Vec<u8> {
-        let key = helper_key(&self.key, name);
-        match &self.server.tag {
-            None => key,
-            Some(tag) => [tag.as_bytes(), &key].concat(),
-        }
+        self.on_server(&helper_key(&self.key, name))
+    }
+
+    /// Another key, as it is on the server.
+    pub(crate) fn on_server(&self, key: &[u8]) -> Vec<u8> {
+        [
+            self.server.tag.as_deref().unwrap_or_default().as_bytes(),
+            key,
+        ]
+        .concat()
     }
 
     /// The command as it goes over the wire: built once for all masters that are

@@ -10,6 +10,8 @@ mod fault;
 mod health;
 #[cfg(feature = "testing")]
 mod memory;
+pub(crate) mod permits;
+pub(crate) mod queue;
 mod redis;
 mod reply;
 pub(crate) mod survey;
@@ -128,6 +130,9 @@ pub(crate) trait Listener: Send + Sync {
     fn lost(&self);
 }
 
+/// Begins to connect to one of the masters.
+pub(crate) type Opener = Box<dyn Fn(Caller) -> Arc<dyn Master> + Send + Sync>;
+
 /// On whose behalf a master is connected to.
 pub(crate) struct Caller {
     pub(crate) listener: Box<dyn Listener>,
@@ -149,8 +154,8 @@ pub(crate) enum Answer {
     Counted(u64),
     /// It did, and another process that waited for the lock was woken.
     WokeAnother,
-    /// For how long to rest in the queue of the lock: not at all, if it is free.
-    Rest(Duration),
+    /// What a waiter is to do.
+    Advice(queue::Advice),
     /// The lock's value was not what the command needs it to be.
     No,
     /// A share of the lock could be had, but others wait for the lock.

@@ -67,6 +67,10 @@ impl Token {
         &self.text
     }
 
+    pub(crate) fn is_none(&self) -> bool {
+        *self == Self::none(self.is_shared)
+    }
+
     pub(crate) fn is_shared(&self) -> bool {
         self.is_shared
     }
@@ -87,6 +91,9 @@ impl ProcessName {
     /// A server keeps values of up to 44 bytes together with their keys' entries: these, and the 32 of a token.
     const DIGITS: usize = 12;
 
+    /// A name that is in no queue.
+    pub(crate) const NOBODY: Self = Self([b'0'; Self::DIGITS]);
+
     pub(crate) fn fresh() -> Self {
         let digits = random_digits();
         Self(std::array::from_fn(|place| digits[place]))
@@ -103,7 +110,8 @@ fn random_digits() -> [u8; 32] {
     let mut digits = [0; 32];
     // Not `Uuid::new_v4`: any crate of the program can have that draw from a
     // generator in the process, by a feature of `uuid`.
-    let uuid = Builder::from_random_bytes(random::identity()).into_uuid();
+    // Version 8 tells waiters that this client offers the permits it releases (`permit/join.lua`).
+    let uuid = Builder::from_custom_bytes(random::identity()).into_uuid();
     uuid.simple().encode_lower(&mut digits);
     digits
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use crate::coordinator::{Coordinator, Masters};
-use crate::core::{Lease, MasterSet, Moment, Refusal, Terms, Ttl};
+use crate::core::{MasterSet, Moment, Refusal, Terms, Ttl};
 use crate::error::{LockError, as_text};
 use crate::master::token::Token;
 use crate::master::{Action, Command};
@@ -15,7 +15,16 @@ use crate::report::RoundReport;
 use crate::round::release::Release;
 use crate::round::replies::Replies;
 use crate::runtime::mutex::lock;
-use crate::waiting::{Next, Place};
+
+/// Passes a lock on to whoever is next when it is released.
+pub(crate) trait Handover: Send {
+    /// The release is about to be sent. Returns whether it must wake another process. `was_refused`: some master did not grant
+    /// the lock to this holder.
+    fn prepare(&self, was_refused: bool) -> bool;
+
+    /// The release is queued on all connections.
+    fn finish(self: Box<Self>);
+}
 
 /// One attempt to take a lock, and the lock if that is won: what was set, or may yet be set, on the masters. Unless it was
 /// released, dropping it releases it on all of them in the background (S6, S17).
@@ -44,8 +53,7 @@ struct Sent {
     phase: Phase,
     /// Until then, nobody else gets the lock, even if its owner releases it.
     taken_until: Moment,
-    /// Its place in the queue of this process.
-    place: Option<Place>,
+    handover: Option<Box<dyn Handover>>,
 }
 
 impl Sent {
@@ -93,7 +101,7 @@ impl Claim {
                 reclaimed: MasterSet::EMPTY,
                 phase: Phase::Asked,
                 taken_until: Moment::default(),
-                place: None,
+                handover: None,
             }),
         })
     }
@@ -246,28 +254,24 @@ impl Claim {
     fn release(&self, sent: &mut Sent, phase: Phase) -> Release {
         let before = mem::replace(&mut sent.phase, phase);
         let masters = self.live_masters();
-        // Those who wait on a master that refused this lock could not tell this process.
         let is_refused = !sent.takes.refused().is_empty();
         let in_flight = sent.takes.unanswered();
         let in_flight = in_flight.intersection(sent.takes.may_have_agreed());
         sent.takes.give_up();
         let holders = sent.takes.may_have_agreed().union(sent.restored);
-        let place = sent.place.take();
+        let handover = sent.handover.take();
         let kept = Ttl::new(sent.taken_until.since(self.masters.clock.now())).ok();
         let is_same_way = Arc::ptr_eq(&masters, &self.masters);
-        let next = place.as_ref().filter(|_| kept.is_none()).map(Place::next);
-        let action = match (kept, next) {
-            (Some(ttl), _) => Action::KeepFor(ttl),
-            // Over other connections, the next task of this process may be faster than the release. And nobody was told over
-            // connections that have ended.
-            (None, Some(Next::Here)) if is_same_way => Action::Release,
-            (None, Some(Next::Nobody)) if is_same_way && !is_refused => Action::Release,
-            // Another has the lock, and will wake those who wait. Only of a lock that is shared, the share that was
-            // refused may have been the last one.
-            (None, None) if before == Phase::Refused(Refusal::Taken) && !self.token.is_shared() => {
-                Action::Release
-            }
-            _ => Action::ReleaseAndWake(self.masters.name),
+        let wakes = || match &handover {
+            // Nobody could tell this process that they wait over connections that have ended.
+            Some(handover) => handover.prepare(is_refused) || !is_same_way,
+            // After a refusal, the holder wakes the waiters. But a refused read lock may have been the last key on a master.
+            None => before != Phase::Refused(Refusal::Taken) || self.token.is_shared(),
+        };
+        let action = match kept {
+            Some(ttl) => Action::KeepFor(ttl),
+            None if wakes() => Action::ReleaseAndWake(self.masters.name),
+            None => Action::Release,
         };
         let release = Release::send(
             &self.coordinator,
@@ -278,14 +282,10 @@ impl Claim {
             (self.masters.clone(), in_flight),
         )
         .behind_reclaims(sent.reclaimed);
-        match place.map(Place::leave) {
-            // The next task has given up just now, or another process has just begun to wait.
-            Some(true) => self.masters.wake_next(&self.key),
-            // The lock was shared: tasks of this process may wait to have it alone, and nobody is told to go on.
-            None if !matches!(before, Phase::Refused(_)) => {
-                self.masters.queue.wake(&self.key);
-            }
-            _ => {}
+        match handover {
+            Some(handover) => handover.finish(),
+            None if matches!(before, Phase::Refused(_)) => {}
+            None => self.masters.waiters.released(&self.key),
         }
         release
     }
@@ -298,10 +298,8 @@ impl Claim {
         }
     }
 
-    /// A quorum has granted it, to the task at this place in the queue of this process.
-    pub(crate) fn keep_place(&self, place: Place, lease: Lease) {
-        place.holds(lease, self.masters.clock.now());
-        self.sent().place = Some(place);
+    pub(crate) fn set_handover(&self, handover: Box<dyn Handover>) {
+        self.sent().handover = Some(handover);
     }
 
     /// Releases what may be left of a lease that is lost: once, however often
@@ -397,7 +395,7 @@ impl Drop for Claim {
         }
         match self.masters.are_foreign() {
             // A thread of the parent may have had the queue locked when this process was forked.
-            true => mem::forget(sent.place.take()),
+            true => mem::forget(sent.handover.take()),
             false => self.release_in_background(),
         }
     }

@@ -181,7 +181,7 @@ impl Release {
 impl Drop for Release {
     fn drop(&mut self) {
         if self.replies.has_woken_another() {
-            self.masters.queue.note_that_others_wait(&self.command.key);
+            self.masters.waiters.woke_another(&self.command.key);
         }
         match self.replies.is_complete() || self.is_in_background {
             true => {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::coordinator::Masters;
 use crate::core::{MasterSet, Moment, Vote};
+use crate::master::queue::Advice;
 use crate::master::{Answer, Command, Fault, Inbox, Reply, ReplyTo};
 use crate::report::{MasterReport, RoundReport};
 use crate::runtime::timeout::within;
@@ -277,10 +278,10 @@ impl Replies {
         slots.any(|slot| matches!(slot.answer(), Some(Answer::WokeAnother)))
     }
 
-    /// For how long to rest in the queue of a lock, if a master said so.
-    pub(crate) fn rest(&self) -> Option<Duration> {
+    /// What a master advised a waiter to do.
+    pub(crate) fn advice(&self) -> Option<Advice> {
         self.slots.iter().find_map(|slot| match slot.answer() {
-            Some(Answer::Rest(rest)) => Some(rest),
+            Some(Answer::Advice(advice)) => Some(advice),
             _ => None,
         })
     }

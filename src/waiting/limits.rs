@@ -78,9 +78,17 @@ impl WaitLimits {
 
     /// How long to rest before asking again, where nobody wakes this request.
     pub(crate) fn rest(&self) -> Duration {
-        let failures = self.attempts.saturating_sub(1);
-        let pause = self.backoff.delay(failures, random::number());
-        pause.max(self.no_quorum_for)
+        self.backoff(self.attempts.saturating_sub(1))
+            .max(self.no_quorum_for)
+    }
+
+    /// The jittered pause after this many earlier failures.
+    pub(crate) fn backoff(&self, failures: u32) -> Duration {
+        self.backoff.delay(failures, random::number())
+    }
+
+    pub(crate) fn has_tried(&self) -> bool {
+        self.attempts > 0
     }
 
     /// Rests for that long, within the wait.

@@ -1,181 +1,131 @@
-//! How one request comes to its lock: it asks the masters, and while others have the
-//! lock it waits in two queues. Whoever releases wakes one, if others wait.
+//! The one loop through which every kind of lock is acquired.
 //!
-//! 1. The tasks of this process wait in order ([`LocalQueue`]). The first of them
-//!    deals with the masters.
-//! 2. The processes wait in a queue on one master (`shared_queue.rs`). It is a hint (S19): it
-//!    decides who asks when, never who holds.
+//! A request that is refused waits in two queues. Both are hints (S19): they decide who tries when, never who holds.
 //!
-//! Who is not woken asks all the same, once a second.
+//! | file | what it has |
+//! |---|---|
+//! | `local_queue.rs` | the tasks of this process that want a lock, and the notifications that wake them |
+//! | `place.rs` | one task's place among them, and who is next when it releases the lock |
+//! | `waiter.rs` | the first task's dealings with the queue of processes, which is on one master |
+//! | `throttle.rs` | a bound on the commands that waiters have in flight |
+//! | `limits.rs` | how long and how often a request may try |
 
 pub(crate) mod limits;
 mod local_queue;
-mod shared_queue;
+mod place;
+mod throttle;
+mod waiter;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::time::timeout;
 
-use self::local_queue::Turn;
-pub(crate) use self::local_queue::{LocalQueue, Next, Place};
-use self::shared_queue::Waiter;
-use crate::coordinator::{Coordinator, Masters};
-use crate::core::{Lease, MasterSet, Terms};
+use self::limits::WaitLimits;
+pub(crate) use self::local_queue::LocalQueue;
+pub(crate) use self::place::Place;
+use self::waiter::Waiter;
+use crate::coordinator::Masters;
 use crate::error::LockError;
-use crate::master::{Action, LOOK};
-use crate::round::acquire::decide;
-use crate::round::claim::Claim;
-use crate::waiting::limits::WaitLimits;
 
-/// A request that wants its lock.
-pub(crate) struct Contender<'a> {
-    pub(crate) coordinator: &'a Arc<Coordinator>,
-    pub(crate) masters: &'a Arc<Masters>,
-    pub(crate) resource: &'a Arc<[u8]>,
-    pub(crate) key: &'a Arc<[u8]>,
-    pub(crate) terms: Terms,
-    /// How the masters are asked.
-    pub(crate) take: Action,
-}
+/// A request for one kind of lock, as the loop sees it.
+pub(crate) trait Contender: Sync {
+    /// What a successful attempt gives.
+    type Won: Send;
 
-type Won = (Box<Claim>, Lease);
+    fn masters(&self) -> &Arc<Masters>;
 
-/// What the last attempt of a request came to.
-enum Refused {
-    /// There was none yet.
-    Never,
-    /// Others have the lock, as far as is known on these masters, which took this long to say so.
-    Taken(MasterSet, Duration),
-    /// Masters are in trouble: there is nobody to wait for.
-    NoQuorum,
-}
+    /// The key under which it queues.
+    fn key(&self) -> &Arc<[u8]>;
 
-impl Contender<'_> {
-    /// Asks at once, unless others are first, and then for as long as the request waits.
-    pub(crate) async fn acquire(&self, limits: &mut WaitLimits) -> Result<Won, LockError> {
-        let queue = &self.masters.queue;
-        // Those who share a lock don't wait for one another.
-        let asks_at_once =
-            limits.is_single_attempt() || self.is_shared() && !queue.has_line(self.key);
-        let place = (!asks_at_once).then(|| queue.enter(self.key));
-        let mut refused = Refused::Never;
-        // A request with a number of attempts makes the first one at once, whoever is first.
-        if place.as_ref().is_none_or(Place::takes_first_turn) || limits.counts_attempts() {
-            match self.attempt(self.take).await {
-                Ok(won) => return Ok(self.won_by(place, won)),
-                Err(error) => {
-                    refused = Refused::by(&error);
-                    limits.count(error)?;
-                }
-            }
-        }
-        let place = place.unwrap_or_else(|| queue.enter(self.key));
-        // Boxed, to keep the future of the common path small.
-        Box::pin(self.wait(place, refused, limits)).await
-    }
+    fn access(&self) -> Access;
 
-    /// Asks at each chance. The end of the wait is one, too: the attempt that is made
-    /// then says how things are.
-    async fn wait(
+    /// Makes one attempt. It may take the request's place in the local queue, to keep it with the lock or to let the next
+    /// task go ahead. If it fails after that, the request returns to its old position.
+    fn attempt(
         &self,
-        place: Place,
-        mut refused: Refused,
-        limits: &mut WaitLimits,
-    ) -> Result<Won, LockError> {
-        let waiter = Waiter::new(self.masters, self.key, place, self.is_shared());
-        let won = loop {
-            let chance = self.chance(&waiter, &refused, limits);
-            let take = timeout(limits.left(), chance).await;
-            match self.attempt(take.unwrap_or(self.take)).await {
-                Ok(won) => break won,
-                Err(error) => {
-                    refused = Refused::by(&error);
-                    limits.count(error)?;
-                }
-            }
-        };
-        Ok(self.won_by(Some(waiter.into_place()), won))
-    }
-
-    /// Waits until the lock may be had, or it is time to look. Says how to ask for it then.
-    async fn chance(&self, waiter: &Waiter<'_>, refused: &Refused, limits: &WaitLimits) -> Action {
-        let is_new = match waiter.place().turn().await {
-            Turn::Look => return self.take,
-            // No other process was woken: if a share gave way to one, nobody would have the lock.
-            Turn::Ask => return self.take.before_others(),
-            Turn::Queue => true,
-            Turn::Kept => false,
-        };
-        let (refusers, took) = match refused {
-            Refused::NoQuorum => {
-                waiter.place().waits_at(None);
-                let _ = timeout(limits.rest(), waiter.place().woken()).await;
-                return self.take;
-            }
-            Refused::Taken(refusers, took) => (*refusers, *took),
-            Refused::Never => (MasterSet::first(self.masters.all.len()), Duration::ZERO),
-        };
-        let mut wait_at = refusers;
-        loop {
-            match waiter.join(wait_at, took).await {
-                Some(Duration::ZERO) => return self.take,
-                Some(longest) => {
-                    let is_woken = timeout(longest, waiter.place().woken()).await.is_ok();
-                    // The master said when the holder's time is over: nobody may be left who could wake others.
-                    let has_expired = longest < LOOK;
-                    if is_woken || has_expired || limits.counts_attempts() {
-                        return self.take;
-                    }
-                    // It may be free where there is no queue, and those before this process may have died.
-                    if waiter.is_free_elsewhere(refusers).await {
-                        return self.take.before_others();
-                    }
-                    // The first of all masters may have been away. Those who come now wait there, and readers ask it who waits.
-                    wait_at = MasterSet::first(self.masters.all.len());
-                }
-                // No master keeps a queue for this client. It asks at once if it has not asked yet, and then from time to time.
-                None if is_new => return self.take,
-                None => {
-                    let _ = timeout(limits.rest(), waiter.place().woken()).await;
-                    return self.take;
-                }
-            }
-        }
-    }
-
-    async fn attempt(&self, take: Action) -> Result<Won, LockError> {
-        let key = self.key.clone();
-        let mut claim = Claim::send(self.coordinator, self.masters, key, take);
-        // If it is refused, the claim is dropped here, which releases it on all masters.
-        let lease = decide(&mut claim, self.resource, &self.terms).await?;
-        Ok((claim, lease))
-    }
-
-    /// The place goes along with the lock: the next task has its turn when that is released. One who shares the lock
-    /// needs none.
-    fn won_by(&self, place: Option<Place>, (claim, lease): Won) -> Won {
-        if !self.is_shared() {
-            let place = place.unwrap_or_else(|| self.masters.queue.enter_first(self.key));
-            claim.keep_place(place, lease);
-        } else if place.is_some_and(Place::share) {
-            self.masters.wake_next(self.key);
-        }
-        (claim, lease)
-    }
-
-    fn is_shared(&self) -> bool {
-        matches!(self.take, Action::TakeShared(..))
-    }
+        cue: Cue,
+        place: &mut Option<Place>,
+        limits: &WaitLimits,
+    ) -> impl Future<Output = Result<Self::Won, LockError>> + Send;
 }
 
-impl Refused {
-    fn by(error: &LockError) -> Self {
-        match error {
-            LockError::Taken {
-                report, elapsed, ..
-            } => Self::Taken(report.refusers(), *elapsed),
-            _ => Self::NoQuorum,
+/// How many can hold a lock at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    Exclusive,
+    Shared,
+    OneOf(u16),
+}
+
+/// Why an attempt is made now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cue {
+    /// The request is new.
+    First,
+    /// It was woken, it polls, or its wait is over.
+    Retry,
+    /// No other process was woken, so the lock would stay free if this attempt gave way to one.
+    Unopposed,
+    /// This permit is free.
+    Permit(u16),
+}
+
+/// Tries at once unless others are ahead, and then waits within the limits.
+pub(crate) async fn acquire<C: Contender>(
+    contender: &C,
+    limits: &mut WaitLimits,
+) -> Result<C::Won, LockError> {
+    let (masters, key) = (contender.masters(), contender.key());
+    let (mut place, is_first) = match contender.access() {
+        _ if limits.is_single_attempt() => (None, true),
+        Access::Exclusive => {
+            let (place, is_first) = Place::enter(masters, key, Access::Exclusive);
+            (Some(place), is_first)
+        }
+        // These can succeed side by side, so they need no place until one is refused.
+        Access::Shared => (None, !masters.queue().has_line(key)),
+        Access::OneOf(_) => (None, !masters.queue().is_contended(key)),
+    };
+    let mut refused = None;
+    // A request with a limited number of attempts makes the first at once, whoever is ahead.
+    if is_first || limits.counts_attempts() {
+        match contender.attempt(Cue::First, &mut place, limits).await {
+            Ok(won) => return Ok(won),
+            Err(error) => refused = Some(error),
+        }
+    }
+    // Boxed, to keep the future of the uncontended path small.
+    Box::pin(wait(contender, place, refused, limits)).await
+}
+
+/// Waits for a cue and tries, again and again. The end of the wait is a cue too, so that the error is up to date.
+pub(crate) async fn wait<C: Contender>(
+    contender: &C,
+    mut place: Option<Place>,
+    mut refused: Option<LockError>,
+    limits: &mut WaitLimits,
+) -> Result<C::Won, LockError> {
+    let (masters, key, access) = (contender.masters(), contender.key(), contender.access());
+    let mut waiter = Waiter::new(masters, key, access);
+    let mut ticket = None;
+    loop {
+        if let Some(error) = refused.take() {
+            waiter.note(&error);
+            limits.count(error)?;
+        }
+        let queued = place.get_or_insert_with(|| match ticket {
+            None => Place::enter(masters, key, access).0,
+            Some(ticket) => Place::enter_again(masters, key, access, ticket),
+        });
+        ticket = Some(queued.ticket());
+        let cue = timeout(limits.left(), waiter.next_cue(queued, limits)).await;
+        let _slot = masters.queue().attempts.admit().await;
+        match contender
+            .attempt(cue.unwrap_or(Cue::Retry), &mut place, limits)
+            .await
+        {
+            Ok(won) => return Ok(won),
+            Err(error) => refused = Some(error),
         }
     }
 }

@@ -74,7 +74,7 @@ async fn one_who_waits_has_the_first_permit_that_is_free() {
         let released = Instant::now();
         let number = held.remove(freed).number();
         assert_eq!(waiting.await.unwrap().unwrap().number(), number);
-        assert!(released.elapsed() <= ms(1_300), "{:?}", released.elapsed());
+        assert_eq!(released.elapsed(), ms(0));
         drop(held);
         redlock.settled().await;
     }
@@ -139,4 +139,16 @@ async fn a_section_runs_under_a_permit() {
         .hold(|lease| async move { lease.permit() });
     assert!(number.await.unwrap().unwrap() < 3);
     assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn permits_are_inspected_by_number() {
+    let redlock = redlock(&masters::<3>());
+    let permit = redlock.lock("gpu").one_of(3).await.unwrap();
+    let found = redlock.inspect_permits("gpu", 3).await.unwrap();
+    let held: Vec<_> = (0..3)
+        .filter(|number| found[*number] != redquorum::Inspection::Free)
+        .collect();
+    assert_eq!(held, [permit.number()]);
+    redlock.inspect_permits("gpu", 0).await.unwrap_err();
 }

@@ -1,7 +1,7 @@
 //! The locks of several resources: all or none.
 
 use crate::setup::*;
-use redquorum::{InvalidRequest, LockError, LossReason, MemoryMaster};
+use redquorum::{HoldError, InvalidRequest, LockError, LossReason, MemoryMaster};
 use tokio::time::{Instant, sleep};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -21,7 +21,7 @@ async fn all_are_held_in_the_order_in_which_they_were_named() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn none_is_held_while_one_is_taken() {
+async fn none_is_kept_during_a_long_wait_for_another() {
     let masters = masters::<3>();
     let redlock = redlock(&masters);
     for taken in NAMES {
@@ -173,4 +173,99 @@ async fn if_one_name_is_bad_nothing_is_sent() {
         LockError::Invalid(InvalidRequest::EmptyResource)
     ));
     assert_eq!(executed(&masters), [0; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn too_many_resources_are_refused_at_once() {
+    let masters = masters::<1>();
+    let redlock = redlock(&masters);
+    let endless = || (0_u64..).map(u64::to_be_bytes);
+    let refused = redlock.lock_all(endless()).await.unwrap_err();
+    assert!(matches!(
+        refused,
+        LockError::Invalid(InvalidRequest::TooManyResources { most: 10_000 })
+    ));
+    assert_eq!(executed(&masters), [0]);
+    let held = redlock
+        .lock_all(endless().take(10_000).chain(endless().take(5)))
+        .await
+        .unwrap();
+    assert_eq!(held.len(), 10_000);
+    held.release().await.unwrap();
+    assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_program_that_locks_singly_in_the_opposite_order_is_not_deadlocked() {
+    let masters = masters::<3>();
+    let (here, there) = (redlock(&masters), redlock(&masters));
+    let b = there.lock("b").auto_extend().await.unwrap();
+    let both = tokio::spawn(here.lock_all(["a", "b"]).into_future());
+    sleep(ms(100)).await;
+    assert!(
+        masters[0].get("a").is_some(),
+        "it keeps a while it waits for b"
+    );
+    let a = there.lock("a").wait(ms(1_000)).await.unwrap();
+    drop((a, b));
+    assert!(both.await.unwrap().unwrap().is_valid());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_leases_are_renewed_while_later_locks_are_waited_for() {
+    let redlock = redlock(&masters::<3>());
+    let names = || (0..20_u8).map(|name| [name]);
+    let mut others = Vec::new();
+    for name in names() {
+        others.push(redlock.lock(name).await.unwrap());
+    }
+    let all = tokio::spawn(redlock.lock_all(names()).ttl(ms(1_000)).into_future());
+    for other in others {
+        sleep(ms(200)).await;
+        redlock.lock([0]).try_once().await.unwrap_err();
+        drop(other);
+    }
+    assert!(all.await.unwrap().unwrap().remaining() > ms(850));
+}
+
+#[tokio::test(start_paused = true)]
+async fn s16_each_resource_has_a_fencing_token_in_its_own_sequence() {
+    let redlock = redlock(&masters::<3>());
+    let single = async || redlock.lock("b").fenced().await.unwrap().fencing_token();
+    let before = single().await;
+    let held = redlock.lock_all(NAMES).fenced().await.unwrap();
+    let between = held.fencing_token("b").unwrap();
+    assert_eq!(held.fencing_token("z"), None);
+    drop(held);
+    assert!(before < between && between < single().await);
+    assert_eq!(
+        redlock.lock_all(NAMES).await.unwrap().fencing_token("b"),
+        None
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn s11_a_section_keeps_all_locks_and_ends_with_the_loss_of_any() {
+    let masters = masters::<3>();
+    let request = redlock(&masters).lock_all(NAMES).ttl(ms(1_000));
+    let valid = request.clone().hold(async |lease| {
+        sleep(ms(5_000)).await;
+        lease.each().filter(|lease| lease.is_valid()).count()
+    });
+    assert_eq!(valid.await.unwrap(), 3);
+    for name in NAMES {
+        assert_no_keys(&masters);
+        let ended = request.clone().finish_on_loss().hold(async |lease| {
+            masters.iter().for_each(|master| master.delete(name));
+            lease.lost_token().cancelled().await;
+            lease.is_valid() || lease.ensure(ms(1)).is_ok()
+        });
+        assert!(matches!(
+            ended.await,
+            Err(HoldError::Lost {
+                reason: LossReason::Gone { .. },
+                value: Some(false)
+            })
+        ));
+    }
 }

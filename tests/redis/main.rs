@@ -30,6 +30,7 @@ mod guarded;
 mod hung;
 mod jobs;
 mod killed;
+mod kinds;
 mod leases;
 mod lock;
 mod membership;

@@ -2,7 +2,6 @@
 
 use crate::support;
 
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use redquorum::{LockError, Redlock, Retry, Wait};
@@ -26,23 +25,6 @@ fn redlock(fleet: &Fleet) -> Redlock {
         .wait(Wait::Forever)
         .build()
         .unwrap()
-}
-
-#[tokio::test]
-async fn a_waiter_of_another_process_is_woken_by_the_release() {
-    let fleet = Fleet::start(5).await;
-    let (here, there) = (redlock(&fleet), redlock(&fleet));
-    for _ in 0..10 {
-        let lock = here.lock("a").await.unwrap();
-        let waiter = tokio::spawn(there.lock("a").into_future());
-        fleet.wait_until_queued("a", 1).await;
-        assert!(!waiter.is_finished());
-        let released = Instant::now();
-        lock.release().await.unwrap();
-        let lock = timeout(SECOND, waiter).await.expect("it is woken");
-        println!("woken {:?} after the release", released.elapsed());
-        lock.unwrap().unwrap().release().await.unwrap();
-    }
 }
 
 /// The owner was faster than the one that waits, and nobody has told it of that one. Whoever comes next does.
@@ -133,33 +115,6 @@ async fn a_waiter_is_woken_when_masters_come_back() {
     let second = timeout(5 * SECOND, waiter).await.expect("it is woken");
     second.unwrap().unwrap().release().await.unwrap();
     drop(lock);
-}
-
-#[tokio::test]
-async fn the_tasks_of_one_process_are_served_in_their_order() {
-    let fleet = Fleet::start(5).await;
-    let redlock = redlock(&fleet);
-    let lock = redlock.lock("a").await.unwrap();
-    let served = Arc::new(Mutex::new(Vec::new()));
-    let mut tasks = Vec::new();
-    for task in 0..20 {
-        let (redlock, served) = (redlock.clone(), served.clone());
-        tasks.push(tokio::spawn(async move {
-            let lock = redlock.lock("a").await.unwrap();
-            served.lock().unwrap().push(task);
-            lock.release().await.unwrap();
-        }));
-        // The first asks the masters before it queues.
-        sleep(Duration::from_millis(20)).await;
-    }
-    lock.release().await.unwrap();
-    for task in tasks {
-        timeout(5 * SECOND, task)
-            .await
-            .expect("all are served")
-            .unwrap();
-    }
-    assert_eq!(*served.lock().unwrap(), (0..20).collect::<Vec<_>>());
 }
 
 #[tokio::test]

@@ -37,7 +37,7 @@ pub(crate) fn name(client: usize) -> String {
     format!("c{client}")
 }
 
-fn redlock(world: &World, client: usize) -> Redlock {
+pub(crate) fn redlock(world: &World, client: usize) -> Redlock {
     let setting = &world.setting;
     let masters = 0..setting.masters;
     let urls = masters.map(|master| format!("redis://{}:{PORT}", Master::name(master)));

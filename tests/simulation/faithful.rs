@@ -27,7 +27,7 @@ const EXTEND: &str = script!("extend");
 const KEEP: &str = script!("keep");
 const TAKE_SHARED: &str = script!("shared/take", "shared/share");
 const EXTEND_SHARED: &str = script!("shared/extend", "shared/share");
-const RELEASE_SHARED: &str = script!("shared/release", "wake", "shared/released");
+const RELEASE_SHARED: &str = script!("wake", "shared/release");
 const JOIN: &str = script!("join");
 const INSPECT: &str = script!("inspect");
 
@@ -437,7 +437,9 @@ fn is_near(real: &str, simulated: &str) -> bool {
     let number = |line: &str| line.strip_prefix(':')?.parse::<i64>().ok();
     let both = number(real).zip(number(simulated));
     both.is_some_and(|(real, simulated)| {
-        real.signum() == simulated.signum() && real.abs_diff(simulated) < TOLERANCE
+        // Scores in a queue are times of day, and the clocks differ.
+        let is_score = real.abs() > 1 << 50;
+        real.signum() == simulated.signum() && (is_score || real.abs_diff(simulated) < TOLERANCE)
     })
 }
 

@@ -10,6 +10,7 @@ mod faithful;
 mod frame;
 mod journal;
 mod ledger;
+mod liveness;
 mod master;
 mod nemesis;
 mod network;

@@ -67,23 +67,8 @@ struct Run {
 
 impl Run {
     fn new(world: &Rc<World>) -> Self {
-        let setting = &world.setting;
-        let mut sim = turmoil::Builder::new()
-            .rng_seed(setting.seed)
-            .simulation_duration(Duration::from_secs(3600))
-            .tick_duration(Duration::from_millis(1))
-            .min_message_latency(setting.latency.0)
-            .max_message_latency(setting.latency.1)
-            .tcp_capacity(1024)
-            .build();
-        let masters: Vec<_> = (0..setting.masters)
-            .map(|index| Master::new(index, setting.skews[index], options(setting, index), world))
-            .collect();
-        for master in &masters {
-            let master = master.clone();
-            sim.host(Master::name(master.index), move || master.clone().run());
-        }
-        for index in 0..setting.clients {
+        let (mut sim, masters) = with_masters(world);
+        for index in 0..world.setting.clients {
             let world = world.clone();
             sim.host(client::name(index), move || {
                 client::run(world.clone(), index)
@@ -156,6 +141,27 @@ impl Run {
             None => Ok(()),
         }
     }
+}
+
+/// A network with the masters on it, and no clients yet.
+pub(crate) fn with_masters(world: &Rc<World>) -> (turmoil::Sim<'static>, Vec<Rc<Master>>) {
+    let setting = &world.setting;
+    let mut sim = turmoil::Builder::new()
+        .rng_seed(setting.seed)
+        .simulation_duration(Duration::from_secs(3600))
+        .tick_duration(Duration::from_millis(1))
+        .min_message_latency(setting.latency.0)
+        .max_message_latency(setting.latency.1)
+        .tcp_capacity(1024)
+        .build();
+    let masters: Vec<_> = (0..setting.masters)
+        .map(|index| Master::new(index, setting.skews[index], options(setting, index), world))
+        .collect();
+    for master in &masters {
+        let master = master.clone();
+        sim.host(Master::name(master.index), move || master.clone().run());
+    }
+    (sim, masters)
 }
 
 fn options(setting: &Setting, master: usize) -> Options {

@@ -15,7 +15,7 @@ use crate::api::redlock::Redlock;
 use crate::coordinator::Masters;
 use crate::core::{Vote, helper_key};
 use crate::master::survey::{Entry, Survey};
-use crate::master::{Fault, Master};
+use crate::master::{Fault, Master, permits};
 use crate::report::{MasterReport, RoundReport};
 
 /// Keys per command in the second pass.
@@ -229,10 +229,13 @@ async fn scan(master: &dyn Master, prefix: &[u8]) -> Result<Vec<Vec<u8>>, Fault>
 }
 
 fn queue_key(holder: &HolderInfo) -> Vec<u8> {
-    helper_key(&holder.key, "queue")
+    match permits::of(&holder.key) {
+        Some((semaphore, _)) => helper_key(&semaphore, "queue"),
+        None => helper_key(&holder.key, "queue"),
+    }
 }
 
-/// A process stays in the queue until it releases, so holders are subtracted.
+/// A process stays in the queue of a lock until it releases, so holders other than those of permits are subtracted.
 fn count_waiters(holders: &[HolderInfo], queues: &Copies) -> usize {
     let keys: BTreeSet<_> = holders.iter().map(queue_key).collect();
     let members = keys.iter().filter_map(|key| queues.get(key)).flatten();
@@ -240,6 +243,7 @@ fn count_waiters(holders: &[HolderInfo], queues: &Copies) -> usize {
     let mut processes: BTreeSet<&str> = processes.collect();
     let values = holders
         .iter()
+        .filter(|holder| holder.permit.is_none())
         .filter_map(|holder| Value::parse(&holder.token));
     for process in values.filter_map(|value| value.process) {
         processes.remove(process);

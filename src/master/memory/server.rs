@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::counter::{self, Fields};
 use crate::core::Ttl;
+use crate::master::token::ProcessName;
 use crate::master::{Action, Answer, Command, Fault, Reply, Share, UnconfirmedRelease};
 
 /// What it has, what it is sent, and in which trouble it is.
@@ -159,7 +160,11 @@ impl Memory {
         let held = self.live(&command.key, now);
         match command.action {
             // It keeps no queue.
-            Action::Join(..) | Action::Look | Action::TakeShared(..) => return Ok(Answer::No),
+            Action::Join(..)
+            | Action::JoinSemaphore { .. }
+            | Action::Leave(_)
+            | Action::Look
+            | Action::TakeShared(..) => return Ok(Answer::No),
             action if held.is_some() && wants_it_free(action) => {
                 return Ok(Answer::No);
             }
@@ -198,6 +203,10 @@ impl Memory {
 
     /// Does what the scripts of shared locks do.
     fn share(&mut self, command: &Command, now: Instant) -> Answer {
+        if let Action::TakeShared(_, Some(ProcessName::NOBODY)) = command.action {
+            // A real master would have the waiting writer in its queue.
+            return Answer::OthersWait;
+        }
         let mut shares = match self.live(&command.key, now).map(|entry| &entry.value) {
             None => BTreeMap::new(),
             Some(Value::Shares(shares)) => shares.clone(),

@@ -7,7 +7,9 @@ use futures::future::try_join_all;
 use super::route::Connection;
 use super::script::{self, Source};
 use super::words::in_short;
-use crate::core::Ttl;
+use crate::core::{Ttl, helper_key};
+use crate::master::permits;
+use crate::master::queue::{Advice, Join};
 use crate::master::token::ProcessName;
 use crate::master::{Action, Answer, Command, Fault, LOOK, Reply, Share};
 
@@ -36,6 +38,10 @@ pub(crate) fn wire(command: &Command) -> Cmd {
         (Some(script), _) => call(command, "EVAL", &script.text),
         (None, Action::Take(ttl) | Action::Restore(ttl)) => set_if_absent(command, ttl.as_millis()),
         (None, Action::Check) => of_key("GET", command),
+        (None, Action::Leave(process)) => cmd("ZREM")
+            .arg(command.queue())
+            .arg(channel(process))
+            .take(),
         (None, _) => of_key("PTTL", command),
     }
 }
@@ -156,25 +162,47 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
             script.arg(ttl.as_millis());
         }
         Action::ReleaseAndWake(process) => {
-            script
-                .arg(2)
-                .arg(&*command.key_on_server())
-                .arg(command.queue());
-            script.arg(token).arg(channel(process));
+            let permit = permits::of(&command.key);
+            let queue =
+                permit.map(|(semaphore, _)| command.on_server(&helper_key(&semaphore, "queue")));
+            script.arg(2 + u8::from(queue.is_some()));
+            script.arg(&*command.key_on_server()).arg(command.queue());
+            script.arg(&queue).arg(token).arg(channel(process));
+            // Without a token, it passes on an offer that no task here can use.
+            script.arg(queue.map(|_| u8::from(command.token.is_none())));
         }
-        Action::Join(process, waited) => {
+        Action::Join(join, silent) => {
             script
                 .arg(2)
                 .arg(&*command.key_on_server())
                 .arg(command.queue());
-            script.arg(channel(process)).arg(LOOK.as_millis() as u64);
-            script.arg(waited.as_millis() as u64);
-            script.arg(u8::from(command.token.is_shared()));
+            add_join(script, join);
+            script.arg(u8::from(command.token.is_shared())).arg(silent);
+        }
+        Action::JoinSemaphore {
+            join,
+            permits,
+            wanted,
+        } => {
+            script.arg(1 + permits).arg(command.queue());
+            let semaphore = command.key_on_server();
+            for number in 0..permits {
+                script.arg(&*permits::permit(&semaphore, number));
+            }
+            add_join(script, join);
+            script.arg(wanted);
         }
         _ => {
             script.arg(1).arg(&*command.key_on_server()).arg(token);
         }
     }
+}
+
+fn add_join(script: &mut Cmd, join: Join) {
+    script
+        .arg(channel(join.process))
+        .arg(LOOK.as_millis() as u64);
+    script.arg(join.waited_millis);
 }
 
 /// Without a generation the script has an argument too few, and fails.
@@ -234,18 +262,12 @@ pub(super) fn read(command: &Command, answer: RedisResult<Value>) -> Reply {
         (Action::TakeFenced(_), Ok(Value::Int(count))) => counted(count),
         (Action::TakeFenced(_), Ok(Value::Nil)) => Ok(Answer::No),
         (Action::ReleaseAndWake(_), Ok(Value::Int(2))) => Ok(Answer::WokeAnother),
-        (Action::Join(..), Ok(Value::Int(millis @ 0..))) => {
-            Ok(Answer::Rest(Duration::from_millis(millis.unsigned_abs())))
-        }
+        (Action::Join(..) | Action::JoinSemaphore { .. }, Ok(value)) => advice(&value),
         // From a server without scripts.
         (Action::Extend { .. } | Action::KeepFor(_), Ok(Value::Okay)) => Ok(Answer::Yes),
         (Action::Extend { .. } | Action::KeepFor(_), Ok(Value::Nil)) => Ok(Answer::No),
-        // There is no such key, or it lives for ever.
-        (Action::Look, Ok(Value::Int(-2))) => Ok(Answer::Rest(Duration::ZERO)),
-        (Action::Look, Ok(Value::Int(-1))) => Ok(Answer::Rest(LOOK)),
-        (Action::Look, Ok(Value::Int(millis @ 0..))) => {
-            Ok(Answer::Rest(Duration::from_millis(millis.unsigned_abs())))
-        }
+        (Action::Look, Ok(Value::Int(-2))) => Ok(Answer::Advice(Advice::Free)),
+        (Action::Look, Ok(Value::Int(-1..))) => Ok(Answer::Advice(Advice::Sleep(LOOK))),
         (action, Ok(Value::Int(answer @ 0..=1))) if !is_plain(action) => Ok(match answer {
             0 => Answer::No,
             _ => Answer::Yes,
@@ -256,10 +278,25 @@ pub(super) fn read(command: &Command, answer: RedisResult<Value>) -> Reply {
             Ok(Answer::Yes)
         }
         (Action::Check, Ok(Value::BulkString(_) | Value::Nil)) => Ok(Answer::No),
-        (_, Ok(other)) => Err(Fault::Broken {
-            cause: in_short(format_args!("an answer to another command: {other:?}")).into(),
-        }),
+        (_, Ok(other)) => Err(out_of_step(&other)),
         (action, Err(error)) => fault(action, &error),
+    }
+}
+
+fn advice(value: &Value) -> Reply {
+    let items = value.as_sequence().unwrap_or(std::slice::from_ref(value));
+    let number = |item: &Value| match item {
+        Value::Int(number) => Some(*number),
+        _ => None,
+    };
+    let numbers: Option<Vec<i64>> = items.iter().map(number).collect();
+    let advice = numbers.and_then(|numbers| Advice::parse(&numbers));
+    advice.map(Answer::Advice).ok_or_else(|| out_of_step(value))
+}
+
+fn out_of_step(value: &Value) -> Fault {
+    Fault::Broken {
+        cause: in_short(format_args!("an answer to another command: {value:?}")).into(),
     }
 }
 

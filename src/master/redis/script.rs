@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use ::redis::Script;
 
-use crate::master::{Action, Command};
+use crate::master::{Action, Command, permits};
 
 /// A script as it is sent: without its comments, which servers would have to read.
 pub(super) struct Source {
@@ -30,21 +30,25 @@ scripts! {
     EXTEND_SHARED: "shared/extend", "shared/share";
     RELEASE: "release";
     RELEASE_AND_WAKE: "wake", "release_and_wake";
-    RELEASE_SHARED: "shared/release", "wake", "shared/released";
+    RELEASE_SHARED: "wake", "shared/release";
+    RELEASE_PERMIT: "wake", "permit/offer", "permit/release";
     KEEP: "keep";
     JOIN: "join";
+    JOIN_SEMAPHORE: "permit/offer", "permit/join";
     INSPECT: "inspect";
     SURVEY: "survey";
 }
 
 /// The scripts that are called by their hashes.
-pub(super) static LOADED: [&LazyLock<Source>; 6] = [
+pub(super) static LOADED: [&LazyLock<Source>; 8] = [
     &TAKE_FENCED,
     &TAKE_SHARED,
     &RELEASE,
     &RELEASE_AND_WAKE,
     &RELEASE_SHARED,
+    &RELEASE_PERMIT,
     &JOIN,
+    &JOIN_SEMAPHORE,
 ];
 
 /// The script that does what is asked for; `None` if a plain command does.
@@ -56,11 +60,16 @@ pub(super) fn source(command: &Command) -> Option<&'static Source> {
         (Action::Extend { .. }, false) => &EXTEND,
         (Action::Extend { .. }, true) => &EXTEND_SHARED,
         (Action::Release, false) => &RELEASE,
+        (Action::ReleaseAndWake(_), false) if permits::of(&command.key).is_some() => {
+            &RELEASE_PERMIT
+        }
         (Action::ReleaseAndWake(_), false) => &RELEASE_AND_WAKE,
         (Action::Release | Action::ReleaseAndWake(_), true) => &RELEASE_SHARED,
         (Action::KeepFor(_), _) => &KEEP,
         (Action::Join(..), _) => &JOIN,
-        (Action::Take(_) | Action::Check | Action::Look, _) | (Action::Restore(_), false) => {
+        (Action::JoinSemaphore { .. }, _) => &JOIN_SEMAPHORE,
+        (Action::Take(_) | Action::Check | Action::Look | Action::Leave(_), _)
+        | (Action::Restore(_), false) => {
             return None;
         }
     })

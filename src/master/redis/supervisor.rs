@@ -187,6 +187,8 @@ async fn hear_pushes(link: &Link, session: &Session, pushes: &mut Pushes) {
                 };
                 if !concerns_somebody {
                     wake_next(link, key);
+                    // That leaves the queue, which a task may have joined just now.
+                    link.caller.listener.woken(key);
                 }
             }
             _ => {}

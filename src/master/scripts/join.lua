@@ -1,44 +1,64 @@
--- Joins the queue of the processes that want a lock, in the place of one that has waited for so long.
--- KEYS[1]: the lock; KEYS[2]: the queue; ARGV[1]: the process; ARGV[2]: the milliseconds after
--- which it looks again by itself; ARGV[3]: the milliseconds for which it has waited, which are its
--- place in the queue; ARGV[4]: 1 if it wants a share of the lock, which it can have beside others.
--- 0: the lock is free, and nobody is before this process. Otherwise the milliseconds to rest: the
--- first process also looks when the lock's time is over, since its holder may have died.
-local left = redis.call('PTTL', KEYS[1])
-if ARGV[4] == '1' and redis.call('TYPE', KEYS[1]).ok == 'zset' then
-  left = -2
+-- Joins the queue of the processes that want a lock. The score is the time of arrival, in microseconds.
+-- KEYS[1]: the lock; KEYS[2]: its queue; ARGV[1]: the process; ARGV[2]: the poll interval in milliseconds;
+-- ARGV[3]: the milliseconds it has waited; ARGV[4]: 1 for a read lock;
+-- ARGV[5]: optional, a score that the first process has had for so long that it must be silent.
+-- 0: the lock is available, and nobody is ahead. Another number: the milliseconds to sleep.
+-- {1, milliseconds, 0}: this process is first, but the holder will not wake it.
+-- {2, milliseconds, score}: it is up to the first process to act, which has this score.
+local lock, queue, process = KEYS[1], KEYS[2], ARGV[1]
+local interval, waited = tonumber(ARGV[2]), tonumber(ARGV[3])
+local function head()
+  local entry = redis.call('ZRANGE', queue, '0', '0', 'WITHSCORES')
+  return entry[1] or process, tonumber(entry[2] or 0)
 end
-local first = redis.call('ZRANGE', KEYS[2], '0', '0', 'WITHSCORES')
--- Whoever has waited for a whole look sees whether the first one is still there: it may have died.
-while first[1] and first[1] ~= ARGV[1] and tonumber(ARGV[3]) >= tonumber(ARGV[2])
-  and redis.call('PUBLISH', first[1], '') == 0 do
-  redis.call('ZREM', KEYS[2], first[1])
-  first = redis.call('ZRANGE', KEYS[2], '0', '0', 'WITHSCORES')
+
+local left = redis.call('PTTL', lock)
+local is_available = left == -2 or ARGV[4] == '1' and redis.call('TYPE', lock).ok == 'zset'
+local first, score = head()
+-- There may be more silent processes behind the first, so all that are ahead are dropped.
+-- The live ones hear of it, and join again at their old position.
+local is_silent = ARGV[5] and score == tonumber(ARGV[5])
+while first ~= process do
+  if is_silent then
+    redis.call('PUBLISH', first, 'free:' .. lock)
+  elseif waited < interval or redis.call('PUBLISH', first, '') > 0 then
+    break
+  end
+  redis.call('ZREM', queue, first)
+  first, score = head()
 end
-local is_first = not first[1] or first[1] == ARGV[1]
-if left == -2 and is_first then
+if is_available and first == process then
   return 0
 end
--- This comes before the process is in the queue: one that may not PUBLISH is not woken, and joins elsewhere.
-local owner = redis.pcall('GET', KEYS[1])
-if type(owner) == 'string' then
-  -- The owner wakes others if it knows that they wait. If it was woken itself it knows that, and is still the first.
-  -- Its token has the name of its process.
-  owner = 'redquorum:' .. string.sub(owner, -44, -33)
-  if owner ~= first[1] then
-    redis.call('PUBLISH', owner, 'wanted:' .. KEYS[1])
+
+-- PUBLISH comes before ZADD: a process that may not publish stays out of this queue.
+local will_wake = true
+local token = redis.pcall('GET', lock)
+if type(token) == 'string' then
+  -- A holder that was woken is still first, and knows that others wait. A minimum hold ends by expiry.
+  local holder = 'redquorum:' .. string.sub(token, -44, -33)
+  if holder ~= first and string.sub(token, -5) ~= '-kept' then
+    will_wake = redis.call('PUBLISH', holder, 'wanted:' .. lock) > 0 and #token >= 44
   end
-elseif not owner and tonumber(first[2]) > 0 then
-  -- The last owner did not know that others wait.
-  redis.call('PUBLISH', first[1], 'free:' .. KEYS[1])
-  redis.call('ZADD', KEYS[2], string.format('%.0f', -first[2]), first[1])
+elseif not token and score > 0 then
+  -- The last holder did not know that others wait.
+  score = -score
+  redis.call('PUBLISH', first, 'free:' .. lock)
+  redis.call('ZADD', queue, string.format('%.0f', score), first)
 end
-local now = redis.call('TIME')
-local since = now[1] * 1000000 + now[2] - ARGV[3] * 1000
-redis.call('ZADD', KEYS[2], string.format('%.0f', since), ARGV[1])
--- Those who wait join again at each look: a queue that nobody joins for ten looks has nobody.
-redis.call('PEXPIRE', KEYS[2], ARGV[2] * 10)
-if is_first and left >= 0 and left < tonumber(ARGV[2]) then
-  return left + 1
+
+local time = redis.call('TIME')
+local arrival = time[1] * 1000000 + time[2] - waited * 1000
+-- A score that changes is the first process's sign of life.
+if arrival == score then
+  arrival = arrival + 1
 end
-return tonumber(ARGV[2])
+redis.call('ZADD', queue, string.format('%.0f', arrival), process)
+-- Every poll joins again, so a queue that nobody has joined for ten intervals is abandoned.
+redis.call('PEXPIRE', queue, interval * 10)
+if first ~= process then
+  return (is_available or not will_wake) and {2, interval, score} or interval
+end
+-- The holder may have died, so the first process also wakes when the key expires.
+local sleep = left >= 0 and math.min(left + 1, interval) or interval
+return will_wake and sleep or {1, sleep, 0}

@@ -13,7 +13,7 @@ macro_rules! script {
 
 const TAKE: &str = script!("shared/take", "shared/share");
 const EXTEND: &str = script!("shared/extend", "shared/share");
-const RELEASE: &str = script!("shared/release", "wake", "shared/released");
+const RELEASE: &str = script!("wake", "shared/release");
 const INSPECT: &str = script!("inspect");
 const KEEP: &str = script!("keep");
 
@@ -31,6 +31,10 @@ async fn takes(script: &str, server: &Server) -> bool {
     let alone = run(&mut c, &["SET", "lock", "x", "NX"]).await;
     run(&mut c, &["ZADD", "queue", "1", "other"]).await;
     let behind = run(&mut c, &polite).await;
+    // Nobody has joined for two seconds.
+    run(&mut c, &["PEXPIRE", "queue", "8000"]).await;
+    let passes_the_silent = run(&mut c, &polite).await == YES;
+    run(&mut c, &["PERSIST", "queue"]).await;
     run(&mut c, &["ZADD", "queue", "-1", "me"]).await;
     let woken = run(&mut c, &polite).await;
     // One that has expired goes, and the lock lives for as long as the others.
@@ -47,6 +51,7 @@ async fn takes(script: &str, server: &Server) -> bool {
     (first, second, alone, behind, woken) == (YES, YES, Value::Nil, OTHERS_WAIT, YES)
         && (gone, longest, taken) == (Value::Nil, YES, NO)
         && not_cut
+        && passes_the_silent
         && is_bounded
 }
 

@@ -16,6 +16,13 @@ impl Server {
         };
         match (&*text(name).to_ascii_uppercase(), args) {
             ("GET", [key]) => self.get(call, key),
+            ("MGET", keys @ [_, ..]) => {
+                let value = |key: &Vec<u8>| match self.get(call, key) {
+                    Reply::Error(_) => Reply::Nil,
+                    value => value,
+                };
+                Reply::Array(keys.iter().map(value).collect())
+            }
             ("SET", [key, value, options @ ..]) => self.set(call, key, value, options),
             ("DEL", keys @ [_, ..]) => self.del(call, keys),
             ("PEXPIRE", [key, millis]) => match number(millis) {
@@ -89,6 +96,9 @@ impl Server {
             [b"ZRANGE", key, b"0", b"0", with_scores @ ..] => {
                 let set = self.read_set(call, key)?;
                 members(set.in_order().first(), with_scores)
+            }
+            [b"ZRANGE", key, b"0", b"-1", with_scores @ ..] => {
+                members(&self.read_set(call, key)?.in_order(), with_scores)
             }
             [b"ZRANGE", key, b"-1", b"-1", with_scores @ ..] => {
                 let set = self.read_set(call, key)?;

@@ -1,5 +1,5 @@
--- Gives up a holder's share of a lock. If that was the last one, wake.lua comes next.
--- KEYS[1]: the lock; ARGV[1]: the token.
+-- Releases a read lock, and wakes the next process if it was the last one. Uses wake.lua.
+-- KEYS[1]: the lock; KEYS[2]: its queue, unless nobody is to be woken; ARGV[1]: the token; ARGV[2]: the process.
 -- 0: it had none, 1: given up, 2: given up, and another process was woken.
 local removed = redis.call('ZREM', KEYS[1], ARGV[1])
 local last
@@ -16,3 +16,5 @@ end
 if last or removed == 0 then
   return removed
 end
+-- A reader also wakes the next process when it acquires. That one may not have had time to react.
+return KEYS[2] and wake(KEYS[1], KEYS[2], ARGV[2], true) and 2 or 1

@@ -5,7 +5,9 @@
 -- Others first: the one that waits may be taking the lock just now, and nobody is to come between.
 if KEYS[2] then
   local first = redis.call('ZRANGE', KEYS[2], '0', '0')[1]
-  if first and first ~= ARGV[3] then
+  -- Each join gives the queue 10 s to live. If none has for 1.5 s, all who are in it are silent.
+  local left = first and first ~= ARGV[3] and redis.call('PTTL', KEYS[2]) or 0
+  if left == -1 or left > 8500 then
     return 2
   end
 end

@@ -1,0 +1,67 @@
+//! The plain lock: one holder at a time.
+
+use std::sync::Arc;
+
+use super::Target;
+use crate::coordinator::Masters;
+use crate::error::LockError;
+use crate::lease::LeaseState;
+use crate::master::Action;
+use crate::round::acquire::decide;
+use crate::round::claim::Claim;
+use crate::waiting::limits::WaitLimits;
+use crate::waiting::{Access, Contender, Cue, Place};
+
+pub(crate) struct Exclusive<'a> {
+    pub(super) target: Target<'a>,
+    pub(super) take: Action,
+}
+
+impl<'a> Exclusive<'a> {
+    pub(crate) fn new(target: Target<'a>) -> Self {
+        let take = Action::Take(target.terms.ttl());
+        Self { target, take }
+    }
+
+    pub(super) fn send(&self) -> Box<Claim> {
+        self.target.claim(self.take)
+    }
+
+    /// Waits for the verdict. The winner heads the lock's line until it releases the lock.
+    pub(super) async fn finish(
+        &self,
+        mut claim: Box<Claim>,
+        place: &mut Option<Place>,
+    ) -> Result<Arc<LeaseState>, LockError> {
+        let target = &self.target;
+        let lease = decide(&mut claim, &target.resource, &target.terms).await?;
+        let enter = || Place::enter(&target.masters, &target.key, Access::Exclusive).0;
+        place.take().unwrap_or_else(enter).keep_with(&claim, lease);
+        Ok(LeaseState::new(claim, target.resource.clone(), lease))
+    }
+}
+
+impl Contender for Exclusive<'_> {
+    type Won = Arc<LeaseState>;
+
+    fn masters(&self) -> &Arc<Masters> {
+        &self.target.masters
+    }
+
+    fn key(&self) -> &Arc<[u8]> {
+        &self.target.key
+    }
+
+    fn access(&self) -> Access {
+        Access::Exclusive
+    }
+
+    fn attempt(
+        &self,
+        _: Cue,
+        place: &mut Option<Place>,
+        _: &WaitLimits,
+    ) -> impl Future<Output = Result<Self::Won, LockError>> + Send {
+        self.finish(self.send(), place)
+    }
+}

@@ -1,0 +1,42 @@
+//! The kinds of locks, one file each. A kind says how one attempt is made; [`waiting`](crate::waiting) says when.
+
+pub(crate) mod exclusive;
+pub(crate) mod fenced;
+pub(crate) mod permit;
+pub(crate) mod several;
+pub(crate) mod shared;
+
+use std::sync::Arc;
+
+use crate::coordinator::{Coordinator, Masters};
+use crate::core::Terms;
+use crate::master::Action;
+use crate::round::claim::Claim;
+
+/// A resource to lock, and on which masters and terms.
+pub(crate) struct Target<'a> {
+    pub(crate) coordinator: &'a Arc<Coordinator>,
+    pub(crate) masters: Arc<Masters>,
+    pub(crate) resource: Arc<[u8]>,
+    /// The resource after the key prefix.
+    pub(crate) key: Arc<[u8]>,
+    pub(crate) terms: Terms,
+}
+
+impl Target<'_> {
+    /// Another resource on the same masters and terms.
+    pub(crate) fn with_resource(&self, resource: Arc<[u8]>) -> Self {
+        Self {
+            coordinator: self.coordinator,
+            masters: self.masters.clone(),
+            key: self.coordinator.key(&resource),
+            resource,
+            terms: self.terms,
+        }
+    }
+
+    /// Starts a round. Dropping the claim releases the key on all masters.
+    fn claim(&self, take: Action) -> Box<Claim> {
+        Claim::send(self.coordinator, &self.masters, self.key.clone(), take)
+    }
+}

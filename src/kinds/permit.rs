@@ -1,0 +1,148 @@
+//! The semaphore: k exclusive locks with one queue.
+//!
+//! Each permit is a lock of its own (S18). Counting permits by majority would be wrong: with two permits, three clients could
+//! each hold one on two of three masters.
+
+use std::sync::Arc;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, timeout_at};
+
+use super::Target;
+use super::exclusive::Exclusive;
+use crate::coordinator::Masters;
+use crate::core::MasterSet;
+use crate::error::LockError;
+use crate::lease::LeaseState;
+use crate::master::permits;
+use crate::runtime::random;
+use crate::waiting::limits::WaitLimits;
+use crate::waiting::{Access, Contender, Cue, Place};
+
+pub(crate) struct Semaphore<'a> {
+    /// Its resource is the [name of the semaphore](permits::semaphore).
+    pub(crate) target: Target<'a>,
+    pub(crate) permits: u16,
+}
+
+impl Contender for Semaphore<'_> {
+    type Won = Arc<LeaseState>;
+
+    fn masters(&self) -> &Arc<Masters> {
+        &self.target.masters
+    }
+
+    fn key(&self) -> &Arc<[u8]> {
+        &self.target.key
+    }
+
+    fn access(&self) -> Access {
+        Access::OneOf(self.permits)
+    }
+
+    /// Tries the permit that was offered, or a random one. If that is taken, joining the queue finds a free one. A request that
+    /// can't rely on that searches here, so that it never fails while a permit is free.
+    async fn attempt(
+        &self,
+        cue: Cue,
+        place: &mut Option<Place>,
+        limits: &WaitLimits,
+    ) -> Result<Self::Won, LockError> {
+        let mut result = match cue {
+            Cue::Permit(number) => self.try_permit(number, place.take()).await,
+            _ => self.try_permit(self.guess().await, None).await,
+        };
+        // Each refusal means that somebody else got a permit.
+        for _ in 0..self.permits {
+            if !matches!(result, Err(LockError::Taken { .. })) || self.will_join(cue, limits) {
+                break;
+            }
+            match Box::pin(self.find_free()).await {
+                Some(number) => result = self.try_permit(number, None).await,
+                None => break,
+            }
+        }
+        result
+    }
+}
+
+impl Semaphore<'_> {
+    async fn try_permit(
+        &self,
+        number: u16,
+        place: Option<Place>,
+    ) -> Result<Arc<LeaseState>, LockError> {
+        let resource = permits::permit(&self.target.resource, number);
+        let lock = Exclusive::new(self.target.with_resource(resource));
+        let claim = lock.send();
+        // The next task need not wait for the verdict. Its join follows this round on the connection, and sees the permit taken.
+        drop(place);
+        let lease = lock.finish(claim, &mut None).await?;
+        lease.set_permit(number.into());
+        Ok(lease)
+    }
+
+    /// The permit to try first. A refused round waits for masters that are still connecting, because they may break a tie.
+    /// So while there are any, it is faster to ask which permits are free.
+    async fn guess(&self) -> u16 {
+        let free = match self
+            .masters()
+            .all
+            .iter()
+            .any(|master| master.is_connecting())
+        {
+            true => Box::pin(self.find_free()).await,
+            false => None,
+        };
+        free.unwrap_or_else(|| any(self.permits.into()) as u16)
+    }
+
+    fn will_join(&self, cue: Cue, limits: &WaitLimits) -> bool {
+        let all = MasterSet::first(self.masters().all.len());
+        matches!(cue, Cue::First | Cue::Permit(_))
+            && !limits.counts_attempts()
+            && !limits.left().is_zero()
+            && self.masters().first_in_order(self.key(), all).is_some()
+    }
+
+    /// A permit that is free on a quorum. Returns as soon as the replies decide that, so a silent minority costs no time.
+    async fn find_free(&self) -> Option<u16> {
+        let Target {
+            masters,
+            key,
+            terms,
+            ..
+        } = &self.target;
+        let keys: Vec<_> = (0..self.permits)
+            .map(|number| permits::permit(key, number))
+            .collect();
+        let (quorum, limit) = (masters.settings.quorum, masters.time_limit());
+        let deadline = Instant::now() + limit.min(terms.window());
+        let mut replies = FuturesUnordered::new();
+        for master in &masters.all {
+            replies.push(master.inspect(&keys, terms.ttl(), limit));
+        }
+        let (mut free_on, mut answers) = (vec![0; keys.len()], 0);
+        while let Ok(Some(reply)) = timeout_at(deadline, replies.next()).await {
+            let Ok(holders) = reply else { continue };
+            answers += 1;
+            for (count, holders) in free_on.iter_mut().zip(holders) {
+                *count += usize::from(holders.is_empty());
+            }
+            let most = free_on.iter().copied().max()?;
+            if quorum.is_met_by(most) || quorum.is_blocked_by(answers - most) {
+                break;
+            }
+        }
+        // Masters without scripts can't say. If too few did, any permit is worth a try that none of them knows as held.
+        let enough = quorum.needed().min(answers);
+        let free = (0..self.permits).filter(|number| free_on[usize::from(*number)] >= enough);
+        let free: Vec<u16> = free.collect();
+        (!free.is_empty()).then(|| free[any(free.len())])
+    }
+}
+
+fn any(of: usize) -> usize {
+    random::number() as usize % of
+}

@@ -1,0 +1,255 @@
+//! Several exclusive locks: all or none.
+//!
+//! Free locks are acquired in one round trip. Busy ones are waited for in the order of their keys, and the earlier ones are kept
+//! meanwhile. So two such requests never wait for each other in a circle, and neither starves.
+//!
+//! A program that holds `b` and then asks for `a` can still close a circle with a request that holds `a` and waits for `b`.
+//! So a request that makes no progress releases what it holds, and goes on waiting for `b` alone.
+
+use std::ops::Range;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::exclusive::Exclusive;
+use crate::core::Refusal;
+use crate::error::LockError;
+use crate::lease::LeaseState;
+use crate::runtime::random;
+use crate::waiting::limits::WaitLimits;
+use crate::waiting::{self, Contender};
+
+/// How many rounds run at a time. More would hold up other locks on the same connections.
+pub(crate) const BATCH: usize = 256;
+
+/// For how long locks are kept without progress at first. It grows with each wait that was longer, up to half the TTL.
+const PATIENCE: Duration = Duration::from_millis(500);
+
+/// For how long a lock is kept while an earlier one is waited for, which is against the order.
+const OUT_OF_ORDER: Duration = Duration::from_millis(20);
+
+/// A failed request: the resource that it did not get, and why.
+pub(crate) type Failure = (Arc<[u8]>, Box<LockError>);
+
+/// Acquires all of at least one lock. The leases are in the order of the locks.
+pub(crate) async fn acquire(
+    locks: &[Exclusive<'_>],
+    limits: &mut WaitLimits,
+) -> Result<Vec<Arc<LeaseState>>, Failure> {
+    let mut order: Vec<usize> = (0..locks.len()).collect();
+    order.sort_unstable_by_key(|index| locks[*index].key());
+    let mut progress = Progress {
+        locks: order.iter().map(|index| &locks[*index]).collect(),
+        held: order.iter().map(|_| None).collect(),
+        patience: PATIENCE,
+        renewed: Instant::now(),
+    };
+    if let Err((index, error)) = progress.run(limits).await {
+        return Err((progress.locks[index].target.resource.clone(), error));
+    }
+    let mut leases = vec![None; locks.len()];
+    for (index, held) in order.into_iter().zip(&mut progress.held) {
+        leases[index] = held.take();
+    }
+    Ok(leases.into_iter().flatten().collect())
+}
+
+/// The position of a lock that was not acquired, and why.
+type Refused = (usize, Box<LockError>);
+
+/// The locks in the order of their keys, and those that are held so far. Dropping it releases them.
+struct Progress<'a> {
+    locks: Vec<&'a Exclusive<'a>>,
+    held: Vec<Option<Arc<LeaseState>>>,
+    patience: Duration,
+    /// When the leases were last checked for their age.
+    renewed: Instant,
+}
+
+impl Progress<'_> {
+    async fn run(&mut self, limits: &mut WaitLimits) -> Result<(), Refused> {
+        let mut gives_way = !limits.is_single_attempt() && !limits.counts_attempts();
+        loop {
+            self.collect(gives_way, limits).await?;
+            let Err((index, expired)) = self.check_validity() else {
+                return Ok(());
+            };
+            self.release(0..self.locks.len());
+            limits
+                .count(*expired)
+                .map_err(|error| (index, error.into()))?;
+            limits.pause().await;
+            // The leases last longest if all are acquired at once.
+            gives_way = false;
+            self.renewed = Instant::now();
+        }
+    }
+
+    /// Acquires each lock that is not held. `gives_way`: it queues for a contended lock without trying it first.
+    async fn collect(&mut self, gives_way: bool, limits: &mut WaitLimits) -> Result<(), Refused> {
+        let (count, mut width, mut next, mut steps) = (self.locks.len(), BATCH, 0, 0);
+        let mut tie = None;
+        while let Some(first) = (next..count).find(|index| self.held[*index].is_none()) {
+            let end = count.min(first + width);
+            let contended = (first..end).find(|index| gives_way && self.is_contended(*index));
+            let batch = first..contended.unwrap_or(end);
+            let blocked = match self.try_batch(batch).await {
+                Ok(()) => contended.map(|index| (index, None)),
+                Err((index, error)) => Some((index, Some(*error))),
+            };
+            (next, steps) = (first, steps + 1);
+            match blocked {
+                None => width = BATCH.min(2 * width),
+                Some((index, Some(error))) if limits.is_single_attempt() => {
+                    match self.pause_in_tie(index, &error, &mut tie) {
+                        Some(pause) => sleep(pause).await,
+                        None => return Err((index, error.into())),
+                    }
+                }
+                Some((index, refused)) => {
+                    if refused.is_some() {
+                        // Many busy locks would otherwise cost a quadratic number of attempts.
+                        width = width.div_ceil(4);
+                    }
+                    Box::pin(self.wait_for(index, refused, limits)).await?;
+                    steps += 1;
+                    if self.held[0].is_none() {
+                        next = 0;
+                    }
+                }
+            }
+            if steps > 1 {
+                self.renew().await;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_contended(&self, index: usize) -> bool {
+        let lock = self.locks[index];
+        self.held[index].is_none() && lock.masters().queue().is_contended(lock.key())
+    }
+
+    /// Tries these locks at once, and keeps those before the first that is refused.
+    async fn try_batch(&mut self, batch: Range<usize>) -> Result<(), Refused> {
+        let mut rounds = Vec::new();
+        for (index, held) in batch.clone().zip(&mut self.held[batch]) {
+            let lock = self.locks[index];
+            if held.is_none() {
+                rounds.push(async move {
+                    let won = lock.finish(lock.send(), &mut None).await;
+                    (index, won.map(|lease| *held = Some(lease)))
+                });
+            }
+        }
+        let mut outcome = Ok(());
+        for (index, result) in join_all(rounds).await {
+            match outcome {
+                Ok(()) => outcome = result.map_err(|error| (index, error.into())),
+                Err(_) => self.release(index..index + 1),
+            }
+        }
+        outcome
+    }
+
+    /// If two single attempts split the locks between them, the one with the first lock tries again while the other releases
+    /// its part. Returns the pause before that, or `None` if this is no tie.
+    fn pause_in_tie(
+        &self,
+        index: usize,
+        error: &LockError,
+        tie: &mut Option<(Instant, Duration)>,
+    ) -> Option<Duration> {
+        let LockError::Taken { elapsed, .. } = error else {
+            return None;
+        };
+        let masters = self.locks[index].masters().all.iter();
+        let usual = masters.map(|master| master.usual_limit()).max()?;
+        let (began, longest) = *tie.get_or_insert((Instant::now(), 3 * (usual + *elapsed)));
+        let lasted = began.elapsed();
+        (index > 0 && lasted < longest).then(|| lasted.max(Duration::from_millis(1)))
+    }
+
+    /// Waits for one lock in its queue. Other locks are released if that takes too long, but the place in the queue is kept.
+    async fn wait_for(
+        &mut self,
+        index: usize,
+        refused: Option<LockError>,
+        limits: &mut WaitLimits,
+    ) -> Result<(), Refused> {
+        let (lock, began) = (self.locks[index], Instant::now());
+        let patience = self.patience.min(lock.target.terms.ttl().as_duration() / 2);
+        // The jitter keeps two requests from giving up together.
+        let patience = patience - patience / 1024 * (random::number() % 256) as u32;
+        let mut waiting = pin!(waiting::wait(lock, None, refused, limits));
+        let won = 'won: {
+            for (limit, others) in [
+                (OUT_OF_ORDER.min(patience), index..self.locks.len()),
+                (patience, 0..index),
+            ] {
+                match timeout(limit.saturating_sub(began.elapsed()), &mut waiting).await {
+                    Ok(won) => break 'won won,
+                    Err(_) => self.release(others),
+                }
+            }
+            waiting.await
+        };
+        self.patience = self.patience.max(2 * began.elapsed());
+        self.held[index] = Some(won.map_err(|error| (index, error.into()))?);
+        Ok(())
+    }
+
+    /// Extends the leases that have aged during the wait, so that they outlast the next one, and the caller gets most of the TTL.
+    async fn renew(&mut self) {
+        let target = &self.locks[0].target;
+        let step = target.terms.window() / 20;
+        if self.renewed.elapsed() < step {
+            return;
+        }
+        let limit = target.masters.time_limit();
+        for batch in self.held.chunks(BATCH) {
+            let mut extensions = Vec::new();
+            for lease in batch.iter().flatten() {
+                if lease.remaining() < target.terms.window() - step {
+                    extensions.push(lease.extend(&target.masters, target.terms, limit));
+                }
+            }
+            // A lease that was not extended keeps its deadline, which `check_validity` goes by.
+            join_all(extensions).await;
+        }
+        self.renewed = Instant::now();
+    }
+
+    /// The last lock may have taken so long that an earlier lease is over (S2).
+    fn check_validity(&self) -> Result<(), Refused> {
+        for (index, lease) in self.held.iter().flatten().enumerate() {
+            let target = &self.locks[index].target;
+            if lease.remaining() <= target.masters.settings.min_validity {
+                let claim = lease.claim();
+                let error = claim.refused(
+                    Refusal::TooLate,
+                    claim.report(),
+                    &target.resource,
+                    target.terms,
+                );
+                return Err((index, error.into()));
+            }
+        }
+        Ok(())
+    }
+
+    fn release(&mut self, some: Range<usize>) {
+        for lease in self.held[some].iter_mut().filter_map(Option::take) {
+            lease.abandon();
+        }
+    }
+}
+
+impl Drop for Progress<'_> {
+    fn drop(&mut self) {
+        self.release(0..self.held.len());
+    }
+}

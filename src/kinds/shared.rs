@@ -1,0 +1,55 @@
+//! The read lock: any number of holders, who give way to writers that came first.
+
+use std::sync::Arc;
+
+use super::Target;
+use crate::coordinator::Masters;
+use crate::error::LockError;
+use crate::lease::LeaseState;
+use crate::master::Action;
+use crate::master::token::ProcessName;
+use crate::round::acquire::decide;
+use crate::waiting::limits::WaitLimits;
+use crate::waiting::{Access, Contender, Cue, Place};
+
+pub(crate) struct Reader<'a>(pub(crate) Target<'a>);
+
+impl Contender for Reader<'_> {
+    type Won = Arc<LeaseState>;
+
+    fn masters(&self) -> &Arc<Masters> {
+        &self.0.masters
+    }
+
+    fn key(&self) -> &Arc<[u8]> {
+        &self.0.key
+    }
+
+    fn access(&self) -> Access {
+        Access::Shared
+    }
+
+    async fn attempt(
+        &self,
+        cue: Cue,
+        place: &mut Option<Place>,
+        _: &WaitLimits,
+    ) -> Result<Self::Won, LockError> {
+        let Self(target) = self;
+        let ticket = place.as_ref().map(Place::ticket);
+        let queued_as = match cue {
+            Cue::Unopposed => None,
+            // This process's entry in the master's queue is the writer's, so the reader must not pass under that name.
+            _ if target.masters.queue().has_writer_ahead(&target.key, ticket) => {
+                Some(ProcessName::NOBODY)
+            }
+            _ => Some(target.masters.name),
+        };
+        let mut claim = target.claim(Action::TakeShared(target.terms.ttl(), queued_as));
+        let lease = decide(&mut claim, &target.resource, &target.terms).await?;
+        if let Some(place) = place.take() {
+            place.admit_next();
+        }
+        Ok(LeaseState::new(claim, target.resource.clone(), lease))
+    }
+}

@@ -1,0 +1,45 @@
+//! The keys of a semaphore. Permit 3 of `gpu` is the lock `{gpu}:permit:3`, and waiters queue under `{gpu}:permit:any`.
+
+use std::sync::Arc;
+
+use crate::core::helper_key;
+
+const ANY: &[u8] = b"any";
+
+/// The name under which requests wait for any permit of a resource.
+pub(crate) fn semaphore(resource: &[u8]) -> Arc<[u8]> {
+    helper_key(resource, "permit:any").into()
+}
+
+/// The name of one permit of a [`semaphore`]. A key prefix carries over.
+pub(crate) fn permit(semaphore: &[u8], number: u16) -> Arc<[u8]> {
+    let stem = semaphore.strip_suffix(ANY).unwrap_or(semaphore);
+    [stem, number.to_string().as_bytes()].concat().into()
+}
+
+/// The semaphore and the number, if this is the key of a permit.
+pub(crate) fn of(key: &[u8]) -> Option<(Vec<u8>, u16)> {
+    let (stem, digits) = key.split_at(key.iter().rposition(|byte| !byte.is_ascii_digit())? + 1);
+    if !stem.ends_with(b":permit:") || !stem.contains(&b'}') {
+        return None;
+    }
+    let number = std::str::from_utf8(digits).ok()?.parse().ok()?;
+    Some(([stem, ANY].concat(), number))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_permit_has_the_key_of_earlier_versions_and_leads_back_to_its_semaphore() {
+        for (resource, key) in [("gpu", "{gpu}:permit:30"), ("{a}:7", "{a}:7:permit:30")] {
+            let semaphore = semaphore(resource.as_bytes());
+            assert_eq!(&*permit(&semaphore, 30), key.as_bytes());
+            assert_eq!(of(key.as_bytes()), Some((semaphore.to_vec(), 30)));
+        }
+        for other in ["", "7", "a:permit:7", "{a}:permit:", "{a}:permit:70000"] {
+            assert_eq!(of(other.as_bytes()), None, "{other}");
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! What a process tells a master when it joins the queue of a lock, and what it is told.
+
+use std::num::NonZeroI64;
+use std::time::Duration;
+
+use crate::master::token::ProcessName;
+
+/// A request to join a queue. A process that is in it already keeps its position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Join {
+    pub(crate) process: ProcessName,
+    /// How long its first waiter has waited, which is its position.
+    pub(crate) waited_millis: u32,
+}
+
+/// The score of the first process in a queue. It changes whenever that process joins again, and is negative once it was woken.
+pub(crate) type Score = NonZeroI64;
+
+/// A master's reply to a [`Join`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Advice {
+    /// The lock is available, and no other process is ahead.
+    Free,
+    /// These permits are.
+    Permits(FreePermits),
+    /// Sleep until woken, or for this long.
+    Sleep(Duration),
+    /// The holder of the lock, or of this permit, will wake nobody: it uses another library or version, or has died.
+    Unannounced { sleep_millis: u32, permit: u16 },
+    /// It is up to the first process to act.
+    Behind(Score),
+}
+
+/// The numbers of a few permits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FreePermits {
+    numbers: [u16; Self::MOST],
+    length: u8,
+}
+
+impl FreePermits {
+    /// Every lease stores a reply for each master, so replies must stay small.
+    pub(crate) const MOST: usize = 8;
+
+    pub(crate) fn numbers(&self) -> &[u16] {
+        &self.numbers[..self.length.into()]
+    }
+}
+
+impl Advice {
+    /// Reads a reply of `join.lua` or `permit/join.lua`.
+    pub(super) fn parse(reply: &[i64]) -> Option<Self> {
+        Some(match *reply {
+            [0] => Self::Free,
+            [millis] => Self::Sleep(Duration::from_millis(millis.try_into().ok()?)),
+            [0, ref numbers @ ..] => {
+                let mut free = FreePermits::default();
+                for (slot, number) in free.numbers.iter_mut().zip(numbers) {
+                    *slot = (*number).try_into().ok()?;
+                    free.length += 1;
+                }
+                Self::Permits(free)
+            }
+            [1, millis, permit] => Self::Unannounced {
+                sleep_millis: millis.try_into().ok()?,
+                permit: permit.try_into().ok()?,
+            },
+            [2, millis, score] => match Score::new(score) {
+                Some(score) => Self::Behind(score),
+                None => Self::parse(&[millis])?,
+            },
+            _ => return None,
+        })
+    }
+}

@@ -1,0 +1,81 @@
+-- Names free permits, or else joins the semaphore's queue. Uses offer.lua.
+-- KEYS[1]: the queue; the other keys: the permits; ARGV[1]: the process; ARGV[2]: the poll interval in milliseconds;
+-- ARGV[3]: the milliseconds it has waited; ARGV[4]: how many permits it can use.
+-- {0, number, ...}: these permits are free for it. A number: the milliseconds to sleep.
+-- {1, milliseconds, number}: this process is first, and the holder of this permit will not wake it.
+local queue, process, permits = KEYS[1], ARGV[1], #KEYS - 1
+local sleep, wanted = tonumber(ARGV[2]), tonumber(ARGV[4])
+local now = micros()
+local arrival = now - ARGV[3] * 1000
+
+local tokens = redis.pcall('MGET', unpack(KEYS, 2))
+if tokens.err then
+  -- The ACL does not allow MGET.
+  tokens = {}
+  for index = 1, permits do
+    tokens[index] = redis.pcall('GET', KEYS[index + 1])
+  end
+end
+-- Each call starts at another permit, so that callers rarely go for the same one.
+local free, held = {}, {}
+for step = 1, permits do
+  local number = (now + step) % permits
+  table.insert(tokens[number + 1] and held or free, number)
+end
+
+if #free > 0 then
+  -- A permit looks free while the process that it was offered to is acquiring it.
+  local spare, ahead, behind = #free, 0, 0
+  local entries = redis.call('ZRANGE', queue, '0', '-1', 'WITHSCORES')
+  for index = 1, #entries, 2 do
+    local score = tonumber(entries[index + 1])
+    if entries[index] == process then
+      redis.call('ZREM', queue, process)
+    elseif score <= arrival then
+      ahead = ahead + 1
+    elseif score < OFFERED then
+      behind = behind + 1
+    elseif score > OFFERED + now - 250000 then
+      spare = spare - 1
+    end
+  end
+  local reply = {0}
+  for index = 1, math.min(spare, ahead + wanted + behind) do
+    if index > ahead and index <= ahead + wanted or not offer(KEYS[free[index] + 2], queue) and #reply <= wanted then
+      table.insert(reply, free[index])
+    end
+  end
+  if #reply > 1 then
+    return reply
+  end
+  -- Those offers may go unanswered.
+  sleep = 300
+end
+
+if redis.call('ZADD', queue, string.format('%.0f', arrival), process) == 1 then
+  -- A process that may not publish could not offer permits either. It fails here, and polls.
+  local allowed = redis.pcall('PUBLISH', process, '')
+  if type(allowed) == 'table' then
+    redis.call('ZREM', queue, process)
+    return allowed
+  end
+end
+redis.call('PEXPIRE', queue, ARGV[2] * 10)
+if redis.call('ZRANGE', queue, '0', '0')[1] ~= process then
+  return sleep
+end
+-- The first process also wakes when a key expires. It checks the minimum holds, and a few of the others.
+local unannounced
+for index, number in ipairs(held) do
+  local token = tostring(tokens[number + 1])
+  local is_kept = string.sub(token, -5) == '-kept'
+  if is_kept or index <= 4 then
+    local left = redis.call('PTTL', KEYS[number + 2])
+    sleep = left >= 0 and math.min(left + 1, sleep) or sleep
+  end
+  -- The tokens of clients that offer their permits end in a UUID of version 8.
+  if not is_kept and (#token < 44 or string.sub(token, -20, -20) ~= '8') then
+    unannounced = number
+  end
+end
+return unannounced and {1, sleep, unannounced} or sleep

@@ -1,0 +1,26 @@
+-- In a semaphore's queue, a process that was offered a permit has the score OFFERED + the time of the offer.
+-- That puts it behind all others until it joins again for its next waiter, or leaves.
+local OFFERED = 2 ^ 52
+
+local function micros()
+  local time = redis.call('TIME')
+  return time[1] * 1000000 + time[2]
+end
+
+-- Tells the first process in the queue that a permit is free. Returns whether one was told.
+local function offer(permit, queue)
+  while true do
+    local first = redis.call('ZRANGE', queue, '0', '0', 'WITHSCORES')
+    if not first[1] then
+      return false
+    end
+    local now, score = OFFERED + micros(), tonumber(first[2])
+    -- If all have offers already, they take turns. One that has not reacted for a second is dropped.
+    score = score < OFFERED and now or score + 1000
+    if now - score < 1000000 and redis.call('PUBLISH', first[1], 'free:' .. permit) > 0 then
+      redis.call('ZADD', queue, string.format('%.0f', score), first[1])
+      return true
+    end
+    redis.call('ZREM', queue, first[1])
+  end
+end

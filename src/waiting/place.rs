@@ -1,0 +1,294 @@
+//! One task's place in the line for a lock, and who is next when it leaves.
+
+use std::collections::btree_map::Entry;
+use std::mem;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+
+use super::Access;
+use super::local_queue::{Line, Source, Task, Turn, is_recent};
+use crate::coordinator::Masters;
+use crate::core::Lease;
+use crate::master::token::Token;
+use crate::master::{Action, Command, LOOK, permits};
+use crate::round::claim::{Claim, Handover};
+
+/// For how long the tasks of a process hand a lock to one another before another process is woken: about ten hand-overs of
+/// a short section.
+const LONGEST_RUN: Duration = Duration::from_millis(10);
+
+/// A place in a line. Dropping it lets the next task go ahead, or else the next process.
+pub(crate) struct Place {
+    masters: Arc<Masters>,
+    key: Arc<[u8]>,
+    task: Task,
+    has_left: bool,
+}
+
+/// Who is next when a lock is released.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Next {
+    /// A task of this process, whose attempt follows the release on the same connections.
+    Here,
+    /// Somebody who has to be woken by a master.
+    Elsewhere,
+    /// Nobody is known to wait.
+    Nobody,
+}
+
+impl Place {
+    /// Enters at the end of the line. Also returns whether the task may try at once: there was no line, and no other process
+    /// has waited lately.
+    pub(crate) fn enter(masters: &Arc<Masters>, key: &Arc<[u8]>, access: Access) -> (Self, bool) {
+        Self::enter_with(masters, key, access, None)
+    }
+
+    /// Returns to an earlier position.
+    pub(super) fn enter_again(
+        masters: &Arc<Masters>,
+        key: &Arc<[u8]>,
+        access: Access,
+        ticket: u64,
+    ) -> Self {
+        Self::enter_with(masters, key, access, Some(ticket)).0
+    }
+
+    fn enter_with(
+        masters: &Arc<Masters>,
+        key: &Arc<[u8]>,
+        access: Access,
+        ticket: Option<u64>,
+    ) -> (Self, bool) {
+        let signal = Arc::default();
+        let mut state = masters.queue().lock();
+        state.next_ticket += 1;
+        let task = Task {
+            ticket: ticket.unwrap_or(state.next_ticket),
+            signal,
+            process: masters.name,
+            access,
+        };
+        let is_first = match state.lines.entry(key.clone()) {
+            Entry::Occupied(line) => {
+                let line = line.into_mut();
+                line.waiting.insert(task.ticket, task.clone());
+                if task.ticket < line.head.ticket {
+                    line.promote(&task);
+                }
+                false
+            }
+            Entry::Vacant(none) => {
+                none.insert(Line::new(task.clone()));
+                // One request gives way to those processes. It finds out whether they are still there.
+                !is_recent(state.others_waited(key).take())
+            }
+        };
+        let place = Self {
+            masters: masters.clone(),
+            key: key.clone(),
+            task,
+            has_left: false,
+        };
+        (place, is_first)
+    }
+
+    /// Its position in the order of arrival.
+    pub(crate) fn ticket(&self) -> u64 {
+        self.task.ticket
+    }
+
+    /// Waits until this task is the head, or the line is overdue.
+    pub(super) async fn turn(&self) -> Turn {
+        loop {
+            let turn = self.with_line(|line| {
+                let now = Instant::now();
+                if self.is_head(line) {
+                    Ok(mem::take(&mut line.turn))
+                } else if line.overdue_at <= now {
+                    line.overdue_at = now + LOOK;
+                    Ok(Turn::Overdue)
+                } else {
+                    Err(line.overdue_at)
+                }
+            });
+            match turn.unwrap_or(Ok(Turn::Kept)) {
+                Ok(turn) => return turn,
+                Err(overdue_at) => drop(timeout_at(overdue_at, self.woken()).await),
+            }
+        }
+    }
+
+    /// Waits for a notification that the lock may be free.
+    pub(super) async fn woken(&self) {
+        self.task.signal.notified().await;
+    }
+
+    pub(super) fn listen_to(&self, source: Source) {
+        self.with_line(|line| {
+            line.source = source;
+            line.others_wait |= source != Source::Backoff;
+        });
+    }
+
+    /// Takes an offered permit. Requests may disagree on the number of permits, so the number is checked (S18).
+    pub(super) fn take_offer(&self, permits: u16) -> Option<u16> {
+        self.with_line(|line| {
+            let index = line.offers.iter().position(|number| *number < permits)?;
+            Some(line.offers.swap_remove(index))
+        })?
+    }
+
+    /// The task holds the lock exclusively. The place stays with the claim, so that the release decides who is next.
+    pub(crate) fn keep_with(self, claim: &Claim, lease: Lease) {
+        let validity = lease.validity(self.masters.clock.now());
+        self.with_line(|line| {
+            line.promote(&self.task);
+            line.is_held = true;
+            line.source = Source::Undecided;
+            let now = Instant::now();
+            line.run.get_or_insert(now);
+            // The guard may outlive its lease.
+            line.overdue_at = now + validity.min(LOOK);
+        });
+        claim.set_handover(Box::new(self));
+    }
+
+    /// The task holds a read lock, which the next waiter may be able to share.
+    pub(crate) fn admit_next(mut self) {
+        let wakes = self.choose_next() == Next::Elsewhere;
+        self.leave(wakes);
+    }
+
+    fn choose_next(&self) -> Next {
+        let next = self.with_line(|line| {
+            if !self.is_head(line) {
+                return Next::Elsewhere;
+            }
+            if let Some((_, next)) = line.waiting.first_key_value() {
+                if next.process != self.task.process {
+                    // Its attempt could overtake the release, which is on other connections.
+                    line.others_wait = true;
+                } else if line.run.get_or_insert_with(Instant::now).elapsed() <= LONGEST_RUN {
+                    line.turn = Turn::Handed;
+                    return Next::Here;
+                }
+            }
+            line.run = None;
+            line.turn = Turn::Queue;
+            match mem::take(&mut line.others_wait) {
+                true => Next::Elsewhere,
+                false => Next::Nobody,
+            }
+        });
+        next.unwrap_or(Next::Elsewhere)
+    }
+
+    /// Leaves the line. The last task to leave takes the process out of the masters' queue, and passes on what it was offered.
+    fn leave(&mut self, wakes: bool) {
+        self.has_left = true;
+        let (others_wait, offers) = match self.remove() {
+            Some(line) => (line.others_wait, line.offers),
+            None => (false, Vec::new()),
+        };
+        if !wakes && !others_wait && offers.is_empty() {
+            return;
+        }
+        match self.task.access {
+            Access::OneOf(_) => {
+                self.tell_masters(Action::Leave(self.task.process), self.key.clone());
+                for number in offers {
+                    self.wake_next(permits::permit(&self.key, number));
+                }
+            }
+            Access::Exclusive | Access::Shared => self.wake_next(self.key.clone()),
+        }
+        // Another thread may have started a new line and joined before that was sent. It has to join again.
+        let has_joined = |source| source != Source::Undecided;
+        if !wakes {
+            self.masters
+                .queue()
+                .notify(&self.key, has_joined, has_joined);
+        }
+    }
+
+    /// Removes the task, and returns the line if it was the last one.
+    fn remove(&self) -> Option<Line> {
+        let mut state = self.masters.queue().lock();
+        let Entry::Occupied(mut entry) = state.lines.entry(self.key.clone()) else {
+            return None;
+        };
+        let line = entry.get_mut();
+        if !self.is_head(line) {
+            line.waiting.remove(&self.task.ticket);
+            return None;
+        }
+        let Some((_, next)) = line.waiting.pop_first() else {
+            return Some(entry.remove());
+        };
+        if line.turn != Turn::Handed {
+            line.turn = Turn::Queue;
+        }
+        line.head = next;
+        line.is_held = false;
+        line.overdue_at = Instant::now() + LOOK;
+        line.wake();
+        None
+    }
+
+    /// A release with a token that no lock has wakes the next process, and deletes nothing.
+    fn wake_next(&self, key: Arc<[u8]>) {
+        self.tell_masters(Action::ReleaseAndWake(self.task.process), key);
+    }
+
+    fn tell_masters(&self, action: Action, key: Arc<[u8]>) {
+        let command = Command::new(action, key, Token::none(false));
+        for master in &self.masters.all {
+            if master.queue_server().is_some() || matches!(action, Action::ReleaseAndWake(_)) {
+                master.send_blindly(&command);
+            }
+        }
+    }
+
+    pub(super) fn with_line<T>(&self, change: impl FnOnce(&mut Line) -> T) -> Option<T> {
+        let mut state = self.masters.queue().lock();
+        state.lines.get_mut(&self.key).map(change)
+    }
+
+    fn is_head(&self, line: &Line) -> bool {
+        line.head.ticket == self.task.ticket
+    }
+}
+
+impl Handover for Place {
+    fn prepare(&self, was_refused: bool) -> bool {
+        let wakes = match self.choose_next() {
+            Next::Here => false,
+            Next::Elsewhere => true,
+            // Those who wait on a master that refused this holder could not tell it.
+            Next::Nobody => was_refused,
+        };
+        // Those who wait for any permit don't tell each holder.
+        wakes || permits::of(&self.key).is_some()
+    }
+
+    fn finish(mut self: Box<Self>) {
+        self.leave(false);
+        if permits::of(&self.key).is_some() {
+            let has_no_queue = |source| source == Source::Backoff;
+            self.masters
+                .queue()
+                .notify(&self.key, |_| false, has_no_queue);
+        }
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        // After a fork, a thread of the parent may have had the queue locked.
+        if !self.has_left && !self.masters.are_foreign() {
+            self.leave(false);
+        }
+    }
+}
