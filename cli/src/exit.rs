@@ -1,23 +1,27 @@
-//! Why the command ends before its work is done, and the exit status of each reason.
+//! The command's errors and their exit statuses.
 
+use std::ffi::OsStr;
 use std::io;
 
-use redquorum::{ConfigError, LockError};
+use nix::sys::signal::Signal;
+use nix::unistd::Pid;
+use redquorum::{AdminError, ConfigError, LockError};
 use thiserror::Error;
 
-/// What the help says of exit statuses.
+/// The section of `--help` on exit statuses.
 pub const HELP: &str = "\
 Exit status:
-  that of the program, or 128 and the number of the signal that ended it
-  2    the command line can't be read
-  65   the configuration or the request can't be used
-  69   too few masters can be reached
-  74   the lock was lost, and the program was ended
-  75   others have the lock, and the wait is over
-  126  the program can't be run
-  127  there is no such program";
+  `run` exits with the program's status, or 128 + N if signal N ended it.
+  1    the output can't be written, or `unlock` was not confirmed
+  2    invalid command line
+  65   invalid configuration or request
+  69   no quorum of masters is available
+  74   the lock was lost while the program ran
+  75   the lock is held by someone else, or the period has had its run
+  126  the program can't be executed
+  127  the program was not found";
 
-/// Others have the lock.
+pub const UNAVAILABLE: u8 = 69;
 pub const TAKEN: u8 = 75;
 
 #[derive(Debug, Error)]
@@ -28,27 +32,58 @@ pub enum Exit {
     Usage(String),
     #[error(transparent)]
     Lock(#[from] LockError),
-    #[error("the lock was lost, and the program was ended: {0}")]
-    Lost(String),
+    #[error(
+        "{0:?} is held by the `redquorum run` that started this one, so waiting would deadlock; locks are not reentrant"
+    )]
+    Nested(String),
+    #[error("{0:?} has already run in this period, or is running")]
+    AlreadyRan(String),
+    #[error(transparent)]
+    Admin(#[from] AdminError),
+    #[error("nothing was removed: confirm on a terminal, or pass --yes")]
+    Unconfirmed,
+    #[error("the lock was lost, and {}: {reason}", fate(survivors))]
+    Lost { reason: String, survivors: Vec<Pid> },
     #[error("{program}: {error}")]
     Program { program: String, error: io::Error },
-    #[error("ended by a signal before it had the lock")]
-    Signal(i32),
+    #[error("received {0} while waiting for the lock")]
+    Signal(Signal),
+    #[error("can't write the output: {0}")]
+    Output(io::Error),
 }
 
 impl Exit {
+    pub fn program(program: &OsStr, error: io::Error) -> Self {
+        let program = program.to_string_lossy().into_owned();
+        Exit::Program { program, error }
+    }
+
     pub fn status(&self) -> u8 {
         match self {
+            Exit::Output(_) | Exit::Unconfirmed => 1,
             Exit::Config(_) | Exit::Usage(_) => 65,
             Exit::Lock(error) => match error.cause() {
                 LockError::Taken { .. } => TAKEN,
                 LockError::Invalid(_) => 65,
-                _ => 69,
+                _ => UNAVAILABLE,
             },
-            Exit::Lost(_) => 74,
+            Exit::Admin(_) => UNAVAILABLE,
+            Exit::Nested(_) | Exit::AlreadyRan(_) => TAKEN,
+            Exit::Lost { .. } => 74,
             Exit::Program { error, .. } if error.kind() == io::ErrorKind::NotFound => 127,
             Exit::Program { .. } => 126,
-            Exit::Signal(number) => 128 + *number as u8,
+            Exit::Signal(signal) => 128 + *signal as u8,
         }
     }
+}
+
+fn fate(survivors: &[Pid]) -> String {
+    if survivors.is_empty() {
+        return "the program was ended".to_owned();
+    }
+    let pids: Vec<_> = survivors.iter().map(Pid::to_string).collect();
+    format!(
+        "the job is still running because it can't be killed (pid {})",
+        pids.join(", ")
+    )
 }

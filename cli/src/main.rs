@@ -1,105 +1,146 @@
-//! The command line: runs programs under locks, and shows masters and owners.
+//! The `redquorum` command: runs programs under locks, and shows and frees locks.
 
+mod config_file;
 mod exit;
-mod masters;
+mod job;
+mod locks;
+mod output;
 mod run;
-mod show;
+mod settings;
+mod signals;
+mod status;
+mod waiting;
 
 use std::process::ExitCode;
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::error::{ContextKind, ContextValue};
+use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 
 use crate::exit::Exit;
-use crate::masters::Masters;
+use crate::output::Output;
 use crate::run::Run;
+use crate::settings::Settings;
 
 /// Run programs under distributed locks, held on a majority of independent Redis or Valkey masters.
 #[derive(Parser)]
 #[command(name = "redquorum", version, after_long_help = exit::HELP)]
 struct Arguments {
-    #[command(flatten)]
-    masters: Masters,
-    /// Write JSON, for programs.
-    #[arg(long, global = true)]
-    json: bool,
     #[command(subcommand)]
     command: Command,
+    #[command(flatten)]
+    settings: Settings,
+    #[command(flatten)]
+    output: Output,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run a program while a lock is held.
+    /// Run a program while holding a lock.
     ///
-    /// The lock is extended until the program has ended. If the lock is lost, or can't be extended, the program gets
-    /// SIGTERM, and SIGKILL before the lock's lease is over. The exit status is that of the program.
+    /// The lock is extended until the program exits. If the lock is lost or can't be extended, the program and its
+    /// descendants get SIGTERM, then SIGKILL.
     ///
-    /// The program finds the lock's fencing token in REDQUORUM_FENCING_TOKEN, and the number of its permit in
-    /// REDQUORUM_PERMIT.
+    /// The program gets the lock's name in REDQUORUM_LOCK, the fencing token of an exclusive lock in
+    /// REDQUORUM_FENCING_TOKEN, and the number of a permit in REDQUORUM_PERMIT.
     #[command(after_long_help = exit::HELP)]
     Run(Run),
-    /// Show how the masters are. The exit status is 0 if a lock could be had.
+    /// Check the masters. Exits with 0 if a lock can be acquired, otherwise 69.
     Status,
-    /// Show who has a lock.
-    Who(Who),
-    /// Write the completions for a shell to the standard output.
+    /// Show who holds a lock or its permits.
+    Who {
+        /// Name of the lock.
+        name: String,
+    },
+    /// List the locks that are held.
+    ///
+    /// Uses SCAN. Other keys, including the locks of other libraries, are not shown.
+    List {
+        /// Only list locks whose name starts with this.
+        prefix: Option<String>,
+    },
+    /// Remove a lock's holders or its minimum hold, and wake the next waiter.
+    ///
+    /// Shows the holders and asks for confirmation. A holder may still be working, so stop it first if you can.
+    Unlock(locks::Unlock),
+    /// Print a shell completion script.
     Completions {
-        /// The shell.
+        /// The shell to complete for.
         shell: Shell,
     },
-    /// Run a program that is killed when its parent ends.
+    /// Internal: execute the program of `run`.
     #[command(hide = true)]
-    Under(run::Under),
-}
-
-#[derive(Args)]
-struct Who {
-    /// The lock's name.
-    name: String,
+    Under(job::launch::Under),
+    /// Internal: kill the job if `run` dies.
+    #[command(hide = true)]
+    Watchdog { supervisor: i32 },
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
-    // On one thread: a child that is to end with its parent ends with the thread that started it.
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
-    let runtime = runtime.expect("there is room for a runtime");
-    let Arguments {
-        masters,
-        json,
-        command,
-    } = arguments;
-    let is_quiet = matches!(&command, Command::Run(run) if run.quiet);
-    let ended = runtime.block_on(async {
-        match command {
-            Command::Run(run) => run.run(&masters).await,
-            Command::Status => show::status(&masters, json).await,
-            Command::Who(who) => show::who(&masters, &who.name, json).await,
+    let arguments = Arguments::try_parse().unwrap_or_else(|error| without_urls(error).exit());
+    arguments.output.start_log();
+    ExitCode::from(arguments.execute().unwrap_or_else(|exit| {
+        if !matches!(&arguments.command, Command::Run(run) if run.silences(&exit)) {
+            arguments.output.message("error", &exit);
+        }
+        exit.status()
+    }))
+}
+
+impl Arguments {
+    fn execute(&self) -> Result<u8, Exit> {
+        let output = self.output;
+        let config = || self.settings.config(output);
+        let redlock = || Ok::<_, Exit>(config()?.builder().build()?);
+        match &self.command {
+            Command::Run(run) => block_on(run.run(&config()?, output)),
+            Command::Status => block_on(status::show(&redlock()?, output)),
+            Command::Who { name } => block_on(locks::who(&redlock()?, name, output)),
+            Command::List { prefix } => block_on(locks::list(
+                &redlock()?,
+                prefix.as_deref().unwrap_or_default(),
+                output,
+            )),
+            Command::Unlock(unlock) => block_on(unlock.run(&redlock()?, output)),
             Command::Completions { shell } => {
-                let mut command = Arguments::command();
-                clap_complete::generate(shell, &mut command, "redquorum", &mut std::io::stdout());
-                Ok(0)
+                let mut script = Vec::new();
+                clap_complete::generate(*shell, &mut Self::command(), "redquorum", &mut script);
+                output::print(&script).map(|()| 0)
             }
             Command::Under(under) => Err(under.exec()),
-        }
-    });
-    match ended {
-        Ok(status) => ExitCode::from(status),
-        Err(exit) => {
-            if !(is_quiet && exit.status() == exit::TAKEN) {
-                exit.say(json);
+            Command::Watchdog { supervisor } => {
+                job::watchdog::watch(*supervisor);
+                Ok(0)
             }
-            ExitCode::from(exit.status())
         }
     }
 }
 
-impl Exit {
-    fn say(&self, json: bool) {
-        match json {
-            true => eprintln!("{}", serde_json::json!({ "error": self.to_string() })),
-            false => eprintln!("redquorum: {self}"),
+/// On the main thread: a child's parent-death signal is sent when the thread that started it exits.
+fn block_on<F: Future>(command: F) -> F::Output {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    runtime
+        .expect("there is room for a runtime")
+        .block_on(command)
+}
+
+/// clap quotes a stray argument. After `--masters URL URL` that would print a password.
+fn without_urls(mut error: clap::Error) -> clap::Error {
+    for kind in [
+        ContextKind::InvalidArg,
+        ContextKind::InvalidSubcommand,
+        ContextKind::InvalidValue,
+    ] {
+        if matches!(error.get(kind), Some(ContextValue::String(text)) if text.contains("://")) {
+            error.insert(kind, ContextValue::String("<URL>".to_owned()));
+            let tip = "pass all URLs in one argument: --masters URL,URL,URL";
+            error.insert(
+                ContextKind::Suggested,
+                ContextValue::StyledStrs(vec![tip.into()]),
+            );
         }
     }
+    error
 }

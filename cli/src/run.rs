@@ -1,231 +1,222 @@
-//! Runs a program under a lock.
+//! `run`: acquires a lock, runs a program, and releases the lock.
 
-use std::convert::Infallible;
 use std::ffi::OsString;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::PathBuf;
-use std::process::ExitStatus;
 use std::time::Duration;
 
 use clap::Args;
-use redquorum::{Guard, Redlock, Wait};
-use rustix::process::{Pid, Signal, getppid, kill_process};
-use tokio::process::{Child, Command};
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::{sleep, timeout};
+use redquorum::{Config, FencedGuard, Guard, LockError, LockKind, Redlock, Wait};
 
-use crate::exit::Exit;
-use crate::masters::Masters;
+use crate::exit::{Exit, TAKEN};
+use crate::job::{Finished, Job};
+use crate::output::Output;
+use crate::settings::{duration, limit};
+use crate::signals::Signals;
+use crate::waiting::{self, Wanted};
 
-const TTL: Duration = Duration::from_secs(30);
-
-/// The least time for a program to end by itself. If the lock is lost already, another host may have it by then.
-const GRACE: Duration = Duration::from_secs(1);
-
-/// A program that is still there this long before the end of the lease is killed.
-const LAST_MOMENT: Duration = Duration::from_millis(200);
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(Args)]
 pub struct Run {
-    /// The lock's name.
+    /// Name of the lock.
     name: String,
-    /// How long to wait for the lock, such as 0s, 30s or 5m. The default is that of the file, or for ever.
-    #[arg(long, short, value_parser = humantime::parse_duration)]
+    /// How long to wait for the lock, such as 0s, 30s or 5m. Default: `wait` in the config file, or forever.
+    #[arg(long, short, value_name = "DURATION", value_parser = limit)]
     wait: Option<Duration>,
-    /// For how long others wait if this host dies: at least for the --min-hold. The default is that of the file, or 30s.
-    #[arg(long, value_parser = humantime::parse_duration)]
+    /// How long the lock outlives a crash of this host. Default: `ttl` in the config file, or 10s.
+    ///
+    /// It does not limit the program's run time. For a longer TTL than other clients use, set `max-ttl` in all of them.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
-    /// Keep the lock for at least this long, even if the program ends before: for a job that many hosts start at the
-    /// same time, and that one is to run.
-    #[arg(long, default_value = "0s", value_parser = humantime::parse_duration)]
+    /// Keep the lock for at least this long, even if the program exits earlier.
+    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
     min_hold: Duration,
-    /// Share the lock with others that share it.
+    /// Run at most once per period across all hosts. The others exit with 75.
+    ///
+    /// Periods count from the Unix epoch, so 1d is a UTC day. A failed run also uses up its period.
+    #[arg(long, value_name = "PERIOD", value_parser = duration, conflicts_with_all = ["shared", "permits", "min_hold"])]
+    once_per: Option<Duration>,
+    /// Begin each period this much earlier, for hosts that start early. Default: 30s, at most half the period.
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "once_per")]
+    skew: Option<Duration>,
+    /// Acquire a read lock: other --shared holders may run at the same time.
     #[arg(long, conflicts_with_all = ["permits", "min_hold"])]
     shared: bool,
-    /// Let so many have it at a time.
-    #[arg(long, value_name = "NUMBER")]
+    /// Allow up to N concurrent holders (a semaphore).
+    #[arg(long, value_name = "N")]
     permits: Option<usize>,
-    /// Say nothing if others have the lock.
+    /// Print nothing if the lock is held or the period has had its run. Faults are still reported.
     #[arg(long, short)]
-    pub quiet: bool,
+    quiet: bool,
     /// The program and its arguments.
     #[arg(last = true, required = true, value_name = "PROGRAM")]
     program: Vec<OsString>,
 }
 
-/// A lock, and what the program is told of it.
-type Held = (Guard, Option<(&'static str, String)>);
+struct Held {
+    guard: Guard,
+    /// For the program's environment.
+    variables: Vec<(&'static str, String)>,
+    /// The lock that records this period's run.
+    marker: Option<Vec<u8>>,
+}
 
-impl Run {
-    pub async fn run(&self, masters: &Masters) -> Result<u8, Exit> {
-        let config = masters.config()?;
-        let ttl = self.ttl.or(config.ttl).unwrap_or(TTL).max(self.min_hold);
-        let builder = config
-            .builder()
-            .max_hold(config.max_hold.unwrap_or(Duration::MAX));
-        let redlock = builder.ttl(ttl).build()?;
-        let wait = self.wait.or(config.wait).map_or(Wait::Forever, Wait::For);
-        let (lock, variable) = tokio::select! {
-            held = self.lock(&redlock, wait) => held?,
-            number = first_signal() => {
-                redlock.settled().await;
-                return Err(Exit::Signal(number));
-            }
-        };
-        let result = self.run_under(&lock, ttl, variable).await;
-        // If it fails, the key stays until its TTL ends, and the program has done its work.
-        let _ = lock.release().await;
-        redlock.settled().await;
-        result
+impl Held {
+    fn new(guard: impl Into<Guard>, variable: Option<(&'static str, String)>) -> Self {
+        Self {
+            guard: guard.into(),
+            variables: Vec::from_iter(variable),
+            marker: None,
+        }
     }
 
-    async fn lock(&self, redlock: &Redlock, wait: Wait) -> Result<Held, Exit> {
-        let request = redlock.lock(&self.name).wait(wait).auto_extend();
-        let request = request.min_hold(self.min_hold);
+    fn fenced(guard: FencedGuard) -> Self {
+        let token = guard.fencing_token().to_string();
+        Self::new(guard, Some(("REDQUORUM_FENCING_TOKEN", token)))
+    }
+}
+
+impl Run {
+    pub async fn run(&self, config: &Config, output: Output) -> Result<u8, Exit> {
+        let mut signals =
+            Signals::listen().map_err(|error| Exit::program(&self.program[0], error))?;
+        let redlock = self.redlock(config)?;
+        let wait = match self.wait.or(config.wait) {
+            None | Some(Duration::MAX) => Wait::Forever,
+            Some(limit) => Wait::For(limit),
+        };
+        let wanted = self.wanted(&redlock);
+        let held = tokio::select! {
+            held = self.acquire(&redlock, wait) => held,
+            () = wanted.until_deadlocked() => Err(Exit::Nested(self.name.clone())),
+            never = wanted.report(wait, self.quiet, output) => match never {},
+            signal = signals.next_fatal() => Err(Exit::Signal(signal)),
+        };
+        let finished = match held {
+            Ok(held) => self.run_under(held, &mut signals, output).await,
+            Err(exit) => Err(exit),
+        };
+        // A refused or cancelled attempt has keys to release too.
+        redlock.settled().await;
+        finished.map(Finished::exit)
+    }
+
+    /// Whether `--quiet` hides this error.
+    pub fn silences(&self, exit: &Exit) -> bool {
+        self.quiet && exit.status() == TAKEN && !matches!(exit, Exit::Nested(_))
+    }
+
+    fn redlock(&self, config: &Config) -> Result<Redlock, Exit> {
+        let mut config = config.clone();
+        config.max_hold.get_or_insert(Duration::MAX);
+        // Without `max-ttl` the builder's TTL is the quarantine, which a short --ttl must not shorten.
+        if config.max_ttl.is_some() {
+            config.ttl = self.ttl.or(config.ttl);
+        }
+        // Exclusive locks are always fenced here, and their counters must live for two TTLs.
+        let longest = config
+            .max_ttl
+            .or(self.ttl)
+            .or(config.ttl)
+            .unwrap_or_default();
+        config
+            .counter_life
+            .get_or_insert(DAY.max(longest.saturating_mul(2)));
+        Ok(config.builder().build()?)
+    }
+
+    fn wanted<'a>(&'a self, redlock: &'a Redlock) -> Wanted<'a> {
+        Wanted {
+            redlock,
+            name: &self.name,
+            kind: match (self.shared, self.permits) {
+                (true, _) => LockKind::Shared,
+                (_, Some(_)) => LockKind::Permits,
+                _ => LockKind::Exclusive,
+            },
+            capacity: self.permits.unwrap_or(1),
+        }
+    }
+
+    /// A short wait can end before a new process has connected. That deserves one more attempt.
+    async fn acquire(&self, redlock: &Redlock, wait: Wait) -> Result<Held, Exit> {
+        match self.request(redlock, wait).await {
+            Err(Exit::Lock(error)) if matches!(error.cause(), LockError::NoQuorum { .. }) => {
+                redlock.masters().await;
+                self.request(redlock, Wait::No).await
+            }
+            result => result,
+        }
+    }
+
+    async fn request(&self, redlock: &Redlock, wait: Wait) -> Result<Held, Exit> {
+        let mut request = redlock
+            .lock(&self.name)
+            .wait(wait)
+            .auto_extend()
+            .min_hold(self.min_hold);
+        if let Some(ttl) = self.ttl {
+            request = request.ttl(ttl);
+        }
         if self.shared {
-            return Ok((request.shared().await?, None));
+            return Ok(Held::new(request.shared().await?, None));
         }
         if let Some(permits) = self.permits {
             let permit = request.one_of(permits).await?;
             let number = permit.number().to_string();
-            return Ok((permit.into(), Some(("REDQUORUM_PERMIT", number))));
+            return Ok(Held::new(permit, Some(("REDQUORUM_PERMIT", number))));
         }
-        let lock = request.fenced().await?;
-        let token = lock.fencing_token().to_string();
-        Ok((lock.into(), Some(("REDQUORUM_FENCING_TOKEN", token))))
+        let Some(period) = self.once_per else {
+            return Ok(Held::fenced(request.fenced().await?));
+        };
+        let mut once = request.fenced().once_per(period);
+        if let Some(skew) = self.skew {
+            once = once.skew(skew);
+        }
+        let run = once
+            .await?
+            .ok_or_else(|| Exit::AlreadyRan(self.name.clone()))?;
+        Ok(Held {
+            marker: Some(run.marker),
+            ..Held::fenced(run.guard)
+        })
     }
 
     async fn run_under(
         &self,
-        lock: &Guard,
-        ttl: Duration,
-        variable: Option<(&'static str, String)>,
-    ) -> Result<u8, Exit> {
-        let own = match cfg!(target_os = "linux") {
-            // It is there even if the file was replaced meanwhile.
-            true => PathBuf::from("/proc/self/exe"),
-            false => std::env::current_exe().map_err(|error| self.failed(error))?,
+        held: Held,
+        signals: &mut Signals,
+        output: Output,
+    ) -> Result<Finished, Exit> {
+        let Held {
+            guard,
+            mut variables,
+            marker,
+        } = held;
+        variables.extend([
+            ("REDQUORUM_LOCK", self.name.clone()),
+            waiting::held_variable(guard.token()),
+        ]);
+        // A new lease is nearly a whole TTL, wherever that was set.
+        let ttl = guard.remaining();
+        let finished = match Job::spawn(&self.program, &variables, output) {
+            Ok(job) => job.supervise(&guard.lease(), ttl, signals).await,
+            Err(error) => Err(Exit::program(&self.program[0], error)),
         };
-        let mut command = Command::new(own);
-        let parent = std::process::id().to_string();
-        command.args(["under", &parent, "--"]).args(&self.program);
-        command.env("REDQUORUM_LOCK", &self.name).envs(variable);
-        let mut child = command.spawn().map_err(|error| self.failed(error))?;
-        tokio::select! {
-            status = ended(&mut child) => Ok(code(status)),
-            reason = runs_out(lock, ttl / 4) => {
-                let left = lock.remaining().saturating_sub(LAST_MOMENT);
-                let patience = if left.is_zero() { GRACE } else { left };
-                end(&mut child, patience).await;
-                Err(Exit::Lost(reason))
+        // The program has done its work, so its status stands. At worst the key stays until it expires.
+        match guard.release().await {
+            Err(error @ redquorum::ReleaseError::NotHeld { .. }) if finished.is_ok() => {
+                output.notice(error)
             }
+            Err(error) => tracing::debug!(%error, "release"),
+            Ok(_) => {}
         }
-    }
-
-    fn failed(&self, error: std::io::Error) -> Exit {
-        let program = self.program[0].to_string_lossy().into_owned();
-        Exit::Program { program, error }
-    }
-}
-
-/// Waits for the program, and passes on to it the signals that this process gets.
-async fn ended(child: &mut Child) -> ExitStatus {
-    loop {
-        tokio::select! {
-            status = child.wait() => return status.expect("it is a child of this process"),
-            number = first_signal() => send(child, Signal::from_named_raw(number)),
-        }
-    }
-}
-
-fn send(child: &Child, signal: Option<Signal>) {
-    let id = child.id().and_then(|id| Pid::from_raw(id as i32));
-    if let (Some(id), Some(signal)) = (id, signal) {
-        // It may have ended just now.
-        let _ = kill_process(id, signal);
-    }
-}
-
-/// Waits until the lock is lost, or only so much is left of its lease because nobody could extend it. Says why.
-async fn runs_out(lock: &Guard, least: Duration) -> String {
-    loop {
-        let left = lock.remaining();
-        if let Some(reason) = lock.loss() {
-            return reason.to_string();
-        }
-        if left <= least {
-            return format!("it could not be extended, and ends in {left:.1?}");
-        }
-        tokio::select! {
-            reason = lock.lost() => return reason.to_string(),
-            () = sleep(left - least) => {}
-        }
-    }
-}
-
-/// Ends the program: by SIGTERM, and by SIGKILL if it is still there after this time.
-async fn end(child: &mut Child, patience: Duration) {
-    send(child, Some(Signal::TERM));
-    if timeout(patience, child.wait()).await.is_err() {
-        let _ = child.kill().await;
-    }
-}
-
-/// Waits for a signal that asks this process to end.
-async fn first_signal() -> i32 {
-    let kinds = [
-        SignalKind::terminate(),
-        SignalKind::interrupt(),
-        SignalKind::hangup(),
-    ];
-    let [mut term, mut interrupt, mut hangup] =
-        kinds.map(|kind| signal(kind).expect("signals can be heard"));
-    tokio::select! {
-        _ = term.recv() => kinds[0].as_raw_value(),
-        _ = interrupt.recv() => kinds[1].as_raw_value(),
-        _ = hangup.recv() => kinds[2].as_raw_value(),
-    }
-}
-
-fn code(status: ExitStatus) -> u8 {
-    let signal = status.signal().map(|number| 128 + number);
-    status.code().or(signal).unwrap_or(1) as u8
-}
-
-/// What the program is started by, so that it is killed when the parent is.
-#[derive(Args)]
-pub struct Under {
-    parent: u32,
-    #[arg(last = true, required = true)]
-    program: Vec<OsString>,
-}
-
-impl Under {
-    /// Becomes the program. Returns only if that fails.
-    pub fn exec(&self) -> Exit {
-        match self.try_exec() {
-            Err(exit) => exit,
-        }
-    }
-
-    fn try_exec(&self) -> Result<Infallible, Exit> {
-        let program = || self.program[0].to_string_lossy().into_owned();
-        #[cfg(any(target_os = "linux", target_os = "android"))]
+        if let Some(marker) = marker.filter(|_| !matches!(finished, Ok(Finished { status: 0, .. })))
         {
-            let set = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
-            set.map_err(|error| Exit::Program {
-                program: program(),
-                error: error.into(),
-            })?;
+            let marker = String::from_utf8_lossy(&marker).replace('\'', r"'\''");
+            output.notice(format!(
+                "the run failed; to allow another in this period: redquorum unlock '{marker}'"
+            ));
         }
-        if getppid().map(|id| id.as_raw_nonzero().get() as u32) != Some(self.parent) {
-            return Err(Exit::Lost("its owner has ended".to_owned()));
-        }
-        let mut command = std::process::Command::new(&self.program[0]);
-        let error = command.args(&self.program[1..]).exec();
-        Err(Exit::Program {
-            program: program(),
-            error,
-        })
+        finished
     }
 }

@@ -83,12 +83,13 @@ impl Builder {
     /// Adds masters by URL: `redis://[user][:password@]host[:port][/db]`, with
     /// TLS `rediss://…` (a `tls-…` feature of the crate), or
     /// `redis+unix:///path`. They must be independent: not replicas of each
-    /// other, not the same server twice. The order doesn't matter.
+    /// other, not the same server twice. The order doesn't matter. A string may hold
+    /// several URLs, separated by commas, semicolons or white space.
     ///
     /// URLs that don't parse, and servers given twice, are reported by
     /// [`build`](Self::build).
     pub fn masters<U: AsRef<str>>(self, urls: impl IntoIterator<Item = U>) -> Self {
-        urls.into_iter().fold(self, |builder, url| {
+        Route::split(urls).into_iter().fold(self, |builder, url| {
             let source = Route::parse(url.as_ref());
             builder.source(source.map(Source::Redis).map_err(ConfigError::from))
         })
@@ -112,7 +113,7 @@ impl Builder {
         master: impl AsRef<str>,
         sentinels: impl IntoIterator<Item = U>,
     ) -> Self {
-        let sentinels: Vec<U> = sentinels.into_iter().collect();
+        let sentinels = Route::split(sentinels);
         let sentinels = sentinels.iter().map(AsRef::as_ref);
         let source = Route::of_sentinels(master.as_ref(), sentinels);
         self.source(source.map(Source::Redis).map_err(ConfigError::from))
@@ -139,7 +140,7 @@ impl Builder {
         if let Err(too_many) = Quorum::majority(masters.max(1)) {
             return self.source(Err(too_many.into()));
         }
-        let nodes: Vec<U> = nodes.into_iter().collect();
+        let nodes = Route::split(nodes);
         match Route::of_cluster(nodes.iter().map(AsRef::as_ref), masters) {
             Ok(sources) => sources.into_iter().fold(self, |builder, source| {
                 builder.source(Ok(Source::Redis(source)))

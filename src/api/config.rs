@@ -1,6 +1,9 @@
 //! A configuration that comes from a file.
 
+mod value;
+
 use std::fmt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::de::Error;
@@ -8,9 +11,13 @@ use serde::{Deserialize, Deserializer};
 
 use crate::api::builder::Builder;
 use crate::api::redlock::Redlock;
+use crate::settings::{Retry, Wait};
 
-/// The usual options of a [`Builder`], as `serde` reads them from a file. All of them are optional but for the masters. Times are
-/// texts like `"10s"` or `"1m 30s"`.
+/// The settings of a [`Builder`], read by `serde` from a file or from environment variables. Only the masters are
+/// required.
+///
+/// Keys are written `max-ttl` or `max_ttl`, and unknown keys are refused. Durations need a unit: `"10s"`, `"1m 30s"`.
+/// Numbers, booleans and lists of URLs may also be strings, as they are in environment variables.
 ///
 /// ```
 /// let config: redquorum::Config = serde_json::from_str(
@@ -24,7 +31,7 @@ use crate::api::redlock::Redlock;
 #[non_exhaustive]
 pub struct Config {
     /// See [`Builder::masters`].
-    #[serde(deserialize_with = "without_secrets")]
+    #[serde(deserialize_with = "value::urls")]
     pub masters: Vec<String>,
     /// See [`Builder::sentinel`].
     #[serde(deserialize_with = "without_secrets")]
@@ -33,31 +40,71 @@ pub struct Config {
     #[serde(deserialize_with = "without_secrets")]
     pub cluster: Option<Cluster>,
     /// See [`Builder::quorum`].
+    #[serde(deserialize_with = "value::count")]
     pub quorum: Option<usize>,
     /// See [`Builder::ttl`].
-    #[serde(with = "humantime_serde")]
+    #[serde(deserialize_with = "value::duration")]
     pub ttl: Option<Duration>,
     /// See [`Builder::max_ttl`].
-    #[serde(with = "humantime_serde")]
+    #[serde(alias = "max_ttl", deserialize_with = "value::duration")]
     pub max_ttl: Option<Duration>,
-    /// See [`Builder::wait`].
-    #[serde(with = "humantime_serde")]
+    /// See [`Builder::wait`]. `"forever"` is read as [`Duration::MAX`].
+    #[serde(deserialize_with = "value::limit")]
     pub wait: Option<Duration>,
-    /// See [`Builder::max_hold`].
-    #[serde(with = "humantime_serde")]
+    /// See [`Builder::max_hold`]. `"forever"` is read as [`Duration::MAX`].
+    #[serde(alias = "max_hold", deserialize_with = "value::limit")]
     pub max_hold: Option<Duration>,
     /// See [`Builder::master_timeout`].
-    #[serde(with = "humantime_serde")]
+    #[serde(alias = "master_timeout", deserialize_with = "value::duration")]
     pub master_timeout: Option<Duration>,
     /// See [`Builder::connect_timeout`].
-    #[serde(with = "humantime_serde")]
+    #[serde(alias = "connect_timeout", deserialize_with = "value::duration")]
     pub connect_timeout: Option<Duration>,
     /// See [`Builder::restart_quarantine`].
+    #[serde(alias = "restart_quarantine", deserialize_with = "value::switch")]
     pub restart_quarantine: Option<bool>,
     /// See [`Builder::owner`].
+    #[serde(deserialize_with = "value::label")]
     pub owner: Option<String>,
     /// See [`Builder::key_prefix`].
+    #[serde(alias = "key_prefix")]
     pub key_prefix: Option<String>,
+    /// See [`Builder::drift_factor`].
+    #[serde(alias = "drift_factor", deserialize_with = "value::fraction")]
+    pub drift_factor: Option<f64>,
+    /// See [`Builder::drift_floor`].
+    #[serde(alias = "drift_floor", deserialize_with = "value::duration")]
+    pub drift_floor: Option<Duration>,
+    /// See [`Builder::min_validity`].
+    #[serde(alias = "min_validity", deserialize_with = "value::duration")]
+    pub min_validity: Option<Duration>,
+    /// See [`Builder::counter_life`].
+    #[serde(alias = "counter_life", deserialize_with = "value::duration")]
+    pub counter_life: Option<Duration>,
+    /// See [`Retry::base`].
+    #[serde(alias = "retry_base", deserialize_with = "value::duration")]
+    pub retry_base: Option<Duration>,
+    /// See [`Retry::cap`].
+    #[serde(alias = "retry_cap", deserialize_with = "value::duration")]
+    pub retry_cap: Option<Duration>,
+    /// See [`Retry::attempts`].
+    #[serde(alias = "retry_attempts", deserialize_with = "value::count")]
+    pub retry_attempts: Option<u32>,
+    /// See [`Builder::password_file`].
+    #[serde(alias = "password_file", deserialize_with = "value::label")]
+    pub password_file: Option<PathBuf>,
+    /// See [`Builder::sentinel_password_file`].
+    #[serde(alias = "sentinel_password_file", deserialize_with = "value::label")]
+    pub sentinel_password_file: Option<PathBuf>,
+    /// See [`Builder::tls_ca_file`].
+    #[serde(alias = "tls_ca_file", deserialize_with = "value::label")]
+    pub tls_ca_file: Option<PathBuf>,
+    /// See [`Builder::tls_client_certificate`]. Without `tls_key_file`, it must contain the key too.
+    #[serde(alias = "tls_cert_file", deserialize_with = "value::label")]
+    pub tls_cert_file: Option<PathBuf>,
+    /// The private key for `tls_cert_file`.
+    #[serde(alias = "tls_key_file", deserialize_with = "value::label")]
+    pub tls_key_file: Option<PathBuf>,
 }
 
 /// A group of servers behind Sentinel.
@@ -67,6 +114,7 @@ pub struct Sentinel {
     /// The URL of the primary, with the name of the group in the place of the host.
     pub master: String,
     /// The URLs of the sentinels.
+    #[serde(deserialize_with = "value::urls")]
     pub sentinels: Vec<String>,
 }
 
@@ -75,6 +123,7 @@ pub struct Sentinel {
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
     /// The URLs of some of its nodes.
+    #[serde(deserialize_with = "value::urls")]
     pub nodes: Vec<String>,
     /// On how many shards each lock has a key.
     pub masters: usize,
@@ -90,10 +139,32 @@ impl Config {
         if let Some(cluster) = &self.cluster {
             builder = builder.cluster(&cluster.nodes, cluster.masters);
         }
+        let (certificate, key) = (self.tls_cert_file.as_ref(), self.tls_key_file.as_ref());
+        if let Some((certificate, key)) = certificate.or(key).zip(key.or(certificate)) {
+            builder = builder.tls_client_certificate(certificate, key);
+        }
+        let builder = set(builder, self.password_file.as_ref(), Builder::password_file);
+        let builder = set(
+            builder,
+            self.sentinel_password_file.as_ref(),
+            Builder::sentinel_password_file,
+        );
+        let builder = set(builder, self.tls_ca_file.as_ref(), Builder::tls_ca_file);
         let builder = set(builder, self.quorum, Builder::quorum);
         let builder = set(builder, self.ttl, Builder::ttl);
         let builder = set(builder, self.max_ttl, Builder::max_ttl);
-        let builder = set(builder, self.wait, Builder::wait);
+        let wait = self.wait.map(|wait| match wait {
+            Duration::MAX => Wait::Forever,
+            limit => Wait::For(limit),
+        });
+        let builder = set(builder, wait, Builder::wait);
+        let builder = set(builder, self.drift_factor, Builder::drift_factor);
+        let builder = set(builder, self.drift_floor, Builder::drift_floor);
+        let builder = set(builder, self.min_validity, Builder::min_validity);
+        let builder = set(builder, self.counter_life, Builder::counter_life);
+        let retry = set(Retry::default(), self.retry_base, Retry::base);
+        let retry = set(retry, self.retry_cap, Retry::cap);
+        let builder = builder.retry(set(retry, self.retry_attempts, Retry::attempts));
         let builder = set(builder, self.max_hold, Builder::max_hold);
         let builder = set(builder, self.master_timeout, Builder::master_timeout);
         let builder = set(builder, self.connect_timeout, Builder::connect_timeout);
@@ -111,14 +182,14 @@ impl Config {
 fn without_secrets<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<T, D::Error> {
     let unreadable = |_| {
         D::Error::custom(
-            "expected masters = [URLs], cluster = { nodes = [URLs], masters = 3 }, \
+            "expected cluster = { nodes = [URLs], masters = 3 }, \
              or sentinel = [{ master = URL, sentinels = [URLs] }]",
         )
     };
     T::deserialize(from).map_err(unreadable)
 }
 
-fn set<T>(builder: Builder, value: Option<T>, option: fn(Builder, T) -> Builder) -> Builder {
+fn set<B, T>(builder: B, value: Option<T>, option: fn(B, T) -> B) -> B {
     match value {
         Some(value) => option(builder, value),
         None => builder,

@@ -8,6 +8,7 @@ mod dropping;
 mod extension;
 mod fenced;
 mod holding;
+mod input;
 mod jobs;
 mod keeping;
 mod losing;

@@ -1,27 +1,184 @@
-use ::redis::{Client, IntoConnectionInfo, RedisError};
+//! Parses URLs and lists of URLs, and refuses those that the redis crate would silently misread.
+
+use ::redis::{
+    Client, ConnectionAddr, ConnectionInfo, IntoConnectionInfo, RedisError, parse_redis_url,
+};
 use thiserror::Error;
 
 use super::route::Route;
 
+const EXPECTED: &str = "expected redis://[[user]:password@]host[:port][/db]";
+
 impl Route {
     pub(crate) fn parse(url: &str) -> Result<Self, InvalidUrl> {
-        let invalid = |reason: String| InvalidUrl {
+        let url = url.trim();
+        client(url).map(Self::new).map_err(|reason| InvalidUrl {
             url: without_secrets(url),
             reason,
+        })
+    }
+
+    /// The URLs in texts that may each be a list, separated by commas, semicolons or white space.
+    pub(crate) fn split<U: AsRef<str>>(lists: impl IntoIterator<Item = U>) -> Vec<String> {
+        lists
+            .into_iter()
+            .flat_map(|list| split_list(list.as_ref()))
+            .collect()
+    }
+}
+
+/// A separator counts only before a scheme or at the end, because a password may contain one. A gap, as in `$A,$B,$C`
+/// with `B` unset, gives an empty URL, which is refused: with a master missing, quorums may not overlap.
+fn split_list(list: &str) -> Vec<String> {
+    let is_separator = |c: char| c == ',' || c == ';' || c.is_whitespace();
+    let list = list.trim();
+    let ends = list
+        .match_indices("://")
+        .map(|(at, _)| list[..at].trim_end_matches(is_of_scheme))
+        .filter(|before| before.ends_with(is_separator))
+        .map(str::len);
+    let (mut urls, mut start) = (Vec::new(), 0);
+    for end in ends.chain([list.len()]) {
+        let entry = &list[start..end];
+        let may_end_in_password = end == list.len()
+            && entry
+                .rsplit(['?', '&'])
+                .next()
+                .is_some_and(|last| last.starts_with("pass="));
+        let url = if may_end_in_password {
+            entry
+        } else {
+            entry.trim_end_matches(is_separator)
         };
-        let speaks_tls = cfg!(any(feature = "tls-rustls", feature = "tls-native-tls"));
-        let expected = match url.starts_with("rediss:") && !speaks_tls {
-            true => "rediss:// needs the feature tls-rustls or tls-native-tls of this crate",
-            false => "expected redis://[user][:password@]host[:port][/db]",
-        };
-        let info = url
-            .into_connection_info()
-            .map_err(|error| invalid(format!("{}; {expected}", without_detail(&error))))?;
-        if !info.addr().is_supported() {
-            return Err(invalid("this kind of address is not supported here".into()));
+        urls.push(url.to_owned());
+        if entry[url.len()..].matches([',', ';']).count() > 1 {
+            urls.push(String::new());
         }
-        let client = Client::open(info).map_err(|error| invalid(error.to_string()))?;
-        Ok(Self::new(client))
+        start = end;
+    }
+    urls
+}
+
+fn is_of_scheme(character: char) -> bool {
+    character.is_ascii_alphabetic() || character == '+'
+}
+
+/// The error never quotes the URL.
+fn client(url: &str) -> Result<Client, String> {
+    check_text(url)?;
+    let unreadable = |error| format!("{}; {EXPECTED}", without_detail(&error));
+    let info = url.into_connection_info().map_err(unreadable)?;
+    if !info.addr().is_supported() {
+        return Err("this kind of address is not supported here".into());
+    }
+    if info.redis_settings().db() < 0 {
+        return Err("the database number is negative".into());
+    }
+    let parsed = parse_redis_url(url).ok_or(EXPECTED)?;
+    // Only native-tls can skip the verification, and the redis crate prefers rustls.
+    if cfg!(feature = "tls-rustls")
+        && matches!(info.addr(), ConnectionAddr::TcpTls { insecure: true, .. })
+    {
+        return Err("#insecure is not supported; to trust a private CA, set tls-ca-file".into());
+    }
+    for (name, value) in parsed.query_pairs() {
+        if !check_parameter(&info, &name, &value)? {
+            let is_name = name
+                .chars()
+                .all(|c| c.is_ascii_alphabetic() || "-_".contains(c));
+            let parameter = if is_name && value.contains(|c| c != '=') {
+                &*name
+            } else {
+                "…"
+            };
+            tracing::warn!(master = %info.addr(), parameter, "ignoring an unknown URL parameter");
+        }
+    }
+    Client::open(info).map_err(unreadable)
+}
+
+/// Finds the mistakes that parsing would hide, or would report without their cause.
+fn check_text(url: &str) -> Result<(), &'static str> {
+    if url.is_empty() {
+        return Err("the URL is empty; look for an unset variable or a doubled comma");
+    }
+    if url.starts_with(['"', '\'', '[']) {
+        return Err("remove the quotes or brackets around the URL");
+    }
+    let Some((scheme, rest)) = url.split_once("://") else {
+        return Ok(());
+    };
+    let speaks_tls = cfg!(any(feature = "tls-rustls", feature = "tls-native-tls"));
+    match &*scheme.to_ascii_lowercase() {
+        "rediss" | "valkeys" if !speaks_tls => {
+            return Err("rediss:// needs the feature tls-rustls or tls-native-tls of this crate");
+        }
+        "redis" | "rediss" | "valkey" | "valkeys" => {}
+        other if other.contains("sentinel") || other.contains("cluster") => {
+            return Err("use redis:// URLs in the setting `sentinel` or `cluster`");
+        }
+        _ => return Ok(()),
+    }
+    let (authority, tail) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let host = authority.rsplit('@').next().unwrap_or(authority);
+    if tail.contains('@') {
+        Err(
+            "there is an @ after a /, ? or #; percent-encode these in the user name, password and parameters \
+             (%40, %2F, %3F, %23)",
+        )
+    } else if host.contains(['$', '{', '}', '<', '>']) || host.starts_with('%') {
+        Err("the host or port is a variable or placeholder that was not replaced")
+    } else if host.contains([',', ';']) || host.contains(char::is_whitespace) {
+        Err("a URL has one host; give each master its own URL: redis://a,redis://b")
+    } else if host.contains(['&', '=', '"', '\'', '(', ')', '*', '!', '`']) || !host.is_ascii() {
+        Err("the host contains a character that is not allowed in host names")
+    } else {
+        Ok(())
+    }
+}
+
+/// Refuses a parameter that other clients obey, unless the rest of the URL says the same. Returns whether it is known.
+fn check_parameter(info: &ConnectionInfo, name: &str, value: &str) -> Result<bool, String> {
+    let settings = info.redis_settings();
+    let is_socket = matches!(info.addr(), ConnectionAddr::Unix(_));
+    let is_tls = matches!(info.addr(), ConnectionAddr::TcpTls { .. });
+    let is_off = ["false", "0", "no", "off"].contains(&&*value.to_ascii_lowercase());
+    let login = match is_socket {
+        true => "write the credentials as ?user=name&pass=password",
+        false => "credentials go before the host: redis://user:password@host",
+    };
+    let (agrees, remedy) = match &*name.to_ascii_lowercase() {
+        "protocol" => return Ok(true),
+        "db" | "database" => {
+            let number = value
+                .parse::<u8>()
+                .map_or("N".into(), |number| number.to_string());
+            let remedy = match is_socket {
+                true => format!("write the database once, as ?db={number}"),
+                false => format!("the database goes in the path: redis://host/{number}"),
+            };
+            (value.parse() == Ok(settings.db()), remedy)
+        }
+        "ssl" | "tls" | "use_ssl" | "usessl" | "secure" => {
+            (is_tls || is_off, "for TLS, write rediss://host".into())
+        }
+        "password" | "pass" | "pwd" | "auth" => (
+            settings.password().unwrap_or_default() == value,
+            login.into(),
+        ),
+        "user" | "username" => (
+            settings.username().unwrap_or("default") == value,
+            login.into(),
+        ),
+        "addr" | "host" | "port" => (
+            false,
+            "give each master its own URL: redis://host:port".into(),
+        ),
+        _ => return Ok(false),
+    };
+    match agrees {
+        true => Ok(true),
+        false => Err(format!("the parameter `{name}` is not supported; {remedy}")),
     }
 }
 
@@ -50,7 +207,7 @@ const SEPARATORS: [char; 6] = ['/', '?', '#', ',', ';', ' '];
 /// any part may be a secret.
 fn without_secrets(url: &str) -> String {
     let (scheme, rest) = match url.split_once("://") {
-        Some((scheme, _)) if scheme.chars().all(|c| c.is_ascii_alphabetic() || c == '+') => {
+        Some((scheme, _)) if scheme.chars().all(is_of_scheme) => {
             url.split_at(scheme.len() + "://".len())
         }
         _ => ("", url),

@@ -1,7 +1,14 @@
 //! The command on real masters.
 
-#[path = "../../tests/support/mod.rs"]
+mod connection;
+mod input;
+mod locks;
+mod shell;
+mod supervision;
+#[path = "../../../tests/support/mod.rs"]
 mod support;
+mod terminal;
+mod waiting;
 
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
@@ -20,6 +27,7 @@ fn redquorum(fleet: &Fleet, arguments: &[&str]) -> Command {
     command
         .arg("--no-quarantine")
         .args(arguments)
+        .stdin(Stdio::null())
         .kill_on_drop(true);
     command
 }
@@ -100,7 +108,7 @@ async fn a_job_that_ten_hosts_start_runs_once() {
         "500ms",
         "-q",
         "--min-hold",
-        "5s",
+        "5m",
         "--",
         "echo",
         "runs",

@@ -1,0 +1,111 @@
+//! Reads the config file. An error names the line and the setting, and quotes no value: it may be a password.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use redquorum::Config;
+
+use crate::exit::Exit;
+
+const MAX_BYTES: u64 = 1 << 20;
+
+pub fn read(path: &Path) -> Result<Config, Exit> {
+    let name = path.to_string_lossy();
+    if name.contains("://") && !path.exists() {
+        return Err(Exit::Usage(
+            "--config takes a file; use --masters for URLs".to_owned(),
+        ));
+    }
+    let config = load(path).and_then(decode).and_then(|text| parse(&text));
+    config.map_err(|reason| Exit::Usage(format!("{name}: {reason}")))
+}
+
+fn load(path: &Path) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes));
+    match read.map_err(|error| error.to_string())? as u64 {
+        0..=MAX_BYTES => Ok(bytes),
+        _ => Err("the config file is larger than 1 MiB".to_owned()),
+    }
+}
+
+fn decode(bytes: Vec<u8>) -> Result<String, String> {
+    if matches!(
+        bytes[..],
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, 1..=127, ..] | [1..=127, 0, ..]
+    ) {
+        return Err("the file is UTF-16; save it as UTF-8".to_owned());
+    }
+    String::from_utf8(bytes).map_err(|error| {
+        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let line = valid.split(|byte| *byte == b'\n').count();
+        format!("line {line}: invalid UTF-8; save the file as UTF-8")
+    })
+}
+
+fn parse(text: &str) -> Result<Config, String> {
+    let text = text.trim_start_matches('\u{feff}');
+    toml::from_str(text).map_err(|error| {
+        let before = error
+            .span()
+            .and_then(|span| text.get(..span.start))
+            .unwrap_or_default();
+        let number = before.split('\n').count();
+        let line = text.split('\n').nth(number - 1).unwrap_or_default();
+        let cause = paste_damage(line).unwrap_or_else(|| without_odd_key(error.message()));
+        match key_of(line) {
+            Some(key) => format!("line {number}, `{key}`: {cause}"),
+            None => format!("line {number}: {cause}"),
+        }
+    })
+}
+
+/// What copying from a web page, a chat or a word processor does to a line.
+fn paste_damage(line: &str) -> Option<String> {
+    let code = line.split('#').next().unwrap_or_default();
+    if code.trim_start().starts_with("```") {
+        return Some("remove the Markdown code fence".to_owned());
+    }
+    let mut outside_strings = code.split(['"', '\'']).step_by(2).flat_map(str::chars);
+    outside_strings.find_map(|character| {
+        let remedy = match character {
+            '\u{a0}' | '\u{202f}' => "use a plain space for the no-break space",
+            '\u{2000}'..='\u{200f}' | '\u{2060}' | '\u{3000}' | '\u{feff}' => {
+                "remove the invisible character"
+            }
+            '\u{2010}'..='\u{2015}' => "use a hyphen for the dash",
+            '\u{2018}'..='\u{201f}' => "use a straight quote for the curly quote",
+            _ => return None,
+        };
+        Some(format!("{remedy} (U+{:04X})", character as u32))
+    })
+}
+
+/// serde quotes an unknown key, which may be a misplaced URL.
+fn without_odd_key(message: &str) -> String {
+    let unknown = message.strip_prefix("unknown field `");
+    match unknown.and_then(|rest| rest.rsplit_once("`, expected")) {
+        Some((key, known)) if !is_key(key) => format!("unknown field, expected{known}"),
+        _ => message.trim().replace('\n', "; "),
+    }
+}
+
+/// The key of `key = value`, `[key]` or `[[key]]`.
+fn key_of(line: &str) -> Option<&str> {
+    let key = match line.split_once('=') {
+        // Not the padding of a secret in Base64.
+        Some((key, value)) if !value.trim().trim_matches('=').is_empty() || key.ends_with(' ') => {
+            key
+        }
+        _ => line.trim().strip_prefix('[')?.trim_matches(['[', ']']),
+    };
+    Some(key.trim_matches(|c: char| !c.is_ascii_graphic())).filter(|key| is_key(key))
+}
+
+fn is_key(text: &str) -> bool {
+    (1..=32).contains(&text.len())
+        && text
+            .chars()
+            .all(|c| c.is_ascii_alphabetic() || "-_.".contains(c))
+}

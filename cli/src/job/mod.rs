@@ -1,0 +1,334 @@
+//! Supervises a program and its descendants while a lock is held.
+//!
+//! The job has its own process group, so it can be signalled as a whole, and a signal to the supervisor's group
+//! reaches it only once. In return the supervisor does a shell's job control. An interactive job gets the terminal
+//! at once. Any other gets it when it first needs it, so that in `redquorum run … | less` the pager keeps it.
+
+pub mod launch;
+mod terminal;
+mod tree;
+pub mod watchdog;
+
+use std::ffi::OsString;
+use std::io::{self, IsTerminal};
+use std::time::Duration;
+
+use nix::sys::signal::Signal::{self, *};
+use nix::sys::signal::{kill, killpg};
+use nix::unistd::{Pid, getpgrp, getpid};
+use redquorum::LeaseHandle;
+use rustix::process::{WaitOptions, WaitStatus, wait};
+use tokio::signal::unix::{self, SignalKind};
+use tokio::time::{Instant, sleep};
+
+use self::terminal::Terminal;
+use self::tree::Tree;
+use self::watchdog::Watchdog;
+use crate::exit::Exit;
+use crate::output::Output;
+use crate::signals::{Signals, take_default_action};
+
+/// From SIGTERM to SIGKILL if the lock is already lost. Another host may hold it during that time.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// From SIGTERM to SIGKILL for the descendants of a program that a signal has ended. The lock is held meanwhile.
+const CLEANUP: Duration = Duration::from_secs(10);
+
+/// The job is killed this long before the lease ends, or an eighth of the TTL if that is less.
+const MARGIN: Duration = Duration::from_millis(200);
+
+/// How often to check on processes whose exit sends no SIGCHLD to this one.
+const POLL: Duration = Duration::from_millis(20);
+
+pub struct Job {
+    leader: Pid,
+    tree: Tree,
+    watchdog: Watchdog,
+    terminal: Terminal,
+    output: Output,
+    child_changed: unix::Signal,
+    /// How the program ended.
+    status: Option<WaitStatus>,
+    /// The signal that has stopped the program, while it is stopped.
+    stopped_by: Option<Signal>,
+    /// This process was asked to stop, and will when the program has.
+    stop_requested: bool,
+    /// The last SIGTERM or SIGINT that was forwarded.
+    cancelled_by: Option<Signal>,
+}
+
+/// How a job ended that kept its lock.
+pub struct Finished {
+    pub status: u8,
+    /// Ctrl-C ended it.
+    interrupted: bool,
+    /// The job had the terminal to itself, so the calling script has not seen the Ctrl-C.
+    caller_unaware: bool,
+}
+
+impl Finished {
+    /// The exit status. After Ctrl-C this process dies of SIGINT instead, because only that ends a shell's loop.
+    pub fn exit(self) -> u8 {
+        if self.interrupted {
+            if self.caller_unaware {
+                signal_own_group(SIGINT);
+            }
+            take_default_action(SIGINT);
+        }
+        self.status
+    }
+}
+
+impl Job {
+    pub fn spawn(
+        program: &[OsString],
+        variables: &[(&str, String)],
+        output: Output,
+    ) -> io::Result<Self> {
+        #[cfg(any(target_os = "linux", target_os = "android"))]
+        if let Err(error) = rustix::process::set_child_subreaper(Some(rustix::process::getpid())) {
+            tracing::warn!(%error, "orphans that leave the job's process group can't be tracked");
+        }
+        let child_changed = unix::signal(SignalKind::child())?;
+        let terminal = Terminal::open();
+        let mut watchdog = Watchdog::spawn()?;
+        let foreground = is_interactive() && terminal.belongs_to(getpgrp());
+        let mut command = launch::own_command("under");
+        command.args(foreground.then_some("--foreground"));
+        command.args(output.json.then_some("--json"));
+        command
+            .arg("--")
+            .args(program)
+            .envs(variables.iter().cloned());
+        let leader = Pid::from_raw(command.spawn()?.id() as i32);
+        watchdog.watch(leader);
+        Ok(Self {
+            leader,
+            tree: Tree::new(getpid(), watchdog.pid(), leader),
+            watchdog,
+            terminal,
+            output,
+            child_changed,
+            status: None,
+            stopped_by: None,
+            stop_requested: false,
+            cancelled_by: None,
+        })
+    }
+
+    /// Waits for the job, and terminates it if the lock is lost or only a quarter of the TTL is left.
+    pub async fn supervise(
+        mut self,
+        lease: &LeaseHandle,
+        ttl: Duration,
+        signals: &mut Signals,
+    ) -> Result<Finished, Exit> {
+        let ended = match self.wait(lease, ttl, signals).await {
+            Ok(status) => Ok(status),
+            Err(reason) => {
+                let patience = if lease.is_valid() {
+                    time_allowed(lease, ttl)
+                } else {
+                    GRACE
+                };
+                let survivors = self.terminate(patience).await;
+                Err(Exit::Lost { reason, survivors })
+            }
+        };
+        let had_terminal = self.terminal.pass(self.leader, getpgrp());
+        self.watchdog.dismiss();
+        let status = ended?;
+        let signal = status.terminating_signal();
+        Ok(Finished {
+            status: status
+                .exit_status()
+                .or(signal.map(|number| 128 + number))
+                .unwrap_or(1) as u8,
+            interrupted: signal == Some(SIGINT as i32) && self.terminal.belongs_to(getpgrp()),
+            caller_unaware: had_terminal && self.cancelled_by.is_none(),
+        })
+    }
+
+    /// Returns the program's status, or why it must not go on.
+    async fn wait(
+        &mut self,
+        lease: &LeaseHandle,
+        ttl: Duration,
+        signals: &mut Signals,
+    ) -> Result<WaitStatus, String> {
+        let mut cleanup_ends = None;
+        loop {
+            self.reap();
+            let left = lease.remaining();
+            if let Some(reason) = lease.loss() {
+                return Err(reason.to_string());
+            }
+            if left <= ttl / 4 {
+                return Err(format!(
+                    "it could not be extended, and expires in {left:.1?}"
+                ));
+            }
+            self.watchdog.allow(time_allowed(lease, ttl));
+            let mut pause = (left - ttl / 4).min(ttl / 10).min(Duration::from_secs(1));
+            match self.status {
+                Some(status) => {
+                    if self.clean_up(status, &mut cleanup_ends).await {
+                        return Ok(status);
+                    }
+                    pause = POLL;
+                }
+                None => self.follow_stop(lease, ttl).await,
+            }
+            tokio::select! {
+                _ = self.child_changed.recv() => {}
+                signal = signals.next() => self.forward(signal, lease),
+                _ = lease.lost() => {}
+                () = sleep(pause) => {}
+            }
+        }
+    }
+
+    /// Ends what a cancelled or crashed program left running, and returns whether the lock can be released.
+    /// A program that exits by itself may leave a daemon behind on purpose.
+    async fn clean_up(&mut self, status: WaitStatus, deadline: &mut Option<Instant>) -> bool {
+        let was_terminated = self.cancelled_by == Some(SIGTERM);
+        if (status.exited() && !was_terminated) || self.tree.survivors().is_empty() {
+            return true;
+        }
+        let deadline = deadline.get_or_insert_with(|| {
+            match was_terminated {
+                true => self.tree.signal_outside_group(SIGTERM),
+                false => self.tree.signal(SIGTERM),
+            }
+            self.tree.signal(SIGCONT);
+            Instant::now() + CLEANUP
+        });
+        if Instant::now() < *deadline {
+            return false;
+        }
+        for pid in self.wait_until_gone(GRACE, Some(SIGKILL)).await {
+            self.output.notice(format!(
+                "process {pid} of the job can't be killed and is still running"
+            ));
+        }
+        true
+    }
+
+    /// Collects all children, adopted orphans included.
+    fn reap(&mut self) {
+        let options = WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED;
+        while let Ok(Some((pid, status))) = wait(options) {
+            if pid.as_raw_nonzero().get() == self.leader.as_raw() {
+                self.stopped_by = status
+                    .stopping_signal()
+                    .and_then(|number| number.try_into().ok());
+                if status.exited() || status.signaled() {
+                    self.status = Some(status);
+                }
+            }
+        }
+    }
+
+    fn forward(&mut self, signal: Signal, lease: &LeaseHandle) {
+        let sent = match signal {
+            // Another command of our pipeline needs the terminal back.
+            SIGTTIN | SIGTTOU if self.terminal.pass(self.leader, getpgrp()) => {
+                return signal_own_group(SIGCONT);
+            }
+            SIGTSTP | SIGTTIN | SIGTTOU => {
+                self.stop_requested = true;
+                killpg(self.leader, SIGTSTP)
+            }
+            SIGCONT if self.stopped_by.is_some() && lease.is_valid() => return self.resume(),
+            SIGCONT => return,
+            SIGTERM | SIGINT => {
+                self.cancelled_by = Some(signal);
+                killpg(self.leader, signal)
+            }
+            SIGHUP | SIGQUIT | SIGWINCH if self.terminal.exists() => killpg(self.leader, signal),
+            // "Reload" or "reopen the log" is meant for the program. It would kill its children.
+            _ if self.status.is_none() => kill(self.leader, signal),
+            _ => return,
+        };
+        if sent == Err(nix::Error::EPERM) {
+            self.output.notice(format!(
+                "no permission to send {signal} to the job (pid {})",
+                self.leader
+            ));
+        }
+    }
+
+    /// If the program is stopped, gives it the terminal that it waits for, or stops too so that the shell notices.
+    async fn follow_stop(&mut self, lease: &LeaseHandle, ttl: Duration) {
+        let Some(signal) = self.stopped_by else {
+            return;
+        };
+        let needs_terminal = matches!(signal, SIGTTIN | SIGTTOU);
+        if std::mem::take(&mut self.stop_requested) {
+            self.terminal.pass(self.leader, getpgrp());
+            if !needs_terminal {
+                let left = time_allowed(lease, ttl);
+                self.output.notice(format!("suspended: continue the job within {left:.1?}, or it loses the lock and is killed"));
+            }
+            take_default_action(SIGTSTP);
+            // Without a shell above it this process does not stop, and the job may stop again at once: don't spin.
+            sleep(POLL).await;
+            if lease.is_valid() {
+                self.resume();
+            }
+        } else if needs_terminal && self.terminal.pass(getpgrp(), self.leader) {
+            self.resume();
+        } else if needs_terminal || self.terminal.belongs_to(self.leader) {
+            // A calling script must stop as well. Our own copy of the signal sets `stop_requested`.
+            signal_own_group(SIGTSTP);
+        }
+    }
+
+    fn resume(&mut self) {
+        if is_interactive() {
+            self.terminal.pass(getpgrp(), self.leader);
+        }
+        self.stopped_by = None;
+        // It fails only if the job has exited.
+        let _ = killpg(self.leader, SIGCONT);
+    }
+
+    /// Sends SIGTERM, and SIGKILL after `patience`. Returns the processes that survive both.
+    async fn terminate(&mut self, patience: Duration) -> Vec<Pid> {
+        self.watchdog.allow(patience);
+        self.tree.signal(SIGTERM);
+        self.tree.signal(SIGCONT);
+        self.wait_until_gone(patience, None).await;
+        self.wait_until_gone(GRACE, Some(SIGKILL)).await
+    }
+
+    /// Returns the processes that are left after `limit`. The signal is repeated, because the job may fork.
+    async fn wait_until_gone(&mut self, limit: Duration, signal: Option<Signal>) -> Vec<Pid> {
+        let began = Instant::now();
+        loop {
+            let left = limit.saturating_sub(began.elapsed());
+            self.reap();
+            let survivors = self.tree.survivors();
+            if survivors.is_empty() || left.is_zero() {
+                return survivors;
+            }
+            if let Some(signal) = signal {
+                self.tree.signal(signal);
+            }
+            sleep(left.min(POLL)).await;
+        }
+    }
+}
+
+/// How long the job may run if the lease is not extended again.
+fn time_allowed(lease: &LeaseHandle, ttl: Duration) -> Duration {
+    lease.remaining().saturating_sub(MARGIN.min(ttl / 8))
+}
+
+fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stdout().is_terminal()
+}
+
+fn signal_own_group(signal: Signal) {
+    kill(Pid::from_raw(0), signal).expect("a process may signal itself");
+}

@@ -1,0 +1,39 @@
+//! The controlling terminal. Only its foreground process group can read from it, and receives Ctrl-C and Ctrl-Z.
+
+use std::fs::File;
+
+use nix::unistd::{Pid, tcgetpgrp, tcsetpgrp};
+
+pub struct Terminal(Option<File>);
+
+impl Terminal {
+    pub fn open() -> Self {
+        Self(File::open("/dev/tty").ok())
+    }
+
+    pub fn exists(&self) -> bool {
+        self.0.is_some()
+    }
+
+    pub fn belongs_to(&self, group: Pid) -> bool {
+        self.0
+            .as_ref()
+            .is_some_and(|tty| tcgetpgrp(tty) == Ok(group))
+    }
+
+    /// SIGTTOU must be blocked.
+    pub fn give_to(&self, group: Pid) {
+        if let Some(Err(error)) = self.0.as_ref().map(|tty| tcsetpgrp(tty, group)) {
+            tracing::debug!(%error, "can't change the terminal's foreground process group");
+        }
+    }
+
+    /// Passes the terminal on if `from` has it, and returns whether that was so.
+    pub fn pass(&self, from: Pid, to: Pid) -> bool {
+        let has_it = self.belongs_to(from);
+        if has_it {
+            self.give_to(to);
+        }
+        has_it
+    }
+}

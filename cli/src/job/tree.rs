@@ -1,0 +1,119 @@
+//! Finds and signals all processes of a job.
+//!
+//! A job is its process group and, on Linux, the descendants that have left the group, as `timeout` and `setsid` do.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use nix::errno::Errno;
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::unistd::{Pid, getpid};
+
+pub struct Tree {
+    /// The program's pid, which is also the id of its process group.
+    leader: Pid,
+    /// The `run` process. It adopts the job's orphans. `None` without a usable `/proc`.
+    supervisor: Option<Process>,
+    watchdog: Pid,
+    /// The descendants found last. They can't be found through the supervisor once that is dead.
+    known: Vec<Process>,
+}
+
+impl Tree {
+    pub fn new(supervisor: Pid, watchdog: Pid, leader: Pid) -> Self {
+        // A /proc mounted for another pid namespace describes unrelated processes.
+        let is_ours =
+            fs::read_link("/proc/self").is_ok_and(|pid| pid.as_os_str() == &*getpid().to_string());
+        Self {
+            leader,
+            supervisor: Process::read(supervisor).filter(|_| is_ours),
+            watchdog,
+            known: Vec::new(),
+        }
+    }
+
+    /// Looks for new descendants and forgets those that have exited.
+    pub fn refresh(&mut self) {
+        let mut open: Vec<_> = self.known.drain(..).filter_map(Process::reread).collect();
+        if let Some(supervisor) = self.supervisor.and_then(Process::reread) {
+            // After `logger & exec redquorum run …`, the supervisor has a child that is no part of the job.
+            let since = Process::read(self.watchdog).map_or(0, |watchdog| watchdog.started);
+            open.extend(supervisor.children().into_iter().filter(|child| {
+                child.pid != self.watchdog
+                    && child.group != supervisor.group
+                    && child.started >= since
+            }));
+        }
+        let mut seen = BTreeSet::new();
+        while let Some(process) = open.pop() {
+            if seen.insert(process.pid) {
+                open.extend(process.children());
+                self.known.push(process);
+            }
+        }
+    }
+
+    /// Sends the signal once to each process. One that may not be signalled shows up in `survivors`.
+    pub fn signal(&mut self, signal: Signal) {
+        self.signal_outside_group(signal);
+        let _ = killpg(self.leader, signal);
+    }
+
+    /// Sends the signal to the descendants that a signal to the process group misses.
+    pub fn signal_outside_group(&mut self, signal: Signal) {
+        self.refresh();
+        for process in self
+            .known
+            .iter()
+            .filter(|process| process.group != self.leader)
+        {
+            let _ = kill(process.pid, signal);
+        }
+    }
+
+    /// The processes that still exist. Without `/proc`, the leader's pid stands for its group.
+    pub fn survivors(&mut self) -> Vec<Pid> {
+        self.refresh();
+        if self.known.is_empty() && killpg(self.leader, None) != Err(Errno::ESRCH) {
+            return vec![self.leader];
+        }
+        self.known.iter().map(|process| process.pid).collect()
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Process {
+    pid: Pid,
+    group: Pid,
+    /// In clock ticks since boot. It tells the process from a later one with the same pid.
+    started: u64,
+}
+
+impl Process {
+    /// Reads fields 5 and 22 of proc_pid_stat(5). Field 2, the name in parentheses, may contain anything.
+    fn read(pid: Pid) -> Option<Self> {
+        let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
+        let stat = String::from_utf8_lossy(&stat);
+        let fields: Vec<_> = stat.rsplit_once(") ")?.1.split(' ').collect();
+        Some(Self {
+            pid,
+            group: Pid::from_raw(fields.get(5 - 3)?.parse().ok()?),
+            started: fields.get(22 - 3)?.parse().ok()?,
+        })
+    }
+
+    fn reread(self) -> Option<Self> {
+        Self::read(self.pid).filter(|now| now.started == self.started)
+    }
+
+    fn children(&self) -> Vec<Self> {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.pid))
+            .into_iter()
+            .flatten();
+        let list: String = threads
+            .filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("children")).ok())
+            .collect();
+        let pids = list.split_whitespace().filter_map(|pid| pid.parse().ok());
+        pids.map(Pid::from_raw).filter_map(Self::read).collect()
+    }
+}

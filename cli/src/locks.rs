@@ -1,0 +1,278 @@
+//! `who`, `list` and `unlock`.
+
+use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
+
+use clap::Args;
+use redquorum::{Holder, HolderInfo, HolderState, Inspection, LockInfo, MasterStates, Redlock};
+use serde_json::{Value, json};
+
+use crate::exit::Exit;
+use crate::output::{Output, escape};
+
+pub async fn who(redlock: &Redlock, name: &str, output: Output) -> Result<u8, Exit> {
+    let mut json = json!({ "lock": name, "state": "held", "holders": [] });
+    let locks = redlock.find(name).await.unwrap_or_else(|error| {
+        tracing::debug!(%error, "falling back to a plain inspection");
+        Vec::new()
+    });
+    let mut lines = describe(&locks);
+    json["holders"] = holders(&locks).map(holder_json).collect();
+    if locks.is_empty() {
+        // This also sees the locks of other libraries.
+        match redlock.inspect(name).await {
+            Inspection::Free => {
+                json["state"] = "free".into();
+                lines.push(format!("nobody has {name:?}"));
+            }
+            Inspection::Held(holders) => {
+                json["holders"] = holders.iter().map(foreign_json).collect();
+                lines.extend(holders.iter().map(|holder| {
+                    let owner = holder.owner.as_ref().unwrap_or(&holder.token);
+                    format!(
+                        "{owner} has {name:?} for another {} at least",
+                        time(holder.remaining)
+                    )
+                }));
+            }
+            _ => {
+                let states = redlock.masters().await;
+                let fault = match states.voting() == states.masters().len() {
+                    true => "the masters disagree, so it may be changing hands".to_owned(),
+                    false => master_faults(&states),
+                };
+                lines.push(format!("can't tell who has {name:?}: {fault}"));
+                (json["state"], json["fault"]) = ("unclear".into(), fault.into());
+            }
+        }
+    }
+    output.result(json, lines).map(|()| 0)
+}
+
+pub async fn list(redlock: &Redlock, prefix: &str, output: Output) -> Result<u8, Exit> {
+    let locks = redlock.list(prefix).await?;
+    let mut json = json!({});
+    json["locks"] = locks.iter().map(lock_json).collect();
+    output.result(json, table(&locks)).map(|()| 0)
+}
+
+#[derive(Args)]
+pub struct Unlock {
+    /// Name of the lock, as `list` shows it.
+    name: String,
+    /// Remove only the holder with this label or token.
+    #[arg(long)]
+    holder: Option<String>,
+    /// Don't ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Unlock {
+    pub async fn run(&self, redlock: &Redlock, output: Output) -> Result<u8, Exit> {
+        let name = &self.name;
+        let locks = self.find(redlock).await?;
+        if !locks.is_empty() {
+            self.confirm(&locks, output)?;
+        }
+        let mut removed = 0;
+        for lock in &locks {
+            removed += redlock.unlock(lock).await?;
+        }
+        let line = match removed {
+            0 if locks.is_empty() => format!("nobody has {name:?}"),
+            0 => format!("removed nothing: {name:?} was released or changed hands meanwhile"),
+            1 => format!("removed 1 holder of {name:?}"),
+            _ => format!("removed {removed} holders of {name:?}"),
+        };
+        let shown: Value = holders(&locks).map(holder_json).collect();
+        output
+            .result(
+                json!({ "lock": name, "holders": shown, "removed": removed }),
+                [line],
+            )
+            .map(|()| 0)
+    }
+
+    async fn find(&self, redlock: &Redlock) -> Result<Vec<LockInfo>, Exit> {
+        let name = &self.name;
+        let mut locks = redlock.find(name).await?;
+        if locks.is_empty() && matches!(redlock.inspect(name).await, Inspection::Held(_)) {
+            return Err(Exit::Usage(format!(
+                "the key {name:?} exists but is not a redquorum lock; nothing was removed"
+            )));
+        }
+        if let Some(wanted) = self.holder.as_ref().filter(|_| !locks.is_empty()) {
+            for lock in &mut locks {
+                lock.holders
+                    .retain(|holder| label(holder) == wanted || holder.token == *wanted);
+            }
+            if holders(&locks).next().is_none() {
+                return Err(Exit::Usage(format!(
+                    "{wanted:?} is not a holder of {name:?}; nothing was removed"
+                )));
+            }
+        }
+        Ok(locks)
+    }
+
+    fn confirm(&self, locks: &[LockInfo], output: Output) -> Result<(), Exit> {
+        let asks = !self.yes && io::stdin().is_terminal();
+        let output = Output {
+            json: output.json && !asks,
+            ..output
+        };
+        describe(locks).iter().for_each(|line| output.notice(line));
+        if holders(locks).any(|holder| holder.state != HolderState::MinHold) {
+            output.notice(
+                "warning: a holder may still be working, and would overlap with the next one",
+            );
+        }
+        let mut answer = String::new();
+        if asks {
+            let prompt = io::stderr().write_all(b"Unlock? [y/N] ");
+            prompt
+                .and_then(|()| io::stdin().read_line(&mut answer))
+                .map_err(|_| Exit::Unconfirmed)?;
+        }
+        match self.yes || ["y", "yes"].contains(&&*answer.trim().to_ascii_lowercase()) {
+            true => Ok(()),
+            false => Err(Exit::Unconfirmed),
+        }
+    }
+}
+
+/// Why masters have no vote, on one line.
+pub fn master_faults(states: &MasterStates) -> String {
+    let masters = states.masters();
+    let faults = masters
+        .iter()
+        .filter_map(|master| Some(format!("{}: {}", master.address, master.fault.as_ref()?)));
+    let faults = faults.collect::<Vec<_>>().join("; ");
+    format!(
+        "{} of {} masters can vote, {} needed [{faults}]",
+        states.voting(),
+        masters.len(),
+        states.needed()
+    )
+}
+
+/// The first few holders, on one line.
+pub fn holder_names(holders: &[HolderInfo]) -> String {
+    const SHOWN: usize = 5;
+    let names = holders
+        .iter()
+        .take(SHOWN)
+        .map(|holder| format!("{}{}", label(holder), state_suffix(holder)));
+    let more = (holders.len() > SHOWN).then(|| format!("and {} more", holders.len() - SHOWN));
+    names.chain(more).collect::<Vec<_>>().join(", ")
+}
+
+fn holders(locks: &[LockInfo]) -> impl Iterator<Item = &HolderInfo> {
+    locks.iter().flat_map(|lock| &lock.holders)
+}
+
+fn label(holder: &HolderInfo) -> &str {
+    holder.owner.as_ref().unwrap_or(&holder.token)
+}
+
+fn state_suffix(holder: &HolderInfo) -> String {
+    match holder.state {
+        HolderState::Held => String::new(),
+        state => format!(" ({state})"),
+    }
+}
+
+/// One line for each holder.
+fn describe(locks: &[LockInfo]) -> Vec<String> {
+    let line = |lock: &LockInfo, holder: &HolderInfo| {
+        format!(
+            "{} has {}{:?} for another {} at least{}",
+            label(holder),
+            holder
+                .permit
+                .map(|number| format!("permit {number} of "))
+                .unwrap_or_default(),
+            String::from_utf8_lossy(&lock.resource),
+            time(holder.remaining),
+            state_suffix(holder),
+        )
+    };
+    locks
+        .iter()
+        .flat_map(|lock| lock.holders.iter().map(|holder| line(lock, holder)))
+        .collect()
+}
+
+fn time(duration: Duration) -> String {
+    match duration.as_secs() {
+        0..60 => format!("{duration:.1?}"),
+        seconds => humantime::format_duration(Duration::from_secs(seconds)).to_string(),
+    }
+}
+
+fn table(locks: &[LockInfo]) -> Vec<String> {
+    /// One long name must not widen every row.
+    const WIDEST: usize = 60;
+    let mut rows =
+        vec![["lock", "kind", "in use", "waiters", "time left", "holders"].map(str::to_owned)];
+    rows.extend(locks.iter().map(|lock| {
+        [
+            escape(&String::from_utf8_lossy(&lock.resource)),
+            lock.kind.to_string(),
+            lock.holders.len().to_string(),
+            lock.waiters.to_string(),
+            time(
+                lock.holders
+                    .iter()
+                    .map(|holder| holder.remaining)
+                    .max()
+                    .unwrap_or_default(),
+            ),
+            holder_names(&lock.holders),
+        ]
+    }));
+    let widths: [usize; 6] = std::array::from_fn(|column| {
+        rows.iter()
+            .map(|row| row[column].chars().count())
+            .fold(0, usize::max)
+            .min(WIDEST)
+    });
+    let line = |row: &[String; 6]| {
+        let cells = row
+            .iter()
+            .zip(widths)
+            .map(|(cell, width)| format!("{cell:width$}  "));
+        cells.collect::<String>().trim_end().to_owned()
+    };
+    rows.iter().map(line).collect()
+}
+
+fn lock_json(lock: &LockInfo) -> Value {
+    json!({
+        "lock": String::from_utf8_lossy(&lock.resource),
+        "kind": lock.kind.to_string(),
+        "holders": lock.holders.iter().map(holder_json).collect::<Value>(),
+        "waiters": lock.waiters,
+    })
+}
+
+fn holder_json(holder: &HolderInfo) -> Value {
+    json!({
+        "owner": holder.owner,
+        "token": holder.token,
+        "remaining_seconds": holder.remaining.as_secs_f64(),
+        "permit": holder.permit,
+        "state": holder.state.to_string(),
+    })
+}
+
+fn foreign_json(holder: &Holder) -> Value {
+    json!({
+        "owner": holder.owner,
+        "token": holder.token,
+        "remaining_seconds": holder.remaining.as_secs_f64(),
+        "permit": null,
+        "state": "held",
+    })
+}

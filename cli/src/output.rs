@@ -1,0 +1,123 @@
+//! All that the command prints. Text from masters is escaped here, and a failed write never panics.
+
+use std::fmt::Display;
+use std::io::{self, Write};
+
+use clap::Args;
+use serde_json::{Value, json};
+use tracing::level_filters::LevelFilter;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
+
+use crate::exit::Exit;
+
+#[derive(Args, Clone, Copy)]
+#[command(next_help_heading = "Output")]
+pub struct Output {
+    /// Print results and errors as JSON.
+    #[arg(long, global = true)]
+    pub json: bool,
+    /// Print the library's log and all notices on stderr.
+    #[arg(long, short, global = true)]
+    pub verbose: bool,
+}
+
+impl Output {
+    /// Without `--verbose`, only warnings about URLs are shown: cron mails all output.
+    pub fn start_log(self) {
+        let (target, level) = match self.verbose {
+            true => ("redquorum", LevelFilter::DEBUG),
+            false => ("redquorum::master::redis::url", LevelFilter::WARN),
+        };
+        let lines = tracing_subscriber::fmt::layer()
+            .with_ansi(false)
+            .with_target(false);
+        tracing_subscriber::registry()
+            .with(lines.with_writer(move || Log(self)))
+            .with(Targets::new().with_target(target, level))
+            .init();
+    }
+
+    /// Prints a command's result on stdout, in one of its two forms.
+    pub fn result(
+        self,
+        json: Value,
+        lines: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Result<(), Exit> {
+        let text = match self.json {
+            true => json_line(&json),
+            false => lines
+                .into_iter()
+                .map(|line| escape(line.as_ref()) + "\n")
+                .collect(),
+        };
+        print(text.as_bytes())
+    }
+
+    /// With `--json`, programs expect one object on stderr, the error. So notices need `--verbose` there.
+    pub fn notice(self, text: impl Display) {
+        if !self.json || self.verbose {
+            self.message("notice", text);
+        }
+    }
+
+    /// Prints a line on stderr. `field` is its name in JSON.
+    pub fn message(self, field: &str, text: impl Display) {
+        let line = match self.json {
+            true => json_line(&json!({ field: text.to_string() })),
+            false => format!("redquorum: {}\n", escape(&text.to_string())),
+        };
+        // There is nowhere left to report a failure.
+        let _ = io::stderr().write_all(line.as_bytes());
+    }
+}
+
+/// Writes to stdout. A reader that has seen enough, like `head`, is no error.
+pub fn print(bytes: &[u8]) -> Result<(), Exit> {
+    let mut stdout = io::stdout();
+    match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(Exit::Output(error)),
+        _ => Ok(()),
+    }
+}
+
+/// Control characters, and those that break or reorder a line.
+fn is_unsafe(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+fn replace_unsafe(text: &str, by: fn(char) -> String) -> String {
+    let mut safe = String::with_capacity(text.len());
+    for character in text.chars() {
+        match is_unsafe(character) {
+            true => safe.push_str(&by(character)),
+            false => safe.push(character),
+        }
+    }
+    safe
+}
+
+pub fn escape(text: &str) -> String {
+    replace_unsafe(text, |character| character.escape_default().to_string())
+}
+
+fn json_line(value: &Value) -> String {
+    replace_unsafe(&value.to_string(), |character| {
+        format!("\\u{:04x}", character as u32)
+    }) + "\n"
+}
+
+/// Receives each log event in one write.
+struct Log(Output);
+
+impl Write for Log {
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        self.0.notice(String::from_utf8_lossy(event).trim());
+        Ok(event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,164 @@
+//! Combines flags, environment variables and the config file, in that order of precedence.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use redquorum::Config;
+use serde_json::json;
+
+use crate::config_file;
+use crate::exit::Exit;
+use crate::output::Output;
+
+// Paths are `OsString`s because clap refuses an empty `PathBuf`, and an empty variable must count as unset.
+#[derive(Args)]
+#[command(next_help_heading = "Connection")]
+pub struct Settings {
+    /// Comma-separated URLs of the masters. Replaces `masters` in the config file.
+    #[arg(
+        long,
+        short,
+        global = true,
+        value_name = "URLS",
+        env = "REDQUORUM_MASTERS",
+        hide_env_values = true
+    )]
+    masters: Vec<String>,
+    /// TOML file with the masters and other settings.
+    #[arg(
+        long,
+        short,
+        global = true,
+        value_name = "FILE",
+        env = "REDQUORUM_CONFIG"
+    )]
+    config: Option<OsString>,
+    /// File that contains the password of the masters or cluster nodes.
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "REDQUORUM_PASSWORD_FILE"
+    )]
+    password_file: Option<OsString>,
+    /// File that contains the password of the sentinels.
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "REDQUORUM_SENTINEL_PASSWORD_FILE"
+    )]
+    sentinel_password_file: Option<OsString>,
+    /// PEM file with the CA certificates to trust for rediss:// URLs.
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "REDQUORUM_TLS_CA_FILE"
+    )]
+    tls_ca_file: Option<OsString>,
+    /// PEM file with the client certificate.
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "REDQUORUM_TLS_CERT_FILE"
+    )]
+    tls_cert_file: Option<OsString>,
+    /// PEM file with the client certificate's private key. Default: the certificate's file.
+    #[arg(
+        long,
+        global = true,
+        value_name = "FILE",
+        env = "REDQUORUM_TLS_KEY_FILE"
+    )]
+    tls_key_file: Option<OsString>,
+    /// Label that others see as the lock's holder. Default: the host name.
+    #[arg(long, global = true, value_name = "LABEL", env = "REDQUORUM_OWNER")]
+    owner: Option<String>,
+    /// Prefix of the locks' keys on the masters.
+    #[arg(long, global = true, value_name = "PREFIX")]
+    key_prefix: Option<String>,
+    /// Let masters vote right after they start. For tests only: a restart can then give a lock two holders.
+    #[arg(long, global = true)]
+    no_quarantine: bool,
+}
+
+impl Settings {
+    pub fn config(&self, output: Output) -> Result<Config, Exit> {
+        let mut config = match path(&self.config) {
+            Some(file) => config_file::read(&file)?,
+            None => Config::default(),
+        };
+        // Under cron the working directory is arbitrary, so paths in the file are relative to the file.
+        let file = path(&self.config).unwrap_or_default();
+        let directory = file.parent().unwrap_or(&file);
+        for (flag, setting) in [
+            (&self.password_file, &mut config.password_file),
+            (
+                &self.sentinel_password_file,
+                &mut config.sentinel_password_file,
+            ),
+            (&self.tls_ca_file, &mut config.tls_ca_file),
+            (&self.tls_cert_file, &mut config.tls_cert_file),
+            (&self.tls_key_file, &mut config.tls_key_file),
+        ] {
+            *setting = path(flag).or(setting.take().map(|path| directory.join(path)));
+        }
+        let owner = self.owner.clone().filter(|owner| !owner.is_empty());
+        config.owner = owner.or(config.owner).or_else(host);
+        config.key_prefix = self.key_prefix.clone().or(config.key_prefix);
+        if self.no_quarantine {
+            config.restart_quarantine = Some(false);
+        }
+        let has_groups = !config.sentinel.is_empty() || config.cluster.is_some();
+        if self.masters.iter().any(|list| !list.trim().is_empty()) {
+            config.masters.clone_from(&self.masters);
+            if has_groups {
+                let redlock = config.builder().build()?;
+                let all = redlock.addresses().collect::<Vec<_>>().join(", ");
+                output.notice(format!(
+                    "--masters and REDQUORUM_MASTERS don't replace the config file's sentinel or cluster; using all of: {all}"
+                ));
+            }
+        }
+        if config.masters.is_empty() && !has_groups {
+            let none = "no masters are named: use --masters, REDQUORUM_MASTERS or --config";
+            return Err(Exit::Usage(none.to_owned()));
+        }
+        Ok(config)
+    }
+}
+
+/// Parses a flag's duration as the config file does.
+pub fn duration(text: &str) -> Result<Duration, String> {
+    as_setting("ttl", text, |config| config.ttl)
+}
+
+/// A duration, or "forever" as `Duration::MAX`.
+pub fn limit(text: &str) -> Result<Duration, String> {
+    as_setting("wait", text, |config| config.wait)
+}
+
+fn as_setting<T>(key: &str, text: &str, get: fn(Config) -> Option<T>) -> Result<T, String> {
+    let config = serde_json::from_value(json!({ key: text })).map_err(|error| error.to_string())?;
+    get(config).ok_or_else(|| "it is empty".to_owned())
+}
+
+fn path(given: &Option<OsString>) -> Option<PathBuf> {
+    given
+        .as_ref()
+        .filter(|path| !path.is_empty())
+        .map(PathBuf::from)
+}
+
+fn host() -> Option<String> {
+    let name = rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .replace(':', "-");
+    let is_usable = !name.is_empty() && name.len() <= 64;
+    is_usable.then_some(name)
+}

@@ -1,0 +1,70 @@
+//! Receives signals without installing handlers.
+//!
+//! The signals are blocked and read by `sigwait`. A handler would replace an inherited "ignore", and the job would
+//! lose the protection of `nohup`.
+
+use std::io;
+
+use nix::sys::signal::{SigSet, Signal, raise};
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+/// The signals that `run` handles in place of their default action.
+pub fn handled() -> SigSet {
+    use Signal::*;
+    let ending = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM];
+    let of_terminals = [SIGTSTP, SIGTTIN, SIGTTOU, SIGCONT, SIGWINCH];
+    ending.into_iter().chain(of_terminals).collect()
+}
+
+pub struct Signals(UnboundedReceiver<Signal>);
+
+impl Signals {
+    /// Must be called before any other thread starts, so that all threads inherit the mask.
+    pub fn listen() -> io::Result<Self> {
+        handled().thread_block()?;
+        let (sender, receiver) = unbounded_channel();
+        let listen = move || {
+            while handled()
+                .wait()
+                .is_ok_and(|signal| sender.send(signal).is_ok())
+            {}
+        };
+        std::thread::Builder::new().spawn(listen)?;
+        Ok(Self(receiver))
+    }
+
+    pub async fn next(&mut self) -> Signal {
+        self.0.recv().await.expect("sigwait accepts these signals")
+    }
+
+    /// Waits for a signal that would have terminated this process. The others have their default effect.
+    pub async fn next_fatal(&mut self) -> Signal {
+        loop {
+            match self.next().await {
+                Signal::SIGCONT | Signal::SIGWINCH => {}
+                stop @ (Signal::SIGTSTP | Signal::SIGTTIN | Signal::SIGTTOU) => {
+                    take_default_action(stop)
+                }
+                signal if is_ignored(signal) => {}
+                signal => return signal,
+            }
+        }
+    }
+}
+
+/// Lets a signal stop or terminate this process. After a stop, it returns when the process is continued.
+pub fn take_default_action(signal: Signal) {
+    let set = SigSet::from(signal);
+    raise(signal)
+        .and_then(|()| set.thread_unblock())
+        .and_then(|()| set.thread_block())
+        .expect("the signal is valid");
+}
+
+/// Linux queues a blocked signal even if it is ignored.
+fn is_ignored(signal: Signal) -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (signal as u32 - 1)) != 0)
+}

@@ -1,0 +1,33 @@
+//! `status`: the health of the masters.
+
+use redquorum::{MasterState, Redlock};
+use serde_json::{Value, json};
+
+use crate::exit::{Exit, UNAVAILABLE};
+use crate::output::Output;
+
+pub async fn show(redlock: &Redlock, output: Output) -> Result<u8, Exit> {
+    let states = redlock.masters().await;
+    let json = json!({
+        "masters": states.masters().iter().map(master_json).collect::<Value>(),
+        "needed": states.needed(),
+        "quorum": states.has_quorum(),
+        "tolerance": states.tolerance(),
+        "warnings": states.warnings(),
+    });
+    output.result(json, states.to_string().lines())?;
+    Ok(if states.has_quorum() { 0 } else { UNAVAILABLE })
+}
+
+fn master_json(master: &MasterState) -> Value {
+    json!({
+        "address": &*master.address,
+        "server": master.server.as_deref(),
+        "warnings": master.warnings.iter().map(|warning| &**warning).collect::<Value>(),
+        "connected": master.connected,
+        "votes": master.votes(),
+        "fault": master.fault.as_ref().map(ToString::to_string),
+        "age_seconds": master.age.map(|age| age.as_secs()),
+        "latency_ms": master.latency.map(|latency| latency.as_secs_f64() * 1e3),
+    })
+}

@@ -1,0 +1,150 @@
+//! Finds out what `run` is waiting for: a holder, the masters, or its own parent.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::time::Duration;
+
+use redquorum::{HolderInfo, Inspection, LockKind, Redlock, Wait};
+use tokio::time::{sleep, timeout};
+
+use crate::locks::{holder_names, master_faults};
+use crate::output::Output;
+
+/// The tokens of all enclosing `run` commands, without their labels, separated by spaces.
+const HELD: &str = "REDQUORUM_HELD";
+
+/// A shorter wait is not worth a message.
+const SILENCE: Duration = Duration::from_millis(600);
+
+/// With `SILENCE`, this puts the first message within two seconds even if masters hang.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1200);
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The variable by which a nested `run` recognises this lock.
+pub fn held_variable(token: &str) -> (&'static str, String) {
+    let outer = std::env::var(HELD).unwrap_or_default();
+    (
+        HELD,
+        format!("{outer} {}", without_label(token))
+            .trim()
+            .to_owned(),
+    )
+}
+
+fn without_label(token: &str) -> &str {
+    token.rsplit(':').next().unwrap_or(token)
+}
+
+pub struct Wanted<'a> {
+    pub redlock: &'a Redlock,
+    pub name: &'a str,
+    pub kind: LockKind,
+    /// How many holders it takes to block the request.
+    pub capacity: usize,
+}
+
+enum Obstacle {
+    Holders(String),
+    Masters(String),
+}
+
+impl Wanted<'_> {
+    /// Returns if enclosing commands block the request. It compares tokens, because the same name on other masters or
+    /// under another key prefix is another lock.
+    pub async fn until_deadlocked(&self) {
+        if let Ok(outer) = std::env::var(HELD) {
+            let is_outer = |holder: &&HolderInfo| {
+                outer
+                    .split(' ')
+                    .any(|token| token == without_label(&holder.token))
+            };
+            loop {
+                match self.blockers().await {
+                    Ok(holders)
+                        if holders.iter().filter(is_outer).count() >= self.capacity.max(1) =>
+                    {
+                        return;
+                    }
+                    Ok(_) => break,
+                    Err(_) => sleep(SILENCE).await,
+                }
+            }
+        }
+        pending().await
+    }
+
+    /// Prints what blocks the request, and again when that changes.
+    pub async fn report(&self, wait: Wait, quiet: bool, output: Output) -> Infallible {
+        // A limited wait may end in an error, which programs expect to be the only JSON object on stderr.
+        if output.json && !output.verbose && wait != Wait::Forever {
+            return pending().await;
+        }
+        let mut last = String::new();
+        let mut print = |text: &str, same: String| {
+            if std::mem::replace(&mut last, same) != last {
+                output.message("notice", format!("waiting for {:?}: {text}", self.name));
+            }
+        };
+        sleep(SILENCE).await;
+        let mut is_first = true;
+        loop {
+            let mut probe = std::pin::pin!(self.obstacle(quiet));
+            let obstacle = match timeout(PROBE_TIMEOUT, &mut probe).await {
+                Ok(obstacle) => obstacle,
+                Err(_) => {
+                    if is_first && !quiet {
+                        let all = self.redlock.addresses().collect::<Vec<_>>().join(", ");
+                        print(&format!("not all masters have answered ({all})"), all);
+                    }
+                    probe.await
+                }
+            };
+            match obstacle {
+                Some(Obstacle::Holders(text)) => print(&text, text.clone()),
+                // A countdown in a fault is no change.
+                Some(Obstacle::Masters(text)) => {
+                    print(&text, text.replace(|c: char| !c.is_alphabetic(), ""))
+                }
+                None => {}
+            }
+            is_first = false;
+            sleep(PROBE_INTERVAL).await;
+        }
+    }
+
+    async fn obstacle(&self, quiet: bool) -> Option<Obstacle> {
+        let states = self.redlock.masters().await;
+        if !states.has_quorum() {
+            return Some(Obstacle::Masters(master_faults(&states)));
+        }
+        if quiet {
+            return None;
+        }
+        let text = match self.blockers().await {
+            Err(error) => return Some(Obstacle::Masters(error.to_string())),
+            Ok(holders) if !holders.is_empty() => format!("held by {}", holder_names(&holders)),
+            Ok(_) => match self.redlock.inspect(self.name).await {
+                Inspection::Held(_) if self.kind == LockKind::Exclusive => {
+                    "held by a client of another library, or the key is not a lock"
+                }
+                _ => "other waiters come first, or the masters started less than one TTL ago",
+            }
+            .to_owned(),
+        };
+        Some(Obstacle::Holders(text))
+    }
+
+    async fn blockers(&self) -> Result<Vec<HolderInfo>, redquorum::AdminError> {
+        let blocks = |held: LockKind| match self.kind {
+            LockKind::Permits => held == LockKind::Permits,
+            LockKind::Shared => held == LockKind::Exclusive,
+            _ => held != LockKind::Permits,
+        };
+        let locks = self.redlock.find(self.name).await?.into_iter();
+        Ok(locks
+            .filter(|lock| blocks(lock.kind))
+            .flat_map(|lock| lock.holders)
+            .collect())
+    }
+}

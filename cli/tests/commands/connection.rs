@@ -1,0 +1,109 @@
+//! Password files, certificates, and what `status` says about the masters.
+
+use crate::shell::Host;
+use crate::support::fleet::Fleet;
+use crate::support::inspect;
+
+#[tokio::test]
+async fn a_password_file_is_named_by_flag_variable_or_config_file() {
+    let fleet = Fleet::start_with(1, &["--requirepass", "hunter2"]).await;
+    let host = Host::new(&[format!("redis://{}", fleet[0].addr())]);
+    std::fs::create_dir(host.path("etc")).unwrap();
+    host.write("etc/secret", "hunter2\n");
+    host.write(
+        "etc/config.toml",
+        host.read("config.toml") + "password-file = 'secret'",
+    );
+    for command in [
+        "redquorum --password-file etc/secret",
+        "REDQUORUM_PASSWORD_FILE=etc/secret redquorum",
+        "redquorum -c etc/config.toml",
+    ] {
+        host.run(&format!("{command} -v run a -- true"))
+            .await
+            .gave(0, "")
+            .without("hunter");
+    }
+    for flag in ["--password-file", "--sentinel-password-file"] {
+        host.run(&format!(
+            "redquorum -c etc/config.toml {flag} missing status"
+        ))
+        .await
+        .gave(65, "missing");
+    }
+    let without_colon = format!("redquorum -v status -m redis://hunter@{}", fleet[0].addr());
+    host.run(&without_colon)
+        .await
+        .gave(69, "password")
+        .without("hunter");
+}
+
+#[cfg(feature = "tls")]
+#[tokio::test]
+async fn a_private_ca_and_a_client_certificate_are_used() {
+    let authority = crate::support::authority::Authority::new();
+    let files = [
+        authority.certificate("authority"),
+        authority.certificate("here"),
+        authority.key("here"),
+    ];
+    let [ca, cert, key] = files.each_ref().map(|file| file.to_str().unwrap());
+    let port = crate::support::server::free_port().to_string();
+    let _fleet = Fleet::start_with(
+        1,
+        &[
+            "--tls-port",
+            &port,
+            "--tls-ca-cert-file",
+            ca,
+            "--tls-cert-file",
+            cert,
+            "--tls-key-file",
+            key,
+        ],
+    )
+    .await;
+    let host = Host::new(&[format!("rediss://127.0.0.1:{port}")]);
+    let trusting = format!("redquorum --tls-ca-file {ca}");
+    host.run(&format!("{trusting} status")).await.gave(69, "");
+    host.run(&format!("{trusting} --tls-cert-file {cert} status"))
+        .await
+        .gave(65, "PRIVATE KEY");
+    host.run(&format!(
+        "{trusting} --tls-cert-file {cert} --tls-key-file {key} run a -- true"
+    ))
+    .await
+    .gave(0, "");
+    host.write("both.pem", host.read(cert) + &host.read(key));
+    host.write(
+        "config.toml",
+        host.read("config.toml") + &format!("tls-ca-file = '{ca}'\ntls-cert-file = 'both.pem'"),
+    );
+    host.run("redquorum run a -- true").await.gave(0, "");
+    host.run(&format!(
+        "redquorum status -m 'rediss://127.0.0.1:{port}#insecure'"
+    ))
+    .await
+    .gave(65, "tls-ca-file");
+}
+
+#[tokio::test]
+async fn status_counts_how_many_more_failures_are_tolerated() {
+    let (host, mut fleet) = Host::with_masters(3).await;
+    let tolerance = async |status, text| {
+        host.run("redquorum status --json")
+            .await
+            .gave(status, text)
+            .json()["tolerance"]
+            .as_u64()
+    };
+    assert_eq!(tolerance(0, "warnings").await, Some(1));
+    fleet[0].kill();
+    assert_eq!(tolerance(0, "unreachable").await, Some(0));
+    inspect::ask::<()>(
+        &fleet[1].url(),
+        redis::cmd("CONFIG").arg(("SET", "maxmemory", 1)),
+    )
+    .await;
+    assert_eq!(tolerance(69, "OOM").await, None);
+}

@@ -1,0 +1,124 @@
+//! Flags, variables and config files are understood, or refused with the cause.
+
+use crate::shell::Host;
+
+#[tokio::test]
+async fn a_list_means_the_same_in_a_flag_a_variable_and_a_file() {
+    let (host, fleet) = Host::with_masters(3).await;
+    for separator in [",", ", ", ";", " ", "\r\n"] {
+        let list = fleet.urls().join(separator) + separator;
+        host.write(
+            "list.toml",
+            format!("\u{feff}masters = {list:?}\r\nmax_ttl = '1m'\r\nwait = 'forever'"),
+        );
+        for command in [
+            format!("redquorum -m '{list}'"),
+            format!("REDQUORUM_MASTERS='{list}' redquorum"),
+            "redquorum -c list.toml".into(),
+        ] {
+            let status = host.run(&format!("{command} status --json")).await.json();
+            let masters = status["masters"].as_array().unwrap().iter();
+            let addresses = masters.map(|master| master["address"].as_str().unwrap());
+            assert!(
+                addresses.eq(fleet.iter().map(|server| server.addr().to_string())),
+                "{status}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn empty_variables_count_as_unset() {
+    let (host, fleet) = Host::with_masters(1).await;
+    host.run(
+        "REDQUORUM_MASTERS= REDQUORUM_OWNER= REDQUORUM_PASSWORD_FILE= redquorum run a -- true",
+    )
+    .await
+    .gave(0, "");
+    let command = format!(
+        "REDQUORUM_CONFIG= redquorum -m {} --no-quarantine run a -w forever -- true",
+        fleet[0].url()
+    );
+    host.run(&command).await.gave(0, "");
+}
+
+#[tokio::test]
+async fn an_error_in_the_file_names_line_and_setting_but_no_value() {
+    let host = Host::new(&[]);
+    for (line, expected) in [
+        (
+            "max-hold = 30",
+            ", `max-hold`: expected a duration with a unit",
+        ),
+        ("ttl = '5M'", ", `ttl`: the unit M is ambiguous"),
+        ("ttl\u{a0}= '5s'", ", `ttl`: use a plain space"),
+        ("owner = “hunter2”", ", `owner`: use a straight quote"),
+        ("```toml", ": remove the Markdown code fence"),
+        ("quorum = 'hunter2'", ", `quorum`: expected a"),
+        ("password = 'hunter2'", ", `password`: unknown field"),
+        ("masters = redis://:hunter2@a", ", `masters`: "),
+        ("sentinel = 'redis://:hunter2@a'", ", `sentinel`: expected"),
+        ("'redis://:hunter2@a' = 1", ": unknown field"),
+        ("hunter==", ": "),
+    ] {
+        host.write("config.toml", format!("# settings\n{line}\n"));
+        host.run("redquorum status")
+            .await
+            .gave(65, &format!("config.toml: line 2{expected}"))
+            .without("hunter");
+    }
+}
+
+#[tokio::test]
+async fn a_config_file_has_at_most_one_mebibyte() {
+    let host = Host::new(&[]);
+    for (size, expected) in [
+        (1 << 20, "no masters"),
+        ((1 << 20) + 1, "larger than 1 MiB"),
+    ] {
+        host.write("config.toml", "#".repeat(size));
+        host.run("redquorum status").await.gave(65, expected);
+    }
+    host.run("redquorum status -c /dev/zero")
+        .await
+        .gave(65, "larger than 1 MiB");
+}
+
+#[tokio::test]
+async fn mistaken_flags_are_explained() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let url = format!("redis://:hunter2@{}", fleet[0].addr());
+    for (flags, status, expected) in [
+        ("run a --min-hold 5M -- true".to_owned(), 2, "ambiguous"),
+        ("run a --wait 30 -- true".into(), 2, "with a unit"),
+        (format!("status -m {url} {url}"), 2, "one argument"),
+        (format!("-m {url} {url} status"), 2, "one argument"),
+        (format!("status -c {url}"), 65, "--masters"),
+        (
+            format!("status -m '{}?pool_size=hunter2'", fleet[0].url()),
+            0,
+            "pool_size",
+        ),
+    ] {
+        host.run(&format!("redquorum {flags}"))
+            .await
+            .gave(status, expected)
+            .without("hunter2");
+    }
+}
+
+#[tokio::test]
+async fn masters_beside_a_sentinel_group_are_pointed_out() {
+    let (host, fleet) = Host::with_masters(2).await;
+    host.write(
+        "config.toml",
+        format!(
+            "[[sentinel]]\nmaster = 'redis://group'\nsentinels = ['{}']",
+            fleet[1].url()
+        ),
+    );
+    let ran = host
+        .run(&format!("redquorum status -m {}", fleet[0].url()))
+        .await;
+    ran.gave(69, &format!("using all of: {}, group", fleet[0].addr()));
+}

@@ -1,0 +1,154 @@
+//! Runs the command as users do: from a shell, with a config file.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+use tokio::time::timeout;
+
+use crate::support::fleet::Fleet;
+use crate::support::wait::until;
+
+/// Only a failing test waits for this long.
+pub const LIMIT: Duration = Duration::from_secs(30);
+
+/// A working directory with `config.toml`, and `idle`: `sh idle NAME` writes its pid to NAME and waits until
+/// the file `stop` appears or the directory is removed.
+pub struct Host(TempDir);
+
+#[derive(Debug)]
+pub struct Ran {
+    pub status: Option<i32>,
+    pub out: String,
+    pub err: String,
+}
+
+pub struct Running(pub Child);
+
+impl Host {
+    pub async fn with_masters(count: usize) -> (Self, Fleet) {
+        let fleet = Fleet::start(count).await;
+        (Self::new(&fleet.urls()), fleet)
+    }
+
+    pub fn new(urls: &[String]) -> Self {
+        let host = Self(tempfile::tempdir().unwrap());
+        host.write(
+            "config.toml",
+            format!("masters = {urls:?}\nrestart-quarantine = false\nmaster-timeout = '2s'\n"),
+        );
+        host.write(
+            "idle",
+            "echo $$ > ${1:-pid}; while [ -e idle -a ! -e stop ]; do sleep 0.1; done",
+        );
+        host
+    }
+
+    pub fn path(&self, file: &str) -> PathBuf {
+        self.0.path().join(file)
+    }
+
+    pub fn write(&self, file: &str, content: impl AsRef<[u8]>) {
+        std::fs::write(self.path(file), content).unwrap();
+    }
+
+    pub fn read(&self, file: &str) -> String {
+        String::from_utf8_lossy(&std::fs::read(self.path(file)).unwrap_or_default()).into_owned()
+    }
+
+    pub async fn wait_for(&self, file: &str, text: &str) {
+        let found = until(LIMIT, async || self.read(file).contains(text)).await;
+        assert!(found, "no {text:?} in {file}: {}", self.read(file));
+    }
+
+    pub async fn pid(&self, file: &str) -> Pid {
+        self.wait_for(file, "\n").await;
+        Pid::from_raw(self.read(file).trim().parse().unwrap()).unwrap()
+    }
+
+    /// In a new session, so that it makes no difference whether the tests have a terminal. A test runner in the
+    /// background ignores SIGINT and SIGQUIT, which `env` undoes.
+    pub fn command(&self, script: &str) -> Command {
+        let bin = Path::new(env!("CARGO_BIN_EXE_redquorum")).parent().unwrap();
+        let mut command = Command::new("setsid");
+        command
+            .args(["env", "--default-signal", "sh", "-c", script])
+            .current_dir(self.0.path())
+            .env_clear()
+            .env(
+                "PATH",
+                format!("{}:{}", bin.display(), std::env::var("PATH").unwrap()),
+            )
+            .env("REDQUORUM_CONFIG", "config.toml")
+            .stdin(Stdio::null())
+            .kill_on_drop(true);
+        command
+    }
+
+    pub fn start(&self, command: &str) -> Running {
+        Running(self.command(&format!("exec {command}")).spawn().unwrap())
+    }
+
+    pub async fn run(&self, script: &str) -> Ran {
+        let output = timeout(LIMIT, self.command(script).output())
+            .await
+            .expect(script)
+            .unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        Ran {
+            status: output.status.code(),
+            out: text(output.stdout),
+            err: text(output.stderr),
+        }
+    }
+}
+
+impl Ran {
+    /// Checks the exit status, and that stdout or stderr contains the text.
+    #[track_caller]
+    pub fn gave(self, status: i32, text: &str) -> Self {
+        let has_text = self.out.contains(text) || self.err.contains(text);
+        assert!(
+            self.status == Some(status) && has_text,
+            "expected {status} and {text:?}: {self:?}"
+        );
+        self
+    }
+
+    #[track_caller]
+    pub fn without(self, text: &str) -> Self {
+        assert!(
+            !self.out.contains(text) && !self.err.contains(text),
+            "{self:?}"
+        );
+        self
+    }
+
+    #[track_caller]
+    pub fn json(&self) -> Value {
+        serde_json::from_str(&format!("{}{}", self.out, self.err))
+            .unwrap_or_else(|_| panic!("{self:?}"))
+    }
+}
+
+impl Running {
+    pub fn pid(&self) -> Pid {
+        Pid::from_raw(self.0.id().unwrap() as i32).unwrap()
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        kill_process(self.pid(), signal).unwrap();
+    }
+
+    pub async fn status(mut self) -> Option<i32> {
+        timeout(LIMIT, self.0.wait())
+            .await
+            .expect("it exits")
+            .unwrap()
+            .code()
+    }
+}

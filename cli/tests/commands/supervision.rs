@@ -1,0 +1,216 @@
+//! `run` ends the whole job, and is transparent to signals.
+
+use rustix::process::{Pid, Signal, kill_process_group};
+
+use crate::runs;
+use crate::shell::{Host, LIMIT};
+use crate::support::wait::eventually;
+
+/// A pipeline, a child in its own process group, and a daemon in its own session.
+const FAMILY: &str = "(setsid sh idle p0 &); timeout 100 sh idle p1 & sh idle p2 | sh idle p3";
+
+async fn family(host: &Host) -> Vec<Pid> {
+    let mut pids = Vec::new();
+    for file in ["p0", "p1", "p2", "p3"] {
+        pids.push(host.pid(file).await);
+    }
+    pids
+}
+
+/// Some set-ups need root or namespaces.
+async fn is_permitted(host: &Host, wrapper: &str) -> bool {
+    let probe = host.run(&format!("{wrapper} true")).await;
+    if probe.status != Some(0) {
+        eprintln!("skipped: {}", probe.err);
+    }
+    probe.status == Some(0)
+}
+
+#[tokio::test]
+async fn a_loss_ends_all_descendants_and_nothing_else() {
+    for (kind, trap) in [
+        ("", "trap '' TERM;"),
+        ("--permits 2", ""),
+        ("--shared --ttl 3s", ""),
+    ] {
+        let (host, fleet) = Host::with_masters(1).await;
+        host.write("job", format!("{trap} {FAMILY}"));
+        let run = host.start(&format!(
+            "sh -c 'sh idle other & exec redquorum run a {kind} -- sh job' 2>err"
+        ));
+        let pids = family(&host).await;
+        fleet[0].wipe().await;
+        assert_eq!(run.status().await, Some(74));
+        assert!(!pids.into_iter().any(runs), "{kind}");
+        assert!(runs(host.pid("other").await));
+        host.wait_for("err", "the program was ended").await;
+    }
+}
+
+#[tokio::test]
+async fn the_job_ends_if_the_command_is_killed() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    let run = host.start("redquorum run a --ttl 5m -- sh -c 'sh idle a | sh idle b'");
+    let pids = [host.pid("a").await, host.pid("b").await];
+    kill_process_group(run.pid(), Signal::KILL).unwrap();
+    eventually("the job ends", LIMIT, async || !pids.into_iter().any(runs)).await;
+}
+
+#[tokio::test]
+async fn the_job_ends_if_the_command_is_stopped_for_the_whole_lease() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    let run = host.start(&format!(
+        "redquorum run a --ttl 3s -- sh -c '{FAMILY}' 2>err"
+    ));
+    let pids = family(&host).await;
+    run.signal(Signal::STOP);
+    eventually("the job ends", LIMIT, async || {
+        !pids.iter().copied().any(runs)
+    })
+    .await;
+    host.run("redquorum run a -- true").await.gave(0, "");
+    run.signal(Signal::CONT);
+    assert_eq!(run.status().await, Some(74));
+}
+
+#[tokio::test]
+async fn a_cancelled_job_keeps_the_lock_until_its_children_have_cleaned_up() {
+    let (host, fleet) = Host::with_masters(1).await;
+    host.write("slow", "trap 'sh idle cleaning; exit' TERM; . ./idle");
+    let run = host.start(&format!(
+        "redquorum run a -- sh -c 'sh slow & {FAMILY}' 2>err"
+    ));
+    let pids = family(&host).await;
+    host.pid("pid").await;
+    run.signal(Signal::TERM);
+    host.pid("cleaning").await;
+    eventually("the rest ends", LIMIT, async || {
+        !pids.iter().copied().any(runs)
+    })
+    .await;
+    assert!(fleet[0].get("a").await.is_some());
+    host.write("stop", "");
+    assert_eq!(run.status().await, Some(143));
+    assert_eq!(fleet[0].get("a").await, None);
+}
+
+#[tokio::test]
+async fn a_program_that_exits_may_leave_a_daemon() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    host.run("redquorum run a -- sh -c 'sh idle >log 2>&1 &'")
+        .await
+        .gave(0, "");
+    host.run("redquorum run a --wait 0s -- true")
+        .await
+        .gave(0, "");
+    assert!(runs(host.pid("pid").await));
+}
+
+#[tokio::test]
+async fn each_signal_arrives_once() {
+    let (host, fleet) = Host::with_masters(1).await;
+    host.write(
+        "job",
+        "for s in 1 2 3 10 12 14 15; do trap \"echo $s >> got\" $s; done; . ./idle; exit 3",
+    );
+    let run = host.start("redquorum run a -- sh job 2>err");
+    host.pid("pid").await;
+    let mut expected = String::new();
+    for number in [1, 2, 3, 10, 12, 14, 15] {
+        kill_process_group(run.pid(), Signal::from_named_raw(number).unwrap()).unwrap();
+        expected += &format!("{number}\n");
+        host.wait_for("got", &expected).await;
+    }
+    host.write("stop", "");
+    assert_eq!(run.status().await, Some(3));
+    assert_eq!(host.read("got"), expected);
+    assert_eq!(fleet[0].get("a").await, None);
+}
+
+#[tokio::test]
+async fn nohup_protects_the_job_and_the_waiter() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let masks = "grep -E 'SigIgn|SigBlk' /proc/self/status";
+    let mask = |out: &str| -> Vec<u64> {
+        // The C library has its own use for signals above 31.
+        out.lines()
+            .map(|line| u64::from_str_radix(&line[8..], 16).unwrap() & 0x7fff_ffff)
+            .collect()
+    };
+    let alone = host.run(&format!("nohup {masks}")).await;
+    let under = host.run(&format!("nohup redquorum run a -- {masks}")).await;
+    assert_eq!(mask(&under.out), mask(&alone.out));
+
+    let holder = host.start("nohup redquorum run a -- sh idle");
+    host.pid("pid").await;
+    let waiter = host.start("nohup redquorum run a -q -- true");
+    fleet.wait_until_queued("a", 1).await;
+    holder.signal(Signal::HUP);
+    waiter.signal(Signal::HUP);
+    host.write("stop", "");
+    assert_eq!(
+        (holder.status().await, waiter.status().await),
+        (Some(0), Some(0))
+    );
+}
+
+#[tokio::test]
+async fn orphans_are_adopted_and_reaped() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    let run = host.start("redquorum run a -- sh -c '(sh idle orphan &); sh idle'");
+    host.pid("pid").await;
+    let orphan = host.pid("orphan").await;
+    let status = format!("/proc/{orphan}/status");
+    host.wait_for(&status, &format!("PPid:\t{}\n", run.pid()))
+        .await;
+    rustix::process::kill_process(orphan, Signal::KILL).unwrap();
+    eventually("it is reaped", LIMIT, async || {
+        host.read(&status).is_empty()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn it_works_as_process_1_without_proc() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let container =
+        r#"unshare --pid --mount --kill-child sh -c 'mount -t tmpfs none /proc && exec "$@"' -"#;
+    if is_permitted(&host, container).await {
+        host.run(&format!(
+            "{container} redquorum run a -- sh -c 'echo parent $PPID.'"
+        ))
+        .await
+        .gave(0, "parent 1.");
+        let run = host.start(&format!(
+            "{container} redquorum run a -- sh -c 'sh idle | cat' 2>err"
+        ));
+        host.wait_for("pid", "\n").await;
+        fleet[0].wipe().await;
+        assert_eq!(run.status().await, Some(74));
+        host.wait_for("err", "the program was ended").await;
+    }
+}
+
+#[tokio::test]
+async fn a_job_that_cannot_be_killed_is_reported_with_its_pid() {
+    let (host, fleet) = Host::with_masters(1).await;
+    // Without CAP_KILL, root can't signal another user's process, just as a user can't signal sudo's child.
+    let (weak, other_user) = (
+        "setpriv --bounding-set -kill --inh-caps -kill",
+        "setpriv --reuid 65534",
+    );
+    if is_permitted(&host, &format!("chmod -R a+rwX . && {weak} {other_user}")).await {
+        let run = host.start(&format!(
+            "{weak} redquorum run a -- {other_user} sh idle 2>err"
+        ));
+        let pid = host.pid("pid").await;
+        fleet[0].wipe().await;
+        assert_eq!(run.status().await, Some(74));
+        host.wait_for(
+            "err",
+            &format!("still running because it can't be killed (pid {pid}"),
+        )
+        .await;
+        assert!(runs(pid));
+    }
+}

@@ -1,0 +1,126 @@
+//! Parses the values of settings. An error says what was expected and never quotes the value, which may be a secret.
+
+use std::str::FromStr;
+use std::time::Duration;
+
+use humantime_serde::re::humantime;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
+
+use crate::master::Route;
+
+const DURATION: &str =
+    r#"expected a duration with a unit, such as "500ms", "30s", "5m", "1h 30m" or "2d""#;
+
+/// A value in its own type, or as the string that an environment variable has.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Given<T> {
+    Text(String),
+    Typed(T),
+}
+
+/// An empty string counts as unset.
+fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    from: D,
+    expected: &str,
+    parse: impl FnOnce(&str) -> Option<T>,
+) -> Result<Option<T>, D::Error> {
+    let refused = || D::Error::custom(expected);
+    match Option::deserialize(from).map_err(|_| refused())? {
+        None => Ok(None),
+        Some(Given::Typed(value)) => Ok(Some(value)),
+        Some(Given::Text(text)) if text.trim().is_empty() => Ok(None),
+        Some(Given::Text(text)) => parse(text.trim()).map(Some).ok_or_else(refused),
+    }
+}
+
+pub(super) fn urls<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    let expected = r#"expected a list of URLs, such as ["redis://a", "redis://b"]"#;
+    Ok(given(from, expected, |list| Some(Route::split([list])))?.unwrap_or_default())
+}
+
+pub(super) fn count<'de, D: Deserializer<'de>, T: Deserialize<'de> + FromStr>(
+    from: D,
+) -> Result<Option<T>, D::Error> {
+    given(from, "expected a positive whole number", |text| {
+        text.parse().ok()
+    })
+}
+
+pub(super) fn fraction<'de, D: Deserializer<'de>>(from: D) -> Result<Option<f64>, D::Error> {
+    given(from, "expected a number such as 0.01", |text| {
+        text.parse().ok()
+    })
+}
+
+pub(super) fn switch<'de, D: Deserializer<'de>>(from: D) -> Result<Option<bool>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Switch {
+        Boolean(bool),
+        Number(i64),
+    }
+    let switch = given(from, "expected true or false", |text| {
+        match &*text.to_ascii_lowercase() {
+            "true" | "yes" | "on" | "1" => Some(Switch::Boolean(true)),
+            "false" | "no" | "off" | "0" => Some(Switch::Boolean(false)),
+            _ => None,
+        }
+    })?;
+    Ok(switch.map(|switch| match switch {
+        Switch::Boolean(on) => on,
+        Switch::Number(number) => number != 0,
+    }))
+}
+
+/// A label or a path.
+pub(super) fn label<'de, D: Deserializer<'de>, T: From<String>>(
+    from: D,
+) -> Result<Option<T>, D::Error> {
+    Ok(text(from, "expected a string")?.map(T::from))
+}
+
+pub(super) fn duration<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
+    text(from, DURATION)?
+        .map(|text| parse_duration(&text))
+        .transpose()
+}
+
+/// A duration, or "forever".
+pub(super) fn limit<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
+    let parse = |text: String| match text.trim().eq_ignore_ascii_case("forever") {
+        true => Ok(Duration::MAX),
+        false => parse_duration(&text),
+    };
+    text(from, DURATION)?.map(parse).transpose()
+}
+
+fn text<'de, D: Deserializer<'de>>(from: D, expected: &str) -> Result<Option<String>, D::Error> {
+    let text = Option::<String>::deserialize(from).map_err(|_| D::Error::custom(expected))?;
+    Ok(text.filter(|text| !text.is_empty()))
+}
+
+fn parse_duration<E: Error>(text: &str) -> Result<Duration, E> {
+    if text
+        .split(|c: char| !c.is_alphabetic())
+        .any(|unit| unit == "M")
+    {
+        return Err(E::custom(
+            "the unit M is ambiguous: write m for minutes, or months",
+        ));
+    }
+    // humantime panics on a sum of exactly 2^64 seconds.
+    if text.matches(char::is_numeric).count() > 20 {
+        return Err(E::custom("the duration has too many digits"));
+    }
+    // humantime reads "1 30s" as 130 seconds.
+    let words: Vec<_> = text.split_whitespace().collect();
+    let lacks_unit = |pair: &[&str]| {
+        pair[0].ends_with(char::is_numeric) && pair[1].starts_with(char::is_numeric)
+    };
+    if words.windows(2).any(lacks_unit) {
+        return Err(E::custom(DURATION));
+    }
+    humantime::parse_duration(&text.trim().to_ascii_lowercase()).map_err(|_| E::custom(DURATION))
+}
