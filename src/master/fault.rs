@@ -21,6 +21,14 @@ pub enum Fault {
         /// For how long.
         since: Duration,
     },
+    /// It was not asked, because it is too far behind: 32 768 commands for a request, 262 144 for an extension or a release.
+    #[error(
+        "not asked: it has yet to answer {commands} commands; reduce the load, or find out why it is slow"
+    )]
+    Overloaded {
+        /// How many commands are unanswered.
+        commands: usize,
+    },
     /// It was not asked: there is no connection to it.
     #[error("unreachable: {cause}")]
     Unreachable {

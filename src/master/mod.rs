@@ -67,6 +67,9 @@ pub(crate) trait Master: Send + Sync {
     /// When the server of the latest connection took over (S20). `None` without a quarantine, or if it is not known.
     fn takeover(&self) -> Option<Takeover>;
 
+    /// How many commands it has yet to answer.
+    fn backlog(&self) -> usize;
+
     /// Whether a connection is being made, and commands wait for it.
     fn is_connecting(&self) -> bool;
 

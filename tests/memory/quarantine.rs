@@ -263,11 +263,12 @@ async fn s13_longer_ttls_than_the_longest_are_refused_before_anything_is_sent() 
     assert_eq!(refused, ConfigError::Ttl(too_long));
 }
 
-/// A lock on three masters, one of which restarted empty and was given the key
+/// A lock on three masters, one of which made no grant, restarted, and was given the key
 /// back; without another one it has no quorum of those that never forgot.
 async fn given_back(quarantine: bool) -> ([MemoryMaster; 3], Guard) {
     let masters = masters::<3>();
     let redlock = builder(&masters).restart_quarantine(quarantine).build();
+    masters[1].kill();
     let lock = take(&redlock.unwrap(), SECOND).await.unwrap();
     restart(&masters[1]);
     lock.extend(SECOND).await.unwrap();
@@ -301,6 +302,7 @@ async fn s13_the_no_of_a_master_in_quarantine_proves_a_loss() {
     let masters = masters::<3>();
     let lock = take(&redlock(&masters), SECOND).await.unwrap();
     masters[1..].iter().for_each(restart);
+    take_elsewhere(&masters[1..], None);
     let lost = lock.extend(SECOND).await.unwrap_err();
     assert!(matches!(lost, ExtendError::Lost { .. }), "{lost}");
 }

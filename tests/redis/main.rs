@@ -15,6 +15,7 @@ mod support;
 mod acl;
 mod admission;
 mod admitted;
+mod batches;
 mod cluster;
 mod compose;
 mod connecting;

@@ -26,7 +26,7 @@ pub(super) struct Memory {
     /// What is on its disk.
     pub(super) saved: HashMap<Vec<u8>, Entry>,
     /// Commands that were sent and are not executed yet, in order.
-    inbox: VecDeque<Letter>,
+    pub(super) inbox: VecDeque<Letter>,
     /// Answers that are never given: dropped when the connection is.
     lost: Vec<oneshot::Sender<Given>>,
     /// Releases that it has not confirmed.
@@ -76,7 +76,7 @@ impl Entry {
     }
 }
 
-struct Letter {
+pub(super) struct Letter {
     arrives: Instant,
     command: Arc<Command>,
     answer: oneshot::Sender<Given>,

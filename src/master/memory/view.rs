@@ -95,6 +95,10 @@ impl Master for MemoryMasterView {
             .takeover(self.age(), self.eligibility.clock.now())
     }
 
+    fn backlog(&self) -> usize {
+        self.master.memory().inbox.len()
+    }
+
     fn is_connecting(&self) -> bool {
         false
     }

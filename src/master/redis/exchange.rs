@@ -4,32 +4,53 @@ use std::sync::atomic::Ordering;
 
 use ::redis::{Pipeline, RedisResult, Value};
 
-use super::protocol;
 use super::session::{Queued, Session};
+use super::{batch, protocol};
 use crate::core::Moment;
+use crate::master::{Answer, Fault};
+
+/// When a pipeline was sent, and when it was answered.
+type Times = (Moment, Moment);
+
+/// How commands are written.
+#[derive(Clone, Copy)]
+struct Form {
+    /// Scripts go in full, not by their hashes.
+    in_full: bool,
+    in_batches: bool,
+}
 
 impl Session {
-    /// Sends these commands in order, and passes on the replies.
+    /// Sends these commands, those for one key in order (S7), and delivers the replies.
     pub(super) async fn exchange(&self, commands: Vec<Queued>) {
-        let mut refused = self.send(commands, !self.capabilities.knows_scripts).await;
+        let form = Form {
+            in_full: !self.capabilities.knows_scripts,
+            in_batches: self.capabilities.takes_scripts,
+        };
+        let mut refused = self.send(commands, form).await;
         while !refused.is_empty() {
             // Boxed, to keep the future of the common path small.
             refused = Box::pin(self.send_again(refused)).await;
         }
     }
 
-    /// Sends commands whose scripts were refused, with the scripts in full. If the server has lost them, it is given all of them again.
+    /// Sends refused commands singly, with their scripts in full. If the server has lost the scripts, they are loaded again.
     async fn send_again(&self, refused: Vec<Queued>) -> Vec<Queued> {
-        if self.has_lost_scripts.swap(false, Ordering::Relaxed) {
-            let load = protocol::load(&self.connection);
-            return tokio::join!(load, self.send(refused, true)).1;
+        let sent = self.send(
+            refused,
+            Form {
+                in_full: true,
+                in_batches: false,
+            },
+        );
+        match self.has_lost_scripts.swap(false, Ordering::Relaxed) {
+            true => tokio::join!(protocol::load(&self.connection), sent).1,
+            false => sent.await,
         }
-        self.send(refused, true).await
     }
 
-    /// Sends commands in one go, with their scripts in full or by hash. Gives back what can be sent in another way, since the
-    /// server has refused a script.
-    async fn send(&self, mut commands: Vec<Queued>, in_full: bool) -> Vec<Queued> {
+    /// Sends one pipeline. Returns the commands that the server refused, and that can be sent in another form.
+    async fn send(&self, mut commands: Vec<Queued>, form: Form) -> Vec<Queued> {
         commands.retain(|queued| queued.command.action.is_release() || queued.reply.is_awaited());
         if commands.is_empty() {
             return commands;
@@ -44,15 +65,19 @@ impl Session {
             && !self.is_tracked(&only.command)
         {
             // The redis crate has less to do then.
-            let cmd = self.on_wire(&only.command, in_full);
+            let cmd = self.on_wire(&only.command, form.in_full);
             let answer = connection.send_packed_command(&cmd).await;
             drop(cmd);
-            if self.pass_on(only, answer, (asked, clock.now()), in_full) {
+            if self.deliver(only, answer, (asked, clock.now()), form) {
                 commands.clear();
             }
             return commands;
         }
-        let pipeline = self.pipeline(&commands, in_full);
+        let calls = match form.in_batches {
+            true => self.batching.arrange(&mut commands),
+            false => vec![1; commands.len()],
+        };
+        let pipeline = self.pipeline(&commands, &calls, form);
         let answers = connection.send_packed_commands(&pipeline, 0, pipeline.len());
         let mut answers = answers.await.map(Vec::into_iter);
         let times = (asked, clock.now());
@@ -60,26 +85,48 @@ impl Session {
             Ok(answers) => Ok(answers.next().unwrap_or(Value::Nil)),
             Err(error) => Err(error.clone()),
         };
-        commands.retain_mut(|queued| {
-            if self.is_tracked(&queued.command) {
-                // To the wish to be told.
+        let (mut commands, mut refused) = (commands.into_iter(), Vec::new());
+        for size in calls {
+            let call = &mut commands.as_mut_slice()[..size];
+            if self.is_tracked(&call[0].command) {
+                // The reply to `CLIENT CACHING`.
                 let _ = next();
             }
-            !self.pass_on(queued, next(), times, in_full)
-        });
-        commands
+            let is_delivered = match call {
+                [only] => self.deliver(only, next(), times, form),
+                batch => self.deliver_batch(batch, &next(), times),
+            };
+            refused.extend(commands.by_ref().take(size).filter(|_| !is_delivered));
+        }
+        refused
     }
 
-    /// Passes the reply on, unless the command can be sent in another way: it is that, then. The times are those at which it was
-    /// sent, and answered.
-    fn pass_on(
+    /// `calls` says how many of the commands each call has.
+    fn pipeline(&self, mut commands: &[Queued], calls: &[usize], form: Form) -> Pipeline {
+        let mut pipeline = Pipeline::with_capacity(calls.len());
+        for size in calls {
+            let call;
+            (call, commands) = commands.split_at(*size);
+            if self.is_tracked(&call[0].command) {
+                pipeline.add_command(protocol::track_next_read());
+            }
+            pipeline.add_command(match call {
+                [only] => self.on_wire(&only.command, form.in_full).into_owned(),
+                batch => batch::call(batch),
+            });
+        }
+        pipeline
+    }
+
+    /// Delivers the reply, unless the command can be sent in another form: then it is changed to that.
+    fn deliver(
         &self,
         queued: &mut Queued,
         answer: RedisResult<Value>,
-        (asked, answered): (Moment, Moment),
-        in_full: bool,
+        (asked, answered): Times,
+        form: Form,
     ) -> bool {
-        if let Some(otherwise) = self.otherwise(&queued.command, &answer, in_full) {
+        if let Some(otherwise) = self.otherwise(&queued.command, &answer, form.in_full) {
             queued.command = otherwise;
             return false;
         }
@@ -88,14 +135,44 @@ impl Session {
         true
     }
 
-    fn pipeline(&self, commands: &[Queued], in_full: bool) -> Pipeline {
-        let mut pipeline = Pipeline::with_capacity(commands.len());
-        for Queued { command, .. } in commands {
-            if self.is_tracked(command) {
-                pipeline.add_command(protocol::track_next_read());
-            }
-            pipeline.add_command(self.on_wire(command, in_full).into_owned());
+    /// Delivers the result of each lock, unless the server refused the batch. One key may be the cause, which the user may not
+    /// touch or which is migrating, so the commands are then sent singly.
+    fn deliver_batch(
+        &self,
+        batch: &mut [Queued],
+        answer: &RedisResult<Value>,
+        (asked, answered): Times,
+    ) -> bool {
+        if protocol::is_refused(answer) {
+            return false;
         }
-        pipeline
+        let Some(results) = self.batching.results(batch, answer) else {
+            self.give_up();
+            let cause = match answer {
+                Ok(_) => "an answer to another command than a batch".into(),
+                Err(error) => protocol::describe(error).into(),
+            };
+            let fault = Fault::Broken { cause };
+            for queued in batch {
+                queued.reply.answer(Err(fault.clone()), answered);
+            }
+            return true;
+        };
+        // All commands of a batch have one action and one TTL.
+        let yes = self.status.eligibility.weigh(
+            batch[0].command.action,
+            Ok(Answer::Yes),
+            self.status.age,
+            asked,
+        );
+        for (queued, has_token) in batch.iter_mut().zip(results) {
+            let reply = if has_token {
+                yes.clone()
+            } else {
+                Ok(Answer::No)
+            };
+            queued.reply.answer(reply, answered);
+        }
+        true
     }
 }

@@ -97,6 +97,7 @@ async fn greet(
         connection,
         endpoint: endpoint.clone(),
         capabilities,
+        batching: Default::default(),
         has_lost_scripts: AtomicBool::new(false),
         is_queue_denied: AtomicBool::new(false),
         troubles: Mutex::default(),

@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::Timeouts;
+use super::backlog::Backlog;
 use super::route::{Dialer, Discovery, Route};
 use super::server_info::ServerRecord;
 use super::session::{Queued, Session};
@@ -36,6 +37,7 @@ pub(super) struct Link {
     pub(super) owed: Notify,
     /// Nobody uses the master any more.
     pub(super) closed: CancellationToken,
+    pub(super) backlog: Backlog,
     line: Mutex<Line>,
     /// How long the present connection takes to answer at the most, as a rule, in microseconds. Each round asks for it: to look
     /// it up in the state, and to ask a `CancellationToken` whether a session is broken, costs 512 tasks 5 % of their locks.
@@ -58,11 +60,17 @@ struct Line {
     sender: Option<Waker>,
 }
 
-fn queue(mut line: MutexGuard<'_, Line>, command: &Arc<Command>, reply: ReplyTo) {
+fn queue(
+    backlog: &Backlog,
+    mut line: MutexGuard<'_, Line>,
+    command: &Arc<Command>,
+    reply: ReplyTo,
+) {
     line.queue.push(Queued {
         command: command.clone(),
         reply,
     });
+    backlog.set_queued(line.queue.len());
     let sender = line.sender.take();
     drop(line);
     if let Some(sender) = sender {
@@ -121,6 +129,7 @@ impl Link {
             caller,
             owed: Notify::new(),
             closed: CancellationToken::new(),
+            backlog: Backlog::default(),
             line: Mutex::new(Line {
                 state: State::Connecting,
                 queue: Vec::new(),
@@ -151,7 +160,10 @@ impl Link {
 
     /// How long answers take at the most, as a rule: no time without a connection that answers.
     pub(super) fn usual_limit(&self) -> Duration {
-        Duration::from_micros(self.usual_limit.load(Ordering::Relaxed))
+        match self.usual_limit.load(Ordering::Relaxed) {
+            0 => Duration::ZERO,
+            micros => Duration::from_micros(micros) + self.backlog.allowance(),
+        }
     }
 
     /// The connection that commands are sent on, if it is known to answer.
@@ -200,8 +212,8 @@ impl Link {
             State::Up(session) => session.refusal(command.action, now),
             State::Silent { .. } | State::Down { .. } => Some(line.state.fault()),
         };
-        match refusal {
-            None => queue(line, command, reply),
+        match refusal.or_else(|| self.backlog.refusal(command.action)) {
+            None => queue(&self.backlog, line, command, reply),
             Some(fault) => reply.refuse(fault),
         }
     }
@@ -210,8 +222,10 @@ impl Link {
     /// has ended by then.
     pub(super) fn send_blindly(&self, release: &Arc<Command>) {
         let line = lock(&self.line);
-        if !matches!(line.state, State::Down { .. }) {
-            queue(line, release, ReplyTo::nobody());
+        if !matches!(line.state, State::Down { .. })
+            && self.backlog.refusal(release.action).is_none()
+        {
+            queue(&self.backlog, line, release, ReplyTo::nobody());
         }
     }
 
@@ -232,6 +246,7 @@ impl Link {
             Some(before) => before.clone_from(sender),
             none => *none = Some(sender.clone()),
         }
+        self.backlog.set_queued(0);
         mem::take(&mut line.queue)
     }
 
@@ -296,6 +311,7 @@ impl Link {
                 fault: fault.clone(),
             });
             let queued = mem::take(&mut lock(&self.line).queue);
+            self.backlog.set_queued(0);
             for mut queued in queued {
                 queued.reply.refuse(fault.clone());
             }

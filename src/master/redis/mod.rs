@@ -15,11 +15,14 @@
 //! | `health.rs`, `probe.rs` | whether a lock could be acquired there |
 //! | `refusal.rs`, `notices.rs` | what a server's errors mean; what is logged about a master |
 //! | `sender.rs` | the task that sends what is queued |
+//! | `batch.rs`, `backlog.rs` | one script for many locks; how many commands are unanswered |
 //! | `session.rs`, `exchange.rs` | one connection; one pipeline of commands over it |
 //! | `comparing.rs` | the commands of new servers that do what scripts do on others |
 //! | `protocol.rs`, `script.rs` | commands, answers and scripts as they go over the wire |
 //! | `words.rs` | what servers say, made fit to be read |
 
+mod backlog;
+mod batch;
 mod capabilities;
 mod comparing;
 mod exchange;
@@ -125,6 +128,10 @@ impl Master for RedisMaster {
         self.link.takeover()
     }
 
+    fn backlog(&self) -> usize {
+        self.link.backlog.len()
+    }
+
     fn is_connecting(&self) -> bool {
         matches!(self.link.state(), State::Connecting)
     }
@@ -173,7 +180,9 @@ impl Master for RedisMaster {
 
     fn fell_silent(&self) {
         // Not one that is not connected: it has been asked nothing yet.
-        if let State::Up(session) = self.link.state() {
+        if let State::Up(session) = self.link.state()
+            && !self.link.backlog.is_moving(self.link.timeouts.command)
+        {
             session.silent.notify_one();
         }
     }

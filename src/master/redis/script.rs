@@ -33,6 +33,7 @@ scripts! {
     RELEASE_SHARED: "wake", "shared/release";
     RELEASE_PERMIT: "wake", "permit/offer", "permit/release";
     KEEP: "keep";
+    BATCH: "batch";
     JOIN: "join";
     JOIN_SEMAPHORE: "permit/offer", "permit/join";
     INSPECT: "inspect";

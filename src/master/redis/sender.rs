@@ -3,16 +3,16 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::mem;
 use std::sync::Arc;
 use std::task::Poll;
+use std::{iter, mem};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::task::unconstrained;
 
 use super::link::Link;
-use super::session::Session;
+use super::session::{Queued, Session};
 
 /// So many commands are sent in one go at the most, since their answers are read when the last of them is there. A server
 /// takes a third of a millisecond for these.
@@ -29,13 +29,12 @@ pub(super) async fn run(link: Arc<Link>, session: Arc<Session>) {
         {
             under_way.pop_front();
         }
-        let mut queued = link.take_queued(&session, context.waker());
-        while !queued.is_empty() {
-            let some = match queued.len() {
-                0..=AT_ONCE => mem::take(&mut queued),
-                _ => queued.drain(..AT_ONCE).collect(),
-            };
-            let mut exchange = session.exchange(some).boxed();
+        for block in blocks(link.take_queued(&session, context.waker())) {
+            let (in_flight, session) = (link.backlog.send(block.len()), &session);
+            let mut exchange = Box::pin(async move {
+                session.exchange(block).await;
+                in_flight.record_answer();
+            });
             // Polled once, the commands are on the connection.
             if exchange.poll_unpin(context).is_pending() {
                 under_way.push_back(exchange);
@@ -45,4 +44,14 @@ pub(super) async fn run(link: Arc<Link>, session: Arc<Session>) {
     });
     // Tokio could otherwise have a command come back later, and later commands overtake it.
     unconstrained(sending).await;
+}
+
+/// Splits the queue into pipelines.
+fn blocks(queue: Vec<Queued>) -> impl Iterator<Item = Vec<Queued>> {
+    let mut queue = VecDeque::from(queue);
+    iter::from_fn(move || match queue.len() {
+        0 => None,
+        1..=AT_ONCE => Some(mem::take(&mut queue).into()),
+        _ => Some(queue.drain(..AT_ONCE).collect()),
+    })
 }

@@ -9,6 +9,7 @@ use ::redis::{Cmd, RedisResult, Value, cmd};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::batch::Batching;
 use super::capabilities::Capabilities;
 use super::route::{Connection, Endpoint};
 use super::server_info::{ServerRecord, ServerStatus};
@@ -43,6 +44,7 @@ pub(super) struct Session {
     pub(super) connection: Connection,
     pub(super) endpoint: Endpoint,
     pub(super) capabilities: Capabilities,
+    pub(super) batching: Batching,
     /// The server has lost the scripts that are called by hash.
     pub(super) has_lost_scripts: AtomicBool,
     /// The ACL has refused a command inside a queue script, which the handshake can't foresee.

@@ -1,0 +1,149 @@
+//! How many commands one master has yet to answer. That bounds its queue, and tells a busy master from a silent one.
+
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::master::{Action, Fault};
+use crate::runtime::mutex::lock;
+
+/// With more unanswered commands than this, a master that is late may just be busy.
+const BUSY: usize = 64;
+
+/// What a round allows for each command ahead of its own: several times what one takes on a loaded machine.
+const PER_COMMAND: Duration = Duration::from_micros(100);
+const LONGEST_ALLOWANCE: Duration = Duration::from_secs(2);
+
+/// A master that is this far behind is sent only what holders need: extensions, reclaims and releases.
+const MOST_FOR_REQUESTS: usize = 1 << 15;
+
+/// A master that is this far behind is sent nothing. Its releases are repeated later.
+const MOST: usize = 1 << 18;
+
+#[derive(Default)]
+pub(super) struct Backlog {
+    queued: AtomicUsize,
+    in_flight: AtomicUsize,
+    /// How long the last pipeline took, in microseconds.
+    latency: AtomicU64,
+    answered: Mutex<Option<Instant>>,
+}
+
+impl Backlog {
+    pub(super) fn len(&self) -> usize {
+        self.queued.load(Relaxed) + self.in_flight.load(Relaxed)
+    }
+
+    pub(super) fn set_queued(&self, commands: usize) {
+        self.queued.store(commands, Relaxed);
+    }
+
+    /// Counts the commands of a pipeline until the result is dropped.
+    pub(super) fn send(&self, commands: usize) -> InFlight<'_> {
+        self.in_flight.fetch_add(commands, Relaxed);
+        let sent = (self.len() > BUSY).then(Instant::now);
+        InFlight {
+            backlog: self,
+            commands,
+            sent,
+        }
+    }
+
+    /// How much longer than usual a reply may take.
+    pub(super) fn allowance(&self) -> Duration {
+        match self.len() {
+            ..=BUSY => Duration::ZERO,
+            commands => {
+                let measured = Duration::from_micros(self.latency.load(Relaxed));
+                (PER_COMMAND * commands as u32 + 2 * measured).min(LONGEST_ALLOWANCE)
+            }
+        }
+    }
+
+    /// Whether the master is busy, and has answered within this time.
+    pub(super) fn is_moving(&self, within: Duration) -> bool {
+        lock(&self.answered).is_some_and(|answered| answered.elapsed() < within)
+    }
+
+    /// Why there is no room for this command, if there is none.
+    pub(super) fn refusal(&self, action: Action) -> Option<Fault> {
+        let is_of_holder =
+            action.is_release() || matches!(action, Action::Extend { .. } | Action::Restore(_));
+        let most = if is_of_holder {
+            MOST
+        } else {
+            MOST_FOR_REQUESTS
+        };
+        let commands = self.len();
+        (commands >= most).then_some(Fault::Overloaded { commands })
+    }
+}
+
+/// A pipeline that was written and is not answered yet.
+pub(super) struct InFlight<'a> {
+    backlog: &'a Backlog,
+    commands: usize,
+    /// When, if the master was busy.
+    sent: Option<Instant>,
+}
+
+impl InFlight<'_> {
+    pub(super) fn record_answer(&self) {
+        let latency = self.sent.map_or(Duration::ZERO, |sent| {
+            *lock(&self.backlog.answered) = Some(Instant::now());
+            sent.elapsed()
+        });
+        self.backlog
+            .latency
+            .store(latency.as_micros() as u64, Relaxed);
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.backlog.in_flight.fetch_sub(self.commands, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::core::Ttl;
+
+    const TIMEOUT: Duration = Duration::from_millis(50);
+
+    #[test]
+    fn requests_are_refused_before_extensions_and_releases() {
+        let (backlog, ttl) = (Backlog::default(), Ttl::MAX);
+        let actions = [
+            Action::Take(ttl),
+            Action::Extend { ttl, taken: ttl },
+            Action::Release,
+        ];
+        let refused = || actions.map(|action| backlog.refusal(action).is_some());
+        backlog.set_queued(MOST_FOR_REQUESTS);
+        assert_eq!(refused(), [true, false, false]);
+        let in_flight = backlog.send(MOST);
+        backlog.set_queued(0);
+        assert_eq!(refused(), [true; 3]);
+        drop(in_flight);
+        assert_eq!(refused(), [false; 3]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_master_gets_more_time_and_is_silent_only_when_replies_stop() {
+        let backlog = Backlog::default();
+        let (first, second) = (backlog.send(100), backlog.send(100));
+        sleep(4 * TIMEOUT).await;
+        first.record_answer();
+        assert!(backlog.is_moving(TIMEOUT) && backlog.allowance() > 4 * TIMEOUT);
+        sleep(TIMEOUT).await;
+        assert!(!backlog.is_moving(TIMEOUT));
+        drop((first, second));
+        assert_eq!(backlog.allowance(), Duration::ZERO);
+    }
+}

@@ -1,0 +1,229 @@
+//! Batches: the releases, extensions or checks of many locks as one script call (`batch.lua`). A batch is what has queued up
+//! anyway; nothing waits for one to fill.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use ::redis::{Cmd, RedisResult, Value};
+
+use super::script::BATCH;
+use super::session::Queued;
+use crate::core::{Ttl, fold};
+use crate::master::{Action, Command};
+
+/// Fewer commands are cheaper one by one, because a batch carries its script.
+const SMALLEST: usize = 3;
+
+/// What a command does, in the order in which commands for different keys are sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Class {
+    /// A reclaim stays a plain `SET NX`, because a refused batch is sent again and a `SET` must not be (S7).
+    Restore,
+    Extend(Ttl),
+    Release,
+    Check,
+    /// Acquisitions, and whatever concerns shares or queues.
+    Other,
+}
+
+impl Class {
+    fn of(command: &Command) -> Self {
+        match command.action {
+            _ if command.token.is_shared() => Class::Other,
+            Action::Restore(_) => Class::Restore,
+            Action::Extend { ttl, .. } => Class::Extend(ttl),
+            Action::Release => Class::Release,
+            Action::Check => Class::Check,
+            _ => Class::Other,
+        }
+    }
+}
+
+/// Which batches one connection uses: all, until the server says that one does not pay.
+#[derive(Default)]
+pub(super) struct Batching {
+    single_extensions: AtomicBool,
+    single_others: AtomicBool,
+}
+
+impl Batching {
+    fn is_single(&self, class: Class) -> Option<&AtomicBool> {
+        match class {
+            Class::Extend(_) => Some(&self.single_extensions),
+            Class::Release | Class::Check => Some(&self.single_others),
+            Class::Restore | Class::Other => None,
+        }
+    }
+
+    fn allows(&self, class: Class) -> bool {
+        self.is_single(class)
+            .is_some_and(|is_single| !is_single.load(Ordering::Relaxed))
+    }
+
+    /// Puts the commands of each batch side by side. Returns how many commands each call has: 1 for a single command.
+    ///
+    /// A holder's command may overtake commands for other keys, but none for its own (S7). Other commands overtake nothing. So
+    /// `release a, take a, release b, take b` becomes `release [a, b], take a, take b`.
+    pub(super) fn arrange(&self, commands: &mut Vec<Queued>) -> Vec<usize> {
+        let classes = commands.iter().map(|queued| Class::of(&queued.command));
+        if classes.filter(|class| self.allows(*class)).count() < SMALLEST {
+            return vec![1; commands.len()];
+        }
+        let mut ranked: Vec<_> = ranks(commands)
+            .into_iter()
+            .zip(commands.drain(..))
+            .collect();
+        ranked.sort_by_key(|(rank, _)| *rank);
+        let mut calls = Vec::new();
+        for same in ranked.chunk_by(|(first, _), (second, _)| first == second) {
+            let ((_, class), _) = same[0];
+            match same.len() >= SMALLEST && self.allows(class) {
+                true => calls.push(same.len()),
+                false => calls.extend(same.iter().map(|_| 1)),
+            }
+        }
+        commands.extend(ranked.into_iter().map(|(_, queued)| queued));
+        calls
+    }
+
+    /// For each lock of a batch, whether it had the token. `None` if this is no reply of the script.
+    pub(super) fn results<'a>(
+        &self,
+        batch: &[Queued],
+        answer: &'a RedisResult<Value>,
+    ) -> Option<impl Iterator<Item = bool> + use<'a>> {
+        let Ok(Value::BulkString(text)) = answer else {
+            return None;
+        };
+        let results = text.strip_suffix(b"!").unwrap_or(text);
+        if results.len() < text.len() {
+            self.is_single(Class::of(&batch[0].command))?
+                .store(true, Ordering::Relaxed);
+        }
+        let is_valid = results.len() == batch.len()
+            && results.iter().all(|result| matches!(result, b'0' | b'1'));
+        is_valid.then(|| results.iter().map(|result| *result == b'1'))
+    }
+}
+
+/// What the commands are sorted by. Each is in a later stage than the previous command for its key.
+fn ranks(commands: &[Queued]) -> Vec<(usize, Class)> {
+    // Keys with the same hash only keep their order needlessly.
+    let keys: Vec<u64> = commands
+        .iter()
+        .map(|queued| fold(&queued.command.key))
+        .collect();
+    let mut ranks: Vec<(usize, Class)> = Vec::with_capacity(commands.len());
+    let mut last_stage = 0;
+    for (index, queued) in commands.iter().enumerate() {
+        let previous = keys[..index].iter().rposition(|key| *key == keys[index]);
+        let stage = previous.map_or(0, |previous| ranks[previous].0 + 1);
+        last_stage = last_stage.max(stage);
+        ranks.push(match Class::of(&queued.command) {
+            Class::Other => (last_stage, Class::Other),
+            class => (stage, class),
+        });
+    }
+    ranks
+}
+
+/// The call for one batch. It has the script in full, so that a flushed script cache can't reorder it.
+pub(super) fn call(batch: &[Queued]) -> Cmd {
+    let first = &batch[0].command;
+    let bytes =
+        BATCH.text.len() + batch.len() * (first.key.len() + first.token.as_str().len() + 16);
+    let mut call = Cmd::with_capacity(4 + 2 * batch.len(), bytes);
+    call.arg("EVAL").arg(&BATCH.text).arg(batch.len());
+    for queued in batch {
+        call.arg(&*queued.command.key_on_server());
+    }
+    for queued in batch {
+        call.arg(queued.command.token.as_str());
+    }
+    match Class::of(first) {
+        Class::Extend(ttl) => call.arg(ttl.as_millis()),
+        Class::Release => call.arg("release"),
+        _ => call.arg("check"),
+    };
+    call
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::master::ReplyTo;
+    use crate::master::token::Token;
+
+    const TAKE: usize = 0;
+    const RELEASE: usize = 1;
+    const RESTORE: usize = 2;
+    const EXTEND: usize = 3;
+
+    /// For each call, which of these actions and keys it has.
+    fn arranged(given: &[(usize, u8)]) -> Vec<Vec<usize>> {
+        let [taken, longer] = [1, 2].map(|seconds| Ttl::new(Duration::from_secs(seconds)).unwrap());
+        let extend = |ttl| Action::Extend { ttl, taken };
+        let actions = [
+            Action::Take(taken),
+            Action::Release,
+            Action::Restore(taken),
+            extend(taken),
+            extend(longer),
+            Action::Check,
+        ];
+        let command = |(action, key): &(usize, u8)| {
+            Command::new(actions[*action], [*key].into(), Token::none(false))
+        };
+        let commands: Vec<_> = given.iter().map(command).collect();
+        let mut queue = commands
+            .iter()
+            .cloned()
+            .map(|command| Queued {
+                command,
+                reply: ReplyTo::nobody(),
+            })
+            .collect();
+        let calls = Batching::default().arrange(&mut queue);
+        let index = |queued: &Queued| {
+            commands
+                .iter()
+                .position(|command| Arc::ptr_eq(command, &queued.command))
+                .unwrap()
+        };
+        let mut order = queue.iter().map(index);
+        calls
+            .into_iter()
+            .map(|size| order.by_ref().take(size).collect())
+            .collect()
+    }
+
+    #[test]
+    fn hand_overs_and_reclaims_are_batched() {
+        let pairs =
+            |first, second| arranged(&[0, 1, 2].map(|key| [(first, key), (second, key)]).concat());
+        assert_eq!(pairs(RELEASE, TAKE), [&[0, 2, 4][..], &[1], &[3], &[5]]);
+        assert_eq!(pairs(RESTORE, EXTEND), [&[0][..], &[2], &[4], &[1, 3, 5]]);
+    }
+
+    proptest! {
+        #[test]
+        fn s07_commands_for_one_key_keep_their_order(given in prop::collection::vec((0..6_usize, 0..12_u8), 0..65)) {
+            let calls = arranged(&given);
+            let order = calls.concat();
+            prop_assert_eq!(order.len(), given.len());
+            for (place, first) in order.iter().enumerate() {
+                for overtaken in order[place..].iter().filter(|later| *later < first) {
+                    prop_assert_ne!(given[*first].1, given[*overtaken].1);
+                    prop_assert_ne!(given[*first].0, TAKE);
+                }
+            }
+            for call in calls {
+                prop_assert!(call.iter().all(|index| given[*index].0 == given[call[0]].0));
+            }
+        }
+    }
+}
