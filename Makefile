@@ -69,7 +69,7 @@ features: ## Compile with each feature alone, and check the oldest Rust
 	scripts/check-features
 	scripts/check-msrv
 
-bench: ## Compare with the floor and other libraries (20 minutes); OUT=dir for files of figures
+bench: ## Compare with the baseline and other libraries (20 minutes); OUT=dir for files of figures
 	@scripts/need redis-server cc
 	cargo bench -p redquorum-benches --bench compare -- $(if $(OUT),--out $(abspath $(OUT)))
 	cargo bench -p redquorum-benches --bench contention -- $(if $(OUT),--out $(abspath $(OUT)))
@@ -86,7 +86,6 @@ bench-life: ## Measure waiting, keeping and losing on local masters (8 minutes)
 	cargo bench -p redquorum-benches --bench contention
 	REDQUORUM_RACES=100000 cargo test --release --test redis -- \
 		leases:: deleted:: --include-ignored --nocapture --test-threads=1
-	cargo test --release --test many_leases -- --include-ignored --nocapture
 
 ci: ## Do what CI does
 	.ci/run

@@ -1,4 +1,4 @@
-//! redquorum beside the floor (the redis crate alone) and beside other libraries: a package of its
+//! redquorum beside the baseline (the redis crate alone) and beside other libraries: a package of its
 //! own, so that neither its users nor `cargo test` compile these. `make bench` runs all of it.
 //!
 //! | program | what it measures |
@@ -12,9 +12,9 @@
 //! The first three measure *subjects* (`subject.rs`) in *turns* (`turns.rs`). A turn gives
 //! *readings*, and those of all turns come to *figures* (`figure.rs`).
 
+mod baseline;
 pub mod clock;
 mod figure;
-mod floor;
 pub mod process;
 pub mod program;
 mod subject;

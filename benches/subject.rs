@@ -11,7 +11,7 @@ use redquorum::{MemoryMaster, Redlock, Wait};
 use rslock::LockManager;
 use serde::{Deserialize, Serialize};
 
-use crate::floor::Floor;
+use crate::baseline::Baseline;
 use crate::support::{self, masters::unique};
 
 /// Longer than a turn in which locks are taken, so that none expires.
@@ -21,7 +21,8 @@ pub const TTL: Duration = Duration::from_secs(10);
 #[serde(rename_all = "kebab-case")]
 pub enum Subject {
     /// The same commands by the redis crate alone.
-    Floor,
+    #[value(alias = "floor")]
+    Baseline,
     Redquorum,
     /// redquorum with a fencing token.
     Fenced,
@@ -51,7 +52,7 @@ pub struct Client {
 
 #[derive(Clone)]
 enum Library {
-    Floor(Floor),
+    Baseline(Baseline),
     Redquorum(Redlock),
     Fenced(Redlock),
     Shared(Redlock),
@@ -80,7 +81,7 @@ impl Subject {
             builder.master_timeout(timeout).build().expect("masters")
         };
         let library = match self {
-            Subject::Floor => Library::Floor(Floor::connect(urls, limit).await),
+            Subject::Baseline => Library::Baseline(Baseline::connect(urls, limit).await),
             Subject::Redquorum => Library::Redquorum(redlock()),
             Subject::Fenced => Library::Fenced(redlock()),
             Subject::Shared => Library::Shared(redlock()),
@@ -128,7 +129,7 @@ impl Client {
         section: impl Future<Output = ()>,
     ) -> Result<(), String> {
         match &self.library {
-            Library::Floor(floor) => floor.hold(resource, ttl, section).await?,
+            Library::Baseline(baseline) => baseline.hold(resource, ttl, section).await?,
             Library::Redquorum(redlock) => {
                 let lock = redlock.lock(resource).ttl(ttl).await.map_err(text)?;
                 section.await;

@@ -14,6 +14,7 @@ use crate::master::token::ProcessName;
 use crate::master::{Caller, Listener, Master, Opener, permits};
 use crate::runtime::background;
 use crate::runtime::clock::Clock;
+use crate::runtime::gate::Gate;
 use crate::runtime::mutex::lock;
 use crate::settings::Settings;
 
@@ -66,6 +67,7 @@ struct Process {
     id: u32,
     waiters: Arc<dyn Waiters>,
     unsettled: Arc<watch::Sender<()>>,
+    upkeep: Arc<watch::Sender<()>>,
     /// Taking and releasing are fastest over connections in the caller's runtime.
     runtimes: Vec<Arc<Masters>>,
 }
@@ -84,6 +86,10 @@ pub(crate) struct Masters {
     pub(crate) name: ProcessName,
     /// Each release of this process that goes on in the background has a receiver.
     unsettled: Arc<watch::Sender<()>>,
+    /// So has each round in which the library's thread extends, reclaims or checks a held lock.
+    upkeep: Arc<watch::Sender<()>>,
+    /// Where new requests wait under overload.
+    pub(crate) gate: Arc<Gate>,
     process: u32,
 }
 
@@ -173,6 +179,8 @@ impl Coordinator {
             waiters: process.waiters.clone(),
             name,
             unsettled: process.unsettled.clone(),
+            upkeep: process.upkeep.clone(),
+            gate: Arc::default(),
             process: process.id,
         }
     }
@@ -210,6 +218,7 @@ impl Process {
             id: process::id(),
             waiters: (subscribers.waiters)(),
             unsettled: Arc::new(watch::Sender::new(())),
+            upkeep: Arc::new(watch::Sender::new(())),
             runtimes: Vec::new(),
         }
     }
@@ -254,6 +263,16 @@ impl Masters {
     pub(crate) fn time_limit(&self) -> Duration {
         let limits = self.all.iter().map(|master| master.usual_limit());
         limits.fold(self.settings.master_timeout, Duration::max)
+    }
+
+    /// To be kept during a background round for a held lock.
+    pub(crate) fn begin_upkeep(&self) -> watch::Receiver<()> {
+        self.upkeep.subscribe()
+    }
+
+    /// How many such rounds are under way in this process.
+    pub(crate) fn upkeep(&self) -> usize {
+        self.upkeep.receiver_count()
     }
 
     /// To be kept for as long as a release goes on in the background.

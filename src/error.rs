@@ -82,6 +82,18 @@ pub enum LockError {
         /// What the last attempt came to.
         last: Box<LockError>,
     },
+    /// The masters, or the thread that extends locks, are too far behind for a new request; nothing was sent. Up to 65 536 requests of
+    /// a runtime wait for room, each within its wait or for a second if that is longer. Held locks come first.
+    #[error(
+        "overloaded: no room for the request after {waited:?}, {waiting} requests are queued; ask for fewer locks at a time, or hold fewer"
+    )]
+    #[non_exhaustive]
+    Overloaded {
+        /// How many requests were queued.
+        waiting: usize,
+        /// How long this one waited.
+        waited: Duration,
+    },
     /// No attempt could serve the request; nothing was sent.
     #[error(transparent)]
     Invalid(#[from] InvalidRequest),
@@ -109,6 +121,7 @@ impl LockError {
             Some(Self::Taken { .. }) => "taken",
             Some(Self::NoQuorum { .. }) => "no_quorum",
             Some(Self::ValidityUsedUp { .. }) => "too_late",
+            Some(Self::Overloaded { .. }) => "overloaded",
             Some(_) => "invalid",
         }
     }
@@ -129,7 +142,7 @@ impl LockError {
             | LockError::NoQuorum { report, .. }
             | LockError::ValidityUsedUp { report, .. } => Some(report),
             LockError::WaitedTooLong { last, .. } => last.report(),
-            LockError::Invalid(_) | LockError::NoRuntime => None,
+            LockError::Overloaded { .. } | LockError::Invalid(_) | LockError::NoRuntime => None,
         }
     }
 }

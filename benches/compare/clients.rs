@@ -6,9 +6,9 @@ use std::time::Duration;
 use redquorum::Wait;
 use redquorum_benches::{Client, Masters, Subject};
 
-/// The others are compared with the floor.
+/// The others are compared with the baseline.
 pub const ALL: [Subject; 4] = [
-    Subject::Floor,
+    Subject::Baseline,
     Subject::Redquorum,
     Subject::Rslock,
     Subject::DistributedLockRedis,

@@ -11,7 +11,7 @@ use crate::clients::{ALL, USUAL, connect};
 use crate::sample::Sample;
 
 /// None to three of the masters fail. With three, no quorum is left: how soon does a subject say so?
-/// The floor awaits the release by all masters, and fails as soon as one of them does.
+/// The baseline awaits the release by all masters, and fails as soon as one of them does.
 pub async fn measure(fail: fn(&mut Server), options: &Options) -> Vec<Figure> {
     let (mut fleets, mut clients) = (Vec::new(), Vec::new());
     for failing in 0..=3 {

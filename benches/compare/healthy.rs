@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redquorum_benches::Subject::{self, Floor, Redquorum};
+use redquorum_benches::Subject::{self, Baseline, Redquorum};
 use redquorum_benches::support::fleet::Fleet;
 use redquorum_benches::support::proxy::Flow;
 use redquorum_benches::{Figure, Masters, Options, Reading, take_turns};
@@ -33,7 +33,7 @@ pub async fn masters(options: &Options) -> Vec<Figure> {
     for masters in [1, 3, 5, 7, 9] {
         let fleet = Fleet::start(masters).await;
         let readings = |sample: &Sample| vec![sample.median(format!("{masters} masters"))];
-        let subjects = [Floor, Redquorum];
+        let subjects = [Baseline, Redquorum];
         figures.extend(measure(&subjects, &fleet.urls(), 1, options, readings).await);
     }
     figures

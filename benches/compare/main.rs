@@ -1,4 +1,4 @@
-//! Acquire and release on real masters: redquorum beside the floor (the redis crate alone) and
+//! Acquire and release on real masters: redquorum beside the baseline (the redis crate alone) and
 //! beside other libraries. Nobody else wants the locks.
 //!
 //! `make bench`. Single rows, quickly:

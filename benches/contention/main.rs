@@ -19,7 +19,7 @@ use std::process::ExitCode;
 use redquorum_benches::Subject;
 use redquorum_benches::program::{self, Row};
 
-/// There is no floor for waiting: redquorum is compared with rslock.
+/// There is no baseline for waiting: redquorum is compared with rslock.
 const SUBJECTS: [Subject; 2] = [Subject::Rslock, Subject::Redquorum];
 
 /// What is done with the lock is a *section*. What is done without it is a *pause*.

@@ -3,16 +3,16 @@
 use clap::Parser;
 use redquorum_benches::Bar::Ratio;
 use redquorum_benches::Counts::{Less, More};
-use redquorum_benches::Subject::{Floor, Redquorum};
+use redquorum_benches::Subject::{Baseline, Redquorum};
 use redquorum_benches::{Counts, Figure, Options, Reading, take_turns};
 
-/// Of redquorum, which gives these in its turns, while the floor gives 2.
+/// Of redquorum, which gives these in its turns, while the baseline gives 2.
 async fn figure(counts: Counts, given: [Option<f64>; 5]) -> Figure {
     let options = Options::parse_from(["", "--turns", "5", "--seconds", "0"]);
     let mut given = given.into_iter();
-    let figures = take_turns(&[Floor, Redquorum], &options, async |subject| {
+    let figures = take_turns(&[Baseline, Redquorum], &options, async |subject| {
         let value = match subject {
-            Floor => Some(2.0),
+            Baseline => Some(2.0),
             _ => given.next().flatten(),
         };
         let value = value.ok_or_else(|| "nothing".to_owned());

@@ -42,6 +42,7 @@ const LONGEST_KEY: usize = 8 * 1024;
 /// | `NoQuorum` | so many masters have no vote that no quorum is left, and there is no waiting or no attempt left; or they came up too lately to vote within the wait |
 /// | `ValidityUsedUp` | the masters took so long that nothing is left of the TTL, and there is no waiting or no attempt left |
 /// | `WaitedTooLong` | the wait is over; its [cause](LockError::cause) is what the last attempt came to |
+/// | `Overloaded` | the process asks for more than the masters can serve; nothing was sent |
 /// | `Invalid` | the request can't be served by any attempt; nothing was sent |
 /// | `NoRuntime` | it was polled outside of a tokio runtime; nothing was sent |
 ///

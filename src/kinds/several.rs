@@ -20,7 +20,7 @@ use crate::error::LockError;
 use crate::lease::LeaseState;
 use crate::runtime::random;
 use crate::waiting::limits::WaitLimits;
-use crate::waiting::{self, Contender};
+use crate::waiting::{self, Contender, admission};
 
 /// How many rounds run at a time. More would hold up other locks on the same connections.
 pub(crate) const BATCH: usize = 256;
@@ -71,6 +71,11 @@ struct Progress<'a> {
 
 impl Progress<'_> {
     async fn run(&mut self, limits: &mut WaitLimits) -> Result<(), Refused> {
+        let masters = self.locks[0].masters();
+        if !admission::is_open(masters) {
+            let admitted = admission::enter(masters, limits.left()).await;
+            admitted.map_err(|error| (0, error.into()))?;
+        }
         let mut gives_way = !limits.is_single_attempt() && !limits.counts_attempts();
         loop {
             self.collect(gives_way, limits).await?;

@@ -9,6 +9,9 @@ use crate::core::{Moment, Renewal, Terms};
 use crate::error::ExtendError;
 use crate::runtime::random;
 
+/// The extensions of many locks that are due within this time are sent together, which makes them a batch.
+const GRID: Duration = Duration::from_millis(50);
+
 pub(super) struct AutoExtend {
     terms: Terms,
     renewal: Renewal,
@@ -16,6 +19,8 @@ pub(super) struct AutoExtend {
     until: Moment,
     /// When an extension that was undecided is tried again.
     retry: Option<Moment>,
+    /// Extensions are brought forward to a multiple of [`GRID`].
+    is_aligned: bool,
 }
 
 impl AutoExtend {
@@ -25,7 +30,13 @@ impl AutoExtend {
             renewal: Renewal::new(terms),
             until,
             retry: None,
+            is_aligned: false,
         }
+    }
+
+    /// Has the lock extended together with others, unless that would make its extensions much more frequent.
+    pub(super) fn align(&mut self) {
+        self.is_aligned = self.renewal.period() >= 10 * GRID;
     }
 
     /// How long until the next extension is due. `None` if none may follow: what is left of the lease
@@ -36,7 +47,11 @@ impl AutoExtend {
         if allowed.is_zero() {
             return None;
         }
-        let pause = self.renewal.pause(lease.remaining());
+        let mut pause = self.renewal.pause(lease.lease().validity(now));
+        if self.is_aligned {
+            let past_grid = now.after(pause).since(Moment::default()).as_nanos() % GRID.as_nanos();
+            pause = pause.saturating_sub(Duration::from_nanos(past_grid as u64));
+        }
         let retry = self.retry.map_or(Duration::ZERO, |retry| retry.since(now));
         Some(pause.max(retry).min(allowed))
     }
@@ -51,6 +66,7 @@ impl AutoExtend {
     }
 
     pub(super) async fn extend(&mut self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) {
+        let _upkeep = masters.begin_upkeep();
         self.retry = None;
         let extended = lease
             .extend(masters, self.terms, lease.patience(masters))

@@ -20,6 +20,9 @@ const SHORT: Duration = Duration::from_millis(10);
 /// the deadline looks at the clock this often.
 const LONGEST_REST: Duration = Duration::from_secs(1);
 
+/// With this many locks to look after, it pays to extend them in batches.
+const MANY: usize = 64;
+
 #[expect(
     clippy::manual_async_fn,
     reason = "an `async fn` has room for its arguments twice, in each lease"
@@ -36,6 +39,12 @@ pub(super) fn run(
         let masters = lease.claim.lasting_masters();
         let all = MasterSet::first(masters.all.len());
         let watch = masters.watches().begin(lease.claim.key(), all);
+        if let Some(auto_extend) = auto_extend
+            .as_mut()
+            .filter(|_| masters.watches().len() >= MANY)
+        {
+            auto_extend.align();
+        }
         let is_shared = lease.claim.token().is_shared();
         while lease.until_told().is_ok() {
             if let Some(auto_extend) = auto_extend.as_mut().filter(|auto| auto.is_due(&lease)) {
@@ -91,6 +100,7 @@ async fn rest(lease: &LeaseState, auto_extend: Option<&AutoExtend>, longest: Dur
 /// Asks the masters that may have lost the key, and all if one has: if so many have lost it that a quorum
 /// can't have it, the lease is over (S11).
 async fn check(lease: &LeaseState, masters: &Arc<Masters>, suspects: MasterSet) {
+    let _upkeep = masters.begin_upkeep();
     let replies = ask(lease, masters, suspects.intersection(masters.telling())).await;
     if replies.refused().is_empty() {
         return;

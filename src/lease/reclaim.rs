@@ -60,15 +60,17 @@ impl LeaseState {
         takeover.is_some_and(|takeover| self.grant(master).counts_in_quarantine(takeover, arrived))
     }
 
-    pub(super) fn may_reclaim(&self, masters: &Masters, master: usize) -> bool {
+    pub(super) fn may_reclaim(&self, masters: &Masters, master: usize, now: Moment) -> bool {
         let takeover = masters.all[master].takeover();
-        takeover.is_some_and(|takeover| self.grant(master).allows_reclaim(takeover, self.now()))
+        takeover.is_some_and(|takeover| self.grant(master).allows_reclaim(takeover, now))
     }
 
     /// The masters that restarted or failed over since their grant, as these connections see them.
     pub(super) fn reclaimable(&self, masters: &Masters) -> MasterSet {
-        let mut set = MasterSet::EMPTY;
-        for master in (0..masters.all.len()).filter(|master| self.may_reclaim(masters, *master)) {
+        let (mut set, now) = (MasterSet::EMPTY, self.now());
+        for master in
+            (0..masters.all.len()).filter(|master| self.may_reclaim(masters, *master, now))
+        {
             set.insert(master);
         }
         set
@@ -88,6 +90,7 @@ impl LeaseState {
             // The lease ends within a millisecond or so.
             return;
         };
+        let _upkeep = masters.begin_upkeep();
         let limit = self.patience(masters);
         if let Err(error) = self
             .extend_keys(masters, terms, limit, Deadline::Keep)

@@ -54,6 +54,11 @@ impl Watches {
         watch
     }
 
+    /// How many keys are watched.
+    pub(super) fn len(&self) -> usize {
+        lock(&self.keys).len()
+    }
+
     /// This master says that the key has changed.
     pub(crate) fn changed(&self, master: usize, key: &[u8]) {
         for suspects in lock(&self.keys).get(key).into_iter().flatten() {

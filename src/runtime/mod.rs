@@ -2,6 +2,7 @@
 
 pub(crate) mod background;
 pub(crate) mod clock;
+pub(crate) mod gate;
 pub(crate) mod mutex;
 pub(crate) mod random;
 #[cfg(feature = "testing")]

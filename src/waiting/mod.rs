@@ -4,12 +4,14 @@
 //!
 //! | file | what it has |
 //! |---|---|
+//! | `admission.rs` | new requests wait while the masters are behind |
 //! | `local_queue.rs` | the tasks of this process that want a lock, and the notifications that wake them |
 //! | `place.rs` | one task's place among them, and who is next when it releases the lock |
 //! | `waiter.rs` | the first task's dealings with the queue of processes, which is on one master |
 //! | `throttle.rs` | a bound on the commands that waiters have in flight |
 //! | `limits.rs` | how long and how often a request may try |
 
+pub(crate) mod admission;
 pub(crate) mod limits;
 mod local_queue;
 mod place;
@@ -76,6 +78,9 @@ pub(crate) async fn acquire<C: Contender>(
     limits: &mut WaitLimits,
 ) -> Result<C::Won, LockError> {
     let (masters, key) = (contender.masters(), contender.key());
+    if !admission::is_open(masters) {
+        Box::pin(admission::enter(masters, limits.left())).await?;
+    }
     let (mut place, is_first) = match contender.access() {
         _ if limits.is_single_attempt() => (None, true),
         Access::Exclusive => {

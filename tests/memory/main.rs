@@ -12,6 +12,7 @@ mod input;
 mod jobs;
 mod keeping;
 mod losing;
+mod overload;
 mod owners;
 mod permits;
 mod quarantine;

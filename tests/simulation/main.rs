@@ -30,7 +30,9 @@ use campaign::Campaign;
 use setting::Planted;
 
 /// What the suite must come by: a run in which nothing goes wrong proves little.
-const WANTED: [&str; 40] = [
+const WANTED: [&str; 42] = [
+    "a batch was sent",
+    "all masters restarted at once",
     "a client crashed",
     "a connection broke under a command",
     "a future was dropped",

@@ -127,6 +127,12 @@ impl Nemesis {
             return;
         }
         match kind {
+            Kind::Kill if self.dice.chance(10) => {
+                for master in self.masters.clone().iter().filter(|master| master.is_up()) {
+                    self.kill(master, Next::Restarted, now);
+                }
+                self.world.saw("all masters restarted at once");
+            }
             Kind::Kill => self.kill(&master, Next::Restarted, now),
             Kind::Replace => self.kill(&master, Next::Another, now),
             Kind::Promote => self.kill(&master, Next::Promoted, now),

@@ -149,6 +149,19 @@ impl World {
     fn observe(&self, master: usize, client: i64, words: &[Vec<u8>], reply: &Reply) -> Kind {
         let words: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
         match &*words {
+            [b"EVAL", script, _, locks @ .., action] if script.starts_with(b"local action") => {
+                self.saw("a batch was sent");
+                let (keys, tokens) = locks.split_at(locks.len() / 2);
+                for (key, token) in keys.iter().zip(tokens) {
+                    match *action {
+                        b"check" => {}
+                        b"release" => {
+                            self.observe_release(master, token, reply);
+                        }
+                        _ => self.renewed(master, key, token),
+                    }
+                }
+            }
             // The probe of a health check.
             [b"SET", _, _, b"XX"] => {}
             [b"SET", key, token, ..] => {

@@ -29,6 +29,18 @@ impl Server {
                 Some(millis) => self.expire_at(call, key, call.now as i64 + millis),
                 None => not_a_number(),
             },
+            ("PEXPIRE", [key, millis, option]) if option == b"GT" => match (
+                number(millis),
+                self.store
+                    .get(key, call.now)
+                    .and_then(|entry| entry.expires),
+            ) {
+                (None, _) => not_a_number(),
+                (Some(millis), Some(ends)) if call.now as i64 + millis > ends as i64 => {
+                    self.expire_at(call, key, call.now as i64 + millis)
+                }
+                _ => Reply::Int(0),
+            },
             ("PEXPIREAT", [key, time]) => match number(time) {
                 Some(time) => self.expire_at(call, key, time),
                 None => not_a_number(),

@@ -1,4 +1,4 @@
-//! The floor: the same commands by the redis crate alone, in the plainest way that
+//! The baseline: the same commands by the redis crate alone, in the plainest way that
 //! keeps the order of the algorithm.
 
 use std::time::Duration;
@@ -14,12 +14,12 @@ const RELEASE: &str =
 
 /// One connection to each master, and the script loaded.
 #[derive(Clone)]
-pub struct Floor {
+pub struct Baseline {
     masters: Vec<MultiplexedConnection>,
     release: String,
 }
 
-impl Floor {
+impl Baseline {
     /// Without a limit, a master that hangs is waited for.
     pub async fn connect(urls: &[String], limit: Option<Duration>) -> Self {
         let mut masters = Vec::new();

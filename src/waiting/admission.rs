@@ -1,0 +1,63 @@
+//! Admission control: new requests wait while the masters or the library's thread are behind. Extensions and releases never
+//! wait here, so under overload held locks come first.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout};
+
+use crate::coordinator::Masters;
+use crate::error::LockError;
+
+/// A master with this many unanswered commands has no room for new requests.
+const BACKLOG: usize = 1_024;
+
+/// Nor is there room while the library's thread has this many rounds of held locks under way.
+const UPKEEP: usize = 2_048;
+
+/// This many requests of one runtime may wait for room.
+const MOST_WAITING: usize = 65_536;
+
+/// Even a request that does not wait for its lock waits this long for room, so that a burst is served.
+const LEAST_WAIT: Duration = Duration::from_secs(1);
+
+/// Whether a new request may be sent at once.
+pub(crate) fn is_open(masters: &Masters) -> bool {
+    let has_room =
+        masters.all.iter().all(|master| master.backlog() < BACKLOG) && !is_behind(masters);
+    masters.gate.waiting() == 0 && (has_room || room(masters) > 0)
+}
+
+/// Waits for room, behind earlier requests. Nothing has been sent, so dropping the future leaves nothing behind.
+pub(crate) async fn enter(masters: &Arc<Masters>, wait: Duration) -> Result<(), LockError> {
+    let (began, measured) = (Instant::now(), masters.clone());
+    let admitted = masters
+        .gate
+        .join(MOST_WAITING, &masters.runtime, move || room(&measured));
+    if let Some(admitted) = admitted
+        && timeout(wait.max(LEAST_WAIT), admitted).await.is_ok()
+    {
+        return Ok(());
+    }
+    Err(LockError::Overloaded {
+        waiting: masters.gate.waiting(),
+        waited: began.elapsed(),
+    })
+}
+
+fn is_behind(masters: &Masters) -> bool {
+    masters.upkeep() >= UPKEEP
+}
+
+/// How many more commands the fastest quorum has room for: a slow minority holds nobody up.
+fn room(masters: &Masters) -> usize {
+    if is_behind(masters) {
+        return 0;
+    }
+    let mut backlogs: Vec<usize> = masters.all.iter().map(|master| master.backlog()).collect();
+    backlogs.sort_unstable();
+    // Those that were admitted last may not have sent their commands yet.
+    BACKLOG
+        .saturating_sub(backlogs[masters.settings.quorum.needed() - 1])
+        .div_ceil(2)
+}

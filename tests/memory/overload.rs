@@ -1,0 +1,102 @@
+//! More requests than the masters can serve: held locks come first, and new requests wait or are refused.
+
+use futures::FutureExt;
+use futures::future::join_all;
+use redquorum::{LockError, MemoryMaster, Redlock};
+use tokio::task::unconstrained;
+use tokio::time::{Instant, sleep};
+
+use crate::setup::*;
+
+fn patient(masters: &[MemoryMaster]) -> Redlock {
+    builder(masters).master_timeout(ms(5_000)).build().unwrap()
+}
+
+/// Requests that were polled once, and are not polled again.
+fn parked(redlock: &Redlock, count: usize) -> Vec<impl Future> {
+    let park = |number: usize| {
+        let mut request = unconstrained(redlock.lock(number.to_string()).into_future());
+        assert!((&mut request).now_or_never().is_none(), "request {number}");
+        request
+    };
+    (0..count).map(park).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_is_served_in_waves_and_an_extension_goes_ahead_of_it() {
+    let masters = masters::<1>();
+    let redlock = patient(&masters);
+    let held = redlock.lock(KEY).await.unwrap();
+    delay(&masters, &[10]);
+    let burst = join_all((0..5_000).map(|number| redlock.lock(number.to_string()).try_once()));
+    let (locks, ()) = tokio::join!(burst, async {
+        sleep(ms(1)).await;
+        held.extend(ms(10_000)).await.unwrap();
+        assert!(masters[0].executed() < 2_500);
+    });
+    assert!(locks.iter().all(Result::is_ok));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_is_refused_when_its_wait_is_over_or_the_queue_is_full() {
+    let masters = masters::<1>();
+    let redlock = patient(&masters);
+    masters[0].stall();
+    let _sent = parked(&redlock, 1_024);
+    let refused = redlock.lock(KEY).wait(ms(2_000)).await.unwrap_err();
+    assert!(
+        matches!(refused, LockError::Overloaded { waited, .. } if waited == ms(2_000)),
+        "{refused}"
+    );
+    sleep(ms(10)).await;
+
+    let _waiting = parked(&redlock, 65_536);
+    let refused = redlock.lock(KEY).await.unwrap_err();
+    assert!(
+        matches!(refused, LockError::Overloaded { waited, .. } if waited.is_zero()),
+        "{refused}"
+    );
+
+    // Nobody polls the others, and they block nobody.
+    masters[0].resume();
+    sleep(ms(10)).await;
+    assert!(redlock.lock(KEY).try_once().await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_minority_holds_nobody_up() {
+    let masters = masters::<3>();
+    let redlock = patient(&masters);
+    masters[0].stall();
+    let began = Instant::now();
+    for _ in 0..1_500 {
+        drop(redlock.lock(KEY).try_once().await.unwrap());
+    }
+    assert_eq!(began.elapsed(), ms(0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_requests_wait_while_extensions_are_behind() {
+    let masters = masters::<1>();
+    let redlock = patient(&masters);
+    let mut held = Vec::new();
+    for number in 0..2_048 {
+        held.push(
+            redlock
+                .lock(number.to_string())
+                .auto_extend()
+                .await
+                .unwrap(),
+        );
+    }
+    masters[0].lose_replies(held.len());
+    sleep(ms(3_500)).await;
+    let refused = redlock.lock(KEY).try_once().await;
+    assert!(
+        matches!(refused, Err(LockError::Overloaded { .. })),
+        "{refused:?}"
+    );
+    assert!(redlock.lock(KEY).await.is_ok());
+    sleep(ms(3_000)).await;
+    assert!(held.iter().all(|lock| lock.is_valid()));
+}
