@@ -174,3 +174,99 @@ async fn the_crypto_provider_of_the_program_is_used() {
     let url = serve(&server, &authority, "here", &[NO_CLIENTS, other].concat()).await;
     passes(&mut again(NAME, &url));
 }
+
+/// Arguments for a server that demands a client certificate, and its TLS port.
+fn tls_args(authority: &Authority, name: &str) -> (Vec<String>, u16) {
+    let port = free_port();
+    let mut args = vec!["--tls-port".to_owned(), port.to_string()];
+    for (option, path) in [
+        ("--tls-cert-file", authority.certificate(name)),
+        ("--tls-key-file", authority.key(name)),
+        ("--tls-ca-cert-file", authority.certificate("authority")),
+    ] {
+        args.extend([option.to_owned(), path.display().to_string()]);
+    }
+    (args, port)
+}
+
+/// Each topology runs in a process of its own, where no other connection has installed a crypto provider. All
+/// servers are announced by IP address, while their certificates name the host.
+#[tokio::test]
+async fn masters_sentinels_and_clusters_work_with_certificate_files() {
+    const NAME: &str = "masters_sentinels_and_clusters_work_with_certificate_files";
+    let Ok(topology) = std::env::var(MASTER) else {
+        for topology in ["masters", "sentinel", "impostor", "cluster"] {
+            passes(&mut again(NAME, topology));
+        }
+        return;
+    };
+    let authority = Authority::new();
+    let builder = support::builder()
+        .connect_timeout(Duration::from_secs(10))
+        .tls_ca_file(authority.certificate("authority"))
+        .tls_client_certificate(authority.certificate("here"), authority.key("here"));
+    let (args, port) = tls_args(&authority, "localhost");
+    let mut args: Vec<_> = args.iter().map(String::as_str).collect();
+    let url = [format!("rediss://localhost:{port}")];
+    match &*topology {
+        "masters" => {
+            let _server = Server::start_with(&args).await;
+            take_and_release(builder.masters(url)).await;
+        }
+        "cluster" => {
+            args.extend(
+                "--cluster-enabled yes --tls-cluster yes --cluster-announce-ip 127.0.0.1"
+                    .split(' '),
+            );
+            let node = Server::start_with(&args).await;
+            node.run("CLUSTER ADDSLOTSRANGE 0 16383").await;
+            take_and_release(builder.cluster(url, 1)).await;
+        }
+        _ => {
+            let name = if topology == "impostor" {
+                "elsewhere"
+            } else {
+                "localhost"
+            };
+            let primary = Server::start().await;
+            let served = serve(&primary, &authority, name, &[]).await;
+            let port = served.rsplit(':').next().unwrap().parse().unwrap();
+            args.extend(["--tls-replication", "yes"]);
+            let _sentinel = support::sentinels::watching(port, &args).await;
+            let builder = builder.sentinel("rediss://mymaster", url);
+            if topology == "impostor" {
+                let fault = fault(builder).await;
+                assert!(
+                    fault.contains("found at") && fault.contains("certificate"),
+                    "{fault}"
+                );
+            } else {
+                take_and_release(builder).await;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn certificate_files_are_checked_at_once_and_read_again_when_replaced() {
+    let (server, authority) = (Server::start().await, Authority::new());
+    let builder =
+        support::builder().masters([serve(&server, &authority, "here", &NO_CLIENTS).await]);
+    let (certificate, key) = (authority.certificate("here"), authority.key("here"));
+    for wrong in [
+        builder.clone().tls_ca_file(&key),
+        builder.clone().tls_client_certificate(&key, &certificate),
+    ] {
+        let error = wrong.build().unwrap_err().to_string();
+        assert!(
+            error.contains("here.key") && error.contains("no CERTIFICATE"),
+            "{error}"
+        );
+    }
+    let former = Authority::new();
+    let file = former.certificate("authority");
+    let redlock = builder.tls_ca_file(&file).build().unwrap();
+    assert!(!redlock.masters().await.has_quorum());
+    std::fs::copy(authority.certificate("authority"), file).unwrap();
+    drop(redlock.lock("a").await.unwrap());
+}

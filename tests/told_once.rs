@@ -1,9 +1,9 @@
-//! What is said of a server once, however often it is connected to. One test,
-//! since it hears all that is logged in its process.
+//! What is said of a server once, however often it is connected to. The tests share one log, and tell
+//! their lines apart by address.
 
 mod support;
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
 use support::proxy::Proxy;
@@ -17,7 +17,7 @@ const WITHOUT_SUBSCRIBE: [&str; 8] = [
     "on",
     "nopass",
     "~*",
-    "&*",
+    "allchannels",
     "+@all",
     "-subscribe",
 ];
@@ -38,6 +38,8 @@ impl std::io::Write for Log {
     }
 }
 
+static LOG: LazyLock<Log> = LazyLock::new(Log::start);
+
 impl Log {
     fn start() -> Self {
         let log = Self::default();
@@ -50,6 +52,11 @@ impl Log {
         log
     }
 
+    fn count(&self, master: std::net::SocketAddr, words: &str) -> usize {
+        let lines = self.lines_with(&format!("master={master}"));
+        lines.iter().filter(|line| line.contains(words)).count()
+    }
+
     fn lines_with(&self, words: &str) -> Vec<String> {
         let text = String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
         let lines = text.lines().filter(|line| line.contains(words));
@@ -59,7 +66,7 @@ impl Log {
 
 #[tokio::test]
 async fn a_server_that_may_evict_locks_or_wakes_nobody_is_told_of_once() {
-    let log = Log::start();
+    let log = &*LOG;
     let mut proxies = Vec::new();
     let mut servers = Vec::new();
     for policy in ["noeviction", "allkeys-lru", "volatile-ttl"] {
@@ -89,7 +96,67 @@ async fn a_server_that_may_evict_locks_or_wakes_nobody_is_told_of_once() {
         let warning = warnings.iter().find(of_it).unwrap();
         assert!(warning.contains(policy), "{warning}");
     }
-    let said = log.lines_with("by backoff alone");
-    assert_eq!(said.len(), 1, "{said:?}");
-    assert!(said[0].contains(&proxies[2].addr().to_string()), "{said:?}");
+    let said = proxies
+        .iter()
+        .map(|proxy| log.count(proxy.addr(), "by backoff alone"));
+    assert_eq!(said.collect::<Vec<_>>(), [0, 0, 1]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn each_loss_and_return_of_a_vote_is_one_line_for_all_connections() {
+    let log = &*LOG;
+    let mut server = Server::start().await;
+    let (address, user) = (
+        server.addr(),
+        "ACL SETUSER app on >S3CRET ~* allchannels +@all",
+    );
+    server.run(user).await;
+    let builder = support::builder().masters([format!("redis://app:S3CRET@{address}")]);
+    let redlock = builder.connect_timeout(10 * SECOND).build().unwrap();
+    let until_logged = async |lost: usize, back: usize| {
+        let lines = || {
+            (
+                log.count(address, "the master has no vote"),
+                log.count(address, "votes again"),
+            )
+        };
+        eventually("health and log agree", 20 * SECOND, async || {
+            redlock.masters().await.has_quorum() == (lost == back) && lines() >= (lost, back)
+        })
+        .await;
+        assert_eq!(lines(), (lost, back));
+    };
+    until_logged(0, 0).await;
+    server.kill();
+    until_logged(1, 0).await;
+    server.restart().await;
+    server.run(user).await;
+    until_logged(1, 1).await;
+    server.run("ACL DELUSER app").await;
+    until_logged(2, 1).await;
+    server.run(user).await;
+    until_logged(2, 2).await;
+    server.run("CONFIG SET maxmemory 1").await;
+    until_logged(3, 2).await;
+    server.run("CONFIG SET maxmemory 0").await;
+    until_logged(3, 3).await;
+    assert_eq!(log.lines_with("S3CRET"), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_permission_that_a_script_lacks_is_logged_once() {
+    let log = &*LOG;
+    for denied in ["-publish", "-zadd"] {
+        let server = Server::start().await;
+        server.run(&format!("ACL SETUSER default {denied}")).await;
+        let build = || support::builder().masters([server.url()]).build().unwrap();
+        let _held = build().lock("a").ttl(60 * SECOND).await.unwrap();
+        let waiter = build();
+        let lines = async || {
+            waiter.lock("a").wait(SECOND / 4).await.unwrap_err();
+            log.count(server.addr(), "lacks a permission")
+        };
+        eventually("it is logged", 10 * SECOND, async || lines().await > 0).await;
+        assert_eq!(lines().await, 1, "{denied}");
+    }
 }

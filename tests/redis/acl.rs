@@ -1,5 +1,5 @@
 //! The least that a user must be allowed on the masters: the very line that
-//! docs/operations.md gives.
+//! docs/permissions.md gives.
 
 use crate::support;
 
@@ -15,10 +15,10 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// The words of the documented line, from `SETUSER` on.
 fn documented() -> Vec<&'static str> {
-    let line = include_str!("../../docs/operations.md")
+    let line = include_str!("../../docs/permissions.md")
         .lines()
         .find_map(|line| line.strip_prefix("ACL SETUSER "))
-        .expect("docs/operations.md has the line");
+        .expect("docs/permissions.md has the line");
     line.split(' ').collect()
 }
 
@@ -48,7 +48,12 @@ fn patient(server: &Server) -> Redlock {
 async fn denied(server: &Server) -> usize {
     let entries: Vec<redis::Value> =
         inspect::ask(&server.url(), redis::cmd("ACL").arg("LOG")).await;
-    entries.len()
+    // Only servers that know these optional commands accept them in an ACL line.
+    let is_optional = |entry: &str| entry.contains("\"delex\"") || entry.contains("\"delifeq\"");
+    entries
+        .iter()
+        .filter(|entry| !is_optional(&format!("{entry:?}")))
+        .count()
 }
 
 #[tokio::test]
@@ -79,7 +84,8 @@ async fn the_documented_line_is_enough_for_everything() {
         })
         .await;
     }
-    assert!(server.commandstats("client|kill").await >= 2);
+    // Redis 6 does not count subcommands.
+    assert!(server.commandstats("client|kill").await + server.commandstats("client").await >= 2);
     assert_eq!(denied(&server).await, 0);
 }
 
@@ -121,7 +127,11 @@ async fn each_permission_of_the_line_is_needed() {
                     let _ = redlock.lock("b").try_once().await;
                     proxy.release_held();
                 }
-                "+client|kill" => proxy.reset(),
+                "+client|kill" => {
+                    // Only a connection that finished its handshake is killed later.
+                    crate::admitted::until_all_vote(&redlock).await;
+                    proxy.reset();
+                }
                 _ => {}
             }
             denied(&server).await > 0
@@ -167,7 +177,7 @@ async fn what_is_not_allowed_is_said_in_the_servers_words() {
 
 /// The words of one of the other lines.
 fn documented_beside(index: usize) -> Vec<&'static str> {
-    let mut lines = include_str!("../../docs/operations.md")
+    let mut lines = include_str!("../../docs/permissions.md")
         .lines()
         .filter_map(|line| line.strip_prefix("ACL SETUSER "));
     lines
@@ -273,4 +283,40 @@ async fn s13_the_second_line_is_what_exempts_a_master_that_syncs_always() {
         set_user(&server, &documented_beside(1)).await;
         let _: () = inspect::ask(&server.url(), redis::cmd("ACL").arg("LOG").arg("RESET")).await;
     }
+}
+
+#[tokio::test]
+async fn the_documented_lines_work_in_the_configuration_of_a_cluster_node() {
+    let mut args = vec!["--cluster-enabled", "yes", "--user"];
+    args.extend(documented());
+    args.extend(&documented_beside(4)[1..]);
+    let server = Server::start_with(&args).await;
+    let mut slots = redis::cmd("CLUSTER");
+    inspect::ask::<()>(
+        &server.url(),
+        slots.arg("ADDSLOTS").arg(Vec::from_iter(0..16_384)),
+    )
+    .await;
+    let url = format!("redis://redquorum:password@{}", server.addr());
+    let redlock =
+        crate::admitted::admitted(support::builder().cluster([url], 3).key_prefix("lock:")).await;
+    redlock.lock("a").await.unwrap().release().await.unwrap();
+    assert_eq!(denied(&server).await, 0);
+}
+
+#[tokio::test]
+#[ignore = "needs Redis 8.4: scripts/test-servers"]
+async fn delex_replaces_scripts() {
+    let server = Server::start().await;
+    server
+        .run("ACL SETUSER redquorum on >password ~lock:* +set +get +delex")
+        .await;
+    let redlock = patient(&server);
+    let lock = redlock.lock("a").await.unwrap();
+    lock.extend(5 * SECOND).await.unwrap();
+    assert_eq!(lock.release().await.unwrap().removed, 1);
+    let lock = redlock.lock("a").try_once().await.unwrap();
+    server.run("SET lock:a other").await;
+    lock.release().await.unwrap_err();
+    assert_eq!(server.ask::<String>("GET lock:a").await, "other");
 }

@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use redquorum::{Builder, Fault, MasterState, Redlock, RoundReport};
+use redquorum::{Builder, Fault, MasterState, MasterStates, Redlock, RoundReport};
 
 use crate::support::inspect;
-use crate::support::wait::eventually;
+use crate::support::wait::{eventually, until};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const TTL: Duration = Duration::from_secs(2);
@@ -39,12 +39,25 @@ pub(crate) async fn grow_up(urls: &[String]) {
 /// A coordinator that has connected to all masters, and found them to vote.
 pub(crate) async fn admitted(builder: Builder) -> Redlock {
     let redlock = builder.build().unwrap();
-    eventually("all masters vote", 5 * SECOND, async || {
-        let states = redlock.masters().await;
-        states.voting() == states.masters().len()
+    until_all_vote(&redlock).await;
+    redlock
+}
+
+pub(crate) async fn until_all_vote(redlock: &Redlock) {
+    until_reported(redlock, |states| states.voting() == states.masters().len()).await;
+}
+
+/// Waits until there is no quorum, and the report has all these words.
+pub(crate) async fn until_unhealthy(redlock: &Redlock, words: &[&str]) {
+    until_reported(redlock, |states| {
+        !states.has_quorum() && words.iter().all(|word| states.to_string().contains(word))
     })
     .await;
-    redlock
+}
+
+async fn until_reported(redlock: &Redlock, condition: impl Fn(&MasterStates) -> bool) {
+    let holds = until(20 * SECOND, async || condition(&redlock.masters().await)).await;
+    assert!(holds, "unexpected health:\n{}", redlock.masters().await);
 }
 
 pub(crate) async fn state(redlock: &Redlock, master: usize) -> MasterState {

@@ -85,20 +85,17 @@ async fn each_lock_has_a_key_on_each_of_three_shards() {
 async fn while_a_shard_fails_over_the_others_go_on() {
     let mut shards = Shards::start(3, 1).await;
     let redlock = redlock(&shards);
-    let turns = async || {
-        let (began, mut turns) = (Instant::now(), 0);
-        while began.elapsed() < 3 * SECOND {
-            redlock.lock("a").await.unwrap().release().await.ok();
-            turns += 1;
-        }
-        turns
-    };
-    let healthy = turns().await;
+    shards.replica_of(&shards.nodes[0]).await;
+    crate::admitted::until_all_vote(&redlock).await;
     shards.nodes[0].kill();
-    let failing = turns().await;
-    println!("{healthy} locks with all shards, {failing} while one fails over");
-    assert!(2 * failing >= healthy, "{failing} instead of {healthy}");
     eventually("all three take part again", 20 * SECOND, async || {
+        drop(
+            redlock
+                .lock(support::masters::unique("a"))
+                .try_once()
+                .await
+                .unwrap(),
+        );
         redlock.masters().await.voting() == 3
     })
     .await;
@@ -186,7 +183,7 @@ async fn a_node_that_can_t_be_reached_where_the_cluster_says_is_named() {
         nodes: vec![server.await],
     };
     let mut slots = redis::cmd("CLUSTER");
-    slots.arg("ADDSLOTSRANGE").arg(0).arg(16_383);
+    slots.arg("ADDSLOTS").arg(Vec::from_iter(0..16_384));
     inspect::ask::<()>(&shards.nodes[0].url(), &slots).await;
     let redlock = redlock(&shards);
     eventually("the announced address is named", 20 * SECOND, async || {

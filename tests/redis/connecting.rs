@@ -63,6 +63,39 @@ async fn s17_a_lock_that_is_dropped_before_a_master_is_connected_never_gets_ther
     assert!(free.await, "left: {:?}", fleet[2].keys().await);
 }
 
+#[tokio::test]
+async fn near_and_far_masters_all_vote_with_default_timeouts() {
+    let fleet = Fleet::start(3).await;
+    let proxies = fleet.proxies().await;
+    for (proxy, millis) in proxies.iter().zip([1, 40, 250]) {
+        proxy.both(Flow::Delay(Duration::from_millis(millis)));
+    }
+    let builder = Redlock::builder().masters(proxies.iter().map(|proxy| proxy.url()));
+    let redlock = crate::admitted::admitted(builder.restart_quarantine(false).quorum(3)).await;
+    assert_eq!(redlock.lock("a").await.unwrap().granted(), 3);
+}
+
+/// The connection that extends the lock has to be made at the new distance.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_lock_is_kept_when_round_trips_rise() {
+    let fleet = Fleet::start(1).await;
+    let proxy = fleet.proxies().await.remove(0);
+    let builder = Redlock::builder()
+        .masters([proxy.url()])
+        .restart_quarantine(false);
+    let lock = builder
+        .build()
+        .unwrap()
+        .lock("a")
+        .ttl(3 * SECOND)
+        .auto_extend()
+        .await
+        .unwrap();
+    proxy.replies(Flow::Delay(Duration::from_millis(300)));
+    let lost = tokio::time::timeout(4 * SECOND, lock.lost()).await;
+    assert!(lost.is_err(), "{lost:?}");
+}
+
 /// As a bug in a library below would.
 struct Panicking;
 

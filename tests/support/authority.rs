@@ -15,6 +15,9 @@ basicConstraints = critical, CA:TRUE
 [here]
 basicConstraints = critical, CA:FALSE
 subjectAltName = IP:127.0.0.1
+[localhost]
+basicConstraints = critical, CA:FALSE
+subjectAltName = DNS:localhost
 [elsewhere]
 basicConstraints = critical, CA:FALSE
 subjectAltName = DNS:elsewhere.example
@@ -26,13 +29,13 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// A new one, with a certificate `here` for 127.0.0.1, and one for `elsewhere`.
+    /// A new one, with a certificate `here` for 127.0.0.1, and one each for the names `localhost` and `elsewhere`.
     pub fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join("config"), CONFIG).expect("a file");
         let authority = Self { dir };
         authority.sign("authority", &[]);
-        for name in ["here", "elsewhere"] {
+        for name in ["here", "localhost", "elsewhere"] {
             authority.sign(name, &["-CA", "authority.pem", "-CAkey", "authority.key"]);
         }
         authority

@@ -6,9 +6,11 @@
 #![allow(dead_code, unreachable_pub)]
 
 pub mod authority;
+pub mod bus;
 pub mod compose;
 pub mod crowd;
 pub mod fleet;
+pub mod imitation;
 pub mod inspect;
 pub mod machine;
 pub mod masters;

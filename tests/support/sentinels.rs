@@ -127,3 +127,12 @@ pub async fn answer<T: redis::FromRedisValue>(server: &Server, command: &redis::
     let mut connection = inspect::connect(&server.client()).await.ok()?;
     command.query_async(&mut connection).await.ok()
 }
+
+/// A sentinel that names the server at this port as the primary, and never reaches its quorum for a failover.
+pub async fn watching(port: u16, args: &[&str]) -> Server {
+    let sentinel = Server::start_with(&[args, &["--sentinel"]].concat()).await;
+    sentinel
+        .run(&format!("SENTINEL MONITOR {GROUP} 127.0.0.1 {port} 9"))
+        .await;
+    sentinel
+}

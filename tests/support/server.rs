@@ -140,6 +140,17 @@ impl Server {
         inspect::ask::<()>(&self.url(), set.arg(now - 3_600_000_000)).await;
     }
 
+    /// Sends a command whose words are separated by spaces; `_` is a space within a word. Panics if it fails.
+    pub async fn ask<T: redis::FromRedisValue>(&self, line: &str) -> T {
+        let words: Vec<_> = line.split(' ').map(|word| word.replace('_', " ")).collect();
+        inspect::ask(&self.url(), redis::Cmd::new().arg(words)).await
+    }
+
+    /// The same without the reply.
+    pub async fn run(&self, line: &str) {
+        self.ask(line).await
+    }
+
     /// Deletes all keys (`FLUSHALL`).
     pub async fn wipe(&self) {
         inspect::ask::<()>(&self.url(), &redis::cmd("FLUSHALL")).await;

@@ -1,6 +1,6 @@
 //! A Redis Cluster.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use redis::cmd;
@@ -11,6 +11,19 @@ use super::wait::eventually;
 
 const SOON: Duration = Duration::from_secs(30);
 
+const SETTINGS: &[&str] = &[
+    "--cluster-enabled",
+    "yes",
+    "--cluster-node-timeout",
+    "2000",
+    "--cluster-require-full-coverage",
+    "no",
+    "--repl-diskless-sync-delay",
+    "0",
+    "--repl-ping-replica-period",
+    "1",
+];
+
 pub struct Shards {
     /// The masters first, then a replica of each, if there are any.
     pub nodes: Vec<Server>,
@@ -19,56 +32,112 @@ pub struct Shards {
 impl Shards {
     /// Starts a cluster of so many masters, each with so many replicas.
     pub async fn start(masters: usize, replicas: usize) -> Self {
-        let settings = [
-            "--cluster-enabled",
-            "yes",
-            "--cluster-node-timeout",
-            "2000",
-            "--cluster-require-full-coverage",
-            "no",
-            "--repl-diskless-sync-delay",
-            "0",
-        ];
         let mut nodes = Vec::new();
         for _ in 0..masters * (1 + replicas) {
-            nodes.push(Server::start_with(&settings).await);
+            nodes.push(Server::start_with(SETTINGS).await);
         }
         let shards = Self { nodes };
         match masters {
             // The tool makes none of fewer than three.
             1 => {
                 let mut slots = cmd("CLUSTER");
-                slots.arg("ADDSLOTSRANGE").arg(0).arg(16_383);
+                slots.arg("ADDSLOTS").arg(Vec::from_iter(0..16_384));
                 inspect::ask::<()>(&shards.nodes[0].url(), &slots).await;
             }
             _ => {
-                let mut create = Command::new("redis-cli");
-                create.args(["--cluster", "create"]);
-                create.args(shards.nodes.iter().map(|node| node.addr().to_string()));
-                create.args(["--cluster-replicas", &replicas.to_string(), "--cluster-yes"]);
-                let created = create
-                    .stdout(Stdio::null())
-                    .status()
-                    .expect("redis-cli is there");
-                assert!(created.success());
+                let nodes: Vec<_> = shards
+                    .nodes
+                    .iter()
+                    .map(|node| node.addr().to_string())
+                    .collect();
+                manage(&format!(
+                    "create {} --cluster-replicas {replicas}",
+                    nodes.join(" ")
+                ));
             }
         }
+        shards.until_up().await;
+        shards
+    }
+
+    async fn until_up(&self) {
         eventually("the cluster is there", SOON, async || {
             let mut is_up = true;
-            for node in &shards.nodes {
+            for node in &self.nodes {
                 let mut slots = cmd("CLUSTER");
                 let info: String = inspect::ask(&node.url(), slots.arg("INFO")).await;
                 is_up &= info.contains("cluster_state:ok");
-                is_up &= info.contains(&format!("cluster_known_nodes:{}", shards.nodes.len()));
+                is_up &= info.contains(&format!("cluster_known_nodes:{}", self.nodes.len()));
             }
             is_up
         })
         .await;
-        shards
+    }
+
+    /// Adds a shard and rebalances, as an operator would.
+    pub async fn grow(&mut self) {
+        let (node, first) = (Server::start_with(SETTINGS).await, self.nodes[0].addr());
+        manage(&format!("add-node {} {first}", node.addr()));
+        self.nodes.push(node);
+        self.until_up().await;
+        self.rebalance("--cluster-use-empty-masters").await;
+    }
+
+    /// Empties the last shard and removes it.
+    pub async fn shrink(&mut self) {
+        let node = self.nodes.pop().expect("a node");
+        let id: String = node.ask("CLUSTER MYID").await;
+        node.run("CONFIG SET cluster-allow-replica-migration no")
+            .await;
+        self.rebalance(&format!("--cluster-weight {id}=0")).await;
+        manage(&format!("del-node {} {id}", self.nodes[0].addr()));
+    }
+
+    async fn rebalance(&self, options: &str) {
+        let first = self.nodes[0].addr();
+        eventually("the nodes agree", SOON, async || {
+            redis_cli(&format!("check {first}")).status.success()
+        })
+        .await;
+        manage(&format!("rebalance {first} {options}"));
+    }
+
+    /// The replica of this primary, once the primary lists it.
+    pub async fn replica_of(&self, primary: &Server) -> &Server {
+        let port = primary.addr().port().to_string();
+        for node in &self.nodes {
+            if inspect::info(&node.url(), "replication", "master_port")
+                .await
+                .as_ref()
+                == Some(&port)
+            {
+                let id: String = node.ask("CLUSTER MYID").await;
+                eventually("the replica is listed", SOON, async || {
+                    format!("{:?}", primary.ask::<redis::Value>("CLUSTER SLOTS").await)
+                        .contains(&id)
+                })
+                .await;
+                return node;
+            }
+        }
+        panic!("{} has no replica", primary.addr());
     }
 
     /// The URLs of the nodes.
     pub fn urls(&self) -> Vec<String> {
         self.nodes.iter().map(Server::url).collect()
     }
+}
+
+fn redis_cli(line: &str) -> std::process::Output {
+    let mut tool = Command::new("redis-cli");
+    tool.arg("--cluster")
+        .args(line.split(' '))
+        .arg("--cluster-yes");
+    tool.output().expect("redis-cli is there")
+}
+
+fn manage(line: &str) {
+    let output = redis_cli(line);
+    assert!(output.status.success(), "{line}: {output:?}");
 }

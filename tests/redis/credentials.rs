@@ -1,0 +1,218 @@
+//! Passwords and tokens that change while locks are held.
+
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use redquorum::{ConfigError, Credentials, Fault};
+
+use crate::admitted::*;
+use crate::support;
+use crate::support::fleet::Fleet;
+use crate::support::sentinels::{GROUP, watching};
+use crate::support::server::Server;
+use crate::support::shards::Shards;
+use crate::support::wait::eventually;
+
+async fn set_password(server: &Server, user: &str, password: &str) {
+    server
+        .run(&format!(
+            "ACL SETUSER {user} reset on >{password} ~* allchannels +@all"
+        ))
+        .await;
+}
+
+fn url(server: &Server) -> String {
+    format!("redis://app@{}", server.addr())
+}
+
+/// Replaces the password without a grace period, and kills all connections each time.
+async fn rotate(times: usize, every: Duration, ttl: Duration) {
+    let fleet = Fleet::start(3).await;
+    let file = fleet[0].dir().join("password");
+    let replace = async |turn: usize| {
+        std::fs::write(
+            &file,
+            format!("S3CRET{turn}{}", ["\n", "\r\n", ""][turn % 3]),
+        )
+        .unwrap();
+        for server in fleet.iter() {
+            set_password(server, "app", &format!("S3CRET{turn}")).await;
+            server.run("CLIENT KILL USER app").await;
+        }
+    };
+    replace(0).await;
+    let redlock = admitted(
+        without_quarantine(fleet.iter().map(url))
+            .password_file(&file)
+            .ttl(ttl),
+    )
+    .await;
+    let mut locks = Vec::new();
+    for number in 0..100 {
+        locks.push(
+            redlock
+                .lock(number.to_string())
+                .auto_extend()
+                .await
+                .unwrap(),
+        );
+    }
+    for turn in 1..=times {
+        replace(turn).await;
+        let shown = format!("{:?} {redlock:?}", redlock.masters().await);
+        assert!(!shown.contains("S3CRET"), "{shown}");
+        tokio::time::sleep(every).await;
+    }
+    until_all_vote(&redlock).await;
+    for lock in locks {
+        assert!(lock.is_valid(), "{:?}", lock.loss());
+        lock.release().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn locks_are_kept_while_a_password_file_rotates() {
+    rotate(3, 2 * SECOND, 5 * SECOND).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "long: make test-long"]
+async fn long_locks_are_kept_through_a_minute_of_rotations() {
+    rotate(12, 5 * SECOND, 10 * SECOND).await;
+}
+
+#[tokio::test]
+async fn an_open_connection_renews_its_token_even_after_failures() {
+    let server = Server::start().await;
+    set_password(&server, "first", "S3CRET").await;
+    let user = Arc::new(Mutex::new(Ok("first")));
+    let provided = user.clone();
+    let builder = without_quarantine([server.url()]).credentials(move |_| {
+        let login = |user| {
+            Credentials::new("S3CRET")
+                .username(user)
+                .expires_in(SECOND / 5)
+        };
+        std::future::ready(provided.lock().unwrap().map(login))
+    });
+    let redlock = admitted(builder).await;
+    for (next, warning) in [
+        (Err("vault is sealed"), "vault is sealed"),
+        (Ok("second"), "WRONGPASS"),
+    ] {
+        *user.lock().unwrap() = next;
+        eventually(warning, 10 * SECOND, async || {
+            let states = redlock.masters().await;
+            assert!(!format!("{states:?}").contains("S3CRET"));
+            states.has_quorum() && states.warnings().concat().contains(warning)
+        })
+        .await;
+    }
+    set_password(&server, "second", "S3CRET").await;
+    eventually("it is renewed", 10 * SECOND, async || {
+        redlock.masters().await.warnings().is_empty()
+    })
+    .await;
+    let subscribed: String = server.ask("CLIENT LIST TYPE pubsub").await;
+    assert!(
+        subscribed.contains("user=second") && subscribed.contains("flags=Pt"),
+        "{subscribed}"
+    );
+    assert_eq!(
+        state(&redlock, 0).await.last_error,
+        None,
+        "it never reconnected"
+    );
+}
+
+#[tokio::test]
+async fn a_provider_that_fails_or_hangs_is_named_and_retried() {
+    let server = Server::start().await;
+    set_password(&server, "app", "S3CRET").await;
+    let phase = Arc::new(AtomicUsize::new(0));
+    let seen = phase.clone();
+    let builder = without_quarantine([url(&server)]).credentials(move |_| {
+        let phase = seen.load(SeqCst);
+        async move {
+            match phase {
+                0 => Err("vault is sealed"),
+                1 => std::future::pending().await,
+                _ => Ok(Credentials::new("S3CRET")),
+            }
+        }
+    });
+    let redlock = builder.connect_timeout(SECOND / 5).build().unwrap();
+    for cause in ["vault is sealed", "no answer within 1s"] {
+        until_unhealthy(&redlock, &[cause]).await;
+        assert!(matches!(
+            state(&redlock, 0).await.fault,
+            Some(Fault::Credentials { .. })
+        ));
+        phase.fetch_add(1, SeqCst);
+    }
+    until_all_vote(&redlock).await;
+    // A reconnect uses the cached login.
+    phase.store(0, SeqCst);
+    server.run("CLIENT KILL USER app").await;
+    until_all_vote(&redlock).await;
+}
+
+#[tokio::test]
+async fn each_sentinel_primary_and_cluster_node_gets_its_own_login() {
+    let (shards, primary) = (Shards::start(1, 0).await, Server::start().await);
+    let sentinel = watching(primary.addr().port(), &["--requirepass", "watcher"]).await;
+    for server in [&primary, &shards.nodes[0]] {
+        server
+            .run(&format!("CONFIG SET requirepass {}", server.addr()))
+            .await;
+    }
+    let file = primary.dir().join("password");
+    std::fs::write(&file, "watcher").unwrap();
+    let builder = support::builder()
+        .cluster(shards.urls(), 2)
+        .credentials(async |server| {
+            Ok::<_, String>(match server.is_sentinel {
+                true => Credentials::from_url(),
+                false => Credentials::new(format!("{}:{}", server.host, server.port)),
+            })
+        });
+    let with_sentinel = |url| {
+        builder
+            .clone()
+            .sentinel(format!("redis://{GROUP}"), [url])
+            .quorum(3)
+    };
+    admitted(with_sentinel(sentinel.url())).await;
+    let bare = with_sentinel(format!("redis://{}", sentinel.addr()));
+    until_unhealthy(&bare.clone().build().unwrap(), &["requires a password"]).await;
+    admitted(bare.sentinel_password_file(file)).await;
+}
+
+#[test]
+fn unusable_files_are_refused_without_quoting_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let (file, builder) = (
+        dir.path().join("password"),
+        builder(["redis://127.0.0.1:1"]),
+    );
+    let assert_refused = |given: &std::path::Path| {
+        let error = builder.clone().password_file(given).build().unwrap_err();
+        assert!(
+            matches!(&error, ConfigError::File { path, .. } if path == given),
+            "{error}"
+        );
+        assert!(!format!("{error:?}").contains("S3CRET"));
+    };
+    assert_refused(&file);
+    assert_refused(dir.path());
+    for content in [&b""[..], b"\n", b"S3CRET\nS3CRET", b"S3CRET\xff"] {
+        std::fs::write(&file, content).unwrap();
+        assert_refused(&file);
+    }
+    assert_eq!(
+        builder.tls_ca_file(file).build().unwrap_err(),
+        ConfigError::TlsUnused
+    );
+    assert!(!format!("{:?}", Credentials::new("S3CRET")).contains("S3CRET"));
+}

@@ -1,0 +1,96 @@
+//! A master is healthy only if a lock can be acquired and kept there.
+
+use crate::admitted::*;
+use crate::support::fleet::Fleet;
+use crate::support::server::Server;
+use crate::support::shards::Shards;
+use crate::support::wait::eventually;
+
+#[tokio::test]
+async fn a_server_that_refuses_writes_is_reported_with_cause_and_remedy() {
+    let server = Server::start().await;
+    // A snapshot can't be renamed onto a directory.
+    std::fs::create_dir(server.dir().join("dump.rdb")).unwrap();
+    let builder = without_quarantine([server.url()]);
+    let running = admitted(builder.clone()).await;
+    server.run("BGSAVE").await;
+    for (damage, repair, words) in [
+        (
+            "CONFIG SET maxmemory 1",
+            "CONFIG SET maxmemory 0",
+            ["OOM", "raise maxmemory"],
+        ),
+        (
+            "CONFIG SET min-replicas-to-write 1",
+            "CONFIG SET min-replicas-to-write 0",
+            ["NOREPLICAS", "bring back"],
+        ),
+        (
+            "ACL SETUSER default -set",
+            "ACL SETUSER default +set",
+            ["NOPERM", "'set'"],
+        ),
+        (
+            "CONFIG SET save 3600_1",
+            "CONFIG SET stop-writes-on-bgsave-error no",
+            ["MISCONF", "fix the disk"],
+        ),
+    ] {
+        server.run(damage).await;
+        let both = [running.clone(), builder.clone().build().unwrap()];
+        for redlock in &both {
+            until_unhealthy(redlock, &words).await;
+            redlock.lock(words[0]).try_once().await.unwrap_err();
+        }
+        server.run(repair).await;
+        for redlock in &both {
+            until_all_vote(redlock).await;
+        }
+    }
+    assert!(
+        server.keys().await.is_empty(),
+        "a health check writes nothing"
+    );
+}
+
+#[tokio::test]
+async fn sentinels_and_cluster_nodes_are_no_independent_masters() {
+    let sentinel = Server::start_with(&["--sentinel"]).await;
+    until_unhealthy(
+        &without_quarantine([sentinel.url()]).build().unwrap(),
+        &["it is a sentinel"],
+    )
+    .await;
+    let shards = Shards::start(3, 0).await;
+    for node in shards.urls() {
+        until_unhealthy(
+            &without_quarantine([node]).build().unwrap(),
+            &["one node of a cluster"],
+        )
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_connection_that_extends_locks_is_checked_too() {
+    let server = Server::start_with(&["--requirepass", "old"]).await;
+    let builder = without_quarantine([server.url()]).master_timeout(5 * SECOND);
+    let redlock = builder.build().unwrap();
+    redlock.lock("a").await.unwrap().release().await.unwrap();
+    server.run("CONFIG SET requirepass new").await;
+    until_unhealthy(&redlock, &["WRONGPASS"]).await;
+}
+
+#[tokio::test]
+async fn tolerance_counts_the_servers_that_may_still_fail() {
+    let mut fleet = Fleet::start(5).await;
+    let redlock = without_quarantine(fleet.urls()).build().unwrap();
+    for (down, tolerance) in [Some(2), Some(1), Some(0), None].into_iter().enumerate() {
+        eventually("the tolerance is reported", 10 * SECOND, async || {
+            let states = redlock.masters().await;
+            (states.voting(), states.tolerance()) == (5 - down, tolerance)
+        })
+        .await;
+        fleet[down].kill();
+    }
+}
