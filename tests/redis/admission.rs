@@ -211,8 +211,9 @@ async fn s13_the_yes_of_a_master_that_was_given_the_key_back_does_not_extend() {
             .ttl(ttl)
             .restart_quarantine(quarantine);
         let redlock = admitted(builder).await;
+        // It never grants the lock, so the holder has nothing to reclaim there (S20).
+        fleet[1].kill();
         let lock = redlock.lock(RESOURCE).try_once().await.unwrap();
-        eventually("all grant it", SECOND, async || lock.granted() == 3).await;
         fleet[1].restart().await;
         eventually("the key is given back", 5 * SECOND, async || {
             lock.extend(ttl).await.unwrap();

@@ -5,7 +5,6 @@
 use crate::admitted;
 use crate::support;
 
-use std::thread;
 use std::time::{Duration, Instant};
 
 use admitted::*;
@@ -15,13 +14,9 @@ use support::inspect;
 use support::proxy::Proxy;
 use support::server::DURABLE;
 use support::wait::{eventually, until_some};
-use tokio::runtime::{Builder, Runtime};
 
 /// Longer than a look at a server is ever put off.
 const NEXT_LOOK: Duration = Duration::from_secs(15);
-
-/// What a look has found is not believed for longer than this, be the runtime idle or not.
-const TRUSTED: Duration = Duration::from_secs(11);
 
 /// Three masters, of which the second is reached through a proxy, and a fourth server.
 struct Stage {
@@ -199,21 +194,42 @@ async fn s13_a_restart_that_a_proxy_of_the_protocol_hides_is_noticed_some_time()
     .await;
 }
 
-/// Nobody asks the master what it is while the runtime of the connection is idle.
-#[test]
-fn s13_a_master_that_was_a_replica_while_its_runtime_was_idle_has_no_vote() {
-    let lasting = Runtime::new().unwrap();
-    let idle = Builder::new_current_thread().enable_all().build().unwrap();
-    let stage = lasting.block_on(Stage::set_up(&[]));
-    let url = stage.fleet[3].url();
-    lasting.block_on(grow_up(std::slice::from_ref(&url)));
-    let redlock = idle.block_on(admitted(builder([url])));
-    let looked = Instant::now();
-    lasting.block_on(async {
-        stage.follow().await;
-        stage.promote().await;
-    });
-    thread::sleep(TRUSTED.saturating_sub(looked.elapsed()));
-    let report = idle.block_on(refusal(&redlock)).expect("it may lack locks");
-    assert!(is_quarantined(report.first_fault()), "{report}");
+#[tokio::test]
+async fn s13_a_master_that_was_a_replica_under_an_idle_connection_counts_from_its_promotion() {
+    let stage = Stage::set_up(&["--repl-diskless-sync-delay", "0"]).await;
+    let redlock = admitted(builder([stage.fleet[3].url()])).await;
+    stage.follow().await;
+    let promoted = Instant::now();
+    stage.promote().await;
+    eventually("its age starts anew", NEXT_LOOK, async || {
+        state(&redlock, 0)
+            .await
+            .age
+            .is_some_and(|age| age <= promoted.elapsed())
+    })
+    .await;
+    drop(redlock.lock(RESOURCE).await.unwrap());
+    assert!(promoted.elapsed() >= TTL);
+}
+
+/// Behind Sentinel, a new primary refuses writes until a replica has attached.
+#[tokio::test]
+async fn s13_a_marker_that_was_refused_at_the_promotion_is_left_later() {
+    let stage = Stage::set_up(&[
+        "--repl-diskless-sync-delay",
+        "0",
+        "--min-replicas-to-write",
+        "1",
+    ])
+    .await;
+    stage.follow().await;
+    stage.promote().await;
+    let server = &stage.fleet[3];
+    let redlock = builder([server.url()]).build().unwrap();
+    until_unhealthy(&redlock, &["NOREPLICAS"]).await;
+    server.run("CONFIG SET min-replicas-to-write 0").await;
+    eventually("the marker is there", NEXT_LOOK, async || {
+        server.keys().await.len() == 1
+    })
+    .await;
 }

@@ -14,6 +14,9 @@ use crate::runtime::mutex::lock;
 /// How often a master that can move is confirmed: by the sentinels, or by the cluster node itself.
 const FOLLOW: Duration = Duration::from_secs(1);
 
+/// A new primary refuses its marker until a replica has attached. An ACL may refuse it for good.
+const MARK_RETRIES: u32 = 12;
+
 pub(super) const SILENT: &str = "it was silent for too long";
 const BROKEN: &str = "the connection broke";
 
@@ -28,6 +31,11 @@ pub(super) async fn run(link: &Link, session: &Session, login: Login) -> &'stati
 }
 
 async fn check_server(link: &Link, session: &Session) -> &'static str {
+    let mut mark_retries = if session.status.lacks_mark {
+        MARK_RETRIES
+    } else {
+        0
+    };
     loop {
         sleep(LOOK_AGAIN).await;
         if session.status.barred.is_some() {
@@ -44,6 +52,14 @@ async fn check_server(link: &Link, session: &Session) -> &'static str {
             Ok(Err(error)) if error.code() == Some("BUSY") => {}
             Ok(Err(_)) => return BROKEN,
             Err(_) => return SILENT,
+        }
+        if mark_retries > 0 {
+            mark_retries =
+                match timeout(link.patience(), link.record.retry_mark(&session.connection)).await {
+                    Ok(Ok(true)) => 0,
+                    Ok(_) => mark_retries - 1,
+                    Err(_) => return SILENT,
+                };
         }
         if lock(&session.troubles).writes.is_some() {
             let probed = timeout(link.patience(), health::probe_writes(session));

@@ -41,6 +41,8 @@ pub(super) struct ServerStatus {
     /// Its quarantine includes this server's overlap with the previous one.
     pub(super) eligibility: Eligibility,
     pub(super) is_cluster_node: bool,
+    /// It was promoted, and has not taken the marker that spares later processes the quarantine.
+    pub(super) lacks_mark: bool,
     /// The guarantees that are missing on this server.
     pub(super) warnings: Vec<Arc<str>>,
     /// Why it has no vote, however old it is.
@@ -79,6 +81,15 @@ impl ServerRecord {
             self.notices.warn(warning, warning);
         }
         Ok(status)
+    }
+
+    /// Tries again to mark a promoted server, and says whether it has the marker now.
+    pub(super) async fn retry_mark(&self, connection: &Connection) -> RedisResult<bool> {
+        let mut info = Info {
+            is_promoted: true,
+            ..Info::ask(connection).await?
+        };
+        Ok(self.mark(connection, &mut info).await?.is_some())
     }
 
     /// The server of this age says that the slot is at another address now.
@@ -148,6 +159,9 @@ impl ServerRecord {
             age,
             eligibility,
             is_cluster_node: info.is_cluster_node,
+            lacks_mark: info.is_promoted
+                && mark.is_none()
+                && self.eligibility.quarantine != Quarantine::OFF,
             warnings: barred
                 .as_ref()
                 .map_or_else(|| info.warnings(), |_| Vec::new()),
