@@ -21,7 +21,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         () = observe(&election) => {}
     }
     // The leadership was dropped. Wait for its release, so that the successor need not wait for the TTL.
-    redlock.settled().await;
+    redlock.shutdown(Duration::from_secs(5)).await?;
     Ok(())
 }
 

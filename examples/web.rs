@@ -102,6 +102,6 @@ async fn main() -> Result<(), AnyError> {
     // No client is left. Orders go on whose clients have disconnected, and then the locks are released.
     shop.orders.close();
     shop.orders.wait().await;
-    redlock.settled().await;
+    redlock.shutdown(Duration::from_secs(5)).await?;
     Ok(())
 }

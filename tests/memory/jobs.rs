@@ -92,7 +92,9 @@ async fn an_election_ignores_the_limits_of_the_builder_and_can_be_watched() {
     let successor = successor.await.unwrap().unwrap();
     assert!(successor.term() > term);
     assert_eq!(watch.changed().await.unwrap().owner.unwrap(), "second");
-    timeout(2 * HOUR, successor.lost()).await.unwrap_err();
+    timeout(HOUR + HOUR / 60, successor.lost())
+        .await
+        .unwrap_err();
 }
 
 #[tokio::test(start_paused = true)]

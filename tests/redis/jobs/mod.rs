@@ -1,9 +1,11 @@
 //! The features of `docs/jobs.md`.
 
 mod election;
+mod handover;
 mod listing;
 mod once;
 mod process;
+mod shutdown;
 
 use std::time::Duration;
 

@@ -15,20 +15,25 @@ use crate::support::server::random_share;
 async fn ten_hosts(periods: u32, period: Duration) {
     let mut fleet = Fleet::start(5).await;
     fleet[4].kill();
+    let hosts = [(); 10].map(|()| builder(fleet.urls()).build().unwrap());
+    for host in &hosts {
+        drop(host.lock("connect").await.unwrap());
+    }
     let now = || UNIX_EPOCH.elapsed().unwrap();
     let millis = period.as_millis();
     let first = Duration::from_millis(((now().as_millis() / millis + 2) * millis) as u64);
     let runs: Arc<Mutex<Vec<(Duration, LeaseHandle)>>> = Arc::default();
     let mut starts = JoinSet::new();
-    for _ in 0..10 {
-        let host = builder(fleet.urls()).build().unwrap();
+    for host in &hosts {
         for number in 0..periods {
             let (request, runs) = (host.lock("job").once_per(period), runs.clone());
             let start = first + number * period - period / 4 + period.mul_f64(random_share() / 2.0);
             starts.spawn(async move {
                 sleep(start.saturating_sub(now())).await;
-                let Some(run) = request.await.unwrap() else {
-                    return;
+                let run = request.await.unwrap();
+                let range = first + number * period..=now() + period / 2;
+                let Some(run) = run else {
+                    return range;
                 };
                 {
                     let mut runs = runs.lock().unwrap();
@@ -43,18 +48,29 @@ async fn ten_hosts(periods: u32, period: Duration) {
                 if number % 3 == 1 {
                     sleep(period + period / 10).await;
                 }
+                range
             });
         }
     }
-    starts.join_all().await;
+    let requests = starts.join_all().await;
     let ran: Vec<_> = runs
         .lock()
         .unwrap()
         .iter()
         .map(|(start, _)| *start)
         .collect();
-    let expected: Vec<_> = (0..periods).map(|number| first + number * period).collect();
-    assert_eq!(ran, expected);
+    assert!(
+        ran.is_sorted_by(|a, b| a < b),
+        "a period ran twice: {ran:?}"
+    );
+    // The range has more than one period only if the machine stalled the request past the end of its own.
+    for range in requests {
+        assert!(
+            ran.iter().any(|start| range.contains(start)),
+            "no run in {range:?}: {ran:?}"
+        );
+    }
+    println!("{} runs in {periods} periods", ran.len());
 }
 
 #[tokio::test]

@@ -1,0 +1,119 @@
+//! Turns a guard into a ticket.
+
+use std::time::Duration;
+
+use thiserror::Error;
+
+use super::{Cleanup, Ticket, decide};
+use crate::master::swap::{Swap, TicketId};
+use crate::master::{Action, Command};
+use crate::round::replies::Replies;
+use crate::{FencedGuard, Guard, InvalidTime, LossReason, Permit, RoundReport};
+
+/// Why [`Guard::detach`] gave no ticket.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum DetachError {
+    /// Shares can't be handed over. Nothing was sent.
+    #[error("a shared lock can't be detached; let the other process acquire a share of its own")]
+    Shared {
+        /// The share, still held.
+        guard: Guard,
+    },
+    /// The TTL can't be used. Nothing was sent.
+    #[error("{cause}")]
+    Invalid {
+        /// What is wrong with it.
+        cause: InvalidTime,
+        /// The lock, still held.
+        guard: Guard,
+    },
+    /// The lock was already lost, or no quorum confirmed the ticket in time. What was left of it is released.
+    #[error("the lock was lost before a quorum confirmed its ticket; acquire it again [{report}]")]
+    Lost {
+        /// What each master said; empty if the lease had ended before.
+        report: RoundReport,
+    },
+}
+
+impl Guard {
+    /// Gives up the guard but keeps the lock taken for `ttl`, so that another process can
+    /// [resume](crate::Redlock::resume) it with the ticket. Plain locks, fenced locks and permits support this.
+    ///
+    /// `ttl` has the bounds of [`Request::ttl`](crate::Request::ttl). Automatic extension and a minimum hold end
+    /// here, and the [handles](Self::lease) of this guard report [`LossReason::Released`].
+    ///
+    /// # Errors
+    ///
+    /// See [`DetachError`]. Masters have two seconds to answer, or the master timeout if that is longer.
+    ///
+    /// # Panics
+    ///
+    /// If it has to wait outside of a tokio runtime, or in one without its timer.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the lock is released in the background.
+    pub async fn detach(self, ttl: Duration) -> Result<Ticket, DetachError> {
+        let (lease, claim) = (self.state(), self.state().claim());
+        if claim.token().is_shared() {
+            return Err(DetachError::Shared { guard: self });
+        }
+        let terms = match lease.masters().settings.terms(ttl) {
+            Ok(terms) => terms,
+            Err(cause) => return Err(DetachError::Invalid { cause, guard: self }),
+        };
+        let old = lease.lease();
+        // The lease ends first, because the swap may shorten the key.
+        if !self.is_valid() || lease.lose(LossReason::Released) != LossReason::Released {
+            let report = RoundReport::default();
+            return Err(DetachError::Lost { report });
+        }
+        // Dropping the guard then deletes the old token from masters that missed the swap.
+        claim.keep_taken_for(Duration::ZERO);
+        let (masters, id) = (claim.live_masters(), TicketId::fresh());
+        let mut cleanup = Cleanup {
+            coordinator: claim.coordinator().clone(),
+            masters: masters.clone(),
+            key: claim.key().clone(),
+            ttl: terms.ttl(),
+            ticket: Some(id),
+        };
+        let swap = Action::Swap(terms.ttl(), Swap::Detach(id));
+        let mut swaps = Replies::send(
+            &masters,
+            &Command::new(swap, claim.key().clone(), claim.token().clone()),
+        );
+        let decided = decide(&masters, &mut swaps, terms).await;
+        // After the old deadline, another client may have held the lock in between.
+        if decided.is_err() || !old.is_valid(swaps.now()) {
+            let report = swaps.report();
+            return Err(DetachError::Lost { report });
+        }
+        // Nobody repairs a ticket, so it should reach more than a bare quorum before this process exits.
+        swaps
+            .settle_within(masters.time_limit().min(ttl / 10))
+            .await;
+        cleanup.ticket = None;
+        Ok(Ticket {
+            resource: self.resource().to_vec(),
+            id,
+            fence: lease.fence(),
+            permit: lease.permit(),
+        })
+    }
+}
+
+impl FencedGuard {
+    /// See [`Guard::detach`], also for errors, panics and cancel safety. The ticket carries the fencing token.
+    pub async fn detach(self, ttl: Duration) -> Result<Ticket, DetachError> {
+        Guard::from(self).detach(ttl).await
+    }
+}
+
+impl Permit {
+    /// See [`Guard::detach`], also for errors, panics and cancel safety. The ticket carries the number.
+    pub async fn detach(self, ttl: Duration) -> Result<Ticket, DetachError> {
+        Guard::from(self).detach(ttl).await
+    }
+}

@@ -1,0 +1,77 @@
+//! Turns a ticket into a guard.
+
+use std::slice;
+
+use super::{Cleanup, Ticket, decide};
+use crate::api::kind::sealed;
+use crate::error::as_text;
+use crate::kinds::exclusive::Exclusive;
+use crate::lease::LeaseState;
+use crate::master::Action;
+use crate::master::swap::Swap;
+use crate::round::claim::Claim;
+use crate::{Guard, Kind, LockError, Redlock, Request, waiting};
+
+impl Redlock {
+    /// Takes over a lock that was [detached](Guard::detach) on the same masters, with the same key prefix.
+    ///
+    /// The request has the usual options, and the lease starts anew. The fencing token and the permit number stay
+    /// the same; read them from [`Guard::lease`].
+    ///
+    /// At most one request for a ticket ever succeeds. The others fail with [`LockError::TicketGone`]. The
+    /// [wait](Request::wait) is for a quorum of masters, and for other resumers to finish; if it runs out, the
+    /// ticket stays usable. Dropping the request may release the lock, as dropping its guard would.
+    pub fn resume(&self, ticket: &Ticket) -> Request<Resume> {
+        self.lock(ticket.resource()).of_kind(Resume(ticket.clone()))
+    }
+}
+
+/// The lock of a ticket; see [`Redlock::resume`].
+#[derive(Clone, Debug)]
+pub struct Resume(Ticket);
+
+impl sealed::Sealed for Resume {}
+
+impl Kind for Resume {
+    type Guard = Guard;
+
+    fn into_guards(held: Guard) -> Vec<Guard> {
+        vec![held]
+    }
+
+    async fn acquire(request: &Request<Self>) -> Result<Guard, LockError> {
+        let (ticket, coordinator) = (&request.kind.0, &request.coordinator);
+        let (key, terms) = request.check(&request.resource)?;
+        // Safety does not depend on this lock. Without it, resumers A and B could each swap two of four masters,
+        // and nobody would run the job. It also shows that a quorum is there before the ticket is spent.
+        let turn = format!("redquorum:resume:{}", ticket.id.0.simple());
+        let turn = Exclusive::new(request.target(&turn.as_bytes().into())?);
+        let turn = Guard::new(waiting::acquire(&turn, &mut request.limits()?).await?);
+        let masters = turn.state().masters();
+
+        let swap = Action::Swap(terms.ttl(), Swap::Resume(ticket.id));
+        let mut claim = Claim::send(coordinator, masters, key.clone(), swap);
+        let Ok(lease) = decide(masters, claim.takes(), terms).await else {
+            let (resource, report) = (as_text(&request.resource), claim.report());
+            return Err(LockError::TicketGone { resource, report });
+        };
+        // A master that missed the swap would otherwise refuse this lock until the ticket expires.
+        drop(Cleanup {
+            coordinator: coordinator.clone(),
+            masters: masters.clone(),
+            key,
+            ttl: terms.ttl(),
+            ticket: Some(ticket.id),
+        });
+        if let Some(fence) = ticket.fence {
+            claim.set_fencing_token(fence);
+        }
+        let lease = LeaseState::new(claim, request.resource.clone(), lease);
+        if let Some(number) = ticket.permit {
+            lease.set_permit(number);
+        }
+        let guard = Guard::new(lease);
+        request.keep(slice::from_ref(&guard)).await?;
+        Ok(guard)
+    }
+}

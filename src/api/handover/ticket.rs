@@ -1,0 +1,87 @@
+//! A ticket and its text: `rq1.<resource in hex>.<id>.<fencing token>.<permit>.<checksum>`.
+
+use std::fmt;
+use std::str::FromStr;
+
+use thiserror::Error;
+
+use crate::error::as_text;
+use crate::master::swap::TicketId;
+
+/// The right to [resume](crate::Redlock::resume) a [detached](crate::Guard::detach) lock, once.
+///
+/// `to_string` gives lower-case letters, digits and dots, and `parse` reads them back. The text has a checksum
+/// against damage. It is not signed, so don't accept tickets from clients that you don't trust.
+#[derive(Clone, PartialEq, Eq)]
+#[must_use = "the lock stays taken until the ticket is resumed or expires"]
+pub struct Ticket {
+    pub(super) resource: Vec<u8>,
+    pub(super) id: TicketId,
+    pub(super) fence: Option<u64>,
+    pub(super) permit: Option<usize>,
+}
+
+/// The text is not a [`Ticket`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error(
+    "the ticket is damaged, or of an unknown version; pass on the whole text that `detach` gave"
+)]
+#[non_exhaustive]
+pub struct InvalidTicket;
+
+impl Ticket {
+    /// What is locked, without the key prefix.
+    pub fn resource(&self) -> &[u8] {
+        &self.resource
+    }
+
+    fn from_fields(text: &str) -> Option<Self> {
+        let mut fields = text.split('.').skip(1);
+        let byte = |digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
+        Some(Self {
+            resource: fields
+                .next()?
+                .as_bytes()
+                .chunks(2)
+                .map(byte)
+                .collect::<Option<_>>()?,
+            id: TicketId(uuid::Uuid::try_parse(fields.next()?).ok()?),
+            fence: fields.next()?.parse().ok(),
+            permit: fields.next()?.parse().ok(),
+        })
+    }
+}
+
+impl FromStr for Ticket {
+    type Err = InvalidTicket;
+
+    /// White space around the text is ignored.
+    fn from_str(text: &str) -> Result<Self, InvalidTicket> {
+        let text = text.trim();
+        // Printing it again checks the version, the form of each field, and the checksum.
+        let ticket = Self::from_fields(text).filter(|ticket| ticket.to_string() == text);
+        ticket.ok_or(InvalidTicket)
+    }
+}
+
+impl fmt::Display for Ticket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let resource: String = self
+            .resource
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
+        let fence = self.fence.map(|n| n.to_string()).unwrap_or_default();
+        let permit = self.permit.map(|n| n.to_string()).unwrap_or_default();
+        let body = format!("rq1.{resource}.{}.{fence}.{permit}", self.id.0.simple());
+        write!(f, "{body}.{:016x}", crate::core::fold(body.as_bytes()))
+    }
+}
+
+impl fmt::Debug for Ticket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Ticket")
+            .field("resource", &as_text(&self.resource))
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,29 @@
+//! Runs the samples of `docs/jobs.md`.
+
+use crate::setup::{masters, redlock};
+
+include!("../../docs/samples/jobs.rs");
+
+#[tokio::test(start_paused = true)]
+async fn the_samples_run() {
+    let blocks = include_str!("../../docs/jobs.md").split("```");
+    let blocks: Vec<_> = blocks
+        .filter_map(|block| block.strip_prefix("rust\n"))
+        .collect();
+    assert_eq!(
+        blocks.join("\n"),
+        include_str!("../../docs/samples/jobs.rs")
+    );
+
+    let redlock = &redlock(&masters::<3>());
+    assert!(hourly(redlock).await.unwrap());
+    lead(redlock).await.unwrap();
+    work(redlock, &enqueue(redlock).await.unwrap())
+        .await
+        .unwrap();
+    let ticket = enqueue(redlock).await.unwrap();
+    free_exports(redlock).await.unwrap();
+    work(redlock, &ticket).await.unwrap_err();
+    exit(redlock).await;
+    lead(redlock).await.unwrap_err();
+}

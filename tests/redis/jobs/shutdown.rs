@@ -1,0 +1,43 @@
+//! A process that exits right after `shutdown`.
+
+use std::future::pending;
+
+use tokio::sync::oneshot;
+
+use super::process::{self, Process};
+use super::{MINUTE, PATIENCE, builder};
+use crate::support::fleet::Fleet;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a child process of other tests"]
+async fn service() {
+    let Some(urls) = process::masters() else {
+        return;
+    };
+    let redlock = builder(urls).ttl(MINUTE).build().unwrap();
+    let (started, has_started) = oneshot::channel();
+    tokio::spawn(redlock.lock("job").hold(|_| {
+        started.send(()).unwrap();
+        pending::<()>()
+    }));
+    has_started.await.unwrap();
+    for number in 0..64 {
+        tokio::spawn(
+            redlock
+                .lock(format!("job:{number}"))
+                .hold(|_| pending::<()>()),
+        );
+    }
+    process::answer(redlock.shutdown(PATIENCE).await.is_ok());
+    std::process::exit(0);
+}
+
+#[tokio::test]
+async fn twenty_exits_leave_no_lock_of_a_spawned_job() {
+    let fleet = Fleet::start(3).await;
+    for _ in 0..20 {
+        let mut service = Process::start("shutdown::service", &fleet.urls());
+        assert_eq!(service.receive().await, "true");
+        fleet.assert_no_keys(PATIENCE).await;
+    }
+}
