@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use crate::core::{MasterSet, lead};
 use crate::master::token::ProcessName;
 use crate::master::{Caller, Listener, Master, Opener, permits};
+use crate::runtime::activity::Activity;
 use crate::runtime::background;
 use crate::runtime::clock::Clock;
 use crate::runtime::gate::Gate;
@@ -60,6 +61,7 @@ pub(crate) struct Coordinator {
     sources: Vec<(Arc<str>, Opener)>,
     subscribers: Subscribers,
     process: Mutex<Process>,
+    pub(crate) activity: Activity,
 }
 
 /// What one process has. A process that is forked from it begins anew.
@@ -104,6 +106,7 @@ impl Coordinator {
             settings: Arc::new(settings),
             clock,
             sources,
+            activity: Activity::default(),
             process: Mutex::new(Process::begin(&subscribers)),
             subscribers,
         }

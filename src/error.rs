@@ -100,6 +100,20 @@ pub enum LockError {
     /// The request was polled outside of a tokio runtime; nothing was sent.
     #[error("a lock can only be taken in a tokio runtime")]
     NoRuntime,
+    /// A [shutdown](crate::Redlock::shutdown) has begun.
+    #[error("no lock is granted after a shutdown has begun")]
+    Shutdown,
+    /// No quorum of masters confirmed the ticket that was to be [resumed](crate::Redlock::resume).
+    #[error(
+        "no quorum confirmed the ticket for {resource:?}: it has expired, was already resumed, or is for other masters \
+         or another key prefix, or masters failed; acquire the lock again if the work is still due [{report}]"
+    )]
+    TicketGone {
+        /// The resource, as text.
+        resource: String,
+        /// What each master said.
+        report: RoundReport,
+    },
 }
 
 impl LockError {
@@ -122,6 +136,8 @@ impl LockError {
             Some(Self::NoQuorum { .. }) => "no_quorum",
             Some(Self::ValidityUsedUp { .. }) => "too_late",
             Some(Self::Overloaded { .. }) => "overloaded",
+            Some(Self::Shutdown) => "shutdown",
+            Some(Self::TicketGone { .. }) => "ticket_gone",
             Some(_) => "invalid",
         }
     }
@@ -140,9 +156,13 @@ impl LockError {
         match self {
             LockError::Taken { report, .. }
             | LockError::NoQuorum { report, .. }
+            | LockError::TicketGone { report, .. }
             | LockError::ValidityUsedUp { report, .. } => Some(report),
             LockError::WaitedTooLong { last, .. } => last.report(),
-            LockError::Overloaded { .. } | LockError::Invalid(_) | LockError::NoRuntime => None,
+            LockError::Overloaded { .. }
+            | LockError::Invalid(_)
+            | LockError::NoRuntime
+            | LockError::Shutdown => None,
         }
     }
 }

@@ -1,59 +1,54 @@
-//! The guides of the repository.
-//!
-//! In the repository their links lead to files. Here the same names lead to these modules: the first definition of a
-//! name counts.
+//! The manual: the pages of `docs/`.
 
-/// Which kind of lock is for what.
-///
-/// [fencing]: crate::guide::fencing
-/// [guide: waiting for a lock]: crate::guide::usage#waiting-for-a-lock
-/// [operations: permissions]: crate::guide::operations#permissions
-#[doc = ""]
-#[doc = include_str!("../docs/choosing.md")]
-pub mod choosing {}
+/// Makes a module of each page. A page's link references lead to files. The definitions here come first, so in
+/// rustdoc the same references lead to the modules.
+macro_rules! pages {
+    ($($name:ident, $file:literal, $summary:literal;)+) => {$(
+        #[doc = $summary]
+        ///
+        /// [README]: crate
+        /// [choosing]: crate::guide::choosing
+        /// [fencing: how it works]: crate::guide::fencing#how-it-works
+        /// [fencing: what is guaranteed]: crate::guide::fencing#what-is-guaranteed
+        /// [fencing: what the resource must do]: crate::guide::fencing#what-the-resource-must-do
+        /// [fencing]: crate::guide::fencing
+        /// [guarded_put.rs]: crate::guide::samples
+        /// [guarded_set.lua]: crate::guide::samples
+        /// [guarded_set.rs]: crate::guide::samples
+        /// [guarded_update.rs]: crate::guide::samples
+        /// [guide: waiting for a lock]: crate::guide::usage#waiting-for-a-lock
+        /// [guide]: crate::guide::usage
+        /// [jobs: shut down]: crate::guide::jobs#shut-down
+        /// [jobs]: crate::guide::jobs
+        /// [operations: permissions]: crate::guide::permissions
+        /// [operations: what do you have]: crate::guide::operations
+        /// [operations]: crate::guide::operations
+        /// [permissions]: crate::guide::permissions
+        /// [protocol: keys]: crate::guide::protocol#keys
+        /// [protocol: values]: crate::guide::protocol#values
+        /// [protocol]: crate::guide::protocol
+        /// [runbook]: crate::guide::runbook
+        /// [safety]: crate::guide::safety
+        /// [settings]: crate::guide::settings
+        /// [tls.rs]: crate::guide::samples
+        #[doc = ""]
+        #[doc = include_str!(concat!("../docs/", $file))]
+        pub mod $name {}
+    )+};
+}
 
-/// Tokens by which a resource refuses the late writes of former owners.
-///
-/// [guarded_put.rs]: crate::guide::samples
-/// [guarded_set.lua]: crate::guide::samples
-/// [guarded_set.rs]: crate::guide::samples
-/// [guarded_update.rs]: crate::guide::samples
-/// [testing record: fencing tokens]: crate::guide::safety
-#[doc = ""]
-#[doc = include_str!("../docs/fencing.md")]
-pub mod fencing {}
-
-/// How to use the library: waiting, long work, web services, tests.
-///
-/// [README]: crate
-/// [choosing]: crate::guide::choosing
-/// [fencing]: crate::guide::fencing
-/// [operations: metrics and traces]: crate::guide::operations#metrics-and-traces
-/// [operations: tls and credentials]: crate::guide::operations#tls-and-credentials
-#[doc = ""]
-#[doc = include_str!("../docs/guide.md")]
-pub mod usage {}
-
-/// How to run the masters: what do you have, restarts, time-outs, permissions, metrics.
-///
-/// [choosing]: crate::guide::choosing
-/// [fencing]: crate::guide::fencing
-/// [fencing: how it works]: crate::guide::fencing#how-it-works
-/// [fencing: what is guaranteed]: crate::guide::fencing#what-is-guaranteed
-/// [safety]: crate::guide::safety
-/// [tls.rs]: crate::guide::samples
-#[doc = ""]
-#[doc = include_str!("../docs/operations.md")]
-pub mod operations {}
-
-/// What is promised, on which assumptions, and what happens when one fails.
-///
-/// [fencing]: crate::guide::fencing
-/// [fencing: what the resource must do]: crate::guide::fencing#what-the-resource-must-do
-/// [operations: what do you have]: crate::guide::operations#what-do-you-have
-#[doc = ""]
-#[doc = include_str!("../docs/safety.md")]
-pub mod safety {}
+pages! {
+    choosing, "choosing.md", "Which kind of lock to use.";
+    fencing, "fencing.md", "Tokens with which a resource rejects the late writes of former holders.";
+    jobs, "jobs.md", "Once per period, leader election, hand-over, shutdown, and listing locks.";
+    operations, "operations.md", "Deploying and monitoring the masters.";
+    permissions, "permissions.md", "The ACL rules that each feature needs.";
+    protocol, "protocol.md", "Keys, values and channels on the masters, and mixing with other clients.";
+    runbook, "runbook.md", "Procedures for maintenance and incidents.";
+    safety, "safety.md", "The guarantees, their assumptions, and what happens when one fails.";
+    settings, "settings.md", "All settings, with their defaults.";
+    usage, "guide.md", "Using locks: waiting, long work, web services, errors, tests.";
+}
 
 /// The samples of the guides, which the tests run.
 ///

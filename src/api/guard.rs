@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::api::section::LeaseHandle;
 use crate::core::ReleaseVerdict;
@@ -25,6 +26,8 @@ use crate::report::RoundReport;
 #[must_use = "the lock is released as soon as its guard is dropped"]
 pub struct Guard {
     lease: Arc<LeaseState>,
+    /// A shutdown waits for it.
+    _active: TaskTrackerToken,
 }
 
 /// A lock that was held until it was released.
@@ -41,7 +44,8 @@ pub struct Released {
 
 impl Guard {
     pub(crate) fn new(lease: Arc<LeaseState>) -> Self {
-        Self { lease }
+        let _active = lease.claim().coordinator().activity.users.token();
+        Self { lease, _active }
     }
 
     /// What is locked, as it was asked for: without the key prefix.

@@ -44,6 +44,7 @@ const LONGEST_KEY: usize = 8 * 1024;
 /// | `WaitedTooLong` | the wait is over; its [cause](LockError::cause) is what the last attempt came to |
 /// | `Overloaded` | the process asks for more than the masters can serve; nothing was sent |
 /// | `Invalid` | the request can't be served by any attempt; nothing was sent |
+/// | `Shutdown` | a [shutdown](crate::Redlock::shutdown) has begun |
 /// | `NoRuntime` | it was polled outside of a tokio runtime; nothing was sent |
 ///
 /// # Cancel safety
@@ -290,7 +291,13 @@ impl<K: Kind> Request<K> {
             tracing::debug_span!("lock", resource = as_text(&self.resource), kind = ?self.kind);
         #[cfg(feature = "metrics")]
         let began = std::time::Instant::now();
-        let result = K::acquire(self).instrument(span).await;
+        // It outlives the acquisition, so that a shutdown sees the releases of an attempt that it cancels.
+        let _active = self.coordinator.activity.users.token();
+        let result = tokio::select! {
+            biased;
+            () = self.coordinator.activity.shutdown.cancelled() => Err(LockError::Shutdown),
+            result = K::acquire(self).instrument(span) => result,
+        };
         #[cfg(feature = "metrics")]
         crate::metrics::asked(LockError::label(&result), began.elapsed());
         result

@@ -32,6 +32,7 @@ where
     S: Future,
 {
     let lease = LeaseHandle::of_all(&guards);
+    let shutdown = &lease.lease.claim().coordinator().activity.shutdown;
     let ended = {
         let mut section = pin!(section(lease.clone()));
         tokio::select! {
@@ -44,6 +45,7 @@ where
                 Some(reason) => Err((reason, Some(value))),
                 None => Ok(value),
             },
+            () = shutdown.cancelled(), if !finish_on_loss => return Err(HoldError::Shutdown),
         }
     };
     match ended {
@@ -242,13 +244,16 @@ pub enum HoldError<T> {
         /// What the section returned; `None` if it was dropped.
         value: Option<T>,
     },
+    /// A [shutdown](crate::Redlock::shutdown) dropped the section, and then released its lock.
+    #[error("the section was stopped by a shutdown")]
+    Shutdown,
 }
 
 impl<T> HoldError<T> {
     /// What the section returned, if it ended.
     pub fn into_value(self) -> Option<T> {
         match self {
-            HoldError::Lock(_) => None,
+            HoldError::Lock(_) | HoldError::Shutdown => None,
             HoldError::Lost { value, .. } => value,
         }
     }
@@ -258,6 +263,7 @@ impl<T> HoldError<T> {
 impl<T> fmt::Debug for HoldError<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            HoldError::Shutdown => f.write_str("Shutdown"),
             HoldError::Lock(error) => f.debug_tuple("Lock").field(error).finish(),
             HoldError::Lost { reason, value } => f
                 .debug_struct("Lost")

@@ -285,7 +285,7 @@ impl LeaseState {
 
     /// Ends the lease, and tells everybody; says why it is over, which may be
     /// something that came before.
-    fn lose(&self, reason: LossReason) -> LossReason {
+    pub(crate) fn lose(&self, reason: LossReason) -> LossReason {
         let (lease, lost_token) = {
             let mut state = self.state();
             if let Some(before) = &state.loss {
@@ -333,7 +333,7 @@ impl LeaseState {
         true
     }
 
-    fn lease(&self) -> Lease {
+    pub(crate) fn lease(&self) -> Lease {
         self.state().lease
     }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::core::{Ttl, helper_key};
 use crate::master::queue::{Join, Score};
+use crate::master::swap::Swap;
 use crate::master::token::{ProcessName, Token};
 
 /// A process that waits and is not woken looks this often: a holder may have died, an operator may
@@ -70,6 +71,8 @@ pub(crate) enum Action {
     ReleaseAndWake(ProcessName),
     /// Have the key live for this time, if its value is the token. Nobody is woken.
     KeepFor(Ttl),
+    /// Replace the token by the value of a ticket, or the reverse, and give the key this time.
+    Swap(Ttl, Swap),
     /// Join the lock's queue. If the first process still has this score, it is silent and loses its place.
     Join(Join, Option<Score>),
     /// Find up to `wanted` free permits of the semaphore, or else join its queue.
@@ -91,6 +94,7 @@ impl Action {
     pub(crate) fn ttl(self) -> Option<Ttl> {
         match self {
             Action::Take(ttl) | Action::TakeFenced(Ask { ttl, .. }) => Some(ttl),
+            Action::Swap(ttl, _) => Some(ttl),
             Action::TakeShared(ttl, _) | Action::Extend { ttl, .. } | Action::Restore(ttl) => {
                 Some(ttl)
             }

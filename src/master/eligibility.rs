@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use super::swap::Swap;
 use super::{Action, Fault, Reply};
 use crate::core::{Age, Moment, Quarantine, Ttl};
 use crate::runtime::clock::Clock;
@@ -24,6 +25,7 @@ impl Eligibility {
     pub(crate) fn refusal(&self, action: Action, age: Age, now: Moment) -> Option<Fault> {
         match action {
             Action::Take(ttl) | Action::TakeShared(ttl, _) => self.quarantined(ttl, age, now),
+            Action::Swap(ttl, Swap::Resume(_)) => self.quarantined(ttl, age, now),
             Action::TakeFenced(ask) => self.quarantined(ask.ttl, age, now),
             _ => None,
         }

@@ -15,6 +15,7 @@ pub(crate) mod queue;
 mod redis;
 mod reply;
 pub(crate) mod survey;
+pub(crate) mod swap;
 pub(crate) mod token;
 mod unconfirmed;
 

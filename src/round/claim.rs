@@ -106,6 +106,10 @@ impl Claim {
         })
     }
 
+    pub(crate) fn coordinator(&self) -> &Arc<Coordinator> {
+        &self.coordinator
+    }
+
     pub(crate) fn masters(&self) -> &Arc<Masters> {
         &self.masters
     }

@@ -1,5 +1,6 @@
 //! All that the core is not allowed to know: time, randomness, threads.
 
+pub(crate) mod activity;
 pub(crate) mod background;
 pub(crate) mod clock;
 pub(crate) mod gate;

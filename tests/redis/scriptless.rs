@@ -29,6 +29,9 @@ async fn server_allowing(commands: &[&str]) -> (Server, Redlock) {
 async fn who_may_set_get_and_compare_takes_extends_and_releases_locks() {
     let (server, redlock) = server_allowing(&["+set", "+get", "+del", "+delifeq"]).await;
     let lock = redlock.lock("a").await.unwrap();
+    let ticket = lock.detach(10 * SECOND).await.unwrap();
+    let lock = redlock.resume(&ticket).await.unwrap();
+    redlock.resume(&ticket).await.unwrap_err();
     redlock.lock("a").try_once().await.unwrap_err();
     assert!(lock.extend(5 * SECOND).await.unwrap() < 5 * SECOND);
     let left: u64 = inspect::ask(&server.url(), redis::cmd("PTTL").arg("a")).await;

@@ -176,6 +176,13 @@ impl Memory {
             Action::Take(ttl) | Action::Restore(ttl) => {
                 self.set(&command.key, command.token.as_str(), ttl, now);
             }
+            Action::Swap(ttl, swap) => {
+                let (old, new) = swap.values(&command.token);
+                if held.and_then(Entry::text) != Some(&old) {
+                    return Ok(Answer::No);
+                }
+                self.set(&command.key, &new, ttl, now);
+            }
             _ if held.and_then(Entry::text) != Some(command.token.as_str()) => {
                 return Ok(Answer::No);
             }

@@ -50,6 +50,11 @@ impl Comparing {
             Action::Release | Action::ReleaseAndWake(_) => return Some(self.delete(&key, token)),
             Action::Extend { taken, .. } => (token.to_owned(), taken),
             Action::KeepFor(ttl) => (format!("{token}-kept"), ttl),
+            Action::Swap(ttl, swap) => {
+                let (old, new) = swap.values(&command.token);
+                let arguments = (&*key, new, "IFEQ", old, "PX", ttl.as_millis());
+                return Some(cmd("SET").arg(arguments).take());
+            }
             _ => return None,
         };
         let mut set = cmd("SET");

@@ -171,6 +171,10 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
             // Without a token, it passes on an offer that no task here can use.
             script.arg(queue.map(|_| u8::from(command.token.is_none())));
         }
+        Action::Swap(ttl, swap) => {
+            script.arg(1).arg(&*command.key_on_server());
+            script.arg(swap.values(&command.token)).arg(ttl.as_millis());
+        }
         Action::Join(join, silent) => {
             script
                 .arg(2)
@@ -264,6 +268,8 @@ pub(super) fn read(command: &Command, answer: RedisResult<Value>) -> Reply {
         (Action::ReleaseAndWake(_), Ok(Value::Int(2))) => Ok(Answer::WokeAnother),
         (Action::Join(..) | Action::JoinSemaphore { .. }, Ok(value)) => advice(&value),
         // From a server without scripts.
+        (Action::Swap(..), Ok(Value::Okay)) => Ok(Answer::Yes),
+        (Action::Swap(..), Ok(Value::Nil)) => Ok(Answer::No),
         (Action::Extend { .. } | Action::KeepFor(_), Ok(Value::Okay)) => Ok(Answer::Yes),
         (Action::Extend { .. } | Action::KeepFor(_), Ok(Value::Nil)) => Ok(Answer::No),
         (Action::Look, Ok(Value::Int(-2))) => Ok(Answer::Advice(Advice::Free)),

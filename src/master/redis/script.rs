@@ -38,6 +38,7 @@ scripts! {
     JOIN_SEMAPHORE: "permit/offer", "permit/join";
     INSPECT: "inspect";
     SURVEY: "survey";
+    SWAP: "swap";
 }
 
 /// The scripts that are called by their hashes.
@@ -67,6 +68,7 @@ pub(super) fn source(command: &Command) -> Option<&'static Source> {
         (Action::ReleaseAndWake(_), false) => &RELEASE_AND_WAKE,
         (Action::Release | Action::ReleaseAndWake(_), true) => &RELEASE_SHARED,
         (Action::KeepFor(_), _) => &KEEP,
+        (Action::Swap(..), _) => &SWAP,
         (Action::Join(..), _) => &JOIN,
         (Action::JoinSemaphore { .. }, _) => &JOIN_SEMAPHORE,
         (Action::Take(_) | Action::Check | Action::Look | Action::Leave(_), _)
