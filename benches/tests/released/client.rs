@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use redquorum::{Guard, LockError, Redlock};
+use redquorum::{FencedGuard, Guard, LockError, Redlock};
 
 /// No lease or wait ends by itself during a test.
 const LONG: Duration = Duration::from_secs(120);
@@ -17,25 +17,29 @@ async fn main() {
         .restart_quarantine(false)
         .master_timeout(Duration::from_secs(5));
     let redlock = builder.build().unwrap();
-    let mut held: Option<(Guard, u64)> = None;
+    let mut plain: Option<Guard> = None;
+    let mut fenced: Option<FencedGuard> = None;
     for line in std::io::stdin().lines() {
         let order: String = serde_json::from_str(&line.unwrap()).unwrap();
         let request = redlock.lock(&resource);
         match order.as_str() {
-            "lock" => held = Some((request.await.unwrap(), 0)),
+            "lock" => plain = Some(request.await.unwrap()),
             "try" => match request.try_once().await {
-                Ok(guard) => held = Some((guard, 0)),
+                Ok(guard) => plain = Some(guard),
                 Err(error) => assert!(matches!(error, LockError::Taken { .. }), "{error}"),
             },
-            "fence" => {
-                let guard = request.fenced().await.unwrap();
-                let token = guard.fencing_token();
-                held = Some((guard.into(), token));
+            "fence" => fenced = Some(request.fenced().await.unwrap()),
+            "extend" => {
+                let guard = plain.as_ref().or(fenced.as_deref()).unwrap();
+                guard.extend(LONG).await.unwrap();
             }
-            "extend" => _ = held.as_mut().unwrap().0.extend(LONG).await.unwrap(),
-            "release" => _ = held.take().unwrap().0.release().await.unwrap(),
+            "release" => match plain.take() {
+                Some(guard) => _ = guard.release().await.unwrap(),
+                None => _ = fenced.take().unwrap().release().await.unwrap(),
+            },
             _ => panic!("no such order: {order}"),
         }
-        println!("{}", serde_json::json!(held.as_ref().map(|held| held.1)));
+        let token = fenced.as_ref().map(FencedGuard::fencing_token);
+        println!("{}", serde_json::json!(token.or(plain.as_ref().map(|_| 0))));
     }
 }

@@ -1,0 +1,160 @@
+//! The flags, variables, configuration keys, exit statuses and JSON fields of release 9b23a16. Add to these; never change them.
+
+use serde_json::Value;
+use tokio::process::Command;
+
+use crate::support::fleet::Fleet;
+
+/// Runs a shell line in which `rq` is the command and `$URL` the master. Returns the exit status, stdout and stderr.
+async fn shell(fleet: &Fleet, line: &str) -> (i32, String, String) {
+    let folder = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_redquorum"), folder.path().join("rq")).unwrap();
+    let url = fleet[0].url();
+    let config = format!(
+        "masters = ['{url}']\nquorum = 1\nttl = '20s'\nmax-ttl = '1m'\nwait = '30s'\nmax-hold = '1h'\n\
+         master-timeout = '5s'\nconnect-timeout = '5s'\nrestart-quarantine = false\nowner = 'file'\nkey-prefix = 'p:'"
+    );
+    std::fs::write(folder.path().join("all.toml"), config).unwrap();
+    let output = Command::new("sh")
+        .args(["-c", &format!("PATH=$PWD:$PATH; {line}")])
+        .current_dir(&folder)
+        .envs([("URL", url.as_str()), ("REDQUORUM_CONFIG", "all.toml")])
+        .env_remove("REDQUORUM_MASTERS")
+        .stdin(std::process::Stdio::null())
+        .output()
+        .await
+        .unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (
+        output.status.code().unwrap(),
+        text(output.stdout),
+        text(output.stderr),
+    )
+}
+
+#[tokio::test]
+async fn released_command_lines_keep_their_exit_status() {
+    let mut fleet = Fleet::start(1).await;
+    let up = [
+        (
+            0,
+            "rq --version && rq -V && rq --help && rq -h && rq help run",
+        ),
+        (
+            0,
+            "for s in bash elvish fish powershell zsh; do rq completions $s || exit; done",
+        ),
+        (
+            0,
+            "unset REDQUORUM_CONFIG; rq --config all.toml status && rq status -c all.toml",
+        ),
+        (
+            0,
+            "unset REDQUORUM_CONFIG; rq --masters $URL --no-quarantine run a -- true",
+        ),
+        (
+            0,
+            "unset REDQUORUM_CONFIG; rq run a -m $URL --no-quarantine -- true",
+        ),
+        (
+            0,
+            "unset REDQUORUM_CONFIG; REDQUORUM_MASTERS=$URL rq run a --no-quarantine -- true",
+        ),
+        (0, "rq run a --owner flag -- rq who a | grep flag"),
+        (
+            0,
+            "REDQUORUM_OWNER=variable rq run a -- rq who a | grep variable",
+        ),
+        (
+            0,
+            "rq run a --ttl 30s -- printenv REDQUORUM_LOCK REDQUORUM_FENCING_TOKEN",
+        ),
+        (
+            0,
+            "rq run b --permits 2 -- rq run b --permits 2 -- printenv REDQUORUM_PERMIT",
+        ),
+        (0, "rq run c --shared -- rq run c --shared -- true"),
+        (0, "rq run kept --min-hold 1m -- true"),
+        (75, "rq run kept --wait 0s --quiet -- true"),
+        (75, "rq run kept -w 0s -q -- true"),
+        (7, "rq run a -- sh -c 'exit 7'"),
+        (143, "rq run a -- sh -c 'kill $$'"),
+        (2, "rq run a"),
+        (65, "rq -c missing.toml status"),
+        (65, "rq run a --permits 0 -- true"),
+        (
+            74,
+            "rq run a -- sh -c 'redis-cli -u $URL del p:a; exec sleep 60'",
+        ),
+        (126, "rq run a -- ./all.toml"),
+        (127, "rq run a -- ./missing"),
+    ];
+    let down = [
+        (69, "rq status"),
+        (69, "rq run a --wait 0s -- true"),
+        (
+            69,
+            "echo \"cluster = { nodes = ['$URL'], masters = 3 }\" >all.toml; rq status",
+        ),
+        (
+            69,
+            "echo \"sentinel = [{ master = 'redis://group', sentinels = ['$URL'] }]\" >all.toml; rq status",
+        ),
+        (0, "rq who a --json | grep '\"state\":\"unclear\"'"),
+    ];
+    let check = async |fleet: &Fleet, lines: &[(i32, &str)]| {
+        for (expected, line) in lines {
+            let (status, _, errors) = shell(fleet, line).await;
+            assert_eq!(status, *expected, "{line}\n{errors}");
+        }
+    };
+    check(&fleet, &up).await;
+    fleet[0].kill();
+    check(&fleet, &down).await;
+}
+
+#[tokio::test]
+async fn released_json_fields_keep_their_types() {
+    let fleet = Fleet::start(1).await;
+    let json = async |line| serde_json::from_str::<Value>(&shell(&fleet, line).await.1).unwrap();
+
+    let status = json("rq status --json").await;
+    assert!(
+        status["needed"] == 1 && status["quorum"] == true,
+        "{status}"
+    );
+    let master = &status["masters"][0];
+    assert!(
+        master["connected"] == true && master["votes"] == true,
+        "{master}"
+    );
+    assert!(
+        master["address"].is_string() && master["age_seconds"].is_u64(),
+        "{master}"
+    );
+    assert_eq!(master.get("fault"), Some(&Value::Null));
+    assert!(
+        master
+            .get("latency_ms")
+            .is_some_and(|ms| ms.is_f64() || ms.is_null()),
+        "{master}"
+    );
+
+    let held = json("rq run a -- rq --json who a").await;
+    assert!(held["lock"] == "a" && held["state"] == "held", "{held}");
+    let holder = &held["holders"][0];
+    assert!(
+        holder["owner"] == "file" && holder["token"].is_string(),
+        "{holder}"
+    );
+    assert!(holder["remaining_seconds"].is_f64(), "{holder}");
+
+    let free = json("rq who a --json").await;
+    assert!(
+        free["state"] == "free" && free["holders"] == Value::Array(Vec::new()),
+        "{free}"
+    );
+
+    let failure = json("rq --json -c missing.toml status 2>&1 >/dev/null").await;
+    assert!(failure["error"].is_string(), "{failure}");
+}
