@@ -3,6 +3,7 @@
 mod connection;
 mod input;
 mod locks;
+mod released;
 mod shell;
 mod supervision;
 #[path = "../../../tests/support/mod.rs"]
