@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use futures::{FutureExt, StreamExt, stream};
-use redquorum::{Guard, Redlock};
+use redquorum::{Guard, LockError, Redlock};
 use redquorum_benches::Counts::{Less, More};
 use redquorum_benches::support::fleet::Fleet;
 use redquorum_benches::{Reading, Subject, clock, program, take_turns};
@@ -88,7 +88,9 @@ async fn leases(redlock: &Redlock, count: usize) -> Vec<Guard> {
             .into_future()
     });
     let leases = stream::iter(requests).buffer_unordered(count.div_ceil(10_000));
+    // A machine that can't keep more refuses them.
     leases
+        .take_while(|lease| std::future::ready(!matches!(lease, Err(LockError::Overloaded { .. }))))
         .map(|lease| lease.expect("nobody else asks"))
         .collect()
         .await
@@ -106,12 +108,13 @@ async fn keep(redlock: &Redlock, count: usize, length: Duration) -> Vec<Reading>
     sleep(length).await;
     let cpu = (clock::cpu() - cpu_before) / length.as_secs_f64() * 100.0;
     let readings = vec![
+        Reading::new("admitted", More("leases"), Ok(leases.len() as f64)),
         lost(&leases),
         Reading::new("CPU", Less("% of a core"), Ok(cpu)),
         Reading::new(
             "heap",
             Less("bytes each"),
-            Ok((heap() - heap_before) / count as f64),
+            Ok((heap() - heap_before) / leases.len() as f64),
         ),
     ];
     drop(leases);

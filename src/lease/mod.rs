@@ -8,6 +8,7 @@ mod loss;
 mod min_hold;
 mod monitor;
 mod reclaim;
+mod suspension;
 mod watch;
 
 use std::future::{Future, poll_fn};

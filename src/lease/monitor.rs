@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::auto_extend::AutoExtend;
-use super::{LeaseState, LossReason};
+use super::{LeaseState, LossReason, suspension};
 use crate::coordinator::Masters;
 use crate::core::MasterSet;
 use crate::round::replies::Replies;
@@ -15,10 +15,6 @@ use crate::round::replies::Replies;
 /// A lock that is held for less than this is not watched: that would cost as
 /// much as taking it.
 const SHORT: Duration = Duration::from_millis(10);
-
-/// Timers stand still while the machine is suspended, so that one who waits for
-/// the deadline looks at the clock this often.
-const LONGEST_REST: Duration = Duration::from_secs(1);
 
 /// With this many locks to look after, it pays to extend them in batches.
 const MANY: usize = 64;
@@ -39,11 +35,12 @@ pub(super) fn run(
         let masters = lease.claim.lasting_masters();
         let all = MasterSet::first(masters.all.len());
         let watch = masters.watches().begin(lease.claim.key(), all);
-        if let Some(auto_extend) = auto_extend
-            .as_mut()
-            .filter(|_| masters.watches().len() >= MANY)
+        let mut longest_rest = suspension::POLL;
+        if let Some(auto_extend) = auto_extend.as_mut()
+            && join_the_many(&masters)
         {
             auto_extend.align();
+            longest_rest = Duration::MAX;
         }
         let is_shared = lease.claim.token().is_shared();
         while lease.until_told().is_ok() {
@@ -56,7 +53,7 @@ pub(super) fn run(
             let suspects = tokio::select! {
                 biased;
                 suspects = watch.suspects() => suspects,
-                () = rest(&lease, auto_extend.as_ref(), LONGEST_REST) => MasterSet::EMPTY,
+                () = rest(&lease, auto_extend.as_ref(), longest_rest) => MasterSet::EMPTY,
             };
             if !lease.reclaimable(&masters).is_empty() {
                 Box::pin(reclaim(&lease, &masters, auto_extend.as_mut())).await;
@@ -67,6 +64,21 @@ pub(super) fn run(
             }
         }
     }
+}
+
+/// If there are many leases, one task polls the clock in place of their monitors. Returns whether there are.
+fn join_the_many(masters: &Masters) -> bool {
+    let (watches, clock) = (masters.watches(), masters.clock);
+    if watches.len() < MANY {
+        return false;
+    }
+    watches.suspension.get_or_init(|| {
+        tokio::spawn(suspension::wake_monitors(
+            Arc::downgrade(&watches),
+            move || clock.now(),
+        ));
+    });
+    true
 }
 
 /// Puts the key back now, not at the next planned extension (S20).

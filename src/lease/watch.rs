@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::mem;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::sync::Notify;
 
@@ -18,6 +18,8 @@ pub(crate) struct Watches {
     keys: Mutex<BTreeMap<Arc<[u8]>, Watchers>>,
     /// Those that may be watched soon.
     pub(super) unmonitored: Unmonitored,
+    /// Starts the task that wakes all monitors after a suspension.
+    pub(super) suspension: OnceLock<()>,
 }
 
 /// Several locks may have one key for a moment, when it is taken again after a loss.

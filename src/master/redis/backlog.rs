@@ -36,6 +36,10 @@ impl Backlog {
         self.queued.load(Relaxed) + self.in_flight.load(Relaxed)
     }
 
+    pub(super) fn has_queued(&self) -> bool {
+        self.queued.load(Relaxed) > 0
+    }
+
     pub(super) fn set_queued(&self, commands: usize) {
         self.queued.store(commands, Relaxed);
     }

@@ -21,6 +21,7 @@ const AT_ONCE: usize = 64;
 /// Sends what is queued, in order (S7), for as long as the connection stands.
 pub(super) async fn run(link: Arc<Link>, session: Arc<Session>) {
     let mut under_way: VecDeque<BoxFuture<'_, ()>> = VecDeque::new();
+    let (mut is_busy, mut has_yielded) = (false, false);
     let sending = poll_fn(|context| {
         // The answers come in the same order.
         while under_way
@@ -29,7 +30,15 @@ pub(super) async fn run(link: Arc<Link>, session: Arc<Session>) {
         {
             under_way.pop_front();
         }
+        // Tokio runs a task right after the one that woke it. Let the other ready tasks go first, or each gets a write
+        // of its own, which costs 64 tasks a sixth of their rate.
+        if is_busy && link.backlog.has_queued() && !mem::replace(&mut has_yielded, true) {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        has_yielded = false;
         for block in blocks(link.take_queued(&session, context.waker())) {
+            is_busy = block.len() + link.backlog.len() > 2;
             let (in_flight, session) = (link.backlog.send(block.len()), &session);
             let mut exchange = Box::pin(async move {
                 session.exchange(block).await;

@@ -185,9 +185,9 @@ async fn each_part_of_the_extension_is_needed() {
         ("return 0", "return 1"),
         ("left >= 0 and ", ""),
         (" and left < tonumber(ARGV[2])", ""),
-        ("'PEXPIRE'", "'EXPIRE'"),
+        (".call('PEXPIRE'", ".call('EXPIRE'"),
         ("KEYS[1], ARGV[2])", "KEYS[1], 20000)"),
-        ("  redis.call('GET', KEYS[1])\n", ""),
+        ("redis.call('GET', KEYS[1])\n", ""),
         ("return 1", "return 0"),
     ];
     each_part_is_needed(EXTEND, &parts, extends).await;
