@@ -1,4 +1,7 @@
 //! The manual: the pages of `docs/`.
+//!
+//! The repository has more: `docs/algorithm.md`, `docs/benchmarks.md`, `docs/comparison.md`, `cli/README.md`, `CHANGELOG.md` and
+//! `CONTRIBUTING.md`.
 
 /// Makes a module of each page. A page's link references lead to files. The definitions here come first, so in
 /// rustdoc the same references lead to the modules.

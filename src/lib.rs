@@ -1,37 +1,24 @@
-//! Distributed locks by the Redlock algorithm: one lock, held on a majority of
-//! N independent Redis or Valkey masters.
+// These definitions come before the README's own, so that here its links lead to modules.
+//! [choosing]: crate::guide::choosing
+//! [fencing]: crate::guide::fencing
+//! [guide]: crate::guide::usage
+//! [jobs]: crate::guide::jobs
+//! [operations]: crate::guide::operations
+//! [permissions]: crate::guide::permissions
+//! [protocol]: crate::guide::protocol
+//! [runbook]: crate::guide::runbook
+//! [safety]: crate::guide::safety
+//! [settings]: crate::guide::settings
+//! [algorithm]: crate::guide
+//! [benchmarks]: crate::guide
+//! [changelog]: crate::guide
+//! [cli]: crate::guide
+//! [comparison]: crate::guide
+//! [contributing]: crate::guide
+#![doc = ""]
+#![cfg_attr(feature = "redis", doc = include_str!("../README.md"))]
 //!
-//! ```no_run
-//! use std::time::Duration;
-//! use redquorum::{LockError, Redlock};
-//!
-//! # async fn doc() -> Result<(), Box<dyn std::error::Error>> {
-//! let redlock = Redlock::builder()
-//!     .masters(["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"])
-//!     .build()?;
-//!
-//! // Wait for the lock, up to 15 s unless configured otherwise …
-//! let lock = redlock.lock("orders:42").ttl(Duration::from_secs(10)).await?;
-//! lock.ensure(Duration::from_secs(5))?;
-//! // … the critical section …
-//! lock.release().await?;
-//!
-//! // … or for as long as the work takes …
-//! let report = redlock.lock("report:daily").hold(|lease| async move {
-//!     lease.ensure(Duration::from_secs(1))?;
-//!     Ok::<_, redquorum::LeaseTooShort>(7)
-//! });
-//! report.await??;
-//!
-//! // … or don't wait.
-//! match redlock.lock("report:daily").try_once().await {
-//!     Ok(lock) => drop(lock),
-//!     Err(LockError::Taken { .. }) => println!("somebody else has it"),
-//!     Err(other) => return Err(other.into()),
-//! }
-//! # Ok(())
-//! # }
-//! ```
+//! # API
 //!
 //! | to | see |
 //! |---|---|
@@ -44,22 +31,17 @@
 //! | share it: many readers or one writer | [`Request::shared`] |
 //! | have at most so many at a time | [`Request::one_of`], [`Permit`] |
 //! | lock several resources together | [`Redlock::lock_all`], [`Guards`] |
-//! | run a job once though many hosts start it | [`Request::min_hold`] |
-//! | see who has a lock | [`Redlock::inspect`], [`Builder::owner`] |
+//! | run a job once though many hosts start it | [`Request::once_per`], [`Request::min_hold`] |
+//! | elect a leader | [`Redlock::election`] |
+//! | hand a lock to another process | [`Guard::detach`], [`Redlock::resume`] |
+//! | end the program | [`Redlock::shutdown`] |
+//! | see who has a lock | [`Redlock::inspect`], [`Redlock::list`], [`Builder::owner`] |
 //! | run a section under it | [`Request::hold`], [`LeaseHandle`] |
 //! | see how the masters are | [`Redlock::masters`], [`MasterStates`] |
 //! | find out why a lock was not taken, extended or released | [`LockError`], [`ExtendError`], [`ReleaseError`], [`HoldError`], each with a [`RoundReport`] |
 //! | use it in a program that is not async | [`blocking`] |
 //! | test a service that uses it | `MemoryMaster`, with the feature `testing` |
 //! | see how it decides | [`core`] |
-//!
-//! # What it promises
-//!
-//! While [`Guard::is_valid`] is true, no other client that uses the same masters
-//! holds the lock, if clocks run at nearly the same rate and masters don't lose
-//! keys while they run. A lock can't stop a write that is already on its way when
-//! its lease ends. [Safety](guide::safety) has all assumptions, and what
-//! happens when one fails.
 //!
 //! # Runtime
 //!
@@ -141,8 +123,3 @@ pub use crate::{
     report::{MasterReport, RoundReport},
     settings::{InvalidRetry, InvalidTime, Retry, Wait},
 };
-
-/// The sample of the README compiles.
-#[cfg(all(doctest, feature = "redis"))]
-#[doc = include_str!("../README.md")]
-struct Readme;

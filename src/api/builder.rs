@@ -240,10 +240,11 @@ impl Builder {
 
     /// Whether a master that came up lately has no vote. The default is yes: it
     /// may have come up without the locks that it had granted, so that it is
-    /// neither asked for a lock nor counted for an extension before it has been up
+    /// not asked for a new lock before it has been up
     /// for [`max_ttl`](Self::max_ttl) or, where that is not set, for this builder's
     /// [`ttl`](Self::ttl) or that of the request, if it is longer. Requests wait
-    /// for that, within their [wait](Self::wait).
+    /// for that, within their [wait](Self::wait). Holders reclaim their locks meanwhile: see the
+    /// [runbook](crate::guide::runbook).
     ///
     /// The same holds for another server that takes a master's place at its address,
     /// and for a replica that is promoted, however long they have been up. A restart

@@ -147,7 +147,8 @@ impl<K: Kind> Request<K> {
     ///
     /// If it is longer than the TTL of any client's builder, set the same
     /// [`max_ttl`](crate::Builder::max_ttl) in all clients. Otherwise a master that
-    /// restarted votes again while this lock, which it has forgotten, is still held.
+    /// restarted may grant this lock to another client, unless the holder reclaims it in time.
+    /// For that, a lock with a TTL above 10 s is watched on the library's thread after 250 ms.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.options.ttl = ttl;
         self
