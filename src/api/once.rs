@@ -26,8 +26,9 @@ impl Request<Plain> {
     /// Grants the lock at most once per period, among all clients. The others get `None`.
     ///
     /// The period is 100 ms to 366 days, in whole milliseconds. Periods count from the Unix epoch on the caller's
-    /// wall clock, and begin early by the [skew](OncePer::skew). A run belongs to the period in which it acquires
-    /// the lock, and uses that period up even if it fails.
+    /// wall clock, and begin early by the [skew](OncePer::skew). A run belongs to the period in which the request
+    /// is first polled, and uses that period up even if it fails. A request that is still waiting when the following
+    /// period ends competes for the current period instead.
     ///
     /// The lock is [extended automatically](Self::auto_extend), so runs don't overlap. The [wait](Self::wait)
     /// limits how long to wait for the run of an earlier period.
@@ -117,14 +118,15 @@ impl<K: Kind> OncePer<K> {
         if !(SHORTEST..=LONGEST).contains(&period) || skew >= period {
             return Err(InvalidRequest::Period { period, skew }.into());
         }
-        self.request.check(&self.marker(self.current()).into())?;
+        let requested = self.current();
+        self.request.check(&self.marker(requested).into())?;
         let mut limits = self.request.limits()?;
         let mut request = self.request.clone();
-        while let Some(guard) = self.lock_unless_marked(request).await? {
-            let start = self.current();
+        while let Some(guard) = self.lock_unless_marked(request, requested).await? {
+            let start = self.due(requested);
             match self.mark(start).await {
                 // This process was paused for so long that another run's marker may have expired.
-                Ok(()) if self.marker_life(start).is_zero() => {}
+                Ok(()) if self.due(start) != start => {}
                 Ok(()) => {
                     let (period_start, marker) = (UNIX_EPOCH + start, self.marker(start));
                     return Ok(Some(Run {
@@ -145,15 +147,19 @@ impl<K: Kind> OncePer<K> {
         Ok(None)
     }
 
-    async fn lock_unless_marked(&self, request: Request<K>) -> Result<Option<K::Guard>, LockError> {
+    async fn lock_unless_marked(
+        &self,
+        request: Request<K>,
+        requested: Duration,
+    ) -> Result<Option<K::Guard>, LockError> {
         let acquired = tokio::select! {
             biased;
             acquired = request.into_future() => acquired,
-            () = self.until_marked() => return Ok(None),
+            () = self.until_marked(requested) => return Ok(None),
         };
         match acquired {
             Ok(guard) => Ok(Some(guard)),
-            Err(error) if is_taken(&error) && self.is_marked().await => Ok(None),
+            Err(error) if is_taken(&error) && self.is_marked(requested).await => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -169,20 +175,20 @@ impl<K: Kind> OncePer<K> {
     }
 
     /// Lets a waiter leave as soon as another client starts the run, instead of when that run ends.
-    async fn until_marked(&self) {
+    async fn until_marked(&self, requested: Duration) {
         let longest = Duration::from_secs(1).min(self.period / 10);
         let mut pause = SHORTEST / 10;
         loop {
             sleep(pause).await;
-            if self.is_marked().await {
+            if self.is_marked(requested).await {
                 return;
             }
             pause = longest.min(2 * pause);
         }
     }
 
-    async fn is_marked(&self) -> bool {
-        let marker = [self.marker(self.current())];
+    async fn is_marked(&self, requested: Duration) -> bool {
+        let marker = [self.marker(self.due(requested))];
         match self.request.coordinator.inspect(&marker).await.pop() {
             // Without the suffix, it is an attempt that may still fail.
             Some(Inspection::Held(holders)) => {
@@ -198,9 +204,17 @@ impl<K: Kind> OncePer<K> {
         Duration::from_millis((now - now % self.period.as_millis()) as u64)
     }
 
-    /// A marker outlives its period by another period, for hosts whose clocks are behind.
+    /// The period that a request competes for: its own, for as long as that period's marker is sure to exist.
+    fn due(&self, requested: Duration) -> Duration {
+        match self.current() {
+            current if current > requested + self.period => current,
+            _ => requested,
+        }
+    }
+
+    /// A marker outlives its period by two more: one for requests that had to wait, and one for hosts whose clocks are behind.
     fn marker_life(&self, start: Duration) -> Duration {
-        (start + 2 * self.period).saturating_sub(self.now())
+        (start + 3 * self.period).saturating_sub(self.now())
     }
 
     fn now(&self) -> Duration {

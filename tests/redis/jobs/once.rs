@@ -5,11 +5,12 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use redquorum::LeaseHandle;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::builder;
+use super::{PATIENCE, builder};
 use crate::support::fleet::Fleet;
 use crate::support::server::random_share;
+use crate::support::wait::eventually;
 
 /// Ten hosts start up to a quarter of a period before or after each boundary.
 async fn ten_hosts(periods: u32, period: Duration) {
@@ -53,12 +54,13 @@ async fn ten_hosts(periods: u32, period: Duration) {
         }
     }
     let requests = starts.join_all().await;
-    let ran: Vec<_> = runs
+    let mut ran: Vec<_> = runs
         .lock()
         .unwrap()
         .iter()
         .map(|(start, _)| *start)
         .collect();
+    ran.sort();
     assert!(
         ran.is_sorted_by(|a, b| a < b),
         "a period ran twice: {ran:?}"
@@ -82,4 +84,29 @@ async fn ten_hosts_run_once_in_each_period() {
 #[ignore = "long: make test-long"]
 async fn long_ten_hosts_run_once_in_each_of_fifty_periods() {
     ten_hosts(50, Duration::from_secs(2)).await;
+}
+
+#[tokio::test]
+async fn a_run_that_is_delayed_past_a_boundary_leaves_the_next_period_open() {
+    let (fleet, period) = (Fleet::start(1).await, Duration::from_secs(1));
+    let redlock = builder(fleet.urls()).build().unwrap();
+    let second = || UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let earlier_run = redlock.lock("job").await.unwrap();
+    let mut delayed = redlock
+        .lock("job")
+        .once_per(period)
+        .skew(Duration::ZERO)
+        .into_future();
+    let before = second();
+    timeout(Duration::ZERO, &mut delayed).await.unwrap_err();
+    let requested = second();
+    eventually("the next period", PATIENCE, async || second() > requested).await;
+    drop(earlier_run);
+    let start = delayed.await.unwrap().unwrap().period_start;
+    let start = start.duration_since(UNIX_EPOCH).unwrap().as_secs();
+    // After a stall of more than a period, the request has moved on.
+    assert!(
+        start <= requested || start >= before + 2,
+        "{start} for {requested}"
+    );
 }
