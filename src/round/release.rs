@@ -44,8 +44,17 @@ impl Release {
         takes: (Arc<Masters>, MasterSet),
     ) -> Self {
         let replies = Replies::send(masters, &command);
-        for silent in replies.silent().intersection(holders).iter() {
-            masters.all[silent].send_blindly(&command);
+        let silent = replies.silent().intersection(holders);
+        for index in silent.iter() {
+            masters.all[index].send_blindly(&command);
+        }
+        if !silent.is_empty() {
+            // No reply will show that it was written. Let the connections' tasks run before `settled` lets the process exit.
+            let unsettled = masters.unsettled();
+            coordinator.lasting_runtime(masters).spawn(async move {
+                tokio::time::sleep(LEAST_GRACE).await;
+                drop(unsettled);
+            });
         }
         Self {
             coordinator: coordinator.clone(),

@@ -130,12 +130,12 @@ async fn the_program_has_ended_before_the_lease_when_masters_hang() {
         let (mut command, program) = sleeper(&fleet, &["--ttl", "4s"], before).await;
         fleet.iter_mut().for_each(|server| server.stop());
         let stopped = Instant::now();
-        let status = command.wait().await.unwrap();
+        eventually("the program ends", shell::LIMIT, async || !runs(program)).await;
         let took = stopped.elapsed();
+        let status = command.wait().await.unwrap();
         println!("{before:?} ended {took:?} after the masters");
         assert_eq!(status.code(), Some(74));
         assert!(took < 4 * SECOND, "{took:?}");
-        assert!(!runs(program));
         fleet.iter_mut().for_each(|server| server.cont());
     }
 }

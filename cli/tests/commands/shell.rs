@@ -94,10 +94,20 @@ impl Host {
     }
 
     pub async fn run(&self, script: &str) -> Ran {
-        let output = timeout(LIMIT, self.command(script).output())
-            .await
-            .expect(script)
-            .unwrap();
+        let mut command = self.command(script);
+        let running = Running(
+            command
+                .stdout(Stdio::piped())
+                .stderr(Stdio::piped())
+                .spawn()
+                .unwrap(),
+        );
+        let group = running.pid();
+        let Ok(output) = timeout(LIMIT, running.0.wait_with_output()).await else {
+            let killed = rustix::process::kill_process_group(group, Signal::KILL);
+            panic!("{script} did not exit; killed: {killed:?}");
+        };
+        let output = output.unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
         Ran {
             status: output.status.code(),

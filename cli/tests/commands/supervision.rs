@@ -49,11 +49,13 @@ async fn a_loss_ends_all_descendants_and_nothing_else() {
 
 #[tokio::test]
 async fn the_job_ends_if_the_command_is_killed() {
-    let (host, _fleet) = Host::with_masters(1).await;
-    let run = host.start("redquorum run a --ttl 5m -- sh -c 'sh idle a | sh idle b'");
-    let pids = [host.pid("a").await, host.pid("b").await];
-    kill_process_group(run.pid(), Signal::KILL).unwrap();
-    eventually("the job ends", LIMIT, async || !pids.into_iter().any(runs)).await;
+    for kill in [rustix::process::kill_process, kill_process_group] {
+        let (host, _fleet) = Host::with_masters(1).await;
+        let run = host.start("redquorum run a --ttl 5m -- sh -c 'sh idle a | sh idle b'");
+        let pids = [host.pid("a").await, host.pid("b").await];
+        kill(run.pid(), Signal::KILL).unwrap();
+        eventually("the job ends", LIMIT, async || !pids.into_iter().any(runs)).await;
+    }
 }
 
 #[tokio::test]

@@ -88,35 +88,42 @@ async fn a_nested_run_is_refused_only_if_it_would_deadlock() {
 }
 
 #[tokio::test]
-async fn a_refused_run_leaves_no_key() {
-    let fleet = Fleet::start(3).await;
-    let proxies = fleet.proxies().await;
-    let host = Host::new(&proxies.iter().map(Proxy::url).collect::<Vec<_>>());
-    host.write(
-        "config.toml",
-        host.read("config.toml").replace("'2s'", "'50ms'"),
-    );
-    host.run("redquorum status").await;
-    for proxy in &proxies {
-        proxy.hold_requests_with("slow-lock");
-    }
-    let runs = (0..5).map(async |number| {
-        host.run(&format!("redquorum run slow-lock{number} -w 0s -- true"))
-            .await
-            .gave(69, "")
-    });
-    join_all(runs).await;
-    proxies.iter().for_each(Proxy::release_held);
-    eventually("all has arrived", LIMIT, async || {
-        proxies.iter().all(|proxy| proxy.open_connections() == 0)
-    })
-    .await;
-    for number in 0..5 {
-        assert_eq!(
-            fleet.get(format!("slow-lock{number}")).await,
-            [None, None, None]
+async fn a_refused_or_cancelled_run_leaves_no_key() {
+    let (host, fleet) = Host::with_masters(1).await;
+    host.run("redquorum run load-scripts -- true")
+        .await
+        .gave(0, "");
+    // Whether the release is sent before the exit is a race, so there are several runs.
+    let check = async |number| {
+        let (name, proxy) = (
+            format!("lock{number}"),
+            Proxy::in_front_of(fleet[0].addr()).await,
         );
-    }
+        proxy.hold_requests_with(&name);
+        let (wait, status) = if number < 6 { ("0s", 69) } else { ("1h", 143) };
+        let flags = format!("-m {} --ttl 1h --wait {wait}", proxy.url());
+        let run = host.start(&format!(
+            "redquorum run {name} {flags} -- true 2>err{number}"
+        ));
+        if status == 143 {
+            host.wait_for(&format!("err{number}"), "waiting").await;
+            run.signal(Signal::TERM);
+        }
+        assert_eq!(run.status().await, Some(status));
+        proxy.release_held();
+        let is_drained = async || proxy.open_connections() == 0;
+        eventually("all has arrived", LIMIT, is_drained).await;
+        fleet.assert_free(&name, LIMIT).await;
+    };
+    join_all((0..8).map(check)).await;
+    let counted = async || {
+        fleet[0]
+            .keys()
+            .await
+            .iter()
+            .any(|key| key.starts_with(b"{lock"))
+    };
+    eventually("the late takes were executed", LIMIT, counted).await;
 }
 
 #[tokio::test]
@@ -162,7 +169,7 @@ async fn a_cut_off_job_has_ended_when_restarted_masters_grant_its_lock_again() {
     }
     let library = Redlock::builder().masters(fleet.urls()).build().unwrap();
     let short_ttl = format!(
-        "redquorum -c '' -m {} run b --ttl 2s -- true",
+        "exec env -u REDQUORUM_CONFIG redquorum -m {} run b --ttl 2s -- true",
         fleet.urls().join(",")
     );
     tokio::select! {
