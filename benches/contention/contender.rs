@@ -1,12 +1,14 @@
 //! A process that contends for a lock: this program, executed again. Moments are those of
 //! `clock::now`.
 
+use std::error::Error;
 use std::io::{self, Write};
 use std::time::Duration;
 use std::{process, thread};
 
-use redquorum::Wait;
-use redquorum_benches::{Client, Masters, Subject, TTL, clock};
+use redquorum::{Guard, Wait};
+use redquorum_benches::process::Process;
+use redquorum_benches::{Client, Masters, Subject, TTL, clock, support};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -22,10 +24,79 @@ pub struct Job {
     pub urls: Vec<String>,
     pub masters: Masters,
     pub tasks: usize,
-    /// With the lock: a *blocking* sleep, since tokio's timer would make 2 ms of 1 ms.
-    pub section: Duration,
+    pub want: Want,
+    /// How long each task holds the lock. The list is repeated for further tasks.
+    pub sections: Vec<Duration>,
+    /// A section is a *blocking* sleep, since tokio's timer would make 2 ms of 1 ms.
+    pub blocks: bool,
     /// Between having had the lock and asking for it again.
     pub pause: Duration,
+}
+
+/// What a task acquires.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum Want {
+    Lock,
+    Permit(usize),
+    /// A random one of this many resources.
+    AnyOf(usize),
+    /// All of them by `lock_all`, named in a rotated order.
+    AllOf(usize),
+    /// All of them one by one, in sorted order.
+    EachOf(usize),
+}
+
+impl Want {
+    async fn hold(
+        self,
+        client: &Client,
+        section: impl Future<Output = ()>,
+    ) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let redlock = || client.redlock().expect("only redquorum has this kind");
+        let name = |number: usize| format!("{number:03}");
+        let any = |count| support::server::random() as usize % count;
+        match self {
+            Self::Lock => client.hold("lock", TTL, section).await?,
+            Self::AnyOf(count) => client.hold(&name(any(count)), TTL, section).await?,
+            Self::Permit(permits) => {
+                let permit = redlock().lock("lock").one_of(permits).await?;
+                section.await;
+                permit.release().await?;
+            }
+            Self::AllOf(count) => {
+                let first = any(count);
+                let guards = redlock()
+                    .lock_all((first..count).chain(0..first).map(name))
+                    .await?;
+                section.await;
+                guards.release().await?;
+            }
+            Self::EachOf(count) => {
+                let mut guards = Vec::new();
+                for number in 0..count {
+                    guards.push(redlock().lock(name(number)).await?);
+                }
+                section.await;
+                futures::future::try_join_all(guards.into_iter().map(Guard::release)).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Starts a process for each job, and waits until all are connected.
+pub async fn start(jobs: impl IntoIterator<Item = Job>) -> Vec<Process> {
+    let program = std::env::current_exe().expect("this program");
+    let mut contenders = Vec::new();
+    for job in jobs {
+        let mut contender = Process::start(&program, [ARGUMENT]);
+        contender.tell(&job).await;
+        contenders.push(contender);
+    }
+    for contender in &mut contenders {
+        let () = contender.answer().await;
+    }
+    contenders
 }
 
 /// What it is told then. It answers what its tasks did: `Vec<Tenure>`.
@@ -40,6 +111,8 @@ pub struct Term {
 pub struct Tenure {
     /// The process, and the number of the task in it.
     pub owner: (u32, usize),
+    /// How long it means to hold the lock, in seconds.
+    pub section: f64,
     pub asked: f64,
     /// None if the task still waited in the end.
     pub granted: Option<f64>,
@@ -71,21 +144,26 @@ fn answer(answer: &impl Serialize) {
 async fn contend(client: Client, task: usize, job: Job, term: Term) -> Vec<Tenure> {
     let time_to = |moment: f64| Duration::from_secs_f64((moment - clock::now()).max(0.0));
     sleep(time_to(term.from)).await;
+    let length = job.sections[task % job.sections.len()];
     let mut tenures = Vec::new();
     while clock::now() < term.until {
         let mut tenure = Tenure {
             owner: (process::id(), task),
+            section: length.as_secs_f64(),
             asked: clock::now(),
             granted: None,
             left: term.until,
         };
         let section = async {
             tenure.granted = Some(clock::now());
-            thread::sleep(job.section);
+            match job.blocks {
+                true => thread::sleep(length),
+                false => sleep(length).await,
+            }
             tenure.left = clock::now();
         };
         // An error is that of a release that too few masters confirmed: others wait meanwhile.
-        let _ = timeout(time_to(term.until), client.hold("lock", TTL, section)).await;
+        let _ = timeout(time_to(term.until), job.want.hold(&client, section)).await;
         tenures.push(tenure);
         if !job.pause.is_zero() {
             sleep(job.pause).await;

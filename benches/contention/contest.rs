@@ -8,7 +8,7 @@ use redquorum_benches::{Figure, Masters, Options, Subject, clock, take_turns};
 use tokio::time::sleep;
 
 use crate::SUBJECTS;
-use crate::contender::{self, Job, Tenure, Term};
+use crate::contender::{self, Job, Tenure, Term, Want};
 use crate::ledger::Ledger;
 
 const ROW_4: Contest = Contest(&[1; 8], 0, 0);
@@ -82,25 +82,17 @@ impl Contest {
     }
 
     async fn start(&self, subject: Subject, masters: Masters, urls: Vec<String>) -> Vec<Process> {
-        let program = std::env::current_exe().expect("this program");
-        let mut contenders = Vec::new();
         let Self(tasks, section, pause) = *self;
-        for tasks in tasks {
-            let job = Job {
-                subject,
-                urls: urls.clone(),
-                masters,
-                tasks: *tasks,
-                section: Duration::from_millis(section),
-                pause: Duration::from_millis(pause),
-            };
-            let mut contender = Process::start(&program, [contender::ARGUMENT]);
-            contender.tell(&job).await;
-            contenders.push(contender);
-        }
-        for contender in &mut contenders {
-            let () = contender.answer().await;
-        }
-        contenders
+        let job = |tasks: &usize| Job {
+            subject,
+            urls: urls.clone(),
+            masters,
+            want: Want::Lock,
+            tasks: *tasks,
+            sections: vec![Duration::from_millis(section)],
+            blocks: true,
+            pause: Duration::from_millis(pause),
+        };
+        contender::start(tasks.iter().map(job)).await
     }
 }

@@ -8,9 +8,11 @@
 //! | `contest.rs` | rows 1 to 4 and 8 to 14, in which processes contend |
 //! | `contender.rs`, `ledger.rs` | one of these processes; who had the lock when |
 //! | `waiting.rs` | rows 5 to 7 and 15, in which a lock is waited for |
+//! | `kinds.rs` | permits, several resources, a mixed fleet |
 
 mod contender;
 mod contest;
+mod kinds;
 mod ledger;
 mod waiting;
 
@@ -23,7 +25,7 @@ use redquorum_benches::program::{self, Row};
 const SUBJECTS: [Subject; 2] = [Subject::Rslock, Subject::Redquorum];
 
 /// What is done with the lock is a *section*. What is done without it is a *pause*.
-const ROWS: [Row; 15] = [
+const ROWS: [Row; 20] = [
     ("1", "16 tasks in one process; section 1 ms, pause 20 ms"),
     ("2", "4 processes of 4 tasks; section 1 ms, pause 20 ms"),
     ("3", "16 tasks in one process; no section, no pause"),
@@ -39,6 +41,26 @@ const ROWS: [Row; 15] = [
     ("13", "2 tasks against 1 elsewhere; section 5 ms, no pause"),
     ("14", "as row 4, after a master hung and one was killed"),
     ("15", "5 000 tasks in one process wait for as many locks"),
+    (
+        "permits-2",
+        "2 permits, by number of processes; section 20 ms",
+    ),
+    (
+        "permits-8",
+        "8 permits, by number of processes; section 32 ms",
+    ),
+    (
+        "permits-100",
+        "100 permits, by number of processes; section 400 ms",
+    ),
+    (
+        "lock-all",
+        "lock_all of resources that 4 other tasks use; section 20 ms",
+    ),
+    (
+        "mixed",
+        "2 processes beside 2 of rslock; section 10 ms, no pause",
+    ),
 ];
 
 #[tokio::main(worker_threads = 2)]
@@ -47,12 +69,18 @@ async fn main() -> ExitCode {
         contender::run().await;
         return ExitCode::SUCCESS;
     }
-    let turns = ["5", "3"];
+
+    let turns = ["3", "1"];
     program::run("contention", &ROWS, turns, async |row, options| match row {
         "5" => waiting::for_one_lock(options).await,
         "6" => waiting::for_a_release(options).await,
         "7" => waiting::for_an_expiry(options).await,
         "15" => waiting::for_many_locks(options).await,
+        "permits-2" => kinds::permits(2, options).await,
+        "permits-8" => kinds::permits(8, options).await,
+        "permits-100" => kinds::permits(100, options).await,
+        "lock-all" => kinds::several(options).await,
+        "mixed" => kinds::beside_rslock(options).await,
         row => contest::measure(row, options).await,
     })
     .await

@@ -112,13 +112,18 @@ async fn abandon(locks: &[String], ttl: u64, fleet: &Fleet) {
 }
 
 /// How many commands clients have sent to each master so far. The server also counts what scripts call. Clients send `PTTL`
-/// alone, and the script that joins a queue calls `PTTL` and `TIME` once.
+/// alone, and the script that joins a queue calls `PTTL` and `TIME` once. Each `CLIENT CACHING` comes with a `GET`.
 async fn commands(fleet: &Fleet) -> Vec<f64> {
     let mut counts = Vec::new();
     for master in fleet.iter() {
         let calls = async |command| master.commandstats(command).await;
         let looks = calls("pttl").await.saturating_sub(calls("time").await);
-        counts.push((looks + calls("evalsha").await + calls("set").await) as f64);
+        counts.push(
+            (looks
+                + calls("client|caching").await * 2
+                + calls("evalsha").await
+                + calls("set").await) as f64,
+        );
     }
     counts
 }
