@@ -120,6 +120,14 @@ impl Subject {
 }
 
 impl Client {
+    /// For the kinds of locks that other subjects don't have.
+    pub fn redlock(&self) -> Option<&Redlock> {
+        match &self.library {
+            Library::Redquorum(redlock) => Some(redlock),
+            _ => None,
+        }
+    }
+
     /// Takes the lock, awaits the section and releases the lock. The error is in the subject's
     /// words.
     pub async fn hold(

@@ -1,6 +1,7 @@
 //! The second queue: the processes that want a lock. It is a sorted set on one master, with an entry for each runtime of each
 //! process. Only the head of a line joins it. The master's reply says whether to try now or to sleep.
 
+use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -40,10 +41,14 @@ pub(super) struct Waiter<'a> {
     refusers: Option<MasterSet>,
     /// The least time that a master gets to answer. It grows when masters are slow.
     patience: Duration,
+    /// The join that the preferred master has not answered in time.
+    late: Option<Replies>,
     /// The score of the process that is ahead, and when that process counts as silent if the score is still the same.
     ahead: Option<(Score, Instant)>,
     /// The key whose holder will wake nobody. The master is asked to report changes of it.
     tracked: Option<Arc<[u8]>>,
+    /// The master that is doing so. It reports one change, and has to be asked again after that.
+    tracker: Option<usize>,
     false_alarms: u32,
     /// How often it has found a holder that wakes nobody.
     polls: u32,
@@ -69,8 +74,10 @@ impl<'a> Waiter<'a> {
             began: Instant::now(),
             refusers: Some(MasterSet::first(masters.all.len())),
             patience: Duration::ZERO,
+            late: None,
             ahead: None,
             tracked: None,
+            tracker: None,
             false_alarms: 0,
             polls: 0,
             is_poller: false,
@@ -93,6 +100,7 @@ impl<'a> Waiter<'a> {
 
     /// Waits until an attempt is worth making.
     pub(super) async fn next_cue(&mut self, place: &Place, limits: &WaitLimits) -> Cue {
+        self.tracker = None;
         let mut candidates = self.refusers;
         loop {
             let turn = place.turn().await;
@@ -148,10 +156,16 @@ impl<'a> Waiter<'a> {
             if sleep.is_zero() {
                 continue;
             }
-            let is_woken = timeout(self.stretch(sleep), place.woken()).await.is_ok();
+            let longest = self.stretch(sleep);
+            let is_woken = tokio::select! {
+                biased;
+                woken = timeout(longest, place.woken()) => woken.is_ok(),
+                // That master was only slow. The others queue there, so this waiter returns to it.
+                true = self.hear_late_reply() => continue,
+            };
             match is_woken {
                 // The offer names the permit. Without one, the next join finds out.
-                true if matches!(self.access, Access::OneOf(_)) => {}
+                true if matches!(self.access, Access::OneOf(_)) => self.tracker = None,
                 true => return Cue::Retry,
                 false if limits.counts_attempts() => return Cue::Retry,
                 false if sleep < LOOK => {}
@@ -160,6 +174,17 @@ impl<'a> Waiter<'a> {
                 false => candidates = Some(MasterSet::first(self.masters.all.len())),
             }
         }
+    }
+
+    async fn hear_late_reply(&mut self) -> bool {
+        let Some(mut reply) = self.late.take() else {
+            return false;
+        };
+        let has_answered = reply.hear(LOOK, |_| true).await && reply.advice().is_some();
+        if has_answered {
+            self.patience = (2 * reply.elapsed()).min(LOOK);
+        }
+        has_answered
     }
 
     fn take_offer(&self, place: &Place) -> Option<Cue> {
@@ -178,7 +203,7 @@ impl<'a> Waiter<'a> {
 
     /// Counts this task as a poller, and lengthens its sleep if there are very many.
     fn stretch(&mut self, sleep: Duration) -> Duration {
-        let new = u32::from(!std::mem::replace(&mut self.is_poller, true));
+        let new = u32::from(!mem::replace(&mut self.is_poller, true));
         let pollers = self
             .masters
             .queue()
@@ -219,6 +244,7 @@ impl<'a> Waiter<'a> {
             } else if is_only_key {
                 return LOOK;
             }
+            self.tracker = None;
         }
         self.polls = self.polls.saturating_add(1);
         limits.backoff(self.polls - 1)
@@ -232,7 +258,8 @@ impl<'a> Waiter<'a> {
     ) -> Result<(usize, Advice), NotJoined> {
         let masters = self.masters;
         let _slot = masters.queue().joins.admit().await;
-        let mut is_late = false;
+        let mut missed = None;
+        self.late = None;
         while let Some(master) = masters.first_in_order(self.key, among) {
             let tracked = self
                 .tracked
@@ -243,23 +270,30 @@ impl<'a> Waiter<'a> {
                 None => Source::Queue(master as u8),
             });
             // Tracking starts before the join reads the key, so that no release falls between them.
-            let _tracking = tracked.map(|key| self.send(master, Action::Check, key));
+            let is_new = mem::replace(&mut self.tracker, tracked.map(|_| master)) != Some(master);
+            let _tracking = tracked
+                .filter(|_| is_new)
+                .map(|key| self.send(master, Action::Check, key));
             let action = self.join_action(place);
             let mut reply = self.send(master, action, self.key);
             let limit = masters.all[master].usual_limit().max(self.patience);
             if !reply.hear(limit, |_| true).await {
-                self.patience = (2 * limit).min(LOOK);
-                is_late = limit < LOOK;
+                missed = Some(limit);
+                self.late.get_or_insert(reply);
+                self.tracker = None;
             } else if let Some(advice) = reply.advice() {
                 return Ok((master, advice));
             }
             among = among.without(MasterSet::only(master));
         }
-        Err(if is_late {
-            NotJoined::Late
-        } else {
-            NotJoined::NoQueue
-        })
+        match missed {
+            Some(limit) if limit < LOOK => {
+                self.patience = (2 * limit).clamp(Duration::from_millis(1), LOOK);
+                Err(NotJoined::Late)
+            }
+            // Only an attempt finds out that masters are silent.
+            _ => Err(NotJoined::NoQueue),
+        }
     }
 
     fn join_action(&mut self, place: &Place) -> Action {

@@ -257,6 +257,7 @@ async fn a_hung_minority_does_not_refuse_a_new_client(kind: Kind) {
                 .expect("it does not wait for the hung master")
                 .unwrap(),
         );
+        inspect::assert_free(&scene.fleet.urls()[1..], scene.key(), LONG).await;
     }
 }
 
