@@ -42,14 +42,15 @@ async fn few_turns(
 }
 
 pub async fn permits(permits: usize, options: &Options) -> Vec<Figure> {
-    let section = Duration::from_millis(20.max(4 * permits as u64));
-    // Of four tasks, one holds its permit 30 times as long as the others.
-    let unequal = [section * 3, section / 10, section / 10, section / 10];
-    let seconds = options.seconds.max(5.0 * section.as_secs_f64());
+    // About 100 grants a second, so that the CPU is not the limit.
+    let section = Duration::from_millis(80.max(10 * permits as u64));
+    // Of four tasks, one holds its permit 16 times as long as the others.
+    let unequal = [section * 4, section / 4, section / 4, section / 4];
+    let seconds = options.seconds.max(4.5 * section.as_secs_f64());
     few_turns(options, async |_| {
         let mut readings = Vec::new();
         for processes in [1, 4, 16] {
-            let plain = job(Want::Lock, 16 / processes, Duration::from_millis(20));
+            let plain = job(Want::Lock, 16 / processes, Duration::from_millis(80));
             let plain = run(vec![plain; processes], options.seconds).await;
             let tasks = (2 * permits).max(16).div_ceil(processes);
             for (name, sections) in [("equal", &[section][..]), ("unequal", &unequal)] {

@@ -43,15 +43,15 @@ const ROWS: [Row; 20] = [
     ("15", "5 000 tasks in one process wait for as many locks"),
     (
         "permits-2",
-        "2 permits, by number of processes; section 20 ms",
+        "2 permits, by number of processes; section 80 ms",
     ),
     (
         "permits-8",
-        "8 permits, by number of processes; section 32 ms",
+        "8 permits, by number of processes; section 80 ms",
     ),
     (
         "permits-100",
-        "100 permits, by number of processes; section 400 ms",
+        "100 permits, by number of processes; section 1 s",
     ),
     (
         "lock-all",

@@ -62,7 +62,7 @@ impl Redlock {
     /// There may be 1 to 10 000 resources; otherwise the request is [invalid](InvalidRequest::TooManyResources).
     ///
     /// Each is an ordinary lock. Busy ones are waited for in sorted order, and the earlier ones are kept meanwhile. After half a
-    /// second without progress (later up to half the TTL) those are released, so there is no deadlock, whatever order others use.
+    /// second without progress (later twice the longest wait) those are released, so there is no deadlock, whatever order others use.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), Box<dyn std::error::Error>> {

@@ -25,7 +25,7 @@ use crate::waiting::{self, Contender, admission};
 /// How many rounds run at a time. More would hold up other locks on the same connections.
 pub(crate) const BATCH: usize = 256;
 
-/// For how long locks are kept without progress at first. It grows with each wait that was longer, up to half the TTL.
+/// For how long locks are kept without progress at first. It grows to twice the longest wait, or long sections would starve the request.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// For how long a lock is kept while an earlier one is waited for, which is against the order.
@@ -186,25 +186,32 @@ impl Progress<'_> {
         limits: &mut WaitLimits,
     ) -> Result<(), Refused> {
         let (lock, began) = (self.locks[index], Instant::now());
-        let patience = self.patience.min(lock.target.terms.ttl().as_duration() / 2);
-        // The jitter keeps two requests from giving up together.
-        let patience = patience - patience / 1024 * (random::number() % 256) as u32;
         let mut waiting = pin!(waiting::wait(lock, None, refused, limits));
-        let won = 'won: {
-            for (limit, others) in [
-                (OUT_OF_ORDER.min(patience), index..self.locks.len()),
-                (patience, 0..index),
-            ] {
-                match timeout(limit.saturating_sub(began.elapsed()), &mut waiting).await {
-                    Ok(won) => break 'won won,
-                    Err(_) => self.release(others),
-                }
-            }
-            waiting.await
+        let won = tokio::select! {
+            biased;
+            won = &mut waiting => won,
+            () = self.keep_others(index) => waiting.await,
         };
         self.patience = self.patience.max(2 * began.elapsed());
         self.held[index] = Some(won.map_err(|error| (index, error.into()))?);
         Ok(())
+    }
+
+    /// Keeps the other locks during the wait for this one, and releases them when patience runs out.
+    async fn keep_others(&mut self, index: usize) {
+        // The jitter keeps two requests from giving up together.
+        let patience = self.patience - self.patience / 1024 * (random::number() % 256) as u32;
+        let period = self.locks[index].target.terms.window() / 4;
+        sleep(OUT_OF_ORDER).await;
+        self.release(index..self.locks.len());
+        let renewing = async {
+            loop {
+                sleep(period.max(Duration::from_millis(1))).await;
+                self.renew().await;
+            }
+        };
+        let _ = timeout(patience - OUT_OF_ORDER, renewing).await;
+        self.release(0..index);
     }
 
     /// Extends the leases that have aged during the wait, so that they outlast the next one, and the caller gets most of the TTL.

@@ -288,8 +288,8 @@ impl Line {
         let is_usable = matches!(self.head.access, Access::OneOf(permits) if number < permits);
         if is_usable && !self.offers.contains(&number) {
             self.offers.push(number);
+            self.wake();
         }
-        self.wake();
         is_usable
     }
 }

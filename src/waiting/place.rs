@@ -82,7 +82,7 @@ impl Place {
             Entry::Vacant(none) => {
                 none.insert(Line::new(task.clone()));
                 // One request gives way to those processes. It finds out whether they are still there.
-                !is_recent(state.others_waited(key).take())
+                access == Access::Exclusive && !is_recent(state.others_waited(key).take())
             }
         };
         let place = Self {

@@ -103,7 +103,11 @@ impl<'a> Waiter<'a> {
         self.tracker = None;
         let mut candidates = self.refusers;
         loop {
-            let turn = place.turn().await;
+            let turn = match limits.counts_attempts() {
+                // It must use up its attempts even if its turn never comes.
+                true => timeout(LOOK, place.turn()).await.unwrap_or(Turn::Overdue),
+                false => place.turn().await,
+            };
             match turn {
                 Turn::Overdue => return Cue::Retry,
                 Turn::Handed => return Cue::Unopposed,

@@ -269,3 +269,17 @@ async fn s11_a_section_keeps_all_locks_and_ends_with_the_loss_of_any() {
         ));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn sections_longer_than_the_ttl_do_not_starve_it() {
+    let redlock = redlock(&masters::<1>());
+    for name in ["a", "b", "a", "b"] {
+        let request = redlock.lock(name).wait(redquorum::Wait::Forever);
+        tokio::spawn(
+            async move { while request.clone().hold(|_| sleep(ms(6_000))).await.is_ok() {} },
+        );
+        sleep(ms(2_500)).await;
+    }
+    let both = redlock.lock_all(["a", "b"]).ttl(ms(2_000)).wait(ms(90_000));
+    assert!(both.await.unwrap().is_valid());
+}

@@ -368,3 +368,38 @@ async fn a_late_reply_to_a_join_causes_no_attempts() {
     assert_eq!(calls("set").await, attempts);
     waiter.abort();
 }
+
+#[tokio::test]
+async fn limited_attempts_for_a_permit_run_out_behind_another_task() {
+    let scene = Scene::new(Kind::OneOf(2), 1).await;
+    let _held = scene.block().await;
+    let _head = scene.kind.spawn(&scene.here);
+    scene.queued(1).await;
+    let request = scene
+        .here
+        .lock("a")
+        .one_of(2)
+        .retry(redquorum::Retry::default().attempts(2));
+    let refused = served(tokio::spawn(request.into_future())).await;
+    assert!(
+        matches!(refused, Err(LockError::Taken { .. })),
+        "{refused:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_permit_that_no_waiter_can_use_is_not_passed_back_and_forth() {
+    let scene = Scene::new(Kind::OneOf(2), 1).await;
+    let _held = scene.block().await;
+    let third = served(Kind::OneOf(3).spawn(&scene.here)).await;
+    scene.queued(0).await;
+    for _ in 0..2 {
+        scene.kind.spawn(&connected(&scene.fleet).await);
+    }
+    scene.queued(2).await;
+    let before = scene.fleet[0].commandstats("evalsha").await;
+    drop(third);
+    tokio::time::sleep(BEFORE_A_POLL).await;
+    let scripts = scene.fleet[0].commandstats("evalsha").await - before;
+    assert!(scripts < 20, "{scripts}");
+}
