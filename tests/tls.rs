@@ -55,7 +55,9 @@ fn trusting(url: &str, authority: &Authority) -> Client {
 
 async fn take_and_release(builder: Builder) {
     // A busy machine may take longer than the default.
-    let builder = builder.master_timeout(Duration::from_secs(5));
+    let builder = builder
+        .master_timeout(Duration::from_secs(5))
+        .connect_timeout(Duration::from_secs(10));
     let redlock = builder.build().unwrap();
     let lock = redlock.lock("a").await.unwrap();
     assert_eq!(lock.release().await.unwrap().removed, 1);
@@ -265,8 +267,16 @@ async fn certificate_files_are_checked_at_once_and_read_again_when_replaced() {
     }
     let former = Authority::new();
     let file = former.certificate("authority");
-    let redlock = builder.tls_ca_file(&file).build().unwrap();
+    let redlock = builder
+        .tls_ca_file(&file)
+        .connect_timeout(Duration::from_secs(10))
+        .build()
+        .unwrap();
     assert!(!redlock.masters().await.has_quorum());
-    std::fs::copy(authority.certificate("authority"), file).unwrap();
+    std::fs::copy(authority.certificate("authority"), &file).unwrap();
     drop(redlock.lock("a").await.unwrap());
+    // A reconnect falls back to what was read last.
+    std::fs::remove_file(file).unwrap();
+    assert_eq!(server.ask::<usize>("CLIENT KILL TYPE pubsub").await, 1);
+    drop(redlock.lock("b").await.unwrap());
 }

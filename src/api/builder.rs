@@ -353,11 +353,6 @@ impl Builder {
         if !self.tls.is_empty() && !sources.iter().any(Source::uses_tls) {
             return Err(ConfigError::TlsUnused);
         }
-        let files = self.credentials.check().and_then(|()| self.tls.check());
-        files.map_err(|error| ConfigError::File {
-            path: error.path,
-            reason: error.reason,
-        })?;
         let clock = clock_for(&sources)?;
         let eligibility = Eligibility {
             clock,
@@ -372,7 +367,12 @@ impl Builder {
             command: settings.master_timeout,
             connect: self.connect_timeout,
         };
-        let mut network = Network::new(timeouts, self.credentials, self.tls);
+        let mut network = Network::new(timeouts, self.credentials, self.tls).map_err(|error| {
+            ConfigError::File {
+                path: error.path,
+                reason: error.reason,
+            }
+        })?;
         let open = |(master, source): (usize, Source)| {
             let address = source.address().clone();
             (address, source.opener(master, &mut network, &eligibility))

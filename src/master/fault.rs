@@ -81,7 +81,7 @@ pub enum Fault {
         /// The server's own words.
         cause: Arc<str>,
     },
-    /// It was not asked: the [provider](crate::Builder::credentials) failed or timed out, or a password or certificate
+    /// It was not asked: the [provider](crate::Builder::credentials) failed or timed out, or a password
     /// file can't be read. The client keeps retrying.
     #[error("no credentials: {cause}")]
     Credentials {

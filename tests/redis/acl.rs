@@ -96,14 +96,16 @@ async fn hand_on(redlock: &Redlock, server: &Server) {
     };
     let _: () = inspect::ask(&server.url(), redis::cmd("SCRIPT").arg("FLUSH")).await;
     let _ = lock.extend(20 * SECOND).await;
-    let other = self::redlock(server.addr());
-    let waiting = tokio::spawn(other.lock("a").wait(SECOND).into_future());
+    let other = patient(server);
+    let mut waiting = tokio::spawn(other.lock("a").into_future());
     eventually("it waits", 5 * SECOND, async || {
         server.keys().await.len() > 1 || denied(server).await > 0
     })
     .await;
     let _ = lock.release().await;
-    let _ = waiting.await;
+    // Without some permissions it never gets the lock.
+    let _ = tokio::time::timeout(SECOND, &mut waiting).await;
+    waiting.abort();
 }
 
 #[tokio::test]
@@ -298,8 +300,13 @@ async fn the_documented_lines_work_in_the_configuration_of_a_cluster_node() {
     )
     .await;
     let url = format!("redis://redquorum:password@{}", server.addr());
-    let redlock =
-        crate::admitted::admitted(support::builder().cluster([url], 3).key_prefix("lock:")).await;
+    let redlock = crate::admitted::admitted(
+        support::builder()
+            .cluster([url], 3)
+            .master_timeout(5 * SECOND)
+            .key_prefix("lock:"),
+    )
+    .await;
     redlock.lock("a").await.unwrap().release().await.unwrap();
     assert_eq!(denied(&server).await, 0);
 }

@@ -56,7 +56,15 @@ pub(crate) async fn until_unhealthy(redlock: &Redlock, words: &[&str]) {
 }
 
 async fn until_reported(redlock: &Redlock, condition: impl Fn(&MasterStates) -> bool) {
-    let holds = until(20 * SECOND, async || condition(&redlock.masters().await)).await;
+    let holds = until(20 * SECOND, async || {
+        let holds = condition(&redlock.masters().await);
+        if !holds {
+            // All tests share the library's thread, so don't flood it with probes.
+            tokio::time::sleep(SECOND / 20).await;
+        }
+        holds
+    })
+    .await;
     assert!(holds, "unexpected health:\n{}", redlock.masters().await);
 }
 

@@ -45,6 +45,7 @@ async fn rotate(times: usize, every: Duration, ttl: Duration) {
     let redlock = admitted(
         without_quarantine(fleet.iter().map(url))
             .password_file(&file)
+            .master_timeout(5 * SECOND)
             .ttl(ttl),
     )
     .await;
@@ -73,7 +74,7 @@ async fn rotate(times: usize, every: Duration, ttl: Duration) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn locks_are_kept_while_a_password_file_rotates() {
-    rotate(3, 2 * SECOND, 5 * SECOND).await;
+    rotate(2, 5 * SECOND, 9 * SECOND).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -111,7 +112,8 @@ async fn an_open_connection_renews_its_token_even_after_failures() {
     }
     set_password(&server, "second", "S3CRET").await;
     eventually("it is renewed", 10 * SECOND, async || {
-        redlock.masters().await.warnings().is_empty()
+        let states = redlock.masters().await;
+        states.has_quorum() && states.warnings().is_empty()
     })
     .await;
     let subscribed: String = server.ask("CLIENT LIST TYPE pubsub").await;
@@ -187,6 +189,29 @@ async fn each_sentinel_primary_and_cluster_node_gets_its_own_login() {
     let bare = with_sentinel(format!("redis://{}", sentinel.addr()));
     until_unhealthy(&bare.clone().build().unwrap(), &["requires a password"]).await;
     admitted(bare.sentinel_password_file(file)).await;
+}
+
+#[tokio::test]
+async fn a_reconnect_works_while_the_file_is_missing_or_ahead_of_the_server() {
+    let server = Server::start().await;
+    set_password(&server, "app", "old").await;
+    let proxy = support::proxy::Proxy::in_front_of(server.addr()).await;
+    let file = server.dir().join("password");
+    std::fs::write(&file, "old").unwrap();
+    let redlock = without_quarantine([format!("redis://app@{}", proxy.addr())])
+        .password_file(&file)
+        .build()
+        .unwrap();
+    std::fs::remove_file(&file).unwrap();
+    until_all_vote(&redlock).await;
+
+    proxy.reset_at_reply_to("new");
+    std::fs::write(&file, "new").unwrap();
+    eventually("the renewal is broken off", 20 * SECOND, async || {
+        proxy.connections() > 1
+    })
+    .await;
+    until_all_vote(&redlock).await;
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::link::Link;
-use super::route::{CredentialSources, Dialer, Discovery, Route, TlsFiles};
+use super::route::{CredentialSources, Dialer, Discovery, FileError, Route, TlsFiles};
 use super::server_info::ServerRecord;
 use super::{RedisMaster, Timeouts};
 use crate::master::{Caller, Eligibility, Master};
@@ -14,11 +14,15 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    pub(crate) fn new(timeouts: Timeouts, credentials: CredentialSources, tls: TlsFiles) -> Self {
-        Self {
-            dialer: Arc::new(Dialer::new(timeouts, credentials, tls)),
+    pub(crate) fn new(
+        timeouts: Timeouts,
+        credentials: CredentialSources,
+        tls: TlsFiles,
+    ) -> Result<Self, FileError> {
+        Ok(Self {
+            dialer: Arc::new(Dialer::new(timeouts, credentials, tls)?),
             discoveries: Vec::new(),
-        }
+        })
     }
 
     /// What makes this master for each runtime. What is known of the server is the same for all.

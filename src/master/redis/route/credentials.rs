@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use futures::{FutureExt, TryFutureExt};
 use tokio::time::{Instant, timeout};
 
-use super::files::{self, FileError};
+use super::files::{self, FileError, Reloadable};
 use crate::master::Fault;
 use crate::master::redis::words::in_short;
 use crate::runtime::mutex::lock;
@@ -110,29 +110,6 @@ impl CredentialSources {
             async move { provided.await.map_err(describe) }.boxed()
         }));
     }
-
-    pub(crate) fn check(&self) -> Result<(), FileError> {
-        let mut files = self
-            .password_file
-            .iter()
-            .chain(&self.sentinel_password_file);
-        files.try_for_each(|path| read_password(path).map(drop))
-    }
-
-    fn file_for(&self, server: &CredentialsRequest) -> Option<&PathBuf> {
-        match server.is_sentinel {
-            true => self.sentinel_password_file.as_ref(),
-            false => self.password_file.as_ref(),
-        }
-    }
-
-    async fn fetch(&self, server: &CredentialsRequest) -> Result<Credentials, String> {
-        match (self.file_for(server).cloned(), &self.provider) {
-            (Some(path), _) => files::off_thread(move || read_password(&path)).await,
-            (None, Some(provider)) => provider(server.clone()).await,
-            (None, None) => Ok(Credentials::from_url()),
-        }
-    }
 }
 
 fn read_password(path: &Path) -> Result<Credentials, FileError> {
@@ -158,6 +135,17 @@ pub(crate) struct Login {
 }
 
 impl Login {
+    fn new(credentials: Credentials) -> Self {
+        Self {
+            credentials,
+            fetched: Instant::now(),
+        }
+    }
+
+    fn is_valid(&self) -> bool {
+        self.fetched.elapsed() < self.credentials.lifetime
+    }
+
     pub(crate) fn refresh_in(&self) -> Duration {
         self.credentials
             .refresh
@@ -175,58 +163,81 @@ impl Login {
     }
 }
 
-/// The latest login for each server, so that reconnecting does not depend on the provider being up.
+/// The logins of each server, so that reconnecting does not depend on the provider being up.
 pub(super) struct Logins {
-    sources: CredentialSources,
+    provider: Option<Arc<Provide>>,
+    file: Option<Reloadable<Credentials>>,
+    sentinel_file: Option<Reloadable<Credentials>>,
     limit: Duration,
-    cache: Mutex<HashMap<CredentialsRequest, Login>>,
+    fetched: Mutex<HashMap<CredentialsRequest, Login>>,
+    /// Kept apart, because during a rotation the source may be ahead of the server.
+    accepted: Mutex<HashMap<CredentialsRequest, Login>>,
 }
 
 impl Logins {
-    pub(super) fn new(sources: CredentialSources, limit: Duration) -> Self {
-        Self {
-            sources,
+    pub(super) fn new(sources: CredentialSources, limit: Duration) -> Result<Self, FileError> {
+        let open = |path: PathBuf| Reloadable::new(move || read_password(&path));
+        Ok(Self {
+            provider: sources.provider,
+            file: sources.password_file.map(open).transpose()?,
+            sentinel_file: sources.sentinel_password_file.map(open).transpose()?,
             limit,
-            cache: Mutex::default(),
+            fetched: Mutex::default(),
+            accepted: Mutex::default(),
+        })
+    }
+
+    fn file_for(&self, server: &CredentialsRequest) -> Option<&Reloadable<Credentials>> {
+        match server.is_sentinel {
+            true => self.sentinel_file.as_ref(),
+            false => self.file.as_ref(),
         }
     }
 
     pub(super) fn can_change(&self, server: &CredentialsRequest) -> bool {
-        self.sources.provider.is_some() || self.sources.file_for(server).is_some()
+        self.provider.is_some() || self.file_for(server).is_some()
     }
 
-    /// The latest login, unless it has expired or was refused.
-    pub(super) fn cached(&self, server: &CredentialsRequest) -> Option<Login> {
-        let login = lock(&self.cache).get(server).cloned();
-        login.filter(|login| login.fetched.elapsed() < login.credentials.lifetime)
+    /// The login that the server accepted last, unless it has expired.
+    pub(super) fn accepted(&self, server: &CredentialsRequest) -> Option<Login> {
+        lock(&self.accepted)
+            .get(server)
+            .cloned()
+            .filter(Login::is_valid)
+    }
+
+    pub(super) fn accept(&self, server: CredentialsRequest, login: &Login) {
+        lock(&self.accepted).insert(server, login.clone());
+    }
+
+    /// What the source gave last, unless it has expired.
+    pub(super) fn latest(&self, server: &CredentialsRequest) -> Option<Login> {
+        match self.file_for(server) {
+            Some(file) => Some(Login::new(file.last_good())),
+            None => lock(&self.fetched)
+                .get(server)
+                .cloned()
+                .filter(Login::is_valid),
+        }
     }
 
     pub(super) async fn fetch(&self, server: &CredentialsRequest) -> Result<Login, Fault> {
+        let (source, fetching) = match (self.file_for(server), &self.provider) {
+            (Some(file), _) => ("password file", file.reload().boxed()),
+            (None, Some(provider)) => ("provider", provider(server.clone())),
+            (None, None) => return Ok(Login::new(Credentials::from_url())),
+        };
         let late = |_| {
             Err(format!(
-                "the provider gave no answer within {:?}",
+                "the {source} gave no answer within {:?}",
                 self.limit
             ))
         };
-        let fetched = timeout(self.limit, self.sources.fetch(server)).unwrap_or_else(late);
-        let credentials = fetched.await.map_err(|cause| Fault::Credentials {
+        let fetched = timeout(self.limit, fetching).await.unwrap_or_else(late);
+        let login = Login::new(fetched.map_err(|cause| Fault::Credentials {
             cause: cause.into(),
-        })?;
-        let login = Login {
-            credentials,
-            fetched: Instant::now(),
-        };
-        if self.can_change(server) {
-            self.remember(server, &login);
-        }
+        })?);
+        lock(&self.fetched).insert(server.clone(), login.clone());
         Ok(login)
-    }
-
-    pub(super) fn remember(&self, server: &CredentialsRequest, login: &Login) {
-        lock(&self.cache).insert(server.clone(), login.clone());
-    }
-
-    pub(super) fn forget(&self, server: &CredentialsRequest) {
-        lock(&self.cache).remove(server);
     }
 }

@@ -13,7 +13,8 @@ use tokio::time::timeout;
 use super::connection::Connection;
 use super::credentials::{CredentialSources, Login, Logins};
 use super::endpoint::{Endpoint, with_address};
-use super::tls::TlsFiles;
+use super::files::FileError;
+use super::tls::{Tls, TlsFiles};
 use crate::master::Fault;
 use crate::master::redis::protocol::describe;
 use crate::master::redis::{Timeouts, refusal};
@@ -31,16 +32,20 @@ pub(crate) type Pushes = mpsc::UnboundedReceiver<PushInfo>;
 pub(crate) struct Dialer {
     pub(crate) timeouts: Timeouts,
     logins: Logins,
-    tls: TlsFiles,
+    tls: Tls,
 }
 
 impl Dialer {
-    pub(crate) fn new(timeouts: Timeouts, credentials: CredentialSources, tls: TlsFiles) -> Self {
-        Self {
+    pub(crate) fn new(
+        timeouts: Timeouts,
+        credentials: CredentialSources,
+        tls: TlsFiles,
+    ) -> Result<Self, FileError> {
+        Ok(Self {
             timeouts,
-            logins: Logins::new(credentials, timeouts.provider()),
-            tls,
-        }
+            logins: Logins::new(credentials, timeouts.provider())?,
+            tls: Tls::new(tls)?,
+        })
     }
 
     /// Limits one step of setting up a connection to the connect timeout.
@@ -53,37 +58,38 @@ impl Dialer {
         timeout(limit, step).await.unwrap_or_else(late)
     }
 
-    /// Connects and logs in. If the server refuses a cached login, a fresh one is tried at once.
+    /// Connects and logs in. Tries the login that worked last, then the latest known, then a fresh one.
     pub(crate) async fn open(
         &self,
         endpoint: &Endpoint,
     ) -> Result<(Connection, Pushes, Login), Fault> {
-        let info = timeout(
-            self.timeouts.provider(),
-            self.tls.apply(endpoint.info.clone()),
-        )
-        .await;
-        let info = info.unwrap_or_else(|_| Err("reading the TLS files timed out".into()));
-        let info = info.map_err(|cause| Fault::Credentials {
-            cause: cause.into(),
-        })?;
+        let info = self
+            .tls
+            .apply(endpoint.info.clone(), self.timeouts.connect)
+            .await;
         let server = endpoint.request();
-        let mut cached = self.logins.cached(&server);
+        let mut known = [self.logins.accepted(&server), self.logins.latest(&server)]
+            .into_iter()
+            .flatten();
+        let mut refused: Option<(Login, RedisError)> = None;
         loop {
-            let (login, is_fresh) = match cached.take() {
+            let (login, is_fresh) = match known.next() {
                 Some(login) => (login, false),
                 None => (self.logins.fetch(&server).await?, true),
             };
-            let error = match self.verify(endpoint, &with_login(&info, &login)).await {
-                Ok((connection, pushes)) => return Ok((connection, pushes, login)),
-                Err(error) => error,
+            let opened = match refused.take() {
+                Some((tried, error)) if tried.is_same(&login) => Err(error),
+                _ => self.verify(endpoint, &with_login(&info, &login)).await,
             };
-            let is_refused = refusal::is_of_login(&error);
-            if is_refused {
-                self.logins.forget(&server);
-            }
-            if is_fresh || !is_refused {
-                return Err(refusal::of_connecting(&error));
+            match opened {
+                Ok((connection, pushes)) => {
+                    self.logins.accept(server, &login);
+                    return Ok((connection, pushes, login));
+                }
+                Err(error) if !is_fresh && refusal::is_of_login(&error) => {
+                    refused = Some((login, error))
+                }
+                Err(error) => return Err(refusal::of_connecting(&error)),
             }
         }
     }
@@ -102,7 +108,7 @@ impl Dialer {
         old: &Login,
     ) -> Result<Login, Fault> {
         let server = endpoint.request();
-        let new = match self.logins.cached(&server) {
+        let new = match self.logins.accepted(&server) {
             Some(login) if !login.refresh_in().is_zero() => login,
             _ => self.logins.fetch(&server).await?,
         };
@@ -111,12 +117,12 @@ impl Dialer {
         if let Some(password) = settings.password().filter(|_| !new.is_same(old)) {
             let auth = cmd("AUTH").arg(settings.username()).arg(password).take();
             if let Err(error) = self.step(connection.ask(auth)).await {
-                self.logins.remember(&server, old);
                 return Err(Fault::Credentials {
                     cause: describe(&error).into(),
                 });
             }
         }
+        self.logins.accept(server, &new);
         Ok(new)
     }
 

@@ -17,6 +17,9 @@ use crate::master::Fault;
 use crate::master::redis::probe;
 use crate::runtime::mutex::lock;
 
+/// Besides the seeds. A lookup connects to each, and hundreds of TLS handshakes would stall the thread that extends locks.
+const MAX_LEARNED: usize = 16;
+
 /// An error quotes so many nodes at most.
 const QUOTED: usize = 7;
 
@@ -157,7 +160,8 @@ impl Discovery {
             .iter()
             .map(|node| node.endpoint.address())
             .collect();
-        let new = map.nodes.difference(&present).cloned();
+        let room = self.group.seeds.len() + MAX_LEARNED - known.nodes.len();
+        let new = map.nodes.difference(&present).take(room).cloned();
         known
             .nodes
             .extend(new.map(|address| Node::new(self.group.template.at(address))));

@@ -3,10 +3,17 @@
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::{process, thread};
+
+use tokio::sync::watch;
+
+use crate::runtime::mutex::lock;
 
 /// Several times a full CA bundle.
 const MAX_SIZE: u64 = 4 << 20;
 
+#[derive(Debug)]
 pub(crate) struct FileError {
     pub(crate) path: PathBuf,
     pub(crate) reason: String,
@@ -42,11 +49,86 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, FileError> {
     Ok(bytes)
 }
 
-/// Reads on a blocking thread: a hung mount must not stall the thread that extends locks.
-pub(super) async fn off_thread<T: Send + 'static>(
-    read: impl FnOnce() -> Result<T, FileError> + Send + 'static,
-) -> Result<T, String> {
-    let read = tokio::task::spawn_blocking(read).await;
-    read.map_err(|ended| ended.to_string())?
-        .map_err(|FileError { path, reason }| format!("the file {path:?} can't be used: {reason}"))
+type Reading<T> = watch::Receiver<Option<Result<T, String>>>;
+
+/// A value from files that may be replaced, become unreadable or hang.
+pub(super) struct Reloadable<T> {
+    load: Arc<dyn Fn() -> Result<T, FileError> + Send + Sync>,
+    last_good: Mutex<T>,
+    /// The latest read, and the process that began it: a forked child does not have its thread.
+    reading: Mutex<Option<(u32, Reading<T>)>>,
+}
+
+impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
+    /// Loads the value once, on this thread.
+    pub(super) fn new(
+        load: impl Fn() -> Result<T, FileError> + Send + Sync + 'static,
+    ) -> Result<Self, FileError> {
+        Ok(Self {
+            last_good: Mutex::new(load()?),
+            load: Arc::new(load),
+            reading: Mutex::default(),
+        })
+    }
+
+    pub(super) fn last_good(&self) -> T {
+        lock(&self.last_good).clone()
+    }
+
+    pub(super) async fn reload(&self) -> Result<T, String> {
+        let mut reading = self.begin_or_join().map_err(|error| error.to_string())?;
+        let read = reading
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|read| read.clone());
+        let value = read.ok_or("a panic ended the read")??;
+        *lock(&self.last_good) = value.clone();
+        Ok(value)
+    }
+
+    /// One read at a time, on a thread of its own. A hung mount would otherwise fill the runtime's blocking pool, which DNS
+    /// needs, and keep the runtime from shutting down.
+    fn begin_or_join(&self) -> std::io::Result<Reading<T>> {
+        let mut latest = lock(&self.reading);
+        if let Some((process, reading)) = &*latest
+            && *process == process::id()
+            && reading.borrow().is_none()
+            && reading.has_changed().is_ok()
+        {
+            return Ok(reading.clone());
+        }
+        let (done, reading) = watch::channel(None);
+        let load = self.load.clone();
+        let describe =
+            |FileError { path, reason }| format!("the file {path:?} can't be used: {reason}");
+        thread::Builder::new()
+            .name("redquorum-file".into())
+            .spawn(move || done.send_replace(Some(load().map_err(describe))))?;
+        *latest = Some((process::id(), reading.clone()));
+        Ok(reading)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn abandoned_reloads_share_one_hung_read() {
+        let (feed, values) = std::sync::mpsc::channel();
+        let values = Mutex::new(values);
+        feed.send(0).unwrap();
+        let file = Reloadable::new(move || Ok(lock(&values).recv().unwrap())).unwrap();
+        for _ in 0..64 {
+            assert_eq!(file.reload().now_or_never(), None);
+        }
+        assert_eq!(Arc::strong_count(&file.load), 2, "one thread reads");
+        for value in 1..=2 {
+            let (read, ()) = tokio::join!(file.reload(), async { feed.send(value).unwrap() });
+            assert_eq!((read, file.last_good()), (Ok(value), value));
+        }
+    }
 }

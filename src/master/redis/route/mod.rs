@@ -31,6 +31,7 @@ pub(super) use self::dialer::{Dialer, Pushes};
 pub(super) use self::discovery::Discovery;
 use self::discovery::Group;
 pub(super) use self::endpoint::Endpoint;
+pub(super) use self::files::FileError;
 pub(crate) use self::tls::TlsFiles;
 use super::InvalidUrl;
 

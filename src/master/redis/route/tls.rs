@@ -1,10 +1,13 @@
 //! TLS set-up: the CA file, the client certificate and the crypto provider.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use ::redis::{ConnectionAddr, ConnectionInfo};
+use tokio::time::timeout;
 
-use super::files::{self, FileError};
+use super::files::{self, FileError, Reloadable};
 
 #[derive(Clone, Default)]
 pub(crate) struct TlsFiles {
@@ -16,33 +19,6 @@ pub(crate) struct TlsFiles {
 impl TlsFiles {
     pub(crate) fn is_empty(&self) -> bool {
         self.ca.is_none() && self.client.is_none()
-    }
-
-    pub(crate) fn check(&self) -> Result<(), FileError> {
-        self.load().map(drop)
-    }
-
-    /// Adds the certificates as the files have them now. A client that the caller built with certificates keeps its own.
-    pub(super) async fn apply(&self, info: ConnectionInfo) -> Result<ConnectionInfo, String> {
-        let mut address = info.addr().clone();
-        let ConnectionAddr::TcpTls { tls_params, .. } = &mut address else {
-            return Ok(info);
-        };
-        // rustls panics in a program with no provider or with two. This comes as late as possible, so that the program
-        // can install its own first; the error only says that it has.
-        #[cfg(feature = "tls-rustls")]
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        if tls_params.is_none() && !self.is_empty() {
-            let paths = self.clone();
-            let loaded = files::off_thread(move || paths.load()).await?;
-            if let Some(ConnectionAddr::TcpTls {
-                tls_params: loaded, ..
-            }) = loaded
-            {
-                *tls_params = loaded;
-            }
-        }
-        Ok(info.set_addr(address))
     }
 
     /// The redis crate hands out parsed certificates only as part of an address.
@@ -63,6 +39,54 @@ impl TlsFiles {
             parsed = Some(parse(ca, Some(client)).ok_or_else(|| FileError::new(chain, reason))?);
         }
         Ok(parsed)
+    }
+}
+
+pub(super) struct Tls {
+    files: Reloadable<Option<ConnectionAddr>>,
+    is_stale: AtomicBool,
+}
+
+impl Tls {
+    pub(super) fn new(paths: TlsFiles) -> Result<Self, FileError> {
+        Ok(Self {
+            files: Reloadable::new(move || paths.load())?,
+            is_stale: AtomicBool::new(false),
+        })
+    }
+
+    /// Adds the certificates as the files have them now. A client that the caller built with certificates keeps its own.
+    pub(super) async fn apply(&self, info: ConnectionInfo, limit: Duration) -> ConnectionInfo {
+        let mut address = info.addr().clone();
+        let ConnectionAddr::TcpTls { tls_params, .. } = &mut address else {
+            return info;
+        };
+        // rustls panics in a program with no provider or with two. This comes as late as possible, so that the program
+        // can install its own first; the error only says that it has.
+        #[cfg(feature = "tls-rustls")]
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        if tls_params.is_none()
+            && let Some(ConnectionAddr::TcpTls {
+                tls_params: loaded, ..
+            }) = self.current(limit).await
+        {
+            *tls_params = loaded;
+        }
+        info.set_addr(address)
+    }
+
+    /// Falls back to the last good certificates: a daemon may have dropped the privileges that it read them with.
+    async fn current(&self, limit: Duration) -> Option<ConnectionAddr> {
+        // None are configured.
+        self.files.last_good()?;
+        let reloaded = timeout(limit, self.files.reload()).await;
+        let reloaded = reloaded.unwrap_or_else(|_| Err("reading the files timed out".into()));
+        if !self.is_stale.swap(reloaded.is_err(), Ordering::Relaxed)
+            && let Err(cause) = reloaded
+        {
+            tracing::warn!(cause, "using the TLS certificates that were read before");
+        }
+        self.files.last_good()
     }
 }
 
