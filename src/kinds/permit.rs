@@ -54,8 +54,11 @@ impl Contender for Semaphore<'_> {
             _ => self.try_permit(self.guess().await, None).await,
         };
         // Each refusal means that somebody else got a permit.
-        for _ in 0..self.permits {
-            if !matches!(result, Err(LockError::Taken { .. })) || self.will_join(cue, limits) {
+        for searches in 0..self.permits {
+            // A poll searches once. More would chase permits that were offered to others, and hold up its own line.
+            let is_poll = searches == 0 && matches!(cue, Cue::Retry | Cue::Unopposed);
+            if !matches!(result, Err(LockError::Taken { .. })) || !is_poll && self.will_join(limits)
+            {
                 break;
             }
             match Box::pin(self.find_free()).await {
@@ -98,10 +101,9 @@ impl Semaphore<'_> {
         free.unwrap_or_else(|| any(self.permits.into()) as u16)
     }
 
-    fn will_join(&self, cue: Cue, limits: &WaitLimits) -> bool {
+    fn will_join(&self, limits: &WaitLimits) -> bool {
         let all = MasterSet::first(self.masters().all.len());
-        matches!(cue, Cue::First | Cue::Permit(_))
-            && !limits.counts_attempts()
+        !limits.counts_attempts()
             && !limits.left().is_zero()
             && self.masters().first_in_order(self.key(), all).is_some()
     }

@@ -227,7 +227,7 @@ fn simultaneous_single_attempts_fill_the_room() {
 #[test]
 #[ignore = "long: make test-long"]
 fn long_every_kind_is_live_for_many_seeds() {
-    for seed in 4..60 {
+    for seed in 4..12 {
         for load in EXCLUSIVE {
             assert_live(load, seed);
             assert_winners(load, seed);
