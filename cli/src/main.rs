@@ -121,9 +121,11 @@ fn block_on<F: Future>(command: F) -> F::Output {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    runtime
-        .expect("there is room for a runtime")
-        .block_on(command)
+    let runtime = runtime.expect("there is room for a runtime");
+    let output = runtime.block_on(command);
+    // Dropping it would wait for a name lookup or a file read that hangs.
+    runtime.shutdown_background();
+    output
 }
 
 /// clap quotes a stray argument. After `--masters URL URL` that would print a password.

@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
 
 use crate::api::section::hold;
+use crate::core::Vote;
 use crate::core::helper_key;
 use crate::{
     Fenced, Guard, HoldError, Inspection, InvalidRequest, Kind, LeaseHandle, LockError, Plain,
@@ -120,6 +121,7 @@ impl<K: Kind> OncePer<K> {
         }
         let requested = self.current();
         self.request.check(&self.marker(requested).into())?;
+        let quorum = self.request.coordinator.settings.quorum;
         let mut limits = self.request.limits()?;
         let mut request = self.request.clone();
         while let Some(guard) = self.lock_unless_marked(request, requested).await? {
@@ -135,7 +137,13 @@ impl<K: Kind> OncePer<K> {
                         marker,
                     }));
                 }
-                Err(error) if is_taken(&error) => break,
+                // Fewer refusals may be the leftovers of a failed attempt, while other masters are away.
+                Err(LockError::Taken { report, .. })
+                    if quorum.is_blocked_by(report.count(Vote::No)) =>
+                {
+                    break;
+                }
+                Err(error) if is_taken(&error) && self.is_marked(requested).await => break,
                 Err(error) if error.report().is_none() => return Err(error),
                 Err(error) => limits.count(error)?,
             }

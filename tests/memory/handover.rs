@@ -155,3 +155,19 @@ async fn a_refused_detach_returns_the_guard_and_a_failed_one_releases() {
     heal(&masters).await;
     assert_no_keys(&masters);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_ticket_stays_usable_while_one_of_its_masters_is_away() {
+    let masters = masters::<3>();
+    masters[2].cut_off();
+    let ticket = detached(&masters).await;
+    masters[2].resume();
+    masters[1].cut_off();
+    let error = redlock(&masters).resume(&ticket).await.unwrap_err();
+    assert!(
+        matches!(error.cause(), LockError::NoQuorum { .. }),
+        "{error}"
+    );
+    masters[1].resume();
+    assert!(redlock(&masters).resume(&ticket).await.is_ok());
+}

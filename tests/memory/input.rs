@@ -145,3 +145,9 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_list_of_sockets_with_one_slash_is_several_masters() {
+    let builder = redquorum::Redlock::builder().masters(["unix:/a,redis+unix:/b,unix:///c"]);
+    assert_eq!(builder.build().unwrap().addresses().count(), 3);
+}

@@ -114,3 +114,23 @@ async fn list_and_unlock_need_a_quorum_and_no_more() {
     assert!(error.to_string().contains("m2: unreachable"), "{error}");
     redlock.unlock(&locks[1]).await.unwrap_err();
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_leftover_of_a_failed_attempt_is_no_run() {
+    let elsewhere = redlock(&masters::<1>()).lock(KEY).once_per(YEAR).await;
+    let masters = masters::<3>();
+    masters[0].set(
+        &elsewhere.unwrap().unwrap().marker,
+        "leftover",
+        Some(ms(5_000)),
+    );
+    masters[1].kill();
+    assert!(
+        redlock(&masters)
+            .lock(KEY)
+            .once_per(YEAR)
+            .await
+            .unwrap()
+            .is_some()
+    );
+}

@@ -5,10 +5,10 @@ use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use clap::Args;
-use nix::unistd::{getpid, getppid};
+use nix::unistd::{Pid, getpgrp, getpid, getppid};
 
 use super::terminal::Terminal;
 use crate::exit::Exit;
@@ -27,6 +27,18 @@ pub fn own_command(subcommand: &str) -> Command {
         .args([subcommand, &getpid().to_string()])
         .process_group(0);
     command
+}
+
+/// Returns the pid and the process group. A placeholder founds the group, because `setsid` as a group's leader forks and
+/// exits at once: the lock would be released under the running job.
+pub fn spawn_in_new_group(mut command: Command) -> io::Result<(Pid, Pid)> {
+    // A watchdog that is told nothing does nothing.
+    let mut founder = own_command("watchdog").stdin(Stdio::piped()).spawn()?;
+    let group = founder.id() as i32;
+    let program = command.process_group(group).spawn();
+    founder.kill()?;
+    founder.wait()?;
+    Ok((Pid::from_raw(program?.id() as i32), Pid::from_raw(group)))
 }
 
 #[derive(Args)]
@@ -53,7 +65,7 @@ impl Under {
             return Err(io::Error::other("the lock's holder has exited"));
         }
         if self.foreground {
-            Terminal::open().give_to(getpid());
+            Terminal::open().give_to(getpgrp());
         }
         signals::handled().thread_unblock()?;
         Err(Command::new(&self.program[0])

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal::{self, *};
 use nix::sys::signal::{kill, killpg};
-use nix::unistd::{Pid, getpgrp, getpid};
+use nix::unistd::{Pid, getpgid, getpgrp, getpid};
 use redquorum::LeaseHandle;
 use rustix::process::{WaitOptions, WaitStatus, wait};
 use tokio::signal::unix::{self, SignalKind};
@@ -41,7 +41,9 @@ const MARGIN: Duration = Duration::from_millis(200);
 const POLL: Duration = Duration::from_millis(20);
 
 pub struct Job {
-    leader: Pid,
+    program: Pid,
+    /// The program's process group.
+    group: Pid,
     tree: Tree,
     watchdog: Watchdog,
     terminal: Terminal,
@@ -53,7 +55,7 @@ pub struct Job {
     stopped_by: Option<Signal>,
     /// This process was asked to stop, and will when the program has.
     stop_requested: bool,
-    /// The last SIGTERM or SIGINT that was forwarded.
+    /// SIGTERM if that was forwarded, or else SIGINT if that was.
     cancelled_by: Option<Signal>,
 }
 
@@ -100,11 +102,12 @@ impl Job {
             .arg("--")
             .args(program)
             .envs(variables.iter().cloned());
-        let leader = Pid::from_raw(command.spawn()?.id() as i32);
-        watchdog.watch(leader);
+        let (program, group) = launch::spawn_in_new_group(command)?;
+        watchdog.watch(program, group);
         Ok(Self {
-            leader,
-            tree: Tree::new(getpid(), watchdog.pid(), leader),
+            program,
+            group,
+            tree: Tree::new(getpid(), watchdog.pid(), program, group),
             watchdog,
             terminal,
             output,
@@ -135,7 +138,7 @@ impl Job {
                 Err(Exit::Lost { reason, survivors })
             }
         };
-        let had_terminal = self.terminal.pass(self.leader, getpgrp());
+        let had_terminal = self.terminal.pass(self.group, getpgrp());
         self.watchdog.dismiss();
         let status = ended?;
         let signal = status.terminating_signal();
@@ -192,7 +195,10 @@ impl Job {
     /// A program that exits by itself may leave a daemon behind on purpose.
     async fn clean_up(&mut self, status: WaitStatus, deadline: &mut Option<Instant>) -> bool {
         let was_terminated = self.cancelled_by == Some(SIGTERM);
-        if (status.exited() && !was_terminated) || self.tree.survivors().is_empty() {
+        // A script that traps Ctrl-C exits with 130, and its background commands ignore the signal.
+        let was_cancelled =
+            self.cancelled_by.is_some() || status.exit_status() == Some(128 + SIGINT as i32);
+        if (status.exited() && !was_cancelled) || self.tree.survivors().is_empty() {
             return true;
         }
         let deadline = deadline.get_or_insert_with(|| {
@@ -214,11 +220,19 @@ impl Job {
         true
     }
 
+    /// Notices if the program has started a process group of its own, as `timeout` and `setsid` do.
+    fn follow_group(&mut self) {
+        if self.status.is_none() && getpgid(Some(self.program)) == Ok(self.program) {
+            self.group = self.program;
+        }
+    }
+
     /// Collects all children, adopted orphans included.
     fn reap(&mut self) {
+        self.follow_group();
         let options = WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED;
         while let Ok(Some((pid, status))) = wait(options) {
-            if pid.as_raw_nonzero().get() == self.leader.as_raw() {
+            if pid.as_raw_nonzero().get() == self.program.as_raw() {
                 self.stopped_by = status
                     .stopping_signal()
                     .and_then(|number| number.try_into().ok());
@@ -230,30 +244,33 @@ impl Job {
     }
 
     fn forward(&mut self, signal: Signal, lease: &LeaseHandle) {
+        self.follow_group();
         let sent = match signal {
             // Another command of our pipeline needs the terminal back.
-            SIGTTIN | SIGTTOU if self.terminal.pass(self.leader, getpgrp()) => {
+            SIGTTIN | SIGTTOU if self.terminal.pass(self.group, getpgrp()) => {
                 return signal_own_group(SIGCONT);
             }
             SIGTSTP | SIGTTIN | SIGTTOU => {
                 self.stop_requested = true;
-                killpg(self.leader, SIGTSTP)
+                killpg(self.group, SIGTSTP)
             }
             SIGCONT if self.stopped_by.is_some() && lease.is_valid() => return self.resume(),
             SIGCONT => return,
             SIGTERM | SIGINT => {
-                self.cancelled_by = Some(signal);
-                killpg(self.leader, signal)
+                if self.cancelled_by != Some(SIGTERM) {
+                    self.cancelled_by = Some(signal);
+                }
+                killpg(self.group, signal)
             }
-            SIGHUP | SIGQUIT | SIGWINCH if self.terminal.exists() => killpg(self.leader, signal),
+            SIGHUP | SIGQUIT | SIGWINCH if self.terminal.exists() => killpg(self.group, signal),
             // "Reload" or "reopen the log" is meant for the program. It would kill its children.
-            _ if self.status.is_none() => kill(self.leader, signal),
+            _ if self.status.is_none() => kill(self.program, signal),
             _ => return,
         };
         if sent == Err(nix::Error::EPERM) {
             self.output.notice(format!(
                 "no permission to send {signal} to the job (pid {})",
-                self.leader
+                self.program
             ));
         }
     }
@@ -265,7 +282,7 @@ impl Job {
         };
         let needs_terminal = matches!(signal, SIGTTIN | SIGTTOU);
         if std::mem::take(&mut self.stop_requested) {
-            self.terminal.pass(self.leader, getpgrp());
+            self.terminal.pass(self.group, getpgrp());
             if !needs_terminal {
                 let left = time_allowed(lease, ttl);
                 self.output.notice(format!("suspended: continue the job within {left:.1?}, or it loses the lock and is killed"));
@@ -276,9 +293,9 @@ impl Job {
             if lease.is_valid() {
                 self.resume();
             }
-        } else if needs_terminal && self.terminal.pass(getpgrp(), self.leader) {
+        } else if needs_terminal && self.terminal.pass(getpgrp(), self.group) {
             self.resume();
-        } else if needs_terminal || self.terminal.belongs_to(self.leader) {
+        } else if needs_terminal || self.terminal.belongs_to(self.group) {
             // A calling script must stop as well. Our own copy of the signal sets `stop_requested`.
             signal_own_group(SIGTSTP);
         }
@@ -286,11 +303,11 @@ impl Job {
 
     fn resume(&mut self) {
         if is_interactive() {
-            self.terminal.pass(getpgrp(), self.leader);
+            self.terminal.pass(getpgrp(), self.group);
         }
         self.stopped_by = None;
         // It fails only if the job has exited.
-        let _ = killpg(self.leader, SIGCONT);
+        let _ = killpg(self.group, SIGCONT);
     }
 
     /// Sends SIGTERM, and SIGKILL after `patience`. Returns the processes that survive both.

@@ -10,8 +10,8 @@ use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getpid};
 
 pub struct Tree {
-    /// The program's pid, which is also the id of its process group.
-    leader: Pid,
+    /// The program's pid, which names its process group if it starts one, and the group that it was started in.
+    groups: [Pid; 2],
     /// The `run` process. It adopts the job's orphans. `None` without a usable `/proc`.
     supervisor: Option<Process>,
     watchdog: Pid,
@@ -20,12 +20,12 @@ pub struct Tree {
 }
 
 impl Tree {
-    pub fn new(supervisor: Pid, watchdog: Pid, leader: Pid) -> Self {
+    pub fn new(supervisor: Pid, watchdog: Pid, program: Pid, group: Pid) -> Self {
         // A /proc mounted for another pid namespace describes unrelated processes.
         let is_ours =
             fs::read_link("/proc/self").is_ok_and(|pid| pid.as_os_str() == &*getpid().to_string());
         Self {
-            leader,
+            groups: [program, group],
             supervisor: Process::read(supervisor).filter(|_| is_ours),
             watchdog,
             known: Vec::new(),
@@ -56,7 +56,9 @@ impl Tree {
     /// Sends the signal once to each process. One that may not be signalled shows up in `survivors`.
     pub fn signal(&mut self, signal: Signal) {
         self.signal_outside_group(signal);
-        let _ = killpg(self.leader, signal);
+        for group in self.groups {
+            let _ = killpg(group, signal);
+        }
     }
 
     /// Sends the signal to the descendants that a signal to the process group misses.
@@ -65,17 +67,22 @@ impl Tree {
         for process in self
             .known
             .iter()
-            .filter(|process| process.group != self.leader)
+            .filter(|process| !self.groups.contains(&process.group))
         {
             let _ = kill(process.pid, signal);
         }
     }
 
-    /// The processes that still exist. Without `/proc`, the leader's pid stands for its group.
+    /// The processes that still exist. Without `/proc`, the program's pid stands for its group.
     pub fn survivors(&mut self) -> Vec<Pid> {
         self.refresh();
-        if self.known.is_empty() && killpg(self.leader, None) != Err(Errno::ESRCH) {
-            return vec![self.leader];
+        if self.known.is_empty()
+            && self
+                .groups
+                .iter()
+                .any(|group| killpg(*group, None) != Err(Errno::ESRCH))
+        {
+            return vec![self.groups[0]];
         }
         self.known.iter().map(|process| process.pid).collect()
     }

@@ -1,6 +1,6 @@
 //! A second process that kills the job if `run` can't: because it was killed, or is stopped until the lease ends.
 //!
-//! It reads lines from a pipe: the job's pid, then again and again the milliseconds for which the job may go on.
+//! It reads lines from a pipe: the program's pid and process group, then again and again the milliseconds for which the job may go on.
 
 use std::io::{self, Write};
 use std::process::{Child, Stdio};
@@ -32,8 +32,8 @@ impl Watchdog {
         Pid::from_raw(self.0.id() as i32)
     }
 
-    pub fn watch(&mut self, leader: Pid) {
-        self.send(leader);
+    pub fn watch(&mut self, program: Pid, group: Pid) {
+        self.send(format_args!("{program}\n{group}"));
     }
 
     /// Replaces the deadline.
@@ -67,10 +67,17 @@ pub fn watch(supervisor: i32) {
             .map_while(|line| line.ok()?.parse().ok());
         numbers.try_for_each(|number| sender.send(number))
     });
-    let Ok(Ok(leader @ 2..)) = lines.recv().map(i32::try_from) else {
+    let [Ok(Ok(program @ 2..)), Ok(Ok(group @ 2..))] =
+        [(); 2].map(|()| lines.recv().map(i32::try_from))
+    else {
         return;
     };
-    let mut tree = Tree::new(supervisor, getpid(), Pid::from_raw(leader));
+    let mut tree = Tree::new(
+        supervisor,
+        getpid(),
+        Pid::from_raw(program),
+        Pid::from_raw(group),
+    );
     let mut allowed = Duration::MAX;
     while let Ok(millis) = lines.recv_timeout(allowed) {
         let received = std::time::Instant::now();

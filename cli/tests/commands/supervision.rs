@@ -216,3 +216,25 @@ async fn a_job_that_cannot_be_killed_is_reported_with_its_pid() {
         assert!(runs(pid));
     }
 }
+
+#[tokio::test]
+async fn a_program_in_a_session_of_its_own_keeps_the_lock_and_gets_signals() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let run = host.start("redquorum run a -- setsid sh idle >log 2>&1");
+    let pid = host.pid("pid").await;
+    assert!(fleet[0].get("a").await.is_some());
+    kill_process_group(run.pid(), Signal::TERM).unwrap();
+    assert_eq!(run.status().await, Some(143));
+    assert!(!runs(pid));
+}
+
+#[tokio::test]
+async fn a_script_that_traps_an_interrupt_leaves_no_worker() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    host.write("job", "trap 'exit 1' INT; sh idle & wait");
+    let run = host.start("redquorum run a -- sh job >log 2>&1");
+    let pid = host.pid("pid").await;
+    kill_process_group(run.pid(), Signal::INT).unwrap();
+    assert_eq!(run.status().await, Some(1));
+    assert!(!runs(pid));
+}

@@ -1,15 +1,20 @@
 //! Turns a ticket into a guard.
 
 use std::slice;
+use std::sync::Arc;
 
 use super::{Cleanup, Ticket, decide};
 use crate::api::kind::sealed;
+use crate::coordinator::Masters;
+use crate::core::Terms;
 use crate::error::as_text;
 use crate::kinds::exclusive::Exclusive;
 use crate::lease::LeaseState;
-use crate::master::Action;
 use crate::master::swap::Swap;
+use crate::master::token::Token;
+use crate::master::{Action, Command};
 use crate::round::claim::Claim;
+use crate::round::replies::Replies;
 use crate::{Guard, Kind, LockError, Redlock, Request, waiting};
 
 impl Redlock {
@@ -43,10 +48,20 @@ impl Kind for Resume {
         let (ticket, coordinator) = (&request.kind.0, &request.coordinator);
         let (key, terms) = request.check(&request.resource)?;
         // Safety does not depend on this lock. Without it, resumers A and B could each swap two of four masters,
-        // and nobody would run the job. It also shows that a quorum is there before the ticket is spent.
+        // and nobody would run the job.
         let turn = format!("redquorum:resume:{}", ticket.id.0.simple());
         let turn = Exclusive::new(request.target(&turn.as_bytes().into())?);
-        let turn = Guard::new(waiting::acquire(&turn, &mut request.limits()?).await?);
+        let mut limits = request.limits()?;
+        let turn = loop {
+            let turn = Guard::new(waiting::acquire(&turn, &mut limits).await?);
+            match confirm(turn.state().masters(), &key, ticket, terms).await {
+                Ok(()) => break turn,
+                Err(gone @ LockError::TicketGone { .. }) => return Err(gone),
+                Err(undecided) => limits.count(undecided)?,
+            }
+            drop(turn);
+            limits.pause().await;
+        };
         let masters = turn.state().masters();
 
         let swap = Action::Swap(terms.ttl(), Swap::Resume(ticket.id));
@@ -74,4 +89,33 @@ impl Kind for Resume {
         request.keep(slice::from_ref(&guard)).await?;
         Ok(guard)
     }
+}
+
+/// Checks that a quorum has the ticket, because a swap that fails spends it.
+async fn confirm(
+    masters: &Arc<Masters>,
+    key: &Arc<[u8]>,
+    ticket: &Ticket,
+    terms: Terms,
+) -> Result<(), LockError> {
+    let value = Token::stored(&ticket.id.value(), false);
+    let mut replies = Replies::send(masters, &Command::new(Action::Check, key.clone(), value));
+    if decide(masters, &mut replies, terms).await.is_ok() {
+        return Ok(());
+    }
+    replies.settle().await;
+    let (quorum, resource, report) = (
+        masters.settings.quorum,
+        as_text(ticket.resource()),
+        replies.report(),
+    );
+    Err(match quorum.is_blocked_by(replies.refused().len()) {
+        true => LockError::TicketGone { resource, report },
+        false => LockError::NoQuorum {
+            resource,
+            needed: quorum.needed(),
+            elapsed: replies.elapsed(),
+            report,
+        },
+    })
 }

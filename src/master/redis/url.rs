@@ -33,7 +33,8 @@ fn split_list(list: &str) -> Vec<String> {
     let is_separator = |c: char| c == ',' || c == ';' || c.is_whitespace();
     let list = list.trim();
     let ends = list
-        .match_indices("://")
+        .match_indices(":/")
+        .filter(|(at, _)| list[*at..].starts_with("://") || list[..*at].ends_with("unix"))
         .map(|(at, _)| list[..at].trim_end_matches(is_of_scheme))
         .filter(|before| before.ends_with(is_separator))
         .map(str::len);
