@@ -53,7 +53,7 @@ test-compose: ## Run the tests on masters in containers, with faults of the netw
 	@scripts/need cc
 	scripts/test-compose
 
-test-servers: ## Run the tests on other servers too: Redis 8 and Valkey 9
+test-servers: ## Run the tests on other servers too: Redis 6.2, 7.4, 8.8 and Valkey 9.1
 	scripts/test-servers
 
 lint: ## Check the format, and run clippy on everything

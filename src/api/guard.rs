@@ -206,13 +206,11 @@ impl Guard {
         }
         let mut release = self.lease.release();
         let verdict = release.confirm().await;
-        let replies = release.replies();
-        // Masters that restarted lack the key, but their quarantine has kept others out (S20).
+        // Masters that restarted lack the key, but their quarantine has kept others out (S20). It keeps no minimum hold.
         let is_only_forgotten = verdict == ReleaseVerdict::NotHeld
             && !was_over
-            && !self
-                .lease
-                .is_lost_without(replies.masters(), replies.refused());
+            && !self.lease.is_gone(release.replies())
+            && !release.leaves_min_hold();
         if verdict == ReleaseVerdict::Released || is_only_forgotten {
             let (removed, masters) = release.removed();
             return Ok(Released { removed, masters });

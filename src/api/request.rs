@@ -378,7 +378,7 @@ impl<K> Request<K> {
             lease.claim().keep_taken_for(min_hold);
             match self.options.auto_extend {
                 true => lease.extend_automatically(terms()?, self.options.max_hold),
-                false => lease.monitor_if_long(ttl),
+                false => lease.monitor_if_long(ttl.max(min_hold)),
             }
         }
         Ok(())

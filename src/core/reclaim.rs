@@ -48,6 +48,18 @@ pub struct Grant {
 }
 
 impl Grant {
+    /// The grant of an acquisition. A server grants nothing during its overlap, so one that arrived then is the previous server's.
+    pub fn acquired(lease: Lease, arrived: Moment, takeover: Takeover) -> Self {
+        let arrived = match arrived <= takeover.overlap_ends {
+            true => arrived.min(takeover.at),
+            false => arrived,
+        };
+        Self {
+            arrived,
+            ends: lease.deadline(),
+        }
+    }
+
     /// Records a yes that counted. `lease` is what a quorum in that round would be worth.
     pub fn record(&mut self, lease: Lease, arrived: Moment) {
         self.arrived = self.arrived.max(arrived);
@@ -60,9 +72,56 @@ impl Grant {
         self.arrived <= takeover.at && now < self.ends
     }
 
+    /// Whether it is no loss that a command sent at `asked` found no key: the key may be reclaimed, or has been since.
+    pub fn excuses_missing_key(self, takeover: Takeover, asked: Moment, now: Moment) -> bool {
+        self.allows_reclaim(takeover, now) || asked < self.arrived
+    }
+
     /// Whether a yes to an extension counts although the master is in quarantine: it arrived before this grant ended, and
     /// the grant blocks the previous server for as long as that may grant locks.
     pub fn counts_in_quarantine(self, takeover: Takeover, arrived: Moment) -> bool {
         arrived < self.ends && takeover.overlap_ends < self.ends
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Moment {
+        Moment::from_origin(Duration::from_secs(seconds))
+    }
+
+    fn failover(when: u64, overlap: u64) -> Takeover {
+        Takeover::new(
+            Age::since(at(when)),
+            Duration::from_secs(overlap),
+            at(when + 1),
+        )
+    }
+
+    #[test]
+    fn s20_a_grant_of_the_old_primary_during_the_overlap_is_reclaimed_once() {
+        let takeover = failover(100, 10);
+        let mut grant = Grant::acquired(Lease::until(at(131)), at(101), takeover);
+        assert!(grant.allows_reclaim(takeover, at(102)));
+        grant.record(Lease::until(at(133)), at(103));
+        assert!(!grant.allows_reclaim(takeover, at(104)));
+        assert!(grant.excuses_missing_key(takeover, at(102), at(104)));
+        assert!(!grant.excuses_missing_key(takeover, at(103), at(104)));
+        assert!(
+            !Grant::acquired(Lease::until(at(170)), at(140), takeover)
+                .allows_reclaim(takeover, at(141))
+        );
+    }
+
+    #[test]
+    fn s20_a_grant_must_outlast_the_overlap_of_each_failover() {
+        let takeover = failover(100, 25).followed_by(failover(102, 10));
+        let counts = |ends| {
+            Grant::acquired(Lease::until(at(ends)), at(99), takeover)
+                .counts_in_quarantine(takeover, at(104))
+        };
+        assert_eq!([113, 125, 126].map(counts), [false, false, true]);
     }
 }

@@ -41,10 +41,7 @@ impl Ballot {
                 Vote::Yes
             }
             // The extension reached the new server before a reclaim did.
-            Vote::No
-                if lease.may_reclaim(masters, master, arrived)
-                    && !self.met_another_owner(master) =>
-            {
+            Vote::No if lease.is_excused(replies, master) && !self.met_another_owner(master) => {
                 Vote::Absent
             }
             vote => vote,

@@ -118,7 +118,7 @@ async fn check(lease: &LeaseState, masters: &Arc<Masters>, suspects: MasterSet) 
         return;
     }
     let replies = ask(lease, masters, MasterSet::first(masters.all.len())).await;
-    if lease.is_lost_without(masters, replies.refused()) {
+    if lease.is_gone(&replies) {
         let report = replies.report();
         lease.lose_and_release(LossReason::Gone { report });
     }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::LeaseState;
 use super::extend::Deadline;
 use crate::coordinator::Masters;
-use crate::core::{Grant, Lease, MasterSet, Moment, Terms, Ttl};
+use crate::core::{Grant, Lease, MasterSet, Moment, Takeover, Terms, Ttl};
+use crate::round::replies::Replies;
 
 /// The grants of one lock.
 pub(super) struct Grants {
@@ -26,7 +27,9 @@ impl Grants {
 }
 
 impl LeaseState {
-    fn grant(&self, master: usize) -> Grant {
+    /// A master's grant, and the takeover that these connections have seen. `None` without a quarantine.
+    fn grant(&self, masters: &Masters, master: usize) -> Option<(Grant, Takeover)> {
+        let takeover = masters.all[master].takeover()?;
         let (acquired, mut grant) = {
             let grants = &self.state().grants;
             (
@@ -37,9 +40,9 @@ impl LeaseState {
         if grant == Grant::default()
             && let Some(arrived) = self.claim.granted_at(master)
         {
-            grant.record(acquired, arrived);
+            grant = Grant::acquired(acquired, arrived, takeover);
         }
-        grant
+        Some((grant, takeover))
     }
 
     pub(super) fn record_grant(&self, master: usize, lease: Lease, arrived: Moment) {
@@ -56,13 +59,13 @@ impl LeaseState {
         master: usize,
         arrived: Moment,
     ) -> bool {
-        let takeover = masters.all[master].takeover();
-        takeover.is_some_and(|takeover| self.grant(master).counts_in_quarantine(takeover, arrived))
+        self.grant(masters, master)
+            .is_some_and(|(grant, takeover)| grant.counts_in_quarantine(takeover, arrived))
     }
 
-    pub(super) fn may_reclaim(&self, masters: &Masters, master: usize, now: Moment) -> bool {
-        let takeover = masters.all[master].takeover();
-        takeover.is_some_and(|takeover| self.grant(master).allows_reclaim(takeover, now))
+    fn may_reclaim(&self, masters: &Masters, master: usize, now: Moment) -> bool {
+        self.grant(masters, master)
+            .is_some_and(|(grant, takeover)| grant.allows_reclaim(takeover, now))
     }
 
     /// The masters that restarted or failed over since their grant, as these connections see them.
@@ -76,10 +79,25 @@ impl LeaseState {
         set
     }
 
-    /// Whether the lock is lost if these masters lack the key. Those that restarted still count for the holder.
-    pub(crate) fn is_lost_without(&self, masters: &Masters, missing: MasterSet) -> bool {
-        let gone = missing.without(self.reclaimable(masters));
-        masters.settings.quorum.is_blocked_by(gone.len())
+    /// Whether this master's no only shows that it restarted.
+    pub(super) fn is_excused(&self, replies: &Replies, master: usize) -> bool {
+        self.grant(replies.masters(), master)
+            .is_some_and(|(grant, takeover)| {
+                grant.excuses_missing_key(takeover, replies.started(), self.now())
+            })
+    }
+
+    /// Whether so many masters lack the key that the lock is lost.
+    pub(crate) fn is_gone(&self, replies: &Replies) -> bool {
+        let gone = replies
+            .refused()
+            .iter()
+            .filter(|master| !self.is_excused(replies, *master));
+        replies
+            .masters()
+            .settings
+            .quorum
+            .is_blocked_by(gone.count())
     }
 
     /// Reclaims a lock that is not extended, for the rest of its lease. The lease ends if another owner is there already.

@@ -98,6 +98,10 @@ impl Release {
         ));
     }
 
+    pub(crate) fn leaves_min_hold(&self) -> bool {
+        matches!(self.command.action, Action::KeepFor(_))
+    }
+
     pub(crate) fn replies(&self) -> &Replies {
         &self.replies
     }

@@ -210,3 +210,15 @@ async fn a_request_that_is_refused_or_cancelled_leaves_no_long_key() {
     heal(&masters).await;
     assert_no_keys(&masters);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_minimum_hold_is_put_back_under_a_short_lock_or_its_release_fails() {
+    for (work, is_kept) in [(2_000, true), (0, false)] {
+        let masters = masters::<3>();
+        let lock = redlock(&masters).lock(KEY).min_hold(HOUR).await.unwrap();
+        restart(&masters);
+        sleep(ms(work)).await;
+        assert_eq!(lock.release().await.is_ok(), is_kept);
+        assert_eq!(masters[0].expires_in(KEY) > Some(HOUR / 2), is_kept);
+    }
+}
