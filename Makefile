@@ -11,13 +11,12 @@ demo: ## Show the library at work on five local masters
 	CARGO_INCREMENTAL=0 cargo $(UNOPTIMISED) run -p redquorum-demo -- $(ARGS)
 
 test: ## Run the tests on local masters
-	@scripts/need redis-server cc
+	@scripts/need redis-server cc openssl
 	cargo test
-	cargo test -p redquorum-cli
 
 test-long: ## Run the long tests of the library and the command line, one at a time
 	@scripts/need redis-server cc
-	cargo test -p redquorum -p redquorum-cli --tests --no-fail-fast -- long_ --ignored --nocapture --test-threads=1
+	cargo test --tests --no-fail-fast -- long_ --ignored --nocapture --test-threads=1
 
 check-install: ## Install the last commit from a git URL and from its packages, and take locks
 	scripts/check-install
@@ -33,13 +32,13 @@ tls: ## Take locks over TLS, with each TLS feature alone
 	scripts/test-tls
 
 model: ## Explore the model of the protocol in depth
-	cargo test --release --test model deep -- --ignored --nocapture --test-threads=1
+	cargo test -p redquorum --release --test model deep -- --ignored --nocapture --test-threads=1
 
 mutants: ## Break the pure core in every way known, and name what no test notices
 	scripts/mutants
 
 simulate: ## Simulate the library from many seeds (SEEDS=10000), or see one of them (SEED=123)
-	SEED=$(SEED) SEEDS=$(SEEDS) FROM=$(FROM) cargo test --release --test simulation simulate -- --exact --ignored --nocapture
+	SEED=$(SEED) SEEDS=$(SEEDS) FROM=$(FROM) cargo test -p redquorum --release --test simulation simulate -- --exact --ignored --nocapture
 
 # BREAK switches a rule off, some rules in a build of its own.
 BROKEN_BUILD = RUSTFLAGS="--cfg redquorum_break" CARGO_TARGET_DIR=target/break
@@ -58,12 +57,12 @@ test-servers: ## Run the tests on other servers too: Redis 6.2, 7.4, 8.8 and Val
 
 lint: ## Check the format, and run clippy on everything
 	@scripts/need cc openssl
-	cargo fmt --check
+	cargo fmt --all --check
 	cargo clippy --workspace --all-targets --all-features -- -D warnings
 
 docs: ## Build the documentation; a warning is an error
 	@scripts/need cc openssl
-	RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --all-features
+	RUSTDOCFLAGS="-D warnings" cargo doc -p redquorum --no-deps --all-features
 
 features: ## Compile with each feature alone, and check the oldest Rust
 	scripts/check-features
@@ -84,7 +83,7 @@ bench-instructions: ## Count instructions and allocations of one acquire and rel
 bench-life: ## Measure waiting, keeping and losing on local masters (8 minutes)
 	@scripts/need redis-server cc
 	cargo bench -p redquorum-benches --bench contention
-	REDQUORUM_RACES=100000 cargo test --release --test redis -- \
+	REDQUORUM_RACES=100000 cargo test -p redquorum --release --test redis -- \
 		leases:: deleted:: --include-ignored --nocapture --test-threads=1
 
 ci: ## Do what CI does
