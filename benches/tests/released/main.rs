@@ -111,8 +111,7 @@ async fn on_a_busy_lock_tokens_increase_and_no_version_starves() {
             }
             grants
         };
-        let grants: Vec<usize> =
-            join_all([release, release, CURRENT, CURRENT].map(|version| contend(version))).await;
+        let grants: Vec<usize> = join_all([release, release, CURRENT, CURRENT].map(contend)).await;
         println!("two clients of {release}, two current ones: {grants:?}");
         assert!(tokens.borrow().is_sorted_by(|a, b| a < b), "{tokens:?}");
         // A starved client gets about one grant in 200.
