@@ -17,6 +17,13 @@ use support::wait::eventually;
 /// Compiles the examples, as `cargo test` does unless it is to run this program alone.
 static COMPILED: LazyLock<()> = LazyLock::new(|| {
     let mut cargo = Command::new(env!("CARGO"));
+    // Build scripts that read these would run again, and all that depends on them would be compiled twice.
+    for (name, _) in std::env::vars_os() {
+        let name = name.to_string_lossy();
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(&*name);
+        }
+    }
     let built = cargo.args(["build", "--quiet", "--examples"]).status();
     assert!(built.unwrap().success());
 });

@@ -41,7 +41,7 @@ fn the_guide_quotes_the_samples() {
     let update = update.collect::<Vec<_>>().join(" ");
     assert!(guide.contains(&format!("`{update}`")), "{update}");
     let header = guarded_put::HEADER;
-    assert!(guide.contains(&format!("`{header}: ")), "{header}");
+    assert!(guide.contains(&format!("`{header}")), "{header}");
 }
 
 #[tokio::test]

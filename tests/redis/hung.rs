@@ -241,9 +241,14 @@ async fn nobody_waits_for_a_connection_to_a_master_that_hangs() {
     while began.elapsed() < 5 * SECOND / 2 {
         let asked = Instant::now();
         redlock.lock("a").try_once().await.unwrap_err();
-        slow += usize::from(asked.elapsed() > Duration::from_millis(40));
+        // Waiting for the connection would slow down all 16 refusals of that second. A stall of the machine hits single ones.
+        slow = if asked.elapsed() > Duration::from_millis(40) {
+            slow + 1
+        } else {
+            0
+        };
+        assert!(slow < 10, "refusals take as long as a time-out");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     fleet[4].cont();
-    assert!(slow < 5, "{slow} refusals took as long as a time-out");
 }

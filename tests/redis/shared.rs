@@ -27,13 +27,17 @@ struct Inside {
     readers: AtomicUsize,
     writers: AtomicUsize,
     most_readers: AtomicUsize,
+    reads: AtomicUsize,
+    writes: AtomicUsize,
 }
 
 impl Inside {
-    async fn read(&self, redlock: &Redlock) -> Duration {
-        let began = Instant::now();
+    /// Returns how many writes began while it waited.
+    async fn read(&self, redlock: &Redlock) -> usize {
+        let before = self.writes.load(Ordering::SeqCst);
         let share = redlock.lock("a").shared().await.unwrap();
-        let waited = began.elapsed();
+        let waited = self.writes.load(Ordering::SeqCst) - before;
+        self.reads.fetch_add(1, Ordering::SeqCst);
         let readers = self.readers.fetch_add(1, Ordering::SeqCst) + 1;
         self.most_readers.fetch_max(readers, Ordering::SeqCst);
         assert_eq!(self.writers.load(Ordering::SeqCst), 0, "a writer is there");
@@ -43,10 +47,12 @@ impl Inside {
         waited
     }
 
-    async fn write(&self, redlock: &Redlock) -> Duration {
-        let began = Instant::now();
+    /// Returns how many reads began while it waited.
+    async fn write(&self, redlock: &Redlock) -> usize {
+        let before = self.reads.load(Ordering::SeqCst);
         let lock = redlock.lock("a").await.unwrap();
-        let waited = began.elapsed();
+        let waited = self.reads.load(Ordering::SeqCst) - before;
+        self.writes.fetch_add(1, Ordering::SeqCst);
         assert_eq!(
             self.writers.fetch_add(1, Ordering::SeqCst),
             0,
@@ -61,18 +67,18 @@ impl Inside {
     }
 }
 
-/// Readers that come and go without a pause. Each says how long it waited at the most.
+/// Readers that come and go without a pause. Each says for how many writes it waited at the most.
 fn readers(
     processes: &[Redlock],
     inside: &Arc<Inside>,
     over: &Arc<AtomicBool>,
-) -> Vec<JoinHandle<Duration>> {
+) -> Vec<JoinHandle<usize>> {
     let read = |(number, redlock): (usize, Redlock)| {
         let (inside, over) = (inside.clone(), over.clone());
         tokio::spawn(async move {
             // They don't all come and go together.
             sleep(READ * number as u32 / 16).await;
-            let mut longest = Duration::ZERO;
+            let mut longest = 0;
             while !over.load(Ordering::Relaxed) {
                 longest = longest.max(inside.read(&redlock).await);
             }
@@ -83,26 +89,25 @@ fn readers(
 }
 
 async fn assert_turns(processes: &[Redlock], writer: &Redlock) {
-    let machine = Watch::begin();
     let (inside, over) = (Arc::<Inside>::default(), Arc::default());
     let readers = readers(processes, &inside, &over);
     sleep(SECOND / 2).await;
-    let mut longest = Duration::ZERO;
+    let mut longest = 0;
     for _ in 0..20 {
         let waited = timeout(5 * SECOND, inside.write(writer)).await;
         longest = longest.max(waited.expect("the writer has its turn"));
         sleep(READ).await;
     }
     over.store(true, Ordering::Relaxed);
-    let mut longest_read = Duration::ZERO;
+    let mut longest_read = 0;
     for reader in readers {
         longest_read = longest_read.max(reader.await.unwrap());
     }
     let most = inside.most_readers.load(Ordering::SeqCst);
-    println!("a writer waited {longest:?}, a reader {longest_read:?}; {most} read at a time");
+    println!("a writer waited for {longest} reads, a reader for {longest_read} writes");
     assert!(most >= 8, "{most} read at a time");
-    machine.assert_within(2 * READ, longest);
-    machine.assert_within(2 * READ, longest_read);
+    assert!(longest <= 4 * processes.len());
+    assert!(longest_read <= 4);
 }
 
 #[tokio::test]
