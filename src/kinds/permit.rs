@@ -50,6 +50,9 @@ impl Contender for Semaphore<'_> {
         limits: &WaitLimits,
     ) -> Result<Self::Won, LockError> {
         let mut result = match cue {
+            // When many permits are released at once, two processes may go for the same one. A request that keeps losing stays
+            // at the head of its line, or the requests behind it would take the offers that arrive meanwhile.
+            Cue::Permit(number) if limits.has_retried() => self.try_permit(number, None).await,
             Cue::Permit(number) => self.try_permit(number, place.take()).await,
             _ => self.try_permit(self.guess().await, None).await,
         };

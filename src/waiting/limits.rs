@@ -87,6 +87,10 @@ impl WaitLimits {
         self.backoff.delay(failures, random::number())
     }
 
+    pub(crate) fn has_retried(&self) -> bool {
+        self.attempts > 1
+    }
+
     pub(crate) fn has_tried(&self) -> bool {
         self.attempts > 0
     }

@@ -25,6 +25,7 @@ mod backlog;
 mod batch;
 mod capabilities;
 mod comparing;
+mod connection;
 mod exchange;
 mod handshake;
 mod health;
@@ -41,6 +42,7 @@ mod server_info;
 mod session;
 mod supervisor;
 mod survey;
+mod timeouts;
 mod upkeep;
 mod url;
 mod words;
@@ -62,24 +64,9 @@ pub(crate) use self::network::Network;
 pub(crate) use self::protocol::wire;
 pub(crate) use self::route::{CredentialSources, Route, TlsFiles};
 pub use self::route::{Credentials, CredentialsRequest};
+pub(crate) use self::timeouts::Timeouts;
 pub use self::url::InvalidUrl;
 pub(crate) use ::redis::{Client as RedisClient, Cmd};
-
-/// How a master is connected to.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Timeouts {
-    /// For one command.
-    pub(crate) command: Duration,
-    /// For each step of setting up a connection.
-    pub(crate) connect: Duration,
-}
-
-impl Timeouts {
-    /// For a credentials provider, which may need several connections of its own.
-    fn provider(self) -> Duration {
-        self.connect.saturating_mul(5)
-    }
-}
 
 pub(crate) struct RedisMaster {
     link: Arc<Link>,

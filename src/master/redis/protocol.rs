@@ -4,7 +4,7 @@ use std::time::Duration;
 use ::redis::{Cmd, RedisError, RedisResult, ServerErrorKind, Value, cmd, from_redis_value};
 use futures::future::try_join_all;
 
-use super::route::Connection;
+use super::connection::Connection;
 use super::script::{self, Source};
 use super::words::in_short;
 use crate::core::{Ttl, helper_key};

@@ -10,14 +10,15 @@ use ::redis::{
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::connection::Connection;
 use super::credentials::{CredentialSources, Login, Logins};
 use super::endpoint::{Endpoint, with_address};
 use super::files::FileError;
 use super::tls::{Tls, TlsFiles};
 use crate::master::Fault;
+use crate::master::redis::connection::Connection;
 use crate::master::redis::protocol::describe;
-use crate::master::redis::{Timeouts, refusal};
+use crate::master::redis::refusal;
+use crate::master::redis::timeouts::Timeouts;
 
 /// How many commands may wait to be written: more than there ever are, since a
 /// silent master is not asked. (No memory is set aside for them.) In the crate's

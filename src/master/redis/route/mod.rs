@@ -4,11 +4,10 @@
 //! |---|---|
 //! | `mod.rs` | a master as configured: at a fixed address, behind sentinels, or a slot of a cluster |
 //! | `discovery.rs`, `node.rs`, `cluster.rs` | where a master that can move is now |
-//! | `dialer.rs`, `endpoint.rs`, `connection.rs` | opening a connection to any server |
+//! | `dialer.rs`, `endpoint.rs` | opening a connection to any server |
 //! | `credentials.rs`, `tls.rs`, `files.rs` | passwords, tokens and certificates |
 
 mod cluster;
-mod connection;
 mod credentials;
 mod dialer;
 mod discovery;
@@ -23,7 +22,6 @@ use std::sync::Arc;
 
 use ::redis::{Client, ConnectionAddr};
 
-pub(super) use self::connection::Connection;
 pub(crate) use self::credentials::CredentialSources;
 pub(super) use self::credentials::Login;
 pub use self::credentials::{Credentials, CredentialsRequest};
@@ -34,6 +32,7 @@ pub(super) use self::endpoint::Endpoint;
 pub(super) use self::files::FileError;
 pub(crate) use self::tls::TlsFiles;
 use super::InvalidUrl;
+pub(super) use super::connection::Connection;
 
 /// A master as configured.
 #[derive(Clone)]

@@ -1,0 +1,19 @@
+//! The time limits of a connection.
+
+use std::time::Duration;
+
+/// How a master is connected to.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Timeouts {
+    /// For one command.
+    pub(crate) command: Duration,
+    /// For each step of setting up a connection.
+    pub(crate) connect: Duration,
+}
+
+impl Timeouts {
+    /// For a credentials provider, which may need several connections of its own.
+    pub(super) fn provider(self) -> Duration {
+        self.connect.saturating_mul(5)
+    }
+}
