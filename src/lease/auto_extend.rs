@@ -66,7 +66,6 @@ impl AutoExtend {
     }
 
     pub(super) async fn extend(&mut self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) {
-        let _upkeep = masters.begin_upkeep();
         self.retry = None;
         let extended = lease
             .extend(masters, self.terms, lease.patience(masters))

@@ -9,6 +9,7 @@ mod min_hold;
 mod monitor;
 mod reclaim;
 mod suspension;
+mod upkeep;
 mod watch;
 
 use std::future::{Future, poll_fn};

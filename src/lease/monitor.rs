@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::auto_extend::AutoExtend;
-use super::{LeaseState, LossReason, suspension};
+use super::{LeaseState, LossReason, suspension, upkeep};
 use crate::coordinator::Masters;
 use crate::core::MasterSet;
 use crate::round::replies::Replies;
@@ -45,8 +45,10 @@ pub(super) fn run(
         let is_shared = lease.claim.token().is_shared();
         while lease.until_told().is_ok() {
             if let Some(auto_extend) = auto_extend.as_mut().filter(|auto| auto.is_due(&lease)) {
-                // Boxed, to keep a lease that rests small.
-                Box::pin(auto_extend.extend(&lease, &masters)).await;
+                if let Some(_turn) = upkeep::turn(&lease, &masters).await {
+                    // Boxed, to keep a lease that rests small.
+                    Box::pin(auto_extend.extend(&lease, &masters)).await;
+                }
                 continue;
             }
             // A master that is connected again is a suspect too.
@@ -55,11 +57,16 @@ pub(super) fn run(
                 suspects = watch.suspects() => suspects,
                 () = rest(&lease, auto_extend.as_ref(), longest_rest) => MasterSet::EMPTY,
             };
-            if !lease.reclaimable(&masters).is_empty() {
+            if !lease.reclaimable(&masters).is_empty()
+                && let Some(_turn) = upkeep::turn(&lease, &masters).await
+            {
                 Box::pin(reclaim(&lease, &masters, auto_extend.as_mut())).await;
             }
             // A shared lock changes with each of its holders.
-            if !is_shared && !suspects.is_empty() {
+            if !is_shared
+                && !suspects.is_empty()
+                && let Some(_turn) = upkeep::turn(&lease, &masters).await
+            {
                 Box::pin(check(&lease, &masters, suspects)).await;
             }
         }
@@ -88,7 +95,6 @@ async fn reclaim(
     auto_extend: Option<&mut AutoExtend>,
 ) {
     match auto_extend.filter(|auto_extend| auto_extend.due_in(lease).is_some()) {
-        _ if lease.loss().is_some() => {}
         Some(auto_extend) => auto_extend.extend(lease, masters).await,
         None => lease.put_back(masters).await,
     }
@@ -112,7 +118,6 @@ async fn rest(lease: &LeaseState, auto_extend: Option<&AutoExtend>, longest: Dur
 /// Asks the masters that may have lost the key, and all if one has: if so many have lost it that a quorum
 /// can't have it, the lease is over (S11).
 async fn check(lease: &LeaseState, masters: &Arc<Masters>, suspects: MasterSet) {
-    let _upkeep = masters.begin_upkeep();
     let replies = ask(lease, masters, suspects.intersection(masters.telling())).await;
     if replies.refused().is_empty() {
         return;

@@ -108,7 +108,6 @@ impl LeaseState {
             // The lease ends within a millisecond or so.
             return;
         };
-        let _upkeep = masters.begin_upkeep();
         let limit = self.patience(masters);
         if let Err(error) = self
             .extend_keys(masters, terms, limit, Deadline::Keep)

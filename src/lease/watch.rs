@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use tokio::sync::Notify;
 
 use super::long::Unmonitored;
+use super::upkeep::Slots;
 use crate::coordinator::{Masters, Subscriber};
 use crate::core::MasterSet;
 use crate::runtime::mutex::lock;
@@ -18,6 +19,7 @@ pub(crate) struct Watches {
     keys: Mutex<BTreeMap<Arc<[u8]>, Watchers>>,
     /// Those that may be watched soon.
     pub(super) unmonitored: Unmonitored,
+    pub(super) slots: Slots,
     /// Starts the task that wakes all monitors after a suspension.
     pub(super) suspension: OnceLock<()>,
 }

@@ -12,8 +12,8 @@ use crate::error::LockError;
 /// A master with this many unanswered commands has no room for new requests.
 const BACKLOG: usize = 1_024;
 
-/// Nor is there room while the library's thread has this many rounds of held locks under way.
-const UPKEEP: usize = 2_048;
+/// Nor is there room while the library's thread has this many rounds of held locks under way or overdue.
+const UPKEEP: usize = 16_384;
 
 /// This many requests of one runtime may wait for room.
 const MOST_WAITING: usize = 65_536;

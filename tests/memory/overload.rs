@@ -80,7 +80,7 @@ async fn new_requests_wait_while_extensions_are_behind() {
     let masters = masters::<1>();
     let redlock = patient(&masters);
     let mut held = Vec::new();
-    for number in 0..2_048 {
+    for number in 0..16_384 {
         held.push(
             redlock
                 .lock(number.to_string())
@@ -89,14 +89,19 @@ async fn new_requests_wait_while_extensions_are_behind() {
                 .unwrap(),
         );
     }
-    masters[0].lose_replies(held.len());
+    masters[0].lose_replies(2_048);
     sleep(ms(3_500)).await;
+    assert_eq!(
+        masters[0].executed(),
+        held.len() + 2_048,
+        "the others wait for a slot"
+    );
     let refused = redlock.lock(KEY).try_once().await;
     assert!(
         matches!(refused, Err(LockError::Overloaded { .. })),
         "{refused:?}"
     );
     assert!(redlock.lock(KEY).await.is_ok());
-    sleep(ms(3_000)).await;
+    sleep(ms(4_000)).await;
     assert!(held.iter().all(|lock| lock.is_valid()));
 }
