@@ -178,7 +178,7 @@ impl World {
                 }
             }
             [b"EVALSHA", ..] => self.saw("a script was not known"),
-            [b"EVAL", _, b"2", _, _, token, _] | [b"EVAL", _, b"3", _, _, _, token, _, _]
+            [b"EVAL", _, b"2", _, _, token, _] | [b"EVAL", _, b"4", _, _, _, _, token, _, _]
                 if !token.starts_with(PROCESS) =>
             {
                 if matches!(reply, Reply::Int(2)) {

@@ -163,13 +163,15 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
         }
         Action::ReleaseAndWake(process) => {
             let permit = permits::of(&command.key);
-            let queue =
-                permit.map(|(semaphore, _)| command.on_server(&helper_key(&semaphore, "queue")));
-            script.arg(2 + u8::from(queue.is_some()));
+            // A permit's release also has the semaphore's queue and its reservations.
+            let beside = |semaphore: &[u8], name| command.on_server(&helper_key(semaphore, name));
+            let shared = permit
+                .map(|(semaphore, _)| (beside(&semaphore, "queue"), beside(&semaphore, "since")));
+            script.arg(if shared.is_some() { 4 } else { 2 });
             script.arg(&*command.key_on_server()).arg(command.queue());
-            script.arg(&queue).arg(token).arg(channel(process));
+            script.arg(&shared).arg(token).arg(channel(process));
             // Without a token, it passes on an offer that no task here can use.
-            script.arg(queue.map(|_| u8::from(command.token.is_none())));
+            script.arg(shared.map(|_| u8::from(command.token.is_none())));
         }
         Action::Swap(ttl, swap) => {
             script.arg(1).arg(&*command.key_on_server());
@@ -188,11 +190,12 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
             permits,
             wanted,
         } => {
-            script.arg(1 + permits).arg(command.queue());
+            script.arg(2 + permits).arg(command.queue());
             let semaphore = command.key_on_server();
             for number in 0..permits {
                 script.arg(&*permits::permit(&semaphore, number));
             }
+            script.arg(command.on_server(&helper_key(&command.key, "since")));
             add_join(script, join);
             script.arg(wanted);
         }

@@ -192,3 +192,27 @@ async fn each_part_of_the_extension_is_needed() {
     ];
     each_part_is_needed(EXTEND, &parts, extends).await;
 }
+
+#[tokio::test]
+async fn a_permit_that_was_named_to_one_process_is_named_to_no_other() {
+    const JOIN: &str = concat!(
+        include_str!("../../../src/master/scripts/permit/offer.lua"),
+        include_str!("../../../src/master/scripts/permit/join.lua")
+    );
+    let server = Server::start().await;
+    let mut joins = redis::pipe();
+    for process in ["00a", "00b", "00a"] {
+        joins.cmd("EVAL").arg(&[
+            JOIN, "3", "queue", "permit", "reserved", process, "1000", "0", "1",
+        ]);
+    }
+    let replies: Vec<Value> = joins
+        .query_async(&mut server.connection().await)
+        .await
+        .unwrap();
+    let named: Vec<bool> = replies
+        .iter()
+        .map(|reply| matches!(reply, Value::Array(_)))
+        .collect();
+    assert_eq!(named, [true, false, true], "{replies:?}");
+}

@@ -1,14 +1,15 @@
 -- Names free permits, or else joins the semaphore's queue. Uses offer.lua.
--- KEYS[1]: the queue; the other keys: the permits; ARGV[1]: the process; ARGV[2]: the poll interval in milliseconds;
+-- KEYS[1]: the queue; then the permits; the last key: the reservations;
+-- ARGV[1]: the process; ARGV[2]: the poll interval in milliseconds;
 -- ARGV[3]: the milliseconds it has waited; ARGV[4]: how many permits it can use.
 -- {0, number, ...}: these permits are free for it. A number: the milliseconds to sleep.
 -- {1, milliseconds, number}: this process is first, and the holder of this permit will not wake it.
-local queue, process, permits = KEYS[1], ARGV[1], #KEYS - 1
+local queue, reservations, process, permits = KEYS[1], KEYS[#KEYS], ARGV[1], #KEYS - 2
 local sleep, wanted = tonumber(ARGV[2]), tonumber(ARGV[4])
 local now = micros()
 local arrival = now - ARGV[3] * 1000
 
-local tokens = redis.pcall('MGET', unpack(KEYS, 2))
+local tokens = redis.pcall('MGET', unpack(KEYS, 2, permits + 1))
 if tokens.err then
   -- The ACL does not allow MGET.
   tokens = {}
@@ -24,8 +25,20 @@ for step = 1, permits do
 end
 
 if #free > 0 then
-  -- A permit looks free while the process that it was offered to is acquiring it.
-  local spare, ahead, behind = #free, 0, 0
+  local reserved, scores = {}, redis.call('ZRANGE', reservations, '0', '-1', 'WITHSCORES')
+  for index = 1, #scores, 2 do
+    if scores[index + 1] / 1024 > now / 1000 - RESERVED then
+      reserved[scores[index]] = scores[index + 1] % 1024
+    end
+  end
+  local reply, spare, ahead, behind = {0}, {}, 0, 0
+  for _, number in ipairs(free) do
+    if not reserved[KEYS[number + 2]] then
+      table.insert(spare, number)
+    elseif reserved[KEYS[number + 2]] == hash(process) and #reply <= wanted then
+      table.insert(reply, number)
+    end
+  end
   local entries = redis.call('ZRANGE', queue, '0', '-1', 'WITHSCORES')
   for index = 1, #entries, 2 do
     local score = tonumber(entries[index + 1])
@@ -35,17 +48,20 @@ if #free > 0 then
       ahead = ahead + 1
     elseif score < OFFERED then
       behind = behind + 1
-    elseif score > OFFERED + now - 250000 then
-      spare = spare - 1
     end
   end
-  local reply = {0}
-  for index = 1, math.min(spare, ahead + wanted + behind) do
-    if index > ahead and index <= ahead + wanted or not offer(KEYS[free[index] + 2], queue) and #reply <= wanted then
-      table.insert(reply, free[index])
+  for index = 1, math.min(#spare, ahead + wanted + behind) do
+    local permit, has_room = KEYS[spare[index] + 2], #reply <= wanted
+    if (index > ahead and has_room or not offer(permit, queue, reservations)) and has_room then
+      reserve(permit, reservations, process, now)
+      table.insert(reply, spare[index])
     end
   end
   if #reply > 1 then
+    -- Its other waiters must not miss the permits that are released before it joins again.
+    if #reply <= wanted and redis.call('ZRANGE', queue, '0', '0')[1] then
+      redis.call('ZADD', queue, string.format('%.0f', OFFERED + now), process)
+    end
     return reply
   end
   -- Those offers may go unanswered.

@@ -7,8 +7,21 @@ local function micros()
   return time[1] * 1000000 + time[2]
 end
 
+-- A permit looks free while the process that it was offered to is acquiring it. So it is reserved for this many
+-- milliseconds, in a sorted set whose scores are the time * 1024 + a hash of the process.
+local RESERVED = 250
+
+local function hash(process)
+  return (tonumber(string.sub(process, -3), 16) or 0) % 1024
+end
+
+local function reserve(permit, reservations, process, now)
+  redis.call('ZADD', reservations, string.format('%.0f', math.floor(now / 1000) * 1024 + hash(process)), permit)
+  redis.call('PEXPIRE', reservations, RESERVED)
+end
+
 -- Tells the first process in the queue that a permit is free. Returns whether one was told.
-local function offer(permit, queue)
+local function offer(permit, queue, reservations)
   while true do
     local first = redis.call('ZRANGE', queue, '0', '0', 'WITHSCORES')
     if not first[1] then
@@ -19,6 +32,7 @@ local function offer(permit, queue)
     score = score < OFFERED and now or score + 1000
     if now - score < 1000000 and redis.call('PUBLISH', first[1], 'free:' .. permit) > 0 then
       redis.call('ZADD', queue, string.format('%.0f', score), first[1])
+      reserve(permit, reservations, first[1], now - OFFERED)
       return true
     end
     redis.call('ZREM', queue, first[1])

@@ -1,5 +1,6 @@
 -- Deletes a permit if it still has the owner's token, and offers it to the next process. Uses wake.lua and offer.lua.
 -- KEYS[1]: the permit; KEYS[2]: the queue of those who wait for it by name; KEYS[3]: the semaphore's queue;
+-- KEYS[4]: the reservations;
 -- ARGV[1]: the token; ARGV[2]: the process; ARGV[3]: 1 if the process leaves the semaphore's queue.
 -- 0: not the owner's, 1: deleted, 2: deleted, and a process was woken.
 if ARGV[3] == '1' then
@@ -10,7 +11,11 @@ local token = redis.call('GET', KEYS[1])
 if token and token ~= ARGV[1] then
   return 0
 end
-is_woken = offer(KEYS[1], KEYS[3]) or is_woken
+if offer(KEYS[1], KEYS[3], KEYS[4]) then
+  is_woken = true
+else
+  redis.call('ZREM', KEYS[4], KEYS[1])
+end
 if not token then
   return 0
 end
