@@ -54,9 +54,19 @@ impl Signals {
 
 /// Lets a signal stop or terminate this process. After a stop, it returns when the process is continued.
 pub fn take_default_action(signal: Signal) {
+    make_pending(signal);
+    deliver_pending(signal);
+}
+
+/// Raises a signal that stays blocked in this thread. SIGCONT discards a pending stop signal.
+pub fn make_pending(signal: Signal) {
+    raise(signal).expect("the signal is valid");
+}
+
+/// Lets the signal have its default action, if it is pending.
+pub fn deliver_pending(signal: Signal) {
     let set = SigSet::from(signal);
-    raise(signal)
-        .and_then(|()| set.thread_unblock())
+    set.thread_unblock()
         .and_then(|()| set.thread_block())
         .expect("the signal is valid");
 }

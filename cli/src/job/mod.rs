@@ -26,7 +26,7 @@ use self::tree::Tree;
 use self::watchdog::Watchdog;
 use crate::exit::Exit;
 use crate::output::Output;
-use crate::signals::{Signals, take_default_action};
+use crate::signals::{Signals, deliver_pending, make_pending, take_default_action};
 
 /// From SIGTERM to SIGKILL if the lock is already lost. Another host may hold it during that time.
 const GRACE: Duration = Duration::from_secs(1);
@@ -55,6 +55,8 @@ pub struct Job {
     stopped_by: Option<Signal>,
     /// This process was asked to stop, and will when the program has.
     stop_requested: bool,
+    /// This process has stopped its group, and its own stop is pending.
+    stop_pending: bool,
     /// SIGTERM if that was forwarded, or else SIGINT if that was.
     cancelled_by: Option<Signal>,
 }
@@ -115,6 +117,7 @@ impl Job {
             status: None,
             stopped_by: None,
             stop_requested: false,
+            stop_pending: false,
             cancelled_by: None,
         })
     }
@@ -287,7 +290,10 @@ impl Job {
                 let left = time_allowed(lease, ttl);
                 self.output.notice(format!("suspended: continue the job within {left:.1?}, or it loses the lock and is killed"));
             }
-            take_default_action(SIGTSTP);
+            match std::mem::take(&mut self.stop_pending) {
+                true => deliver_pending(SIGTSTP),
+                false => take_default_action(SIGTSTP),
+            }
             // Without a shell above it this process does not stop, and the job may stop again at once: don't spin.
             sleep(POLL).await;
             if lease.is_valid() {
@@ -295,7 +301,10 @@ impl Job {
             }
         } else if needs_terminal && self.terminal.pass(getpgrp(), self.group) {
             self.resume();
-        } else if needs_terminal || self.terminal.belongs_to(self.group) {
+        } else if !self.stop_pending && (needs_terminal || self.terminal.belongs_to(self.group)) {
+            // The shell may continue the group before this process has stopped. That cancels a stop that is already pending.
+            make_pending(SIGTSTP);
+            self.stop_pending = true;
             // A calling script must stop as well. Our own copy of the signal sets `stop_requested`.
             signal_own_group(SIGTSTP);
         }
@@ -306,6 +315,7 @@ impl Job {
             self.terminal.pass(getpgrp(), self.group);
         }
         self.stopped_by = None;
+        self.stop_pending = false;
         // It fails only if the job has exited.
         let _ = killpg(self.group, SIGCONT);
     }

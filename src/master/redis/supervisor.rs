@@ -67,6 +67,8 @@ async fn run(link: Arc<Link>) {
     let mut log = link.record.notices.vote_log();
     loop {
         attempts += 1;
+        // The master may have come back just before the coordinator was dropped, so one attempt begins after that.
+        let is_last = link.closed.is_cancelled() && attempts > LAST_FAILURES;
         let fault = match Box::pin(handshake::open(&link)).await {
             Ok(opened) => {
                 tracing::debug!(master = %link.route.address(), "connected");
@@ -93,7 +95,7 @@ async fn run(link: Arc<Link>) {
         let is_over = tokio::select! {
             biased;
             () = unused(&link) => true,
-            () = sleep(pause) => link.closed.is_cancelled() && attempts > LAST_FAILURES,
+            () = sleep(pause) => is_last,
         };
         if is_over {
             return;
@@ -107,6 +109,14 @@ async fn unused(link: &Link) {
     link.closed.cancelled().await;
     if !link.unconfirmed.are_expired() {
         pending().await
+    }
+}
+
+/// Lets the commands that nobody awaits reach the server, such as the one by which the last waiter leaves its queue.
+async fn flush(link: &Link) {
+    let began = Instant::now();
+    while link.backlog.len() > 0 && began.elapsed() < link.timeouts.command {
+        sleep(Duration::from_millis(1)).await;
     }
 }
 
@@ -139,7 +149,10 @@ async fn attend(link: &Arc<Link>, opened: Opened, log: &mut VoteLog<'_>) -> &'st
             () = hear_pushes(link, session, &mut pushes) => return "the server closed the connection",
             () = session.broken.notified() => return "the connection broke",
             _ = &mut sender => return "the task that sends has ended",
-            () = unused(link) => return "nobody uses it any more",
+            () = unused(link) => {
+                flush(link).await;
+                return "nobody uses it any more";
+            }
             cause = &mut upkeep => return cause,
             () = session.silent.notified() => {
                 tokio::select! {
