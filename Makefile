@@ -83,7 +83,7 @@ bench-instructions: ## Count instructions and allocations of one acquire and rel
 bench-life: ## Measure waiting, keeping and losing on local masters (8 minutes)
 	@scripts/need redis-server cc
 	cargo bench -p redquorum-benches --bench contention
-	REDQUORUM_RACES=100000 cargo test -p redquorum --release --test redis -- \
+	REDQUORUM_RACES=100000 cargo test -p redquorum --release --test timed -- \
 		leases:: deleted:: --include-ignored --nocapture --test-threads=1
 
 ci: ## Do what CI does

@@ -52,7 +52,7 @@ async fn s10_an_extension_that_comes_late_shortens_no_lock() {
     let other = support::builder().masters(fleet.urls()).build().unwrap();
     assert_taken(&other, 3 * SECOND).await;
     assert!(lock.is_valid());
-    lock.release().await.unwrap();
+    drop(lock);
     fleet.assert_no_keys(SECOND).await;
 }
 

@@ -237,7 +237,11 @@ async fn s19_silent_waiters_lose_their_places(kind: Kind) {
     scene.queued(4).await;
     drop(held);
     served(waiter).await;
-    let polls = master.commandstats("pexpire").await;
+    // Each join of a semaphore has one MGET, and each join of another lock one PEXPIRE unless it is the last.
+    let polls = match master.commandstats("mget").await {
+        0 => master.commandstats("pexpire").await,
+        joins => joins - 1,
+    };
     assert!(polls <= 6, "{polls} polls");
 }
 

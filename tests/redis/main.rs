@@ -1,6 +1,6 @@
 //! Real servers, which the tests start themselves, some of them behind a proxy that fails.
 //!
-//! `cargo test --test redis killed::` runs one file.
+//! `cargo test --test redis cluster::` runs one file.
 #![allow(unreachable_pub)]
 
 #[path = "../../docs/samples/guarded_put.rs"]
@@ -19,45 +19,29 @@ mod batches;
 mod cluster;
 mod compose;
 mod connecting;
-mod contending;
 mod credentials;
-mod crowds;
-mod deleted;
 mod discovery;
-mod dropped;
 mod extending;
 mod fenced_counters;
 mod fenced_processes;
 mod fencing;
 mod guarded;
 mod health;
-mod hung;
 mod identity;
 mod jobs;
-mod killed;
 mod kinds;
-mod leases;
 mod lock;
 mod membership;
 mod order;
 mod owed;
-mod permits;
 mod replaced;
-mod replies;
 mod restarts;
-mod runtimes;
 mod scriptless;
 mod scripts;
 mod secrets;
 mod sentinel;
-mod several;
-mod shared;
 mod support_compose;
 mod support_masters;
 mod support_proxy;
 mod support_servers;
-mod threads;
-mod ties;
-mod turns;
 mod voters;
-mod wakeup;

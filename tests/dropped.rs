@@ -1,7 +1,8 @@
 //! Futures that are dropped in the middle of an acquisition, and guards that
-//! are dropped instead of released, by the thousand (S17).
+//! are dropped instead of released, by the thousand (S17). They are a program of their own, because they keep the
+//! library's thread busy, which all tests of a process share.
 
-use crate::support;
+mod support;
 
 use std::time::Duration;
 
@@ -63,7 +64,6 @@ async fn drop_at_random_moments(redlock: &Redlock, longest: Duration) -> Dropped
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s17_ten_thousand_drops_leave_no_key_on_healthy_masters() {
-    let _peace = crate::support::machine::busy().await;
     let fleet = Fleet::start(5).await;
     let redlock = support::builder().masters(fleet.urls()).build().unwrap();
     let dropped = drop_at_random_moments(&redlock, Duration::from_millis(8)).await;
@@ -74,7 +74,6 @@ async fn s17_ten_thousand_drops_leave_no_key_on_healthy_masters() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s17_ten_thousand_drops_leave_no_key_on_masters_that_were_stopped() {
-    let _peace = crate::support::machine::busy().await;
     let mut fleet = Fleet::start(5).await;
     let redlock = support::builder().masters(fleet.urls()).build().unwrap();
     let _ = redlock.lock("warm-up").await.unwrap().release().await;
@@ -96,7 +95,6 @@ async fn s17_ten_thousand_drops_leave_no_key_on_masters_that_were_stopped() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s17_drops_leave_no_key_when_the_coordinator_is_dropped_too() {
-    let _peace = crate::support::machine::busy().await;
     let mut fleet = Fleet::start(5).await;
     for turn in 0..20 {
         let builder = support::builder().masters(fleet.urls());

@@ -24,7 +24,11 @@ async fn median_cycle(redlock: &Redlock, cycles: usize) -> Duration {
     for cycle in 0..cycles {
         let started = Instant::now();
         let lock = redlock.lock(format!("cycle:{cycle}")).await.unwrap();
-        lock.release().await.unwrap();
+        // A stall of the machine leaves a release unconfirmed, and counts as a slow cycle.
+        assert!(!matches!(
+            lock.release().await,
+            Err(redquorum::ReleaseError::NotHeld { .. })
+        ));
         times.push(started.elapsed());
     }
     times.sort();

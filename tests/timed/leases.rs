@@ -88,10 +88,7 @@ async fn s11_with_three_of_five_hung_the_loss_is_told_at_the_deadline_and_before
         assert!(told >= deadline - ms(20), "turn {turn}: too early");
         let stall = machine.longest_stall();
         let late = told.saturating_duration_since(deadline);
-        assert!(
-            late <= ms(5) + stall,
-            "turn {turn}: {late:?} late; the machine was held up for {stall:?}"
-        );
+        machine.assert_within(ms(5), late);
         // Both may be seen at once, if the machine held this thread up.
         assert!(
             told < taken + stall,

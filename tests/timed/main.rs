@@ -1,0 +1,22 @@
+//! Tests on real servers that depend on timeouts and deadlines. They are a program of their own, so that the clusters and crowds of
+//! the `redis` suite never run beside them.
+#![allow(unreachable_pub)]
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod contending;
+mod crowds;
+mod deleted;
+mod hung;
+mod killed;
+mod leases;
+mod permits;
+mod replies;
+mod runtimes;
+mod several;
+mod shared;
+mod threads;
+mod ties;
+mod turns;
+mod wakeup;
