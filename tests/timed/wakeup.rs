@@ -31,7 +31,8 @@ fn redlock(fleet: &Fleet) -> Redlock {
 #[tokio::test]
 async fn an_owner_that_came_between_wakes_the_first_of_those_who_wait() {
     let _peace = crate::support::machine::quiet().await;
-    let fleet = Fleet::start(3).await;
+    // With more masters, a late reply can put the two waiters into different queues, which have no order between them.
+    let fleet = Fleet::start(1).await;
     let [before, first, between, last] = [(); 4].map(|()| redlock(&fleet));
     for redlock in [&first, &between, &last] {
         redlock.lock("b").await.unwrap().release().await.unwrap();
