@@ -47,7 +47,9 @@ fn output(command: &mut Command) -> String {
 async fn basic() {
     let fleet = Fleet::start(3).await;
     let said = output(example("basic").env("REDQUORUM_MASTERS", fleet.urls().join(",")));
-    assert!(said.ends_with("released on 3 masters\n"), "{said}");
+    // A release does not wait long for the masters beyond its quorum.
+    let is_released_on = |count| said.ends_with(&format!("released on {count} masters\n"));
+    assert!(is_released_on(2) || is_released_on(3), "{said}");
 }
 
 #[test]
