@@ -120,7 +120,7 @@ async fn stock_and_orders_agree_though_clients_disconnect_and_a_master_is_killed
     const STOCK: u64 = 1_000;
     let (mut fleet, store) = (Fleet::start(3).await, Server::start().await);
     let _: () = inspect::ask(&store.url(), redis::cmd("SET").arg("book:stock").arg(STOCK)).await;
-    let shops = [Shop::open(&fleet, &store), Shop::open(&fleet, &store)];
+    let mut shops = [Shop::open(&fleet, &store), Shop::open(&fleet, &store)];
     assert_eq!(
         shops[0].ask("GET", "health", Duration::from_secs(5)),
         Some((200, "ok".to_owned()))
@@ -147,10 +147,11 @@ async fn stock_and_orders_agree_though_clients_disconnect_and_a_master_is_killed
         let id = rustix::process::Pid::from_child(&shop.0);
         rustix::process::kill_process(id, rustix::process::Signal::TERM).unwrap();
     }
+    // Orders go on after the listener has closed, so the two numbers agree only once the processes have exited.
     let ended = async || {
         shops
-            .iter()
-            .all(|shop| shop.ask("GET", "health", Duration::from_secs(1)).is_none())
+            .iter_mut()
+            .all(|shop| shop.0.try_wait().unwrap().is_some())
     };
     eventually("they have ended", Duration::from_secs(20), ended).await;
     let (stock, orders) = (number("book:stock").await, number("book:orders").await);
