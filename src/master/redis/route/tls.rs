@@ -64,6 +64,10 @@ impl Tls {
         // rustls panics in a program with no provider or with two. This comes as late as possible, so that the program
         // can install its own first; the error only says that it has.
         #[cfg(feature = "tls-rustls")]
+        #[allow(
+            deprecated,
+            reason = "newer rustls prefers post-quantum providers, which a program can install first"
+        )]
         let _ = rustls::crypto::ring::default_provider().install_default();
         if tls_params.is_none()
             && let Some(ConnectionAddr::TcpTls {
