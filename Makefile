@@ -6,7 +6,7 @@ UNOPTIMISED = --config .cargo/unoptimised.toml
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 20
 
-demo: ## Show the library at work on five local masters
+demo: ## Run the demo on five local masters
 	@scripts/need redis-server cc
 	CARGO_INCREMENTAL=0 cargo $(UNOPTIMISED) run -p redquorum-demo -- $(ARGS)
 
@@ -31,24 +31,24 @@ interop: ## Run the tests against released versions and other libraries on the s
 tls: ## Take locks over TLS, with each TLS feature alone
 	scripts/test-tls
 
-model: ## Explore the model of the protocol in depth
-	cargo test -p redquorum --release --test model deep -- --ignored --nocapture --test-threads=1
+model: ## Run the model checker with larger bounds
+	cargo test -p redquorum-model --release deep -- --ignored --nocapture --test-threads=1
 
-mutants: ## Break the pure core in every way known, and name what no test notices
+mutants: ## Run mutation tests on the pure core
 	scripts/mutants
 
-simulate: ## Simulate the library from many seeds (SEEDS=10000), or see one of them (SEED=123)
+simulate: ## Run the simulation (SEEDS=10000), or replay one seed (SEED=123)
 	SEED=$(SEED) SEEDS=$(SEEDS) FROM=$(FROM) cargo test -p redquorum --release --test simulation simulate -- --exact --ignored --nocapture
 
 # BREAK switches a rule off, some rules in a build of its own.
 BROKEN_BUILD = RUSTFLAGS="--cfg redquorum_break" CARGO_TARGET_DIR=target/break
-chaos: ## Break masters under worker processes (SECONDS=30, SEED=1, BREAK=quorum)
+chaos: ## Run the chaos test (SECONDS=30, SEED=1; BREAK=quorum disables a safety rule)
 	@scripts/need redis-server cc
 	$(if $(filter quorum fresh-tokens,$(BREAK)),$(BROKEN_BUILD)) cargo test --test chaos -- \
 		--seconds $(or $(SECONDS),$(if $(BREAK),60,30)) \
 		$(if $(SEED),--seed $(SEED)) $(if $(BREAK),--break $(BREAK))
 
-test-compose: ## Run the tests on masters in containers, with faults of the network
+test-compose: ## Run the tests on masters in containers, with network faults
 	@scripts/need cc
 	scripts/test-compose
 
@@ -64,7 +64,7 @@ docs: ## Build the documentation; a warning is an error
 	@scripts/need cc openssl
 	RUSTDOCFLAGS="-D warnings" cargo doc -p redquorum --no-deps --all-features
 
-features: ## Compile with each feature alone, and check the oldest Rust
+features: ## Compile with each feature alone, and check the minimum Rust version
 	scripts/check-features
 	scripts/check-msrv
 
@@ -80,7 +80,7 @@ bench-core: ## Measure the decisions of the pure core
 bench-instructions: ## Count instructions and allocations of one acquire and release
 	scripts/bench-instructions
 
-bench-life: ## Measure waiting, keeping and losing on local masters (8 minutes)
+bench-life: ## Measure contention, extension and loss detection (8 minutes)
 	@scripts/need redis-server cc
 	cargo bench -p redquorum-benches --bench contention
 	REDQUORUM_RACES=100000 cargo test -p redquorum --release --test timed -- \
