@@ -65,6 +65,16 @@ impl RoundReport {
             .count()
     }
 
+    /// Replaces the entries of masters that had a fault in an earlier round.
+    pub(crate) fn with_faults_of(mut self, earlier: &Self) -> Self {
+        for (master, earlier) in self.masters.iter_mut().zip(&earlier.masters) {
+            if earlier.fault.is_some() {
+                master.clone_from(earlier);
+            }
+        }
+        self
+    }
+
     /// The masters that refused, and those that had not answered when that was decided.
     pub(crate) fn refusers(&self) -> MasterSet {
         let mut refusers = MasterSet::EMPTY;

@@ -69,7 +69,7 @@ impl LeaseState {
     }
 
     /// The masters that restarted or failed over since their grant, as these connections see them.
-    pub(super) fn reclaimable(&self, masters: &Masters) -> MasterSet {
+    pub(crate) fn reclaimable(&self, masters: &Masters) -> MasterSet {
         let (mut set, now) = (MasterSet::EMPTY, self.now());
         for master in
             (0..masters.all.len()).filter(|master| self.may_reclaim(masters, *master, now))
@@ -101,7 +101,7 @@ impl LeaseState {
     }
 
     /// Reclaims a lock that is not extended, for the rest of its lease. The lease ends if another owner is there already.
-    pub(super) async fn put_back(self: &Arc<Self>, masters: &Arc<Masters>) {
+    pub(crate) async fn put_back(self: &Arc<Self>, masters: &Arc<Masters>) {
         let (left, drift) = (self.remaining(), masters.settings.drift);
         let ttl = Ttl::new(left).and_then(|ttl| Ttl::new(left.saturating_add(drift.of(ttl))));
         let Ok(Ok(terms)) = ttl.map(|ttl| Terms::new(ttl, drift, Duration::ZERO)) else {

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use redquorum::{DetachError, Guard, HolderState, LockError, MemoryMaster, Ticket};
+use redquorum::{DetachError, Fault, Guard, HolderState, LockError, MemoryMaster, Ticket};
 use tokio::time::{sleep, timeout};
 
-use crate::setup::{KEY, assert_backed, assert_no_keys, delay, having, heal, masters, ms, redlock};
+use crate::setup::{
+    KEY, assert_backed, assert_no_keys, builder, delay, having, heal, masters, ms, redlock,
+};
 
 const TTL: Duration = Duration::from_secs(60);
 
@@ -114,7 +116,9 @@ async fn s13_a_master_that_restarted_with_a_used_ticket_has_no_vote() {
     masters[0].kill();
     masters[0].restart();
     masters[1].set(KEY, value, Some(TTL));
-    assert_gone(&masters, &ticket).await;
+    let worker = builder(&masters).max_ttl(TTL).build().unwrap();
+    let error = worker.resume(&ticket).wait(2 * TTL).await.unwrap_err();
+    assert!(matches!(error, LockError::TicketGone { .. }), "{error}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -170,4 +174,35 @@ async fn a_ticket_stays_usable_while_one_of_its_masters_is_away() {
     );
     masters[1].resume();
     assert!(redlock(&masters).resume(&ticket).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ticket_stays_usable_while_one_of_its_masters_is_in_quarantine() {
+    let masters = masters::<3>();
+    masters[2].cut_off();
+    let ticket = detached(&masters).await;
+    masters[2].resume();
+    masters[0].save();
+    masters[0].kill();
+    masters[0].restart();
+    let worker = redlock(&masters);
+    let error = worker.resume(&ticket).try_once().await.unwrap_err();
+    assert!(matches!(error, LockError::NoQuorum { .. }), "{error}");
+    let fault = error.report().unwrap().first_fault();
+    assert!(matches!(fault, Some(Fault::Quarantined { .. })), "{error}");
+    assert_backed(&worker.resume(&ticket).await.unwrap(), &masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s20_a_lock_can_be_detached_after_its_masters_restarted() {
+    for count in [1, 2, 5] {
+        let masters = &masters::<5>()[..count];
+        let guard = redlock(masters).lock(KEY).fenced().await.unwrap();
+        sleep(ms(100)).await;
+        masters.iter().for_each(MemoryMaster::kill);
+        masters.iter().for_each(MemoryMaster::restart);
+        sleep(ms(100)).await;
+        let ticket = guard.detach(TTL).await.unwrap();
+        assert_backed(&redlock(masters).resume(&ticket).await.unwrap(), masters);
+    }
 }

@@ -63,6 +63,11 @@ impl Guard {
             Ok(terms) => terms,
             Err(cause) => return Err(DetachError::Invalid { cause, guard: self }),
         };
+        let masters = claim.live_masters();
+        // Restarted masters have no token to swap until the lock is reclaimed (S20).
+        if self.is_valid() && !lease.reclaimable(&masters).is_empty() {
+            lease.put_back(&masters).await;
+        }
         let old = lease.lease();
         // The lease ends first, because the swap may shorten the key.
         if !self.is_valid() || lease.lose(LossReason::Released) != LossReason::Released {
@@ -71,7 +76,7 @@ impl Guard {
         }
         // Dropping the guard then deletes the old token from masters that missed the swap.
         claim.keep_taken_for(Duration::ZERO);
-        let (masters, id) = (claim.live_masters(), TicketId::fresh());
+        let id = TicketId::fresh();
         let mut cleanup = Cleanup {
             coordinator: claim.coordinator().clone(),
             masters: masters.clone(),
@@ -84,7 +89,7 @@ impl Guard {
             &masters,
             &Command::new(swap, claim.key().clone(), claim.token().clone()),
         );
-        let decided = decide(&masters, &mut swaps, terms).await;
+        let decided = decide(&mut swaps, terms, Replies::vote).await;
         // After the old deadline, another client may have held the lock in between.
         if decided.is_err() || !old.is_valid(swaps.now()) {
             let report = swaps.report();

@@ -18,7 +18,7 @@ pub use self::detach::DetachError;
 pub use self::resume::Resume;
 pub use self::ticket::{InvalidTicket, Ticket};
 use crate::coordinator::{Coordinator, Masters};
-use crate::core::{AcquireRound, Lease, MasterSet, Refusal, Terms, Ttl};
+use crate::core::{AcquireRound, Lease, MasterSet, Refusal, Terms, Ttl, Vote};
 use crate::master::swap::TicketId;
 use crate::master::token::Token;
 use crate::master::{Action, Command};
@@ -28,11 +28,18 @@ use crate::round::replies::Replies;
 /// A swap can't be retried, so slow masters get more time than they do in an attempt to acquire.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Waits for the verdict on a swap.
-async fn decide(masters: &Masters, swaps: &mut Replies, terms: Terms) -> Result<Lease, Refusal> {
+/// Waits for the verdict on a swap. `count` turns each master's reply into its vote.
+async fn decide(
+    swaps: &mut Replies,
+    terms: Terms,
+    count: impl FnMut(&Replies, usize) -> Vote,
+) -> Result<Lease, Refusal> {
+    let masters = swaps.masters();
     let mut round = AcquireRound::new(masters.settings.quorum, terms, swaps.started());
     let limit = masters.time_limit().max(TIMEOUT).min(terms.window());
-    crate::round::run(&mut round, swaps, limit).await.outcome()
+    crate::round::run_counting(&mut round, swaps, limit, count)
+        .await
+        .outcome()
 }
 
 /// When dropped, removes a ticket's value from all masters in the background.

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use super::{Cleanup, Ticket, decide};
 use crate::api::kind::sealed;
-use crate::coordinator::Masters;
-use crate::core::Terms;
+use crate::core::{Terms, Vote};
 use crate::error::as_text;
 use crate::kinds::exclusive::Exclusive;
 use crate::lease::LeaseState;
@@ -54,7 +53,7 @@ impl Kind for Resume {
         let mut limits = request.limits()?;
         let turn = loop {
             let turn = Guard::new(waiting::acquire(&turn, &mut limits).await?);
-            match confirm(turn.state().masters(), &key, ticket, terms).await {
+            match confirm(turn.state().claim(), &key, ticket, terms).await {
                 Ok(()) => break turn,
                 Err(gone @ LockError::TicketGone { .. }) => return Err(gone),
                 Err(undecided) => limits.count(undecided)?,
@@ -66,7 +65,7 @@ impl Kind for Resume {
 
         let swap = Action::Swap(terms.ttl(), Swap::Resume(ticket.id));
         let mut claim = Claim::send(coordinator, masters, key.clone(), swap);
-        let Ok(lease) = decide(masters, claim.takes(), terms).await else {
+        let Ok(lease) = decide(claim.takes(), terms, Replies::vote).await else {
             let (resource, report) = (as_text(&request.resource), claim.report());
             return Err(LockError::TicketGone { resource, report });
         };
@@ -91,23 +90,29 @@ impl Kind for Resume {
     }
 }
 
-/// Checks that a quorum has the ticket, because a swap that fails spends it.
+/// Checks that a quorum has the ticket, because a swap that fails spends it. A master in quarantine would refuse the swap,
+/// so only those count that granted the turn.
 async fn confirm(
-    masters: &Arc<Masters>,
+    turn: &Claim,
     key: &Arc<[u8]>,
     ticket: &Ticket,
     terms: Terms,
 ) -> Result<(), LockError> {
+    let masters = turn.masters();
     let value = Token::stored(&ticket.id.value(), false);
     let mut replies = Replies::send(masters, &Command::new(Action::Check, key.clone(), value));
-    if decide(masters, &mut replies, terms).await.is_ok() {
+    let count = |replies: &Replies, master| match turn.granted_at(master) {
+        Some(_) => replies.vote(master),
+        None => Vote::Absent,
+    };
+    if decide(&mut replies, terms, count).await.is_ok() {
         return Ok(());
     }
     replies.settle().await;
     let (quorum, resource, report) = (
         masters.settings.quorum,
         as_text(ticket.resource()),
-        replies.report(),
+        replies.report().with_faults_of(&turn.report()),
     );
     Err(match quorum.is_blocked_by(replies.refused().len()) {
         true => LockError::TicketGone { resource, report },
