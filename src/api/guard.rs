@@ -125,7 +125,7 @@ impl Guard {
     /// A loss is told 5 ms before the deadline at the latest, so that a timer that
     /// is late does no harm. If the key is deleted, expires or is overwritten on so
     /// many masters that no quorum has it, the loss is told within a few round
-    /// trips. Masters that can't tell of such changes (see the operations guide) are
+    /// trips. Masters that can't tell of such changes (see [permissions](crate::guide::permissions)) are
     /// found out when the lock is next extended. If this guard is released or
     /// dropped, the reason is [`LossReason::Released`].
     ///
@@ -216,12 +216,13 @@ impl Guard {
             return Ok(Released { removed, masters });
         }
         let report = release.report();
-        if verdict == ReleaseVerdict::NotHeld && !was_over {
+        let was_lost = verdict == ReleaseVerdict::NotHeld && release.proves_loss();
+        if was_lost && !was_over {
             self.lease.log_loss(&LossReason::Gone {
                 report: report.clone(),
             });
         }
-        match was_over || verdict == ReleaseVerdict::NotHeld {
+        match was_over || was_lost {
             true => Err(ReleaseError::NotHeld { report }),
             false => Err(ReleaseError::Unconfirmed { report }),
         }

@@ -5,6 +5,8 @@ use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 
 use super::token::Token;
+use super::{Action, Command};
+use crate::core::Ttl;
 use crate::runtime::mutex::lock;
 
 /// So many releases are kept for a master that can't be reached. The keys of the others live for their
@@ -35,6 +37,15 @@ pub(crate) struct UnconfirmedRelease {
 }
 
 impl UnconfirmedRelease {
+    /// The command to repeat: one that leaves the rest of the minimum hold, or else `release`.
+    pub(crate) fn command(&self, release: Action) -> Arc<Command> {
+        let left = self
+            .keep_until
+            .map(|until| until.saturating_duration_since(Instant::now()));
+        let action = Ttl::new(left.unwrap_or_default()).map_or(release, Action::KeepFor);
+        Command::new(action, self.key.clone(), self.token.clone())
+    }
+
     pub(crate) fn is_expired(&self, now: Instant) -> bool {
         self.until.is_some_and(|until| until <= now)
     }

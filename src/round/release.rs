@@ -31,6 +31,8 @@ pub(crate) struct Release {
     takes: (Arc<Masters>, MasterSet),
     /// The masters to which a reclaim may still be on its way, over the connections of the library's thread.
     reclaimed: MasterSet,
+    /// The masters that were asked again because their connection broke.
+    repeated: MasterSet,
     is_in_background: bool,
 }
 
@@ -61,6 +63,7 @@ impl Release {
             masters: masters.clone(),
             takes,
             reclaimed: MasterSet::EMPTY,
+            repeated: MasterSet::EMPTY,
             is_in_background: false,
             command,
             replies,
@@ -119,6 +122,7 @@ impl Release {
         if verdict == ReleaseVerdict::Unconfirmed && !broken.is_empty() {
             // To repeat a release is harmless (S7). It waits for the connection that is being made anew.
             replies.ask_again(broken, &self.command);
+            self.repeated = broken;
             let left = limit.saturating_sub(started.elapsed());
             round = ReleaseRound::new(masters.settings.quorum);
             verdict = run(&mut round, replies, left).await;
@@ -127,6 +131,12 @@ impl Release {
         let grace = taken.max(LEAST_GRACE).min(limit.saturating_sub(taken));
         replies.hear(grace, |master| holders.contains(master)).await;
         verdict
+    }
+
+    /// Whether the missing keys show that the lock was lost. A repeated release also misses a key that the first one deleted.
+    pub(crate) fn proves_loss(&self) -> bool {
+        let missing = self.replies.refused().without(self.repeated);
+        self.masters.settings.quorum.is_blocked_by(missing.len())
     }
 
     /// On how many masters the token was removed, of how many.
@@ -148,6 +158,7 @@ impl Release {
             holders: self.holders,
             takes: self.takes.clone(),
             reclaimed: self.reclaimed,
+            repeated: self.repeated,
             is_in_background: true,
         };
         let unsettled = self.masters.unsettled();

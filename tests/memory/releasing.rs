@@ -175,3 +175,34 @@ async fn a_release_that_was_never_polled_is_sent_all_the_same() {
     drop(lock.release());
     assert_no_keys(&masters);
 }
+
+#[tokio::test(start_paused = true)]
+async fn s05_a_repeated_release_does_not_take_its_own_deletion_for_a_loss() {
+    for count in [1, 2, 5] {
+        let masters = &masters::<5>()[..count];
+        let lock = redlock(masters).lock(KEY).await.unwrap();
+        masters.iter().for_each(|master| master.lose_replies(1));
+        let (released, ()) = tokio::join!(lock.release(), async {
+            sleep(ms(5)).await;
+            masters.iter().for_each(MemoryMaster::cut_off);
+            masters.iter().for_each(MemoryMaster::resume);
+        });
+        assert!(
+            matches!(released, Err(ReleaseError::Unconfirmed { .. })),
+            "{released:?}"
+        );
+        assert_no_keys(masters);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeated_release_leaves_the_minimum_hold() {
+    let masters = masters::<3>();
+    let redlock = redlock(&masters);
+    let lock = redlock.lock(KEY).min_hold(ms(60_000)).await.unwrap();
+    masters.iter().for_each(MemoryMaster::cut_off);
+    drop(lock);
+    heal(&masters).await;
+    redlock.lock(KEY).wait(ms(59_000)).await.unwrap_err();
+    assert!(redlock.lock(KEY).wait(ms(2_000)).await.is_ok());
+}

@@ -244,8 +244,8 @@ impl MemoryMaster {
         let mut memory = self.memory();
         if memory.reach == Reach::Healthy && !memory.rejects {
             for owed in mem::take(&mut memory.owed) {
-                let release = Command::new(Action::Release, owed.key, owed.token);
-                // Whatever it says, the key is not there any more.
+                let release = owed.command(Action::Release);
+                // Whatever it says, the token is not there any more.
                 let _ = memory.execute(&release, now);
             }
         }

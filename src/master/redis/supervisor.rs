@@ -19,9 +19,9 @@ use super::route::Pushes;
 use super::sender;
 use super::session::{Queued, Session};
 use super::upkeep::{self, SILENT};
-use crate::core::{Backoff, Ttl};
+use crate::core::Backoff;
 use crate::master::token::Token;
-use crate::master::{Action, Command, Fault, Inbox, Origin, ReplyTo, UnconfirmedRelease};
+use crate::master::{Action, Command, Fault, Inbox, Origin, ReplyTo};
 use crate::runtime::random;
 
 /// How often unconfirmed releases are repeated on a connection that stands: the server was slow, or
@@ -262,7 +262,7 @@ async fn repeat_releases(link: &Link, session: &Session) {
     for some in unconfirmed.chunks(AT_ONCE) {
         let inbox = Inbox::default();
         let releases = some.iter().enumerate().map(|(number, owed)| Queued {
-            command: release(link, owed),
+            command: owed.command(Action::ReleaseAndWake(link.caller.process)),
             reply: ReplyTo::new(&inbox, number),
         });
         let sent = timeout(link.patience(), session.exchange(releases.collect()));
@@ -281,15 +281,4 @@ async fn repeat_releases(link: &Link, session: &Session) {
         }
     }
     link.unconfirmed.forget(&are_settled);
-}
-
-fn release(link: &Link, owed: &UnconfirmedRelease) -> Arc<Command> {
-    let left = owed
-        .keep_until
-        .map(|until| until.saturating_duration_since(Instant::now()));
-    let action = match Ttl::new(left.unwrap_or_default()) {
-        Ok(left) => Action::KeepFor(left),
-        Err(_) => Action::ReleaseAndWake(link.caller.process),
-    };
-    Command::new(action, owed.key.clone(), owed.token.clone())
 }
