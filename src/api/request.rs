@@ -199,12 +199,12 @@ impl<K: Kind> Request<K> {
     /// Keeps the lock taken for at least this time, even if it is released before: for a
     /// job that ten hosts begin at the same time, and that one of them is to run. The default is not at all.
     ///
-    /// It may be longer than the TTL and `max_ttl`, up to 2^62 ms. That costs one more round trip, and the request fails if no
-    /// quorum confirms it. It does not lengthen the lease or the quarantine. So if a majority of masters restarts without
-    /// persistence after the release, the hold is forgotten.
+    /// It may be longer than the TTL and `max_ttl`, up to 2^62 ms. That costs one more round trip, which waits up to a master
+    /// timeout for slow masters, and the request fails if no quorum confirms it. It does not lengthen the lease or the
+    /// quarantine. So masters that restart without persistence after the release forget the hold.
     ///
-    /// The release says that the lock is given up, as usual, and the masters keep it until the time is over. Nobody is
-    /// woken then: those who wait look once a second.
+    /// The release says that the lock is given up, as usual, and the masters keep it until the time is over. The first
+    /// waiter retries then.
     pub fn min_hold(mut self, least: Duration) -> Self {
         self.options.min_hold = least;
         self

@@ -25,6 +25,12 @@ impl LeaseState {
         };
         let verdict =
             round::run_counting(&mut round, &mut replies, self.patience(masters), count).await;
+        if verdict.outcome().is_ok() {
+            // Nobody repairs a hold after the release, so it should reach more than a bare quorum.
+            replies
+                .hear(masters.time_limit().min(self.remaining() / 10), |_| true)
+                .await;
+        }
         let refusal = match verdict.outcome() {
             Err(refusal) => refusal,
             Ok(_) if self.remaining() <= masters.settings.min_validity => Refusal::TooLate,

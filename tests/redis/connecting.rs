@@ -112,3 +112,16 @@ async fn a_task_that_panics_is_named_as_the_cause() {
     let masters = redlock.build().unwrap().masters().await;
     assert!(masters.to_string().contains("panic"), "{masters}");
 }
+
+/// On a bare quorum, the restart of one master would let the period run again.
+#[tokio::test]
+async fn the_marker_of_a_period_reaches_a_master_that_was_still_connecting() {
+    let fleet = Fleet::start(3).await;
+    let (_slow, redlock) = one_is_slow(&fleet).await;
+    let run = redlock.lock("a").ttl(TTL).once_per(86_400 * SECOND).await;
+    let marker = run.unwrap().unwrap().marker;
+    eventually("the third has it too", 5 * SECOND, async || {
+        fleet[2].get(&marker).await.is_some()
+    })
+    .await;
+}
