@@ -1,8 +1,10 @@
 //! Who has a lock.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use tokio::runtime::Handle;
 
 use crate::coordinator::Coordinator;
@@ -42,17 +44,36 @@ impl Coordinator {
         let keys = resources.iter().map(|name| self.key(&name.as_ref().into()));
         let keys: Vec<_> = keys.collect();
         let limit = masters.time_limit();
-        let asked = masters
-            .all
-            .iter()
-            .map(|master| master.inspect(&keys, ttl, limit));
-        let answers: Vec<Vec<Vec<Share>>> = join_all(asked).await.into_iter().flatten().collect();
+        let mut replies = FuturesUnordered::new();
+        for master in &masters.all {
+            replies.push(master.inspect(&keys, ttl, limit));
+        }
+        let mut answers: Vec<Vec<Vec<Share>>> = Vec::new();
+        while let Some(reply) = replies.next().await {
+            let Ok(answer) = reply else { continue };
+            let alike = answers.iter().filter(|other| agree(other, &answer)).count();
+            answers.push(answer);
+            // The others are too few to change the result.
+            if self.settings.quorum.is_met_by(alike + 1) {
+                break;
+            }
+        }
         let of_lock = |number: usize| answers.iter().filter_map(move |answer| answer.get(number));
         let locks = 0..keys.len();
         locks
             .map(|lock| judge(self.settings.quorum, &of_lock(lock).collect::<Vec<_>>()))
             .collect()
     }
+}
+
+/// Whether two masters name the same holders of each lock.
+fn agree(one: &[Vec<Share>], other: &[Vec<Share>]) -> bool {
+    fn tokens(shares: &[Share]) -> BTreeSet<&str> {
+        shares.iter().map(|share| &*share.token).collect()
+    }
+    one.iter()
+        .zip(other)
+        .all(|(one, other)| tokens(one) == tokens(other))
 }
 
 /// What the holders come to that each master knows.

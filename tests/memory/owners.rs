@@ -171,3 +171,25 @@ async fn a_minimum_beyond_what_redis_takes_is_refused() {
     ));
     assert_eq!(executed(&masters), [0; 3]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_inspection_does_not_wait_for_a_slow_minority() {
+    let masters = masters::<5>();
+    let redlock = redlock(&masters);
+    let _writer = redlock.lock("written").await.unwrap();
+    let _reader = redlock.lock("read").shared().await.unwrap();
+    masters[0].stall();
+    masters[1].delay(ms(20));
+    let began = tokio::time::Instant::now();
+    for name in ["written", "read"] {
+        assert!(matches!(redlock.inspect(name).await, Inspection::Held(_)));
+    }
+    assert_eq!(redlock.inspect("free").await, Inspection::Free);
+    assert!(began.elapsed() < ms(20));
+    // Now the slow master decides.
+    masters[2].delete("written");
+    assert!(matches!(
+        redlock.inspect("written").await,
+        Inspection::Held(_)
+    ));
+}
