@@ -297,14 +297,16 @@ impl LeaseState {
             let lease = mem::replace(&mut state.lease, Lease::until(Moment::default()));
             (lease, state.lost_token.clone())
         };
-        match &reason {
-            LossReason::Released if lease.is_valid(self.now()) => {}
+        let end = match &reason {
             // Nobody had noticed.
-            LossReason::Released => self.log_loss(&LossReason::Expired),
-            reason => self.log_loss(reason),
+            LossReason::Released if !lease.is_valid(self.now()) => &LossReason::Expired,
+            reason => reason,
+        };
+        if *end != LossReason::Released {
+            self.log_loss(end);
         }
         #[cfg(feature = "metrics")]
-        crate::metrics::ended(reason.label(), self.now().since(self.claim.asked_at()));
+        crate::metrics::ended(end.label(), self.now().since(self.claim.asked_at()));
         self.changed.notify_waiters();
         if let Some(token) = lost_token {
             token.cancel();

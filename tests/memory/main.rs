@@ -3,6 +3,7 @@
 //! `cargo test --test memory keeping::` runs one file.
 #![cfg(feature = "testing")]
 
+mod auto_traits;
 mod config;
 mod dropping;
 mod extension;
@@ -14,6 +15,7 @@ mod jobs;
 mod jobs_guide;
 mod keeping;
 mod losing;
+mod measured;
 mod overload;
 mod owners;
 mod permits;

@@ -1,5 +1,5 @@
 //! What is counted and measured for the recorder that a program installs.
-#![cfg(all(feature = "metrics", feature = "testing"))]
+#![cfg(feature = "metrics")]
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,6 +38,9 @@ fn requests_holds_and_extensions_are_counted_by_what_came_of_them() {
             lock.release().await.unwrap();
             let lost = redlock.lock("a").await.unwrap();
             let _reason = lost.lost().await;
+            let unwatched = redlock.lock("b").await.unwrap();
+            sleep(Duration::from_secs(10)).await;
+            drop(unwatched);
             masters.iter().for_each(MemoryMaster::kill);
             redlock.lock("a").try_once().await.unwrap_err();
             sleep(Duration::from_secs(1)).await;
@@ -45,13 +48,13 @@ fn requests_holds_and_extensions_are_counted_by_what_came_of_them() {
     });
     let recorded = recorded(&recorder);
     for (name, count) in [
-        ("redquorum_requests_total granted", 2),
+        ("redquorum_requests_total granted", 3),
         ("redquorum_requests_total taken", 1),
         ("redquorum_requests_total no_quorum", 1),
-        ("redquorum_wait_seconds granted", 2),
+        ("redquorum_wait_seconds granted", 3),
         ("redquorum_extensions_total renewed", 1),
         ("redquorum_hold_seconds released", 1),
-        ("redquorum_hold_seconds expired", 1),
+        ("redquorum_hold_seconds expired", 2),
     ] {
         assert_eq!(recorded.get(name), Some(&count), "{name}: {recorded:?}");
     }

@@ -1,6 +1,5 @@
 //! What the types and futures of the public API can be used for: to lose one of
 //! these is a breaking change.
-#![cfg(feature = "testing")]
 
 use std::error::Error;
 use std::fmt::Debug;
