@@ -133,9 +133,12 @@ async fn stock_and_orders_agree_though_clients_disconnect_and_a_master_is_killed
         for client in 0..8 {
             let shop = &shops[client % 2];
             scope.spawn(move || {
-                for _ in 0..100 {
-                    // Some have the answer by then, and some have not.
-                    let patience = Duration::from_micros(500 + random() % 40_000);
+                for request in 0..100 {
+                    // Most clients give up so soon that some have the answer by then, and some have not.
+                    let patience = match request % 5 {
+                        0 => Duration::from_secs(20),
+                        _ => Duration::from_micros(500 + random() % 40_000),
+                    };
                     shop.ask("POST", "orders/book", patience);
                 }
             });

@@ -1,5 +1,5 @@
 //! Guards that are dropped with their thread, when it can't enter a runtime any
-//! more.
+//! more. A program of its own: once any test has paused time, tokio's clock needs the thread's locals.
 #![cfg(feature = "testing")]
 
 #[path = "memory/setup.rs"]

@@ -28,12 +28,6 @@ async fn work(redlock: &redquorum::Redlock, ticket: &str) -> Result<(), Box<dyn 
     Ok(())
 }
 
-async fn exit(redlock: &redquorum::Redlock) {
-    if let Err(error) = redlock.shutdown(std::time::Duration::from_secs(5)).await {
-        eprintln!("{error}");
-    }
-}
-
 async fn free_exports(redlock: &redquorum::Redlock) -> Result<(), redquorum::AdminError> {
     for lock in redlock.list("export:").await? {
         println!("{}: {:?}, {} waiting", lock.resource.escape_ascii(), lock.holders, lock.waiters);

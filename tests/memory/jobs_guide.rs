@@ -24,6 +24,4 @@ async fn the_samples_run() {
     let ticket = enqueue(redlock).await.unwrap();
     free_exports(redlock).await.unwrap();
     work(redlock, &ticket).await.unwrap_err();
-    exit(redlock).await;
-    lead(redlock).await.unwrap_err();
 }

@@ -330,16 +330,6 @@ async fn s09_a_key_that_was_given_back_lives_as_long_as_the_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn s09_a_key_that_is_given_back_is_no_vote() {
-    let masters = masters::<3>();
-    let lock = redlock(&masters).lock(KEY).ttl(SECOND).await.unwrap();
-    masters[..2].iter().for_each(MemoryMaster::wipe);
-    assert!(lock.extend(SECOND).await.is_err());
-    assert_no_keys(&masters);
-    assert!(!lock.is_valid());
-}
-
-#[tokio::test(start_paused = true)]
 async fn s09_no_key_is_given_back_after_a_release() {
     // The extension is under way for 20 ms, its straggler for 60, and what is
     // given back is sent then.

@@ -45,13 +45,11 @@ async fn it_is_held_on_the_masters_until_it_is_released() {
 
 #[tokio::test]
 async fn s02_its_validity_is_less_than_the_ttl_by_the_drift_at_least() {
-    let request = redlock().await.lock(unique("lock")).ttl(SECOND);
-    let lock = request.await.unwrap();
-    let drift = Duration::from_millis(12);
-    assert!(lock.remaining() < SECOND - drift);
-    assert!(lock.remaining() > SECOND / 2);
-    lock.ensure(SECOND / 2).unwrap();
-    assert_eq!(lock.ensure(SECOND).unwrap_err().wanted, SECOND);
+    let (ttl, drift) = (60 * SECOND, Duration::from_millis(602));
+    let lock = redlock().await.lock(unique("lock")).ttl(ttl).await.unwrap();
+    assert!(lock.remaining() < ttl - drift);
+    lock.ensure(ttl / 2).unwrap();
+    assert_eq!(lock.ensure(ttl).unwrap_err().wanted, ttl);
 }
 
 #[tokio::test]

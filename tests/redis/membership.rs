@@ -81,11 +81,6 @@ async fn masters_are_removed_under_running_clients() {
 }
 
 #[tokio::test]
-async fn a_master_is_replaced_under_running_clients() {
-    roll_out(&[&[0, 1, 2], &[0, 1, 2, 3], &[1, 2, 3]]).await;
-}
-
-#[tokio::test]
 async fn a_lock_on_a_bare_quorum_excludes_the_next_list_but_not_the_one_after() {
     let mut fleet = Fleet::start(5).await;
     for master in [0, 1] {

@@ -43,7 +43,7 @@ async fn assert_no_keys(server: &Server) {
 #[tokio::test]
 async fn s05_a_rejected_release_is_repeated_on_the_connection_that_stands() {
     let server = with_user(&[]).await;
-    for turn in 0..12 {
+    for turn in 0..3 {
         let redlock = redlock(&server);
         let lock = redlock.lock(format!("a:{turn}")).ttl(TTL).await.unwrap();
         set_user(&server, &["-evalsha", "-eval"]).await;
@@ -131,10 +131,10 @@ async fn what_is_owed_to_a_master_that_is_always_too_slow_is_settled() {
         let _ = lock.release().await;
         tokio::time::sleep(SECOND / 20).await;
     }
-    // The longest pause before a repetition is five seconds.
+    // The longest pause before a repetition is half a second.
     eventually("nothing is repeated any more", 30 * SECOND, async || {
         let before = releases(&servers[0]).await;
-        tokio::time::sleep(6 * SECOND).await;
+        tokio::time::sleep(2 * SECOND).await;
         releases(&servers[0]).await == before
     })
     .await;

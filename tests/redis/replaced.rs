@@ -196,7 +196,7 @@ async fn s13_a_restart_that_a_proxy_of_the_protocol_hides_is_noticed_some_time()
 
 #[tokio::test]
 async fn s13_a_master_that_was_a_replica_under_an_idle_connection_counts_from_its_promotion() {
-    let stage = Stage::set_up(&["--repl-diskless-sync-delay", "0"]).await;
+    let stage = Stage::set_up(&[]).await;
     let redlock = admitted(builder([stage.fleet[3].url()])).await;
     stage.follow().await;
     let promoted = Instant::now();
@@ -215,13 +215,7 @@ async fn s13_a_master_that_was_a_replica_under_an_idle_connection_counts_from_it
 /// Behind Sentinel, a new primary refuses writes until a replica has attached.
 #[tokio::test]
 async fn s13_a_marker_that_was_refused_at_the_promotion_is_left_later() {
-    let stage = Stage::set_up(&[
-        "--repl-diskless-sync-delay",
-        "0",
-        "--min-replicas-to-write",
-        "1",
-    ])
-    .await;
+    let stage = Stage::set_up(&["--min-replicas-to-write", "1"]).await;
     stage.follow().await;
     stage.promote().await;
     let server = &stage.fleet[3];

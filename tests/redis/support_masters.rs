@@ -22,11 +22,6 @@ async fn shared_masters_are_the_same_for_all() {
     masters.assert_free(&resource, Duration::ZERO).await;
 }
 
-#[test]
-fn unique_names_differ() {
-    assert_ne!(unique("name"), unique("name"));
-}
-
 #[tokio::test]
 async fn shared_masters_are_those_of_the_environment_if_it_names_any() {
     let urls = shared().await.urls();

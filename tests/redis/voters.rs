@@ -109,6 +109,7 @@ async fn s14_a_replica_has_no_vote_until_it_is_a_master() {
 
     // A replica that becomes a master may lack what its master had granted: its
     // uptime counts for nothing.
+    let promoted = std::time::Instant::now();
     make(&fleet[2], ["NO", "ONE"]).await;
     eventually("it is looked at again", 15 * SECOND, async || {
         state(&redlock, 2).await.fault != Some(Fault::Replica)
@@ -116,7 +117,7 @@ async fn s14_a_replica_has_no_vote_until_it_is_a_master() {
     .await;
     eventually("it votes", 5 * SECOND, async || {
         let state = state(&redlock, 2).await;
-        assert!(state.age < Some(10 * SECOND));
+        assert!(state.age <= Some(promoted.elapsed()));
         state.votes()
     })
     .await;

@@ -140,17 +140,17 @@ mod planted {
 
     #[test]
     fn s02_no_allowance_for_drift() {
-        is_found(Planted::NoDrift, 95, "two holders");
+        is_found(Planted::NoDrift, 133, "two holders");
     }
 
     #[test]
     fn s13_no_quarantine() {
-        is_found(Planted::NoQuarantine, 55, "two holders");
+        is_found(Planted::NoQuarantine, 67, "two holders");
     }
 
     #[test]
     fn s13_a_server_that_hides_that_it_is_another() {
-        is_found(Planted::Disguise, 215, "two holders");
+        is_found(Planted::Disguise, 220, "two holders");
     }
 
     #[test]
@@ -180,7 +180,7 @@ mod planted {
 
     #[test]
     fn shares_that_are_given_before_those_who_wait() {
-        is_found(Planted::NoQueues, 30, "can't be had after all faults");
+        is_found(Planted::NoQueues, 32, "can't be had after all faults");
     }
 
     #[test]

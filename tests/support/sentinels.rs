@@ -27,8 +27,6 @@ impl Group {
             "1",
             "--min-replicas-max-lag",
             "3",
-            "--repl-diskless-sync-delay",
-            "0",
         ];
         let primary = Server::start_with(&settings).await;
         let port = primary.addr().port().to_string();

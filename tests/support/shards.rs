@@ -18,8 +18,6 @@ const SETTINGS: &[&str] = &[
     "2000",
     "--cluster-require-full-coverage",
     "no",
-    "--repl-diskless-sync-delay",
-    "0",
     "--repl-ping-replica-period",
     "1",
 ];

@@ -125,6 +125,7 @@ async fn no_more_attempts_are_made_than_are_allowed() {
     let redlock = connected(&fleet).await;
     let lock = connected(&fleet).await.lock("a").ttl(60 * SECOND).await;
     let lock = lock.unwrap();
+    support::wait::eventually("all grant it", 5 * SECOND, async || lock.granted() == 3).await;
     for most in 1..6 {
         let before = sets(&fleet).await;
         let request = redlock.lock("a").retry(Retry::default().attempts(most));

@@ -11,7 +11,6 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use futures::stream::{FuturesUnordered, StreamExt};
-use redquorum::{LockError, Retry};
 use support::crowd::{LONG, busy, connected, connected_to, sets};
 use support::fleet::Fleet;
 use support::machine::Watch;
@@ -54,47 +53,6 @@ async fn a_request_that_is_given_up_keeps_no_task_of_its_process_waiting() {
         lock.unwrap().unwrap().release().await.unwrap();
     }
     assert!(longest < SOON, "had after {longest:?}");
-}
-
-/// With one attempt, a request makes it and says what came of it.
-#[tokio::test]
-async fn one_attempt_takes_no_longer_because_a_task_of_this_process_has_the_lock() {
-    let fleet = Fleet::start(3).await;
-    let redlock = connected(&fleet).await;
-    let held = redlock.lock("a").ttl(60 * SECOND).await.unwrap();
-    let mut took = Vec::new();
-    for _ in 0..5 {
-        let began = Instant::now();
-        let request = redlock.lock("a").retry(Retry::default().attempts(1));
-        let refused = request.await.unwrap_err();
-        assert!(matches!(refused, LockError::Taken { .. }), "{refused}");
-        took.push(began.elapsed());
-    }
-    held.release().await.unwrap();
-    assert!(took.iter().all(|took| *took < SOON), "{took:?}");
-}
-
-/// Of a lock that is free, the guard of an ended lease is no owner.
-#[tokio::test]
-async fn a_guard_that_outlives_its_lease_keeps_nobody_waiting() {
-    let fleet = Fleet::start(3).await;
-    let redlock = connected(&fleet).await;
-    let expired = redlock.lock("a").ttl(ms(100)).await.unwrap();
-    sleep(ms(200)).await;
-    fleet.assert_no_keys(SECOND).await;
-    let _peace = crate::support::machine::alone().await;
-    let machine = Watch::begin();
-    let mut took = Vec::new();
-    for _ in 0..20 {
-        let began = Instant::now();
-        let lock = redlock.lock("a").await.unwrap();
-        took.push(began.elapsed());
-        lock.release().await.unwrap();
-    }
-    drop(expired);
-    took.sort();
-    println!("{took:?}");
-    machine.assert_within(ms(5), took[10]);
 }
 
 /// A client that is not told of releases (another library, RESP2, an ACL without

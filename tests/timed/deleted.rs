@@ -249,6 +249,7 @@ async fn s11_what_silent_masters_say_too_late_is_asked_again() {
     let redlock = connected(&fleet).await;
     let _peace = crate::support::machine::quiet().await;
     let lock = redlock.lock("a").ttl(60 * SECOND).await.unwrap();
+    eventually("all grant it", 5 * SECOND, async || lock.granted() == 3).await;
     delete(&fleet, 0..2).await;
     for master in 0..2 {
         fleet[master].stop();

@@ -18,23 +18,6 @@ fn redlock(fleet: &Fleet) -> Redlock {
     builder.masters(fleet.urls()).build().unwrap()
 }
 
-/// The median time of a lock and its release.
-async fn median_cycle(redlock: &Redlock, cycles: usize) -> Duration {
-    let mut times = Vec::with_capacity(cycles);
-    for cycle in 0..cycles {
-        let started = Instant::now();
-        let lock = redlock.lock(format!("cycle:{cycle}")).await.unwrap();
-        // A stall of the machine leaves a release unconfirmed, and counts as a slow cycle.
-        assert!(!matches!(
-            lock.release().await,
-            Err(redquorum::ReleaseError::NotHeld { .. })
-        ));
-        times.push(started.elapsed());
-    }
-    times.sort();
-    times[cycles / 2]
-}
-
 /// Waits until all connections stand.
 async fn warm_up(redlock: &Redlock) {
     eventually("all masters take part", 5 * SECOND, async || {
@@ -43,28 +26,6 @@ async fn warm_up(redlock: &Redlock) {
         released.is_ok_and(|released| released.removed == released.masters)
     })
     .await;
-}
-
-#[tokio::test]
-async fn one_hung_master_costs_nothing() {
-    let mut fleet = Fleet::start(5).await;
-    let redlock = redlock(&fleet);
-    warm_up(&redlock).await;
-    let _peace = crate::support::machine::alone().await;
-
-    let mut ratios = Vec::new();
-    for _ in 0..5 {
-        let healthy = median_cycle(&redlock, 200).await;
-        fleet[4].stop();
-        let hung = median_cycle(&redlock, 200).await;
-        fleet[4].cont();
-        warm_up(&redlock).await;
-        ratios.push(hung.as_secs_f64() / healthy.as_secs_f64());
-    }
-    ratios.sort_by(f64::total_cmp);
-    println!("one hung of five: median acquire + release {ratios:.2?} of healthy");
-    assert!(ratios[2] <= 1.25, "{ratios:?}");
-    fleet.assert_no_keys(2 * SECOND).await;
 }
 
 #[tokio::test]

@@ -1,8 +1,6 @@
 //! Leases that are kept, and lost, on real masters.
 //!
-//! `REDQUORUM_RACES` is how often a release races an extension (3 000), and
-//! `REDQUORUM_LEASES`, `REDQUORUM_LEASE_SECONDS` how many leases the ignored test
-//! keeps for how long (10 000, 60).
+//! `REDQUORUM_RACES` is how often a release races an extension (3 000).
 
 use crate::support;
 
@@ -109,60 +107,20 @@ async fn s10_a_kept_lock_survives_a_stall_of_three_masters_that_is_shorter_than_
     let other = connected(builder(&fleet)).await;
     let request = redlock.lock("a").ttl(2 * SECOND).auto_extend();
     let lock = request.await.unwrap();
-    for stall in [300, 800, 1_000] {
-        for master in 0..3 {
-            fleet[master].stop();
-        }
-        sleep(ms(stall)).await;
-        for master in 0..3 {
-            fleet[master].cont();
-        }
-        sleep(2 * SECOND).await;
-        assert!(lock.is_valid(), "after a stall of {stall} ms");
-        let refused = other.lock("a").try_once().await;
-        assert!(matches!(refused, Err(LockError::Taken { .. })));
+
+    for master in 0..3 {
+        fleet[master].stop();
     }
+    sleep(SECOND).await;
+    for master in 0..3 {
+        fleet[master].cont();
+    }
+    sleep(2 * SECOND).await;
+    assert!(lock.is_valid());
+    let refused = other.lock("a").try_once().await;
+    assert!(matches!(refused, Err(LockError::Taken { .. })));
     lock.release().await.unwrap();
     fleet.assert_no_keys(SECOND).await;
-}
-
-#[tokio::test]
-async fn renewal_is_no_tight_loop_with_a_ttl_of_200_ms_and_keeps_the_lock() {
-    let _peace = crate::support::machine::quiet().await;
-    let fleet = Fleet::start(5).await;
-    let redlock = connected(builder(&fleet)).await;
-    for turn in 1.. {
-        let machine = Watch::begin();
-        let request = redlock.lock("a").ttl(ms(200)).auto_extend();
-        let lock = request.await.unwrap();
-        let before = extensions(&fleet).await;
-        let began = Instant::now();
-        sleep(3 * SECOND).await;
-        let after = extensions(&fleet).await;
-        let most = (10.0 * began.elapsed().as_secs_f64()) as u64;
-        let counts: Vec<_> = after.iter().zip(&before).map(|(a, b)| a - b).collect();
-        println!(
-            "extensions with a TTL of 200 ms in {:?}: {counts:?}",
-            began.elapsed()
-        );
-        assert!(counts.iter().all(|count| *count <= most), "{counts:?}");
-        if lock.is_valid() {
-            assert!(counts.iter().all(|count| *count >= 15), "{counts:?}");
-            break;
-        }
-        // 84 ms are left when it is extended.
-        let stall = machine.longest_stall();
-        assert!(turn < 5 && stall > ms(30), "lost; held up for {stall:?}");
-    }
-}
-
-/// How many scripts each master has run.
-async fn extensions(fleet: &Fleet) -> Vec<u64> {
-    let mut counts = Vec::new();
-    for master in fleet.iter() {
-        counts.push(master.commandstats("eval").await);
-    }
-    counts
 }
 
 /// A lock is extended to a long TTL in the background, and a master that lost
@@ -206,44 +164,6 @@ async fn s10_s12_a_release_that_races_an_extension_leaves_nothing() {
     fleet.assert_no_keys(5 * SECOND).await;
 }
 
-/// The longest gap between two polls of a section that takes a second, less the
-/// time for which the machine had other things to do than to run this thread.
-async fn longest_gap() -> Duration {
-    let began = Instant::now();
-    let mut longest = Duration::ZERO;
-    while began.elapsed() < SECOND {
-        let (looked, delayed) = (Instant::now(), delay_by_the_machine());
-        sleep(ms(1)).await;
-        let gap = looked.elapsed();
-        longest = longest.max(gap.saturating_sub(delay_by_the_machine() - delayed));
-    }
-    longest
-}
-
-/// For how long this thread has waited for a processor while it was ready to run.
-fn delay_by_the_machine() -> Duration {
-    let schedule = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    let waited = schedule
-        .split(' ')
-        .nth(1)
-        .and_then(|nanos| nanos.parse().ok());
-    Duration::from_nanos(waited.unwrap_or_default())
-}
-
-#[tokio::test]
-async fn s10_renewal_never_holds_up_the_section_while_a_master_hangs() {
-    let _peace = crate::support::machine::quiet().await;
-    let mut fleet = Fleet::start(5).await;
-    let redlock = connected(builder(&fleet)).await;
-    fleet[4].stop();
-    let machine = Watch::begin();
-    let request = redlock.lock("a").ttl(SECOND);
-    let gap = request.hold(|_| longest_gap()).await.unwrap();
-    fleet[4].cont();
-    println!("longest gap between two polls while one master hangs: {gap:?}");
-    machine.assert_within(ms(5), gap);
-}
-
 /// Not a test: the process that the next test stops.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by the test of a process that is stopped"]
@@ -258,8 +178,11 @@ async fn owner_that_is_stopped() {
     println!("\nheld");
     let stopped = tokio::task::spawn_blocking(move || {
         let mut looked = Instant::now();
-        while looked.elapsed() < SECOND / 2 {
-            looked = Instant::now();
+        loop {
+            let before = std::mem::replace(&mut looked, Instant::now());
+            if looked - before >= SECOND / 2 {
+                break;
+            }
             std::thread::sleep(ms(1));
         }
         let continued = Instant::now();

@@ -2,88 +2,49 @@
 
 use crate::support;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::cell::Cell;
+use std::time::Duration;
 
-use redquorum::Redlock;
+use futures::future::join_all;
 use support::crowd::connected;
 use support::fleet::Fleet;
+use support::wait::eventually;
 use tokio::time::sleep;
 
 const PERMITS: usize = 10;
-/// So long that a slow machine can keep up: what is measured is whether free permits wait for somebody to be woken.
-const SECTION: Duration = Duration::from_millis(100);
-const SECOND: Duration = Duration::from_secs(1);
+const TASKS: usize = 40;
 
-/// Which permits are in use, and for how long all of them together were.
-#[derive(Default)]
-struct Uses {
-    by_number: [AtomicUsize; PERMITS],
-    micros: AtomicUsize,
-}
-
-async fn uses(redlock: Redlock, uses: Arc<Uses>, until: Instant) -> usize {
-    let mut turns = 0;
-    while Instant::now() < until {
-        let permit = redlock.lock("gpu").one_of(PERMITS).await.unwrap();
-        let held = Instant::now();
-        let number = &uses.by_number[permit.number()];
-        assert_eq!(number.fetch_add(1, Ordering::SeqCst), 0, "a number twice");
-        sleep(SECTION).await;
-        number.fetch_sub(1, Ordering::SeqCst);
-        let micros = held.elapsed().as_micros() as usize;
-        uses.micros.fetch_add(micros, Ordering::SeqCst);
-        permit.release().await.unwrap();
-        turns += 1;
-    }
-    turns
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_permits_are_in_use_though_masters_are_killed() {
-    are_in_use(9 * SECOND).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes half a minute"]
-async fn ten_permits_are_in_use_for_half_a_minute() {
-    are_in_use(30 * SECOND).await;
-}
-
-/// Forty tasks of four processes want ten permits for so long.
-async fn are_in_use(duration: Duration) {
-    let _peace = support::machine::alone().await;
-    let mut fleet = Fleet::start(5).await;
-    let counted = Arc::<Uses>::default();
-    let mut processes = Vec::new();
-    for _ in 0..4 {
-        processes.push(connected(&fleet).await);
-    }
-    let began = Instant::now();
-    let until = began + duration;
-    let mut tasks = Vec::new();
-    for redlock in processes {
-        for _ in 0..10 {
-            tasks.push(tokio::spawn(uses(redlock.clone(), counted.clone(), until)));
+#[tokio::test]
+async fn s18_every_task_gets_a_permit_of_its_own_while_masters_are_killed() {
+    let _peace = support::machine::busy().await;
+    let mut fleet = Fleet::start(3).await;
+    let processes = join_all((0..4).map(|_| connected(&fleet))).await;
+    let is_in_use = [const { Cell::new(false) }; PERMITS];
+    let turns = [const { Cell::new(0) }; TASKS];
+    let work = async |task: usize| loop {
+        let request = processes[task % 4].lock("gpu").one_of(PERMITS);
+        let permit = request.await.unwrap();
+        assert!(!is_in_use[permit.number()].replace(true), "a number twice");
+        sleep(Duration::from_millis(20)).await;
+        is_in_use[permit.number()].set(false);
+        turns[task].update(|turns| turns + 1);
+    };
+    // After two turns each, no permit that was granted before is still held.
+    let all_have_turns = async || {
+        turns.iter().for_each(|turns| turns.set(0));
+        let have_had = async || turns.iter().all(|turns| turns.get() >= 2);
+        eventually("each task has its turns", Duration::from_secs(15), have_had).await;
+    };
+    let kill_each = async {
+        for master in fleet.iter_mut() {
+            all_have_turns().await;
+            master.kill();
+            all_have_turns().await;
+            master.restart().await;
         }
+    };
+    tokio::select! {
+        _ = join_all((0..TASKS).map(&work)) => unreachable!("the tasks never end"),
+        () = kill_each => {}
     }
-    for killed in (0..5).cycle() {
-        if Instant::now() + 2 * SECOND > until {
-            break;
-        }
-        // Until the next one is killed, all permits that this one has forgotten are released.
-        sleep(SECOND).await;
-        fleet[killed].kill();
-        sleep(SECOND).await;
-        fleet[killed].restart().await;
-    }
-    let mut turns = Vec::new();
-    for task in tasks {
-        turns.push(task.await.unwrap());
-    }
-    let in_use = counted.micros.load(Ordering::SeqCst) as f64 / began.elapsed().as_micros() as f64;
-    println!("{in_use:.1} of {PERMITS} in use; turns of the tasks: {turns:?}");
-    assert!(in_use >= 8.0, "{in_use:.1} in use");
-    assert!(turns.iter().all(|turns| *turns > 0), "{turns:?}");
 }

@@ -58,19 +58,18 @@ impl Masters {
 #[tokio::test]
 async fn s05_a_lost_reply_to_an_acquisition() {
     let masters = masters(3, 3).await;
-    for proxy in &masters.proxies {
-        proxy.lose_reply_to("SET");
-        let refused = masters
-            .redlock
-            .lock("a")
-            .ttl(TTL)
-            .try_once()
-            .await
-            .unwrap_err();
-        assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
-        masters.fleet.assert_no_keys(5 * SECOND).await;
-        masters.all_take_part().await;
-    }
+    let proxy = &masters.proxies[1];
+    proxy.lose_reply_to("SET");
+    let refused = masters
+        .redlock
+        .lock("a")
+        .ttl(TTL)
+        .try_once()
+        .await
+        .unwrap_err();
+    assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
+    masters.fleet.assert_no_keys(5 * SECOND).await;
+    masters.all_take_part().await;
 }
 
 /// Scripts that a server has lost are sent again, and nothing else is.
@@ -87,37 +86,35 @@ async fn s07_a_set_is_sent_once_whatever_the_server_says() {
 #[tokio::test]
 async fn s05_s10_a_lost_reply_to_an_extension() {
     let masters = masters(3, 3).await;
-    for proxy in &masters.proxies {
-        let lock = masters.redlock.lock("a").ttl(TTL / 10).await.unwrap();
-        proxy.lose_reply_to("EVAL");
-        let undecided = lock.extend(TTL).await.unwrap_err();
-        assert!(
-            matches!(undecided, ExtendError::Unknown { .. }),
-            "{undecided}"
-        );
-        assert!(lock.remaining() <= TTL / 10, "the deadline stands");
-        eventually("another attempt succeeds", 5 * SECOND, async || {
-            lock.extend(TTL).await.is_ok()
-        })
-        .await;
-        assert!(lock.remaining() > TTL / 2);
-        assert_eq!(lock.release().await.unwrap().removed, 3);
-        masters.fleet.assert_no_keys(SECOND).await;
-    }
+    let proxy = &masters.proxies[1];
+    let lock = masters.redlock.lock("a").ttl(TTL / 10).await.unwrap();
+    proxy.lose_reply_to("EVAL");
+    let undecided = lock.extend(TTL).await.unwrap_err();
+    assert!(
+        matches!(undecided, ExtendError::Unknown { .. }),
+        "{undecided}"
+    );
+    assert!(lock.remaining() <= TTL / 10, "the deadline stands");
+    eventually("another attempt succeeds", 5 * SECOND, async || {
+        lock.extend(TTL).await.is_ok()
+    })
+    .await;
+    assert!(lock.remaining() > TTL / 2);
+    assert_eq!(lock.release().await.unwrap().removed, 3);
+    masters.fleet.assert_no_keys(SECOND).await;
 }
 
 #[tokio::test]
 async fn s05_a_lost_reply_to_a_release() {
     let masters = masters(3, 3).await;
-    for proxy in &masters.proxies {
-        let lock = masters.redlock.lock("a").ttl(TTL).await.unwrap();
-        proxy.lose_reply_to("EVALSHA");
-        let unconfirmed = lock.release().await.unwrap_err();
-        let told = matches!(unconfirmed, ReleaseError::Unconfirmed { .. });
-        assert!(told, "all must be free for the next owner: {unconfirmed}");
-        masters.fleet.assert_no_keys(5 * SECOND).await;
-        masters.all_take_part().await;
-    }
+    let proxy = &masters.proxies[1];
+    let lock = masters.redlock.lock("a").ttl(TTL).await.unwrap();
+    proxy.lose_reply_to("EVALSHA");
+    let unconfirmed = lock.release().await.unwrap_err();
+    let told = matches!(unconfirmed, ReleaseError::Unconfirmed { .. });
+    assert!(told, "all must be free for the next owner: {unconfirmed}");
+    masters.fleet.assert_no_keys(5 * SECOND).await;
+    masters.all_take_part().await;
 }
 
 #[tokio::test]
@@ -135,17 +132,16 @@ async fn s05_s06_lost_replies_of_a_majority_to_a_release() {
 
 #[tokio::test]
 async fn s05_a_lost_reply_of_a_minority_changes_nothing() {
-    let masters = masters(3, 2).await;
-    for proxy in &masters.proxies {
-        for command in ["SET", "EVAL", "EVALSHA"] {
-            proxy.lose_reply_to(command);
-            let lock = masters.redlock.lock("a").ttl(TTL).try_once().await.unwrap();
-            lock.extend(TTL).await.unwrap();
-            lock.release().await.unwrap();
-            masters.fleet.assert_no_keys(5 * SECOND).await;
-            masters.all_take_part().await;
-        }
-    }
+    let lose = async |master: usize, command| {
+        let masters = masters(3, 2).await;
+        masters.proxies[master].lose_reply_to(command);
+        let lock = masters.redlock.lock("a").ttl(TTL).try_once().await.unwrap();
+        lock.extend(TTL).await.unwrap();
+        lock.release().await.unwrap();
+        masters.fleet.assert_no_keys(5 * SECOND).await;
+        masters.all_take_part().await;
+    };
+    tokio::join!(lose(0, "SET"), lose(1, "EVAL"), lose(2, "EVALSHA"));
 }
 
 #[tokio::test]

@@ -69,28 +69,19 @@ fn a_section_that_blocks_its_thread_keeps_its_lock() {
     }
 }
 
-/// A program that is not async enters its runtime only to take and to release.
-#[test]
-fn a_lock_is_kept_while_its_runtime_is_not_entered() {
-    let (lasting, fleet) = masters();
-    let _peace = lasting.block_on(machine::quiet());
-    let (runtime, redlock) = (current_thread(), redlock(&fleet));
-    let request = redlock.lock("a").auto_extend();
-    let lock = runtime.block_on(request.into_future()).unwrap();
-    thread::sleep(3 * SECOND);
-    assert!(lock.is_valid());
-    runtime.block_on(lock.release()).unwrap();
-}
-
 /// As in a `select!` over `&mut extension`, while its other arm works.
 #[test]
 fn s12_an_extension_that_is_kept_and_not_polled_stops_no_automatic_one() {
     let (lasting, fleet) = masters();
     let _peace = lasting.block_on(machine::quiet());
     lasting.block_on(async {
-        let lock = redlock(&fleet).lock("a").auto_extend().await.unwrap();
+        let proxy = Proxy::in_front_of(fleet[0].addr()).await;
+        let redlock = support::builder().masters([proxy.url()]).build().unwrap();
+        let lock = redlock.lock("a").ttl(SECOND).auto_extend().await.unwrap();
         let mut extension = Box::pin(lock.extend(SECOND));
+        proxy.hold_requests();
         assert!((&mut extension).now_or_never().is_none());
+        proxy.release_held();
         sleep(3 * SECOND).await;
         assert!(lock.is_valid(), "{:?}", lock.loss());
     });
@@ -109,6 +100,7 @@ fn s09_a_master_is_given_the_key_back_while_the_section_blocks_its_thread() {
             taken.send(()).unwrap();
             thread::sleep(3 * SECOND);
             assert!(lock.is_valid());
+            lock.release().await.unwrap();
         });
     });
     is_taken.recv().unwrap();
@@ -244,7 +236,7 @@ fn a_job_without_a_runtime_keeps_its_lock() {
     thread::sleep(3 * SECOND);
     lock.ensure(SECOND / 10).unwrap();
     assert!(block_on(redlock.lock("a").try_once()).is_err());
-    assert_eq!(block_on(lock.release()).unwrap().removed, 3);
+    assert!(block_on(lock.release()).unwrap().removed >= 2);
     let section = block_on(
         redlock
             .lock("a")

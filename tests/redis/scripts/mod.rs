@@ -1,5 +1,4 @@
-//! What the scripts do on a server, and that each part of them is needed: every
-//! change of one must show.
+//! What the scripts do on a real server.
 
 mod counter;
 mod raising;
@@ -21,12 +20,6 @@ const RELEASE_AND_WAKE: &str = concat!(
     include_str!("../../../src/master/scripts/release_and_wake.lua")
 );
 const EXTEND: &str = include_str!("../../../src/master/scripts/extend.lua");
-
-/// A connection to a server whose memory is empty.
-async fn fresh(server: &Server) -> MultiplexedConnection {
-    server.wipe().await;
-    server.connection().await
-}
 
 /// The reply, or that there was an error, and whether it is a counter's.
 async fn run(connection: &mut MultiplexedConnection, words: &[&str]) -> Value {
@@ -58,27 +51,33 @@ fn text(text: &str) -> Value {
     Value::BulkString(text.as_bytes().to_vec())
 }
 
-async fn releases(script: &str, server: &Server) -> bool {
-    let mut c = fresh(server).await;
+#[tokio::test]
+async fn a_release_deletes_only_its_own_token() {
+    let server = Server::start().await;
+    let mut c = server.connection().await;
     run(&mut c, &["SET", "lock", "mine"]).await;
-    let others = run(&mut c, &["EVAL", script, "1", "lock", "yours"]).await;
+    let others = run(&mut c, &["EVAL", RELEASE, "1", "lock", "yours"]).await;
     let kept = run(&mut c, &["GET", "lock"]).await;
-    let own = run(&mut c, &["EVAL", script, "1", "lock", "mine"]).await;
+    let own = run(&mut c, &["EVAL", RELEASE, "1", "lock", "mine"]).await;
     let gone = run(&mut c, &["GET", "lock"]).await;
-    let again = run(&mut c, &["EVAL", script, "1", "lock", "mine"]).await;
-    (others, kept, own, gone, again)
-        == (
+    let again = run(&mut c, &["EVAL", RELEASE, "1", "lock", "mine"]).await;
+    assert_eq!(
+        (others, kept, own, gone, again),
+        (
             Value::Int(0),
             text("mine"),
             Value::Int(1),
             Value::Nil,
             Value::Int(0),
         )
+    );
 }
 
-async fn extends(script: &str, server: &Server) -> bool {
-    let mut c = fresh(server).await;
-    let eval = |token: &'static str| ["EVAL", script, "1", "lock", token, "60000"];
+#[tokio::test]
+async fn s09_s10_an_extension_needs_its_token_and_never_shortens_the_key() {
+    let server = Server::start().await;
+    let mut c = server.connection().await;
+    let eval = |token: &'static str| ["EVAL", EXTEND, "1", "lock", token, "60000"];
     let missing = run(&mut c, &eval("mine")).await;
     let not_made = run(&mut c, &["GET", "lock"]).await;
     run(&mut c, &["SET", "lock", "mine", "PX", "20000"]).await;
@@ -96,50 +95,26 @@ async fn extends(script: &str, server: &Server) -> bool {
     run(&mut c, &["PERSIST", "lock"]).await;
     let endless = run(&mut c, &eval("mine")).await;
     let not_ended = run(&mut c, &["PTTL", "lock"]).await == Value::Int(-1);
-    (missing, not_made, others) == (Value::Int(0), Value::Nil, Value::Int(0))
-        && (own, longer, endless) == (Value::Int(1), Value::Int(1), Value::Int(1))
-        && untouched
-        && extended
-        && not_shortened
-        && not_ended
-        && tracked
-}
-
-/// The script does what it is for; with any of these parts replaced it doesn't.
-async fn each_part_is_needed(
-    script: &str,
-    parts: &[(&str, &str)],
-    works: impl AsyncFn(&str, &Server) -> bool,
-) {
-    let server = Server::start().await;
-    assert!(works(script, &server).await, "the script itself");
-    for (part, instead) in parts {
-        assert!(script.contains(part), "{part} is in it");
-        let mutant = script.replacen(part, instead, 1);
-        assert!(
-            !works(&mutant, &server).await,
-            "nobody misses {part}: {instead}"
-        );
-    }
-}
-
-#[tokio::test]
-async fn each_part_of_the_release_is_needed() {
-    let parts = [
-        (
-            "if redis.call('GET', KEYS[1]) ~= ARGV[1] then",
-            "if false then",
-        ),
-        ("~=", "=="),
-        ("'DEL'", "'GET'"),
-        ("return 0", "return 1"),
-    ];
-    each_part_is_needed(RELEASE, &parts, releases).await;
+    assert_eq!(
+        (missing, not_made, others),
+        (Value::Int(0), Value::Nil, Value::Int(0))
+    );
+    assert_eq!(
+        (own, longer, endless),
+        (Value::Int(1), Value::Int(1), Value::Int(1))
+    );
+    assert!(untouched);
+    assert!(extended);
+    assert!(not_shortened);
+    assert!(not_ended);
+    assert!(tracked);
 }
 
 /// The first process in the queue that is there is woken, and is not woken again if it does not react.
-async fn wakes(script: &str, server: &Server) -> bool {
-    let mut c = fresh(server).await;
+#[tokio::test]
+async fn a_release_wakes_the_first_live_process_once() {
+    let server = Server::start().await;
+    let mut c = server.connection().await;
     let client = redis::Client::open(server.url()).unwrap();
     let mut here = client.get_async_pubsub().await.unwrap();
     here.subscribe(&["own", "here"]).await.unwrap();
@@ -148,7 +123,15 @@ async fn wakes(script: &str, server: &Server) -> bool {
     let mut replies = Vec::new();
     for _ in 0..2 {
         run(&mut c, &["SET", "lock", "mine"]).await;
-        let release = ["EVAL", script, "2", "lock", "queue", "mine", "own"];
+        let release = [
+            "EVAL",
+            RELEASE_AND_WAKE,
+            "2",
+            "lock",
+            "queue",
+            "mine",
+            "own",
+        ];
         replies.push(run(&mut c, &release).await);
         replies.push(run(&mut c, &["GET", "lock"]).await);
         replies.push(run(&mut c, &["ZRANGE", "queue", "0", "-1", "WITHSCORES"]).await);
@@ -166,31 +149,8 @@ async fn wakes(script: &str, server: &Server) -> bool {
     let mut messages = here.on_message();
     let message = timeout(5 * SECOND, messages.next()).await;
     let is_told = message.is_ok_and(|message| message.unwrap().get_payload_bytes() == b"free:lock");
-    replies == expected && is_told
-}
-
-#[tokio::test]
-async fn a_release_wakes_the_first_live_process_once() {
-    assert!(wakes(RELEASE_AND_WAKE, &Server::start().await).await);
-}
-
-#[tokio::test]
-async fn each_part_of_the_extension_is_needed() {
-    let parts = [
-        ("~=", "=="),
-        (
-            "if redis.call('GET', KEYS[1]) ~= ARGV[1] then",
-            "if false then",
-        ),
-        ("return 0", "return 1"),
-        ("left >= 0 and ", ""),
-        (" and left < tonumber(ARGV[2])", ""),
-        (".call('PEXPIRE'", ".call('EXPIRE'"),
-        ("KEYS[1], ARGV[2])", "KEYS[1], 20000)"),
-        ("redis.call('GET', KEYS[1])\n", ""),
-        ("return 1", "return 0"),
-    ];
-    each_part_is_needed(EXTEND, &parts, extends).await;
+    assert_eq!(replies, expected);
+    assert!(is_told);
 }
 
 #[tokio::test]

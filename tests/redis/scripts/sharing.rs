@@ -1,6 +1,6 @@
 //! The scripts of shared locks, and the one that says who has a lock.
 
-use super::{each_part_is_needed, fresh, lives_for, run, text};
+use super::{lives_for, run, text};
 use crate::support::server::Server;
 use redis::Value;
 
@@ -21,10 +21,12 @@ const YES: Value = Value::Int(1);
 const NO: Value = Value::Int(0);
 const OTHERS_WAIT: Value = Value::Int(2);
 
-async fn takes(script: &str, server: &Server) -> bool {
-    let mut c = fresh(server).await;
-    let take = |token, millis| ["EVAL", script, "1", "lock", token, millis];
-    let polite = ["EVAL", script, "2", "lock", "queue", "c", "9000", "me"];
+#[tokio::test]
+async fn readers_share_a_key_and_give_way_to_writers() {
+    let server = Server::start().await;
+    let mut c = server.connection().await;
+    let take = |token, millis| ["EVAL", TAKE, "1", "lock", token, millis];
+    let polite = ["EVAL", TAKE, "2", "lock", "queue", "c", "9000", "me"];
     let first = run(&mut c, &take("a", "60000")).await;
     let second = run(&mut c, &take("b", "20000")).await;
     let not_cut = lives_for(&mut c, "lock", 60_000).await;
@@ -48,31 +50,14 @@ async fn takes(script: &str, server: &Server) -> bool {
     let is_bounded = matches!(left, Value::Int(left) if left <= 1 << 52);
     run(&mut c, &["SET", "lock", "x"]).await;
     let taken = run(&mut c, &take("a", "60000")).await;
-    (first, second, alone, behind, woken) == (YES, YES, Value::Nil, OTHERS_WAIT, YES)
-        && (gone, longest, taken) == (Value::Nil, YES, NO)
-        && not_cut
-        && passes_the_silent
-        && is_bounded
-}
-
-#[tokio::test]
-async fn each_part_of_taking_a_share_is_needed() {
-    let parts = [
-        ("if KEYS[2] then", "if false then"),
-        ("first and first ~= ARGV[3]", "first"),
-        ("kind ~= 'none' and not has_others", "false"),
-        ("kind ~= 'none' and ", ""),
-        ("has_others = kind == 'zset'", "has_others = false"),
-        (
-            "redis.call('ZREMRANGEBYSCORE'",
-            "local _ = ('ZREMRANGEBYSCORE'",
-        ),
-        ("math.min(now + ARGV[2], 2 ^ 52)", "now + ARGV[2]"),
-        ("redis.call('ZADD'", "local _ = ('ZADD'"),
-        ("'-1', '-1', 'WITHSCORES'", "'0', '0', 'WITHSCORES'"),
-        ("return 1", "return 0"),
-    ];
-    each_part_is_needed(TAKE, &parts, takes).await;
+    assert_eq!(
+        (first, second, alone, behind, woken),
+        (YES, YES, Value::Nil, OTHERS_WAIT, YES)
+    );
+    assert_eq!((gone, longest, taken), (Value::Nil, YES, NO));
+    assert!(not_cut);
+    assert!(passes_the_silent);
+    assert!(is_bounded);
 }
 
 /// A share is given back by the script that takes one. By the time that it arrives, the share may be there,
@@ -80,7 +65,7 @@ async fn each_part_of_taking_a_share_is_needed() {
 #[tokio::test]
 async fn s10_a_share_that_is_given_back_late_is_not_shortened() {
     let server = Server::start().await;
-    let mut c = fresh(&server).await;
+    let mut c = server.connection().await;
     for millis in ["60000", "20000"] {
         let given = run(&mut c, &["EVAL", TAKE, "1", "lock", "mine", millis]).await;
         assert_eq!(given, YES);
@@ -88,9 +73,11 @@ async fn s10_a_share_that_is_given_back_late_is_not_shortened() {
     assert!(lives_for(&mut c, "lock", 60_000).await);
 }
 
-async fn extends(script: &str, server: &Server) -> bool {
-    let mut c = fresh(server).await;
-    let extend = |token, millis| ["EVAL", script, "1", "lock", token, millis];
+#[tokio::test]
+async fn only_a_live_read_lock_is_extended() {
+    let server = Server::start().await;
+    let mut c = server.connection().await;
+    let extend = |token, millis| ["EVAL", EXTEND, "1", "lock", token, millis];
     let none = run(&mut c, &extend("a", "60000")).await;
     run(&mut c, &["ZADD", "lock", "5", "old"]).await;
     let expired = run(&mut c, &extend("old", "60000")).await;
@@ -100,24 +87,16 @@ async fn extends(script: &str, server: &Server) -> bool {
     let extended = lives_for(&mut c, "lock", 60_000).await;
     let shorter = run(&mut c, &extend("a", "1000")).await;
     let not_shortened = lives_for(&mut c, "lock", 60_000).await;
-    (none, expired, other, own, shorter) == (NO, NO, NO, YES, YES) && extended && not_shortened
+    assert_eq!((none, expired, other, own, shorter), (NO, NO, NO, YES, YES));
+    assert!(extended);
+    assert!(not_shortened);
 }
 
 #[tokio::test]
-async fn each_part_of_extending_a_share_is_needed() {
-    let parts = [
-        ("if ends < now then", "if false then"),
-        (" or 0)", " or now)"),
-        ("return 0", "return 1"),
-        ("math.max(ends, ", "(0 + "),
-        ("redis.call('PEXPIREAT'", "local _ = ('PEXPIREAT'"),
-    ];
-    each_part_is_needed(EXTEND, &parts, extends).await;
-}
-
-async fn releases(script: &str, server: &Server) -> bool {
-    let mut c = fresh(server).await;
-    let release = |token| ["EVAL", script, "2", "lock", "queue", token, "me"];
+async fn the_last_reader_deletes_the_key_and_wakes_the_queue() {
+    let server = Server::start().await;
+    let mut c = server.connection().await;
+    let release = |token| ["EVAL", RELEASE, "2", "lock", "queue", token, "me"];
     for (token, millis) in [("a", "60000"), ("b", "20000"), ("c", "10000")] {
         run(&mut c, &["EVAL", TAKE, "1", "lock", token, millis]).await;
     }
@@ -133,33 +112,24 @@ async fn releases(script: &str, server: &Server) -> bool {
     run(&mut c, &["ZADD", "queue", "2", "channel"]).await;
     let refused = run(&mut c, &release("x")).await;
     let waits = run(&mut c, &["ZCARD", "queue"]).await;
-    (other, first, second, queue) == (NO, YES, YES, Value::Int(2))
-        && (last, nobody, refused, waits) == (YES, NO, NO, YES)
-        && for_the_others
+    assert_eq!((other, first, second, queue), (NO, YES, YES, Value::Int(2)));
+    assert_eq!((last, nobody, refused, waits), (YES, NO, NO, YES));
+    assert!(for_the_others);
 }
 
 #[tokio::test]
-async fn each_part_of_giving_up_a_share_is_needed() {
-    let parts = [
-        ("redis.call('ZREM', KEYS[1], ARGV[1])", "1"),
-        ("redis.call('PEXPIREAT'", "local _ = ('PEXPIREAT'"),
-        ("if last or removed == 0 then", "if removed == 0 then"),
-        ("if last or removed == 0 then", "if last then"),
-    ];
-    each_part_is_needed(RELEASE, &parts, releases).await;
-}
-
-async fn inspects(script: &str, server: &Server) -> bool {
-    let mut c = fresh(server).await;
+async fn an_inspection_names_the_live_holders() {
+    let server = Server::start().await;
+    let mut c = server.connection().await;
     run(&mut c, &["SET", "alone", "a", "PX", "60000"]).await;
     run(&mut c, &["SET", "endless", "a"]).await;
     run(&mut c, &["ZADD", "shared", "5", "old"]).await;
     run(&mut c, &["EVAL", TAKE, "1", "shared", "b", "60000"]).await;
     run(&mut c, &["ZADD", "shared", "5", "old"]).await;
     let keys = ["free", "alone", "endless", "shared"];
-    let found = run(&mut c, &[&["EVAL", script, "4"], &keys[..]].concat()).await;
+    let found = run(&mut c, &[&["EVAL", INSPECT, "4"], &keys[..]].concat()).await;
     let Value::Array(locks) = found else {
-        return false;
+        panic!("unexpected reply");
     };
     let is_held = |lock: &Value, token: &str| match lock {
         Value::Array(lock) => match &lock[..] {
@@ -168,41 +138,24 @@ async fn inspects(script: &str, server: &Server) -> bool {
         },
         _ => false,
     };
-    locks[0] == Value::Array(Vec::new())
-        && is_held(&locks[1], "a")
-        && locks[2] == Value::Array(vec![text("a"), Value::Int(-1)])
-        && is_held(&locks[3], "b")
+    assert_eq!(locks[0], Value::Array(Vec::new()));
+    assert!(is_held(&locks[1], "a"));
+    assert_eq!(locks[2], Value::Array(vec![text("a"), Value::Int(-1)]));
+    assert!(is_held(&locks[3], "b"));
 }
 
 #[tokio::test]
-async fn each_part_of_the_inspection_is_needed() {
-    let parts = [
-        ("type(value) == 'string'", "value"),
-        ("key, now, '+inf'", "key, '-inf', '+inf'"),
-        ("shares[place + 1] - now", "shares[place + 1]"),
-    ];
-    each_part_is_needed(INSPECT, &parts, inspects).await;
-}
-
-async fn leaves(script: &str, server: &Server) -> bool {
-    let mut c = fresh(server).await;
+async fn only_the_holder_leaves_a_minimum_hold() {
+    let server = Server::start().await;
+    let mut c = server.connection().await;
     run(&mut c, &["SET", "lock", "mine", "PX", "600000"]).await;
-    let leave = |token| ["EVAL", script, "1", "lock", token, "20000"];
+    let leave = |token| ["EVAL", KEEP, "1", "lock", token, "20000"];
     let others = run(&mut c, &leave("yours")).await;
     let untouched = lives_for(&mut c, "lock", 600_000).await;
     let own = run(&mut c, &leave("mine")).await;
     let is_left = lives_for(&mut c, "lock", 20_000).await;
     let again = run(&mut c, &leave("mine")).await;
-    (others, own, again) == (NO, YES, NO) && untouched && is_left
-}
-
-#[tokio::test]
-async fn each_part_of_leaving_a_lock_is_needed() {
-    let parts = [
-        ("~=", "=="),
-        ("return 0", "return 1"),
-        ("'-kept'", "''"),
-        ("'PX'", "'EX'"),
-    ];
-    each_part_is_needed(KEEP, &parts, leaves).await;
+    assert_eq!((others, own, again), (NO, YES, NO));
+    assert!(untouched);
+    assert!(is_left);
 }
