@@ -99,7 +99,7 @@ impl From<Duration> for Wait {
 ///
 /// As a rule, the release of a lock wakes the next process that waits for it, and all
 /// others look once a second. The pauses are for masters that can't wake this process
-/// (see the permissions in the operations guide), and for times without a quorum.
+/// (see [permissions](crate::guide::permissions)), and for times without a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Retry {

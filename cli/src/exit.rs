@@ -17,7 +17,7 @@ Exit status:
   65   invalid configuration or request
   69   no quorum of masters is available
   74   the lock was lost while the program ran
-  75   the lock is held by someone else, or the period has had its run
+  75   the lock is held by someone else, or the job already ran in this period
   126  the program can't be executed
   127  the program was not found";
 

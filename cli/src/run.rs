@@ -35,7 +35,7 @@ pub struct Run {
     /// Periods count from the Unix epoch, so 1d is a UTC day. A failed run also uses up its period.
     #[arg(long, value_name = "PERIOD", value_parser = duration, conflicts_with_all = ["shared", "permits", "min_hold"])]
     once_per: Option<Duration>,
-    /// Begin each period this much earlier, for hosts that start early. Default: 30s, at most half the period.
+    /// Begin each period this much earlier, for hosts that start early. Default: 30s, or half the period if that is less.
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "once_per")]
     skew: Option<Duration>,
     /// Acquire a read lock: other --shared holders may run at the same time.
@@ -44,7 +44,7 @@ pub struct Run {
     /// Allow up to N concurrent holders (a semaphore).
     #[arg(long, value_name = "N")]
     permits: Option<usize>,
-    /// Print nothing if the lock is held or the period has had its run. Faults are still reported.
+    /// Print nothing if the lock is held or the job already ran in this period. Faults are still reported.
     #[arg(long, short)]
     quiet: bool,
     /// The program and its arguments.

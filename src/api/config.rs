@@ -125,7 +125,7 @@ pub struct Cluster {
     /// The URLs of some of its nodes.
     #[serde(deserialize_with = "value::urls")]
     pub nodes: Vec<String>,
-    /// On how many shards each lock has a key.
+    /// The number of voter slots; the same in all clients.
     pub masters: usize,
 }
 

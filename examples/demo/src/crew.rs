@@ -79,7 +79,7 @@ impl Crew {
     /// Waits until a worker ends without having been told to.
     pub async fn early_end(&mut self) -> AnyError {
         match self.listeners.join_next().await {
-            Some(Ok(Ok(()))) | None => "a worker ended before its time".into(),
+            Some(Ok(Ok(()))) | None => "a worker exited early".into(),
             Some(Ok(Err(failure))) => failure,
             Some(Err(panic)) => panic.into(),
         }

@@ -73,9 +73,9 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Fault::Kill => "killed (SIGKILL)",
-            Fault::Restart => "started again, without its keys",
+            Fault::Restart => "restarted empty",
             Fault::Stop => "stopped (SIGSTOP)",
-            Fault::Continue => "goes on (SIGCONT)",
+            Fault::Continue => "resumed (SIGCONT)",
         })
     }
 }

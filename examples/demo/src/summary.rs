@@ -59,7 +59,7 @@ impl Summary {
             return ExitCode::SUCCESS;
         }
         if !self.locked {
-            println!("That is what happens without the lock; with it, this must not be.");
+            println!("These errors are expected without the lock.");
         }
         ExitCode::FAILURE
     }
@@ -74,7 +74,10 @@ impl Summary {
             wrongs.push(format!("{} sections overlapped", self.figures.overlaps));
         }
         if self.counter.inside != 0 {
-            wrongs.push(format!("{} workers are still inside", self.counter.inside));
+            wrongs.push(format!(
+                "{} workers are still in the critical section",
+                self.counter.inside
+            ));
         }
         if self.figures.sections == 0 {
             wrongs.push("nothing was done".to_owned());
@@ -124,7 +127,7 @@ impl Summary {
     }
 
     fn waits(&self) -> Vec<[String; 2]> {
-        let shares = [("median", 0.5), ("99 of 100 under", 0.99), ("longest", 1.0)];
+        let shares = [("median", 0.5), ("99th percentile", 0.99), ("longest", 1.0)];
         let row = |(what, share)| {
             let wait = self.figures.wait(share).unwrap_or_default();
             [
@@ -136,7 +139,7 @@ impl Summary {
     }
 
     fn masters_table(&self) -> Table {
-        let mut table = table(["master", "what happened", "locks asked", "keys left"]);
+        let mut table = table(["master", "what happened", "SETs since start", "keys left"]);
         for (number, master) in self.masters.iter().enumerate() {
             table.add_row([
                 format!("{} ({})", number + 1, master.address),
