@@ -7,6 +7,7 @@
 mod clients;
 mod failing;
 mod healthy;
+mod recovery;
 mod sample;
 
 use std::process::ExitCode;
@@ -17,7 +18,7 @@ use redquorum_benches::support::server::Server;
 
 use crate::clients::ALL;
 
-const ROWS: [Row; 7] = [
+const ROWS: [Row; 9] = [
     ("cycle", "one task takes and releases a lock"),
     ("tasks", "so do several, each on a resource of its own"),
     (
@@ -32,6 +33,8 @@ const ROWS: [Row; 7] = [
         "killed",
         "none, one, two and three of five masters are killed",
     ),
+    ("cancelled", "requests and guards are dropped"),
+    ("restarted", "all masters restart under a client"),
     ("masters", "one task, by the number of masters"),
     ("delay", "one task, with 2 ms more on the way to masters"),
 ];
@@ -46,6 +49,8 @@ async fn main() -> ExitCode {
         "kinds" => healthy::tasks(&[Redquorum, Fenced, Shared], &[1, 64], options).await,
         "hung" => failing::measure(Server::stop, options).await,
         "killed" => failing::measure(Server::kill, options).await,
+        "cancelled" => recovery::cancelled(options).await,
+        "restarted" => recovery::restarted(options).await,
         "masters" => healthy::masters(options).await,
         _ => healthy::delay(options).await,
     })

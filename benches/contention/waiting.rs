@@ -10,7 +10,7 @@ use redquorum_benches::{
     Client, Figure, Masters, Options, Reading, Subject, TTL, clock, median, sorted, take_turns,
 };
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::SUBJECTS;
 use crate::contest::Contest;
@@ -130,10 +130,15 @@ async fn commands(fleet: &Fleet) -> Vec<f64> {
 
 /// The mean time in which a lock is taken and released that nobody else wants.
 async fn time_of_another(client: &Client) -> Reading {
-    let began = clock::now();
-    for _ in 0..100 {
-        let _ = client.hold("another", TTL, async {}).await;
-    }
-    let took = (clock::now() - began) * 1e3 / 100.0;
+    let (began, mut cycles) = (clock::now(), 0.0);
+    // Beside thousands of waiters that poll, a cycle can take seconds.
+    let _ = timeout(Duration::from_secs(2), async {
+        while cycles < 100.0 {
+            let _ = client.hold("another", TTL, async {}).await;
+            cycles += 1.0;
+        }
+    })
+    .await;
+    let took = (clock::now() - began) * 1e3 / cycles;
     Reading::new("another lock", Less("ms"), Ok(took))
 }
