@@ -22,6 +22,10 @@ use crate::round::replies::Replies;
 /// How long a live process may take to react to a wake-up, beside the time for its round.
 const REACTION: Duration = Duration::from_millis(200);
 
+/// How long a semaphore's waiter allows for a join, within the master timeout. Many releases at once delay the reply, and the next
+/// master would name the permits that this one has reserved for others.
+const BURST: Duration = Duration::from_millis(100);
+
 /// A process polls about this often a second at most. With more locks to wait for, it polls each less often.
 const POLL_RATE: u32 = 5_000;
 
@@ -101,7 +105,7 @@ impl<'a> Waiter<'a> {
     /// Waits until an attempt is worth making.
     pub(super) async fn next_cue(&mut self, place: &Place, limits: &WaitLimits) -> Cue {
         self.tracker = None;
-        let mut candidates = self.refusers;
+        let mut candidates = self.candidates();
         loop {
             let turn = match limits.counts_attempts() {
                 // It must use up its attempts even if its turn never comes.
@@ -178,6 +182,16 @@ impl<'a> Waiter<'a> {
                 false => candidates = Some(MasterSet::first(self.masters.all.len())),
             }
         }
+    }
+
+    /// The masters on which to queue: as a rule, those that refused. But an offered permit may be refused only because its release
+    /// is still on its way to the other masters. If the waiter moved there, two queues would offer each permit to two processes.
+    fn candidates(&self) -> Option<MasterSet> {
+        let stays = matches!(self.access, Access::OneOf(_)) && self.false_alarms + 1 < FALSE_ALARMS;
+        self.refusers.map(|refusers| match stays {
+            true => MasterSet::first(self.masters.all.len()),
+            false => refusers,
+        })
     }
 
     async fn hear_late_reply(&mut self) -> bool {
@@ -280,7 +294,14 @@ impl<'a> Waiter<'a> {
                 .map(|key| self.send(master, Action::Check, key));
             let action = self.join_action(place);
             let mut reply = self.send(master, action, self.key);
-            let limit = masters.all[master].usual_limit().max(self.patience);
+            let least = match self.access {
+                Access::OneOf(_) => masters.time_limit().min(BURST),
+                Access::Exclusive | Access::Shared => Duration::ZERO,
+            };
+            let limit = masters.all[master]
+                .usual_limit()
+                .max(self.patience)
+                .max(least);
             if !reply.hear(limit, |_| true).await {
                 missed = Some(limit);
                 self.late.get_or_insert(reply);

@@ -1,6 +1,7 @@
 //! On healthy masters nothing stays free while somebody waits for it, nobody starves, and a tie has a winner.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,12 +11,16 @@ use tokio::time::{sleep, timeout};
 
 use super::dice::Dice;
 use super::ledger::now;
+use super::master::Master;
 use super::setting::{Planted, Setting};
 use super::world::World;
 use super::{client, run};
 
 /// A few dozen messages, and far less than the poll that makes up for a lost wake-up.
 const LONGEST_IDLE: Duration = Duration::from_millis(200);
+
+/// The longest that a message takes.
+const LATENCY: Duration = Duration::from_millis(3);
 
 /// Clients are connected by then.
 const START: Duration = Duration::from_millis(200);
@@ -74,21 +79,23 @@ fn simulate<F: Future<Output = ()> + 'static>(
     seed: u64,
     tasks: usize,
     until: Duration,
+    latency: Duration,
     task: impl Fn(Redlock, usize) -> F + Clone + 'static,
-    mut check: impl FnMut(Duration),
+    mut check: impl FnMut(Duration, &[Rc<Master>]),
 ) {
     redquorum::simulation::seed(Some(seed));
     let clients = [5, 2, 1, 3][seed as usize % 4];
     let setting = Setting {
         clients,
         ttls: vec![Duration::from_secs(10)],
-        latency: (Duration::from_millis(1), Duration::from_millis(3)),
+        latency: (Duration::from_millis(1), latency),
         faults: Vec::new(),
         old: false,
+        master_timeout: Duration::from_millis(100),
         ..Setting::of(seed, Planted::NoQuarantine)
     };
     let world = World::new(setting, false);
-    let (mut sim, _masters) = run::with_masters(&world);
+    let (mut sim, masters) = run::with_masters(&world);
     for index in 0..clients {
         let (world, task) = (world.clone(), task.clone());
         sim.client(client::name(index), async move {
@@ -106,7 +113,7 @@ fn simulate<F: Future<Output = ()> + 'static>(
     while sim.elapsed() < until {
         sim.step()
             .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-        check(sim.elapsed());
+        check(sim.elapsed(), &masters);
     }
 }
 
@@ -165,8 +172,9 @@ fn assert_live(load: Load, seed: u64) {
         seed,
         load.room() + [9, 4, 1][seed as usize % 3],
         END,
+        LATENCY,
         task,
-        |now| {
+        |now, _| {
             if counts.waiting.get() == 0 || counts.holding.get() >= load.room() {
                 busy_at = now;
             }
@@ -191,7 +199,7 @@ fn assert_winners(load: Load, seed: u64) {
             }
         }
     };
-    simulate(seed, load.room() + 4, 3 * START, task, |_| {});
+    simulate(seed, load.room() + 4, 3 * START, LATENCY, task, |_, _| {});
     assert_eq!(winners.get(), load.room(), "{load:?}, seed {seed}");
 }
 
@@ -221,6 +229,31 @@ fn no_kind_starves_beside_another() {
 fn simultaneous_single_attempts_fill_the_room() {
     for load in EXCLUSIVE {
         (0..8).for_each(|seed| assert_winners(load, seed));
+    }
+}
+
+/// In seed 0 a join is answered late. In seed 15 an offer overtakes the release to the other masters.
+#[test]
+fn a_semaphore_keeps_one_queue_under_jitter() {
+    let task = async |redlock: Redlock, _| loop {
+        let _permit = redlock
+            .lock("0")
+            .one_of(4)
+            .wait(Wait::Forever)
+            .await
+            .unwrap();
+        sleep(Duration::from_millis(50)).await;
+    };
+    for seed in [0, 15] {
+        let mut queues = BTreeSet::new();
+        simulate(seed, 12, END / 2, 7 * LATENCY, task, |now, masters| {
+            for master in masters {
+                if master.has_queue(now) {
+                    queues.insert(master.index);
+                }
+            }
+        });
+        assert_eq!(queues.len(), 1, "seed {seed}");
     }
 }
 

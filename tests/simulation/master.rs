@@ -338,6 +338,14 @@ impl Master {
             })
             .collect()
     }
+
+    pub(crate) fn has_queue(&self, time: Duration) -> bool {
+        let server = self.server.borrow();
+        server
+            .store
+            .living(self.skew.read(time))
+            .any(|(key, _)| key.ends_with(b":queue"))
+    }
 }
 
 impl Wire {
