@@ -15,6 +15,7 @@ macro_rules! pages {
         /// [fencing: what is guaranteed]: crate::guide::fencing#what-is-guaranteed
         /// [fencing: what the resource must do]: crate::guide::fencing#what-the-resource-must-do
         /// [fencing]: crate::guide::fencing
+        /// [guarded_get.lua]: crate::guide::samples
         /// [guarded_put.rs]: crate::guide::samples
         /// [guarded_set.lua]: crate::guide::samples
         /// [guarded_set.rs]: crate::guide::samples
@@ -54,6 +55,12 @@ pages! {
 }
 
 /// The samples of the guides, which the tests run.
+///
+/// A script that reads, and records the token:
+///
+/// ```lua
+#[doc = include_str!("../docs/samples/guarded_get.lua")]
+/// ```
 ///
 /// A script that writes only with a token that is not outdated:
 ///

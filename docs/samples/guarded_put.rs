@@ -1,4 +1,4 @@
-//! A service that refuses a write when a later owner of the lock has written: with
+//! A service that refuses a write when a later owner of the lock has read or written: with
 //! 412, Precondition Failed.
 
 use std::io;
@@ -9,7 +9,7 @@ use tiny_http::{Method, Request, Response, Server};
 /// The header that carries the fencing token.
 pub const HEADER: &str = "X-Fencing-Token";
 
-/// What the service keeps: the value, and the highest token that has written it.
+/// What the service keeps: the value, and the highest token that has read or written it.
 #[derive(Default)]
 pub struct Kept {
     pub value: String,
@@ -19,13 +19,21 @@ pub struct Kept {
 /// Serves until the server is told to [unblock](Server::unblock).
 pub fn serve(server: &Server, kept: &Mutex<Kept>) -> io::Result<()> {
     while let Ok(mut request) = server.recv() {
-        let status = match request.method() {
-            Method::Put => put(&mut request, kept),
-            _ => 405,
+        let (status, body) = match request.method() {
+            Method::Get => (200, get(&request, kept)),
+            Method::Put => (put(&mut request, kept), String::new()),
+            _ => (405, String::new()),
         };
-        request.respond(Response::empty(status))?;
+        request.respond(Response::from_string(body).with_status_code(status))?;
     }
     Ok(())
+}
+
+/// After a read with a token, former holders can't change the value.
+fn get(request: &Request, kept: &Mutex<Kept>) -> String {
+    let mut kept = kept.lock().expect("nobody panics here");
+    kept.highest = kept.highest.max(fencing_token(request).unwrap_or(0));
+    kept.value.clone()
 }
 
 fn put(request: &mut Request, kept: &Mutex<Kept>) -> u16 {

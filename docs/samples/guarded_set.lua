@@ -1,5 +1,5 @@
--- Sets a value unless a later owner of the lock has written before.
--- KEYS[1]: the value; KEYS[2]: the highest fencing token that has written it;
+-- Sets a value unless a later owner of the lock has read or written it.
+-- KEYS[1]: the value; KEYS[2]: the highest fencing token that has read or written it;
 -- ARGV[1]: the new value; ARGV[2]: the writer's fencing token.
 -- 1: written, 0: refused, the writer is not the owner any more.
 if not string.match(ARGV[2], '^%d+$') then

@@ -45,6 +45,11 @@ async fn s16_redis_refuses_the_late_write() {
         written.unwrap()
     };
     assert!(set("10", late).await);
+    for token in [current, late] {
+        let read = guarded_set::get(&mut connection.clone(), "stock", token).await;
+        assert_eq!(read.unwrap().as_deref(), Some("10"));
+        assert!(!set("11", late).await, "between a read and its write");
+    }
     assert!(set("9", current).await);
     assert!(!set("11", late).await);
     assert_eq!(server.get("stock").await.unwrap(), b"9");
@@ -99,6 +104,9 @@ async fn s16_a_database_refuses_the_late_write() {
         row.unwrap()
     };
     assert!(set(10, late));
+    assert_eq!(guarded_update::amount(&db, "7", current), Ok(Some(10)));
+    assert_eq!(guarded_update::amount(&db, "7", late), Ok(None));
+    assert!(!set(11, late), "between a read and its write");
     assert!(set(9, current));
     assert!(!set(11, late));
     assert_eq!(amount(), 9);
@@ -120,6 +128,9 @@ async fn s16_a_service_refuses_the_late_write() {
     let put = |value: &str, token: &str| put(&url, value, token);
     let (late, current) = (late.to_string(), current.to_string());
     assert_eq!(put("10", &late), 204);
+    let read = ureq::get(&url).header(guarded_put::HEADER, &current).call();
+    assert_eq!(read.unwrap().body_mut().read_to_string().unwrap(), "10");
+    assert_eq!(put("11", &late), 412, "between a read and its write");
     assert_eq!(put("9", &current), 204);
     assert_eq!(put("11", &late), 412);
     assert_eq!(kept.lock().unwrap().value, "9");
