@@ -200,7 +200,7 @@ impl<K: Kind> Request<K> {
     /// job that ten hosts begin at the same time, and that one of them is to run. The default is not at all.
     ///
     /// It may be longer than the TTL and `max_ttl`, up to 2^62 ms. That costs one more round trip, which waits up to a master
-    /// timeout for slow masters, and the request fails if no quorum confirms it. It does not lengthen the lease or the
+    /// timeout for slow masters, and the attempt fails if no quorum confirms it. It does not lengthen the lease or the
     /// quarantine. So masters that restart without persistence after the release forget the hold.
     ///
     /// The release says that the lock is given up, as usual, and the masters keep it until the time is over. The first
@@ -341,14 +341,23 @@ impl<K> Request<K> {
         &self,
         contender: &impl Contender<Won = Arc<LeaseState>>,
     ) -> Result<Guard, LockError> {
-        let guard = match waiting::acquire(contender, &mut self.limits()?).await {
-            Ok(lease) => Guard::new(lease),
-            // A semaphore has no one holder.
-            Err(error) if matches!(contender.access(), Access::OneOf(_)) => return Err(error),
-            Err(error) => return Err(Box::pin(self.name_the_holder(&self.resource, error)).await),
-        };
-        self.keep(slice::from_ref(&guard)).await?;
-        Ok(guard)
+        let mut limits = self.limits()?;
+        loop {
+            let guard = match waiting::acquire(contender, &mut limits).await {
+                Ok(lease) => Guard::new(lease),
+                // A semaphore has no one holder.
+                Err(error) if matches!(contender.access(), Access::OneOf(_)) => return Err(error),
+                Err(error) => {
+                    return Err(Box::pin(self.name_the_holder(&self.resource, error)).await);
+                }
+            };
+            match self.keep(slice::from_ref(&guard)).await {
+                Ok(()) => return Ok(guard),
+                Err(unconfirmed) => limits.count(unconfirmed)?,
+            }
+            drop(guard);
+            limits.pause().await;
+        }
     }
 
     /// How long and how often this request may try.

@@ -78,12 +78,21 @@ impl Kind for AllOf {
                 false => Exclusive::new(target),
             });
         }
-        let guards: Vec<Guard> = match several::acquire(&locks, &mut request.limits()?).await {
-            Ok(leases) => leases.into_iter().map(Guard::new).collect(),
-            Err((resource, error)) => return Err(request.name_the_holder(&resource, *error).await),
-        };
-        request.keep(&guards).await?;
-        Ok(Guards(guards))
+        let mut limits = request.limits()?;
+        loop {
+            let guards: Vec<Guard> = match several::acquire(&locks, &mut limits).await {
+                Ok(leases) => leases.into_iter().map(Guard::new).collect(),
+                Err((resource, error)) => {
+                    return Err(request.name_the_holder(&resource, *error).await);
+                }
+            };
+            match request.keep(&guards).await {
+                Ok(()) => return Ok(Guards(guards)),
+                Err(unconfirmed) => limits.count(unconfirmed)?,
+            }
+            drop(guards);
+            limits.pause().await;
+        }
     }
 }
 

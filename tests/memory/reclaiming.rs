@@ -222,3 +222,20 @@ async fn a_minimum_hold_is_put_back_under_a_short_lock_or_its_release_fails() {
         assert_eq!(masters[0].expires_in(KEY) > Some(HOUR / 2), is_kept);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_request_tries_again_if_masters_restart_before_its_hold_is_confirmed() {
+    let masters = masters::<3>();
+    let redlock = redlock(&masters);
+    // Acquiring takes 20 ms, and lengthening 20 more.
+    delay(&masters, &[10; 3]);
+    let (one, several, ()) = tokio::join!(
+        redlock.lock(KEY).min_hold(HOUR),
+        redlock.lock_all(["a", "b"]).min_hold(HOUR),
+        sleep(ms(25)).map(|()| restart(&masters)),
+    );
+    assert!(one.is_ok() && several.is_ok(), "{one:?} {several:?}");
+    for key in [KEY, "a", "b"] {
+        assert!(masters[0].expires_in(key) > Some(HOUR / 2));
+    }
+}
