@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use redquorum::{Election, LockError, Redlock};
+use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -15,7 +16,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .owner(name)
         .build()?;
     let election = redlock.election("scheduler");
+    let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
+        _ = terminate.recv() => {}
         interrupted = tokio::signal::ctrl_c() => interrupted?,
         failed = stand(&election) => failed?,
         () = observe(&election) => {}

@@ -175,7 +175,7 @@ async fn customers_learn_nothing_about_the_masters() {
 }
 
 #[tokio::test]
-async fn a_leader_that_is_interrupted_hands_over() {
+async fn a_leader_that_is_terminated_hands_over() {
     use rustix::process::{Pid, Signal, kill_process};
     use tokio::io::{AsyncBufReadExt, BufReader};
 
@@ -204,7 +204,7 @@ async fn a_leader_that_is_interrupted_hands_over() {
     says(&mut second, "leader: first").await;
     kill_process(
         Pid::from_raw(first.id().unwrap() as i32).unwrap(),
-        Signal::INT,
+        Signal::TERM,
     )
     .unwrap();
     assert!(first.wait().await.unwrap().success());

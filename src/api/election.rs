@@ -72,17 +72,18 @@ impl Election {
         self.request.clone().hold(work).await
     }
 
-    /// The current leader; `None` if no quorum of masters names one. Use it for routing and display. Only a
+    /// The current leader; `None` if no quorum of voting masters names one. Use it for routing and display. Only a
     /// valid [`Leadership`] entitles a process to act as the leader.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future changes nothing.
     pub async fn leader(&self) -> Option<Holder> {
-        match self.redlock.inspect(&self.request.resource).await {
-            Inspection::Held(mut holders) => holders.pop(),
-            Inspection::Free | Inspection::Unclear => None,
-        }
+        leader(self.inspect().await)
+    }
+
+    async fn inspect(&self) -> Inspection {
+        self.redlock.inspect(&self.request.resource).await
     }
 
     /// Follows who leads, without being a candidate.
@@ -91,6 +92,13 @@ impl Election {
             election: self.clone(),
             reported: None,
         }
+    }
+}
+
+fn leader(inspection: Inspection) -> Option<Holder> {
+    match inspection {
+        Inspection::Held(mut holders) => holders.pop(),
+        Inspection::Free | Inspection::Unclear => None,
     }
 }
 
@@ -133,16 +141,19 @@ pub struct LeaderWatch {
 
 impl LeaderWatch {
     /// Returns the [leader](Election::leader): at once on the first call, and then whenever it differs from
-    /// the last result. It polls every 250 ms, so it can miss a shorter term.
+    /// the last result. It polls every 250 ms, so it can miss a shorter term. While no quorum can say who leads, as during
+    /// a restart and its quarantine, the last result stands.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future changes nothing.
     pub async fn changed(&mut self) -> Option<Holder> {
         loop {
-            let leader = self.election.leader().await;
+            let inspection = self.election.inspect().await;
+            let is_news = inspection != Inspection::Unclear || self.reported.is_none();
+            let leader = leader(inspection);
             let token = Some(leader.as_ref().map(|leader| leader.token.clone()));
-            if self.reported != token {
+            if is_news && self.reported != token {
                 self.reported = token;
                 return leader;
             }

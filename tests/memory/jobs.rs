@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redquorum::{InvalidRequest, LockError, LockKind, Retry};
+use redquorum::{InvalidRequest, LockError, LockKind, MemoryMaster, Retry};
 use tokio::time::{sleep, timeout};
 
 use crate::setup::{KEY, builder, executed, masters, ms, redlock};
@@ -133,4 +133,20 @@ async fn the_leftover_of_a_failed_attempt_is_no_run() {
             .unwrap()
             .is_some()
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_observer_sees_no_change_when_the_leader_survives_a_restart() {
+    let masters = masters::<3>();
+    let leadership = redlock(&masters).election(KEY).campaign().await.unwrap();
+    let mut watch = redlock(&masters).election(KEY).watch();
+    assert_eq!(watch.changed().await.unwrap().token, leadership.token());
+    masters.iter().for_each(MemoryMaster::kill);
+    timeout(ms(2_000), watch.changed()).await.unwrap_err();
+    let mut newcomer = redlock(&masters).election(KEY).watch();
+    assert_eq!(newcomer.changed().await, None);
+    masters.iter().for_each(MemoryMaster::restart);
+    timeout(ms(20_000), watch.changed()).await.unwrap_err();
+    leadership.resign().await.unwrap();
+    assert_eq!(watch.changed().await, None);
 }
