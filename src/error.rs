@@ -340,7 +340,7 @@ fn advice(report: &RoundReport, needed: usize) -> String {
     match soonest.is_zero() {
         true => "check those with a fault below".to_owned(),
         false => format!(
-            "masters came up lately, and no quorum can vote for another {}: wait for longer than that",
+            "masters are in quarantine after a start or failover, and no quorum can vote for another {}: use a longer wait",
             in_millis(soonest)
         ),
     }

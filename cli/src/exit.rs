@@ -36,11 +36,13 @@ pub enum Exit {
         "{0:?} is held by the `redquorum run` that started this one, so waiting would deadlock; locks are not reentrant"
     )]
     Nested(String),
-    #[error("{0:?} has already run in this period, or is running")]
+    #[error(
+        "{0:?} has already run in this period, or is running; `redquorum list` shows its marker"
+    )]
     AlreadyRan(String),
     #[error(transparent)]
     Admin(#[from] AdminError),
-    #[error("nothing was removed: confirm on a terminal, or pass --yes")]
+    #[error("nothing was removed: not confirmed (--yes skips the question)")]
     Unconfirmed,
     #[error("the lock was lost, and {}: {reason}", fate(survivors))]
     Lost { reason: String, survivors: Vec<Pid> },

@@ -15,7 +15,9 @@ pub enum LossReason {
     Expired,
     /// So many masters no longer have the token that a quorum can't have it: the
     /// key was deleted, evicted, taken by another, or lost in restarts.
-    #[error("the lock is gone from so many masters that no quorum has it [{report}]")]
+    #[error(
+        "the lock is no longer on a quorum of masters; it may have been unlocked, deleted or evicted [{report}]"
+    )]
     Gone {
         /// What each master said.
         report: RoundReport,

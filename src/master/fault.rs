@@ -45,7 +45,7 @@ pub enum Fault {
     /// It came up or took another's place lately, and may lack locks that were
     /// granted before: it was not asked for a lock, or its yes to an
     /// extension did not count.
-    #[error("it may lack locks: no vote for another {}", in_millis(*remaining))]
+    #[error("in quarantine: no vote for another {}", in_millis(*remaining))]
     Quarantined {
         /// For how long it still has no vote on a lock with this TTL.
         remaining: Duration,

@@ -206,7 +206,7 @@ impl fmt::Display for MasterStates {
         }
         write!(
             f,
-            "{} of {} masters vote, {} must",
+            "{} of {} masters vote, {} needed",
             self.voting(),
             self.masters.len(),
             self.needed

@@ -186,7 +186,7 @@ async fn s13_a_wait_that_ends_before_the_quarantine_is_refused_at_once() {
     assert_eq!(asked.elapsed(), Duration::ZERO);
     assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
     assert_eq!(quarantines(&refused)[1..], [Some(10 * SECOND); 2]);
-    let advice = "for another 10.0 s: wait for longer than that";
+    let advice = "for another 10.0 s: use a longer wait";
     assert!(refused.to_string().contains(advice), "{refused}");
 
     drop(request.wait(10 * SECOND).await.unwrap());
@@ -355,11 +355,11 @@ async fn the_state_of_the_masters_says_who_votes() {
     assert_eq!(
         shown.lines().collect::<Vec<_>>(),
         [
-            "master  connected  vote                                                up for  latency  last error",
-            "m1      yes        yes                                                 -       6.0 ms   -",
-            "m2      yes        no: it may lack locks: no vote for another 1500 ms  0 s     0.0 ms   -",
-            "m3      no         no: unreachable: cut off                            -       -        -",
-            "1 of 3 masters vote, 2 must",
+            "master  connected  vote                                            up for  latency  last error",
+            "m1      yes        yes                                             -       6.0 ms   -",
+            "m2      yes        no: in quarantine: no vote for another 1500 ms  0 s     0.0 ms   -",
+            "m3      no         no: unreachable: cut off                        -       -        -",
+            "1 of 3 masters vote, 2 needed",
         ],
         "{shown}"
     );

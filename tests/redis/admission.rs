@@ -411,5 +411,8 @@ async fn s13_a_wait_that_ends_before_the_quarantine_of_a_single_master_is_refuse
         matches!(fault, Some(Fault::Quarantined { .. })),
         "{refused}"
     );
-    assert!(refused.to_string().contains("wait for longer"), "{refused}");
+    assert!(
+        refused.to_string().contains("use a longer wait"),
+        "{refused}"
+    );
 }
