@@ -304,12 +304,12 @@ pub enum ReleaseError {
         /// What each master said.
         report: RoundReport,
     },
-    /// Too few masters answered in the master time-out. The release goes on in
-    /// the background. On a master that can't be reached, the key stays until its TTL
-    /// ends.
+    /// Too few masters answered in the master time-out, or a release that was repeated on a new connection found no key, which
+    /// the first may have deleted. It is repeated in the background where needed. On a master that can't be reached, the key
+    /// stays until its TTL ends.
     #[error(
-        "the release was confirmed by {} of {} masters; it goes on in the background [{report}]",
-        report.count(Vote::Yes) + report.count(Vote::No), report.masters().len()
+        "the release was confirmed by {} of {} masters; it is repeated in the background where needed [{report}]",
+        report.count(Vote::Yes), report.masters().len()
     )]
     Unconfirmed {
         /// What each master said.

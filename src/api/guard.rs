@@ -186,7 +186,7 @@ impl Guard {
     /// # Errors
     ///
     /// [`ReleaseError::NotHeld`] if the lock had been lost before, and
-    /// [`ReleaseError::Unconfirmed`] if too few masters answered.
+    /// [`ReleaseError::Unconfirmed`] if too many replies were late or lost.
     ///
     /// # Panics
     ///

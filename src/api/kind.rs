@@ -123,7 +123,7 @@ impl FencedGuard {
     /// of this resource, by whatever client. It is no time and no count of
     /// anything, and stays below 2^53, so that it is exact in JSON and Lua.
     ///
-    /// Give it along with each write, and have the protected resource refuse a
+    /// Send it with each write, and with each read that a write depends on. Have the protected resource refuse a
     /// write whose token is lower than the highest that it has seen: then an
     /// owner that slept through its lease can't overwrite what a later owner wrote.
     pub fn fencing_token(&self) -> u64 {

@@ -116,7 +116,7 @@ async fn take_over(shards: &Shards, master: &Server) {
 
 /// Shards fail over one after the other, and two may never have the lock.
 #[tokio::test]
-#[ignore = "takes five minutes"]
+#[ignore = "long: make test-long"]
 async fn long_s13_twenty_failovers_of_shards() {
     let mut shards = Shards::start(3, 1).await;
     let last = Last::default();

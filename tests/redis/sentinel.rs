@@ -196,7 +196,7 @@ async fn s13_an_old_primary_that_keeps_a_replica_is_not_asked_any_more() {
 }
 
 #[tokio::test]
-#[ignore = "takes six minutes"]
+#[ignore = "long: make test-long"]
 async fn long_s13_twenty_failovers() {
     fail_over(&Failure::ALL.repeat(7)[..20]).await;
 }
