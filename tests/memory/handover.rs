@@ -206,3 +206,17 @@ async fn s20_a_lock_can_be_detached_after_its_masters_restarted() {
         assert_backed(&redlock(masters).resume(&ticket).await.unwrap(), masters);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn s13_a_master_that_restarts_just_before_the_swap_has_no_vote() {
+    let masters = masters::<1>();
+    let ticket = detached(&masters).await;
+    masters[0].save();
+    // The turn and the check take 20 ms each.
+    delay(&masters, &[10]);
+    tokio::join!(assert_gone(&masters, &ticket), async {
+        sleep(ms(35)).await;
+        masters[0].kill();
+        masters[0].restart();
+    });
+}
