@@ -46,7 +46,7 @@ pub async fn permits(permits: usize, options: &Options) -> Vec<Figure> {
     let section = Duration::from_millis(80.max(10 * permits as u64));
     // Of four tasks, one holds its permit 16 times as long as the others.
     let unequal = [section * 4, section / 4, section / 4, section / 4];
-    let seconds = options.seconds.max(4.5 * section.as_secs_f64());
+    let seconds = options.seconds.max(12.0 * section.as_secs_f64());
     few_turns(options, async |_| {
         let mut readings = Vec::new();
         for processes in [1, 4, 16] {
