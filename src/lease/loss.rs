@@ -16,7 +16,7 @@ pub enum LossReason {
     /// So many masters no longer have the token that a quorum can't have it: the
     /// key was deleted, evicted, taken by another, or lost in restarts.
     #[error(
-        "the lock is no longer on a quorum of masters; it may have been unlocked, deleted or evicted [{report}]"
+        "the lock is gone: no quorum of masters has it; it may have been unlocked, deleted or evicted [{report}]"
     )]
     Gone {
         /// What each master said.
