@@ -10,8 +10,9 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
 use crate::core::{MasterSet, lead};
-use crate::master::token::ProcessName;
-use crate::master::{Caller, Listener, Master, Opener, permits};
+use crate::format::permits;
+use crate::format::token::ProcessName;
+use crate::master::{Caller, Listener, Master, Opener};
 use crate::runtime::activity::Activity;
 use crate::runtime::background;
 use crate::runtime::clock::Clock;
@@ -236,6 +237,10 @@ impl Masters {
     /// Whether these are a copy of another process's: this one was forked from it.
     pub(crate) fn are_foreign(&self) -> bool {
         self.process != process::id()
+    }
+
+    pub(crate) fn every(&self) -> MasterSet {
+        MasterSet::first(self.all.len())
     }
 
     /// The masters that tell of changes.

@@ -22,8 +22,8 @@ pub enum LockError {
     /// many of them that it can't be had now. Wait for it, or come back later.
     #[error(
         "{resource:?} is taken{}: others hold it, or wait for it, on {} of {} masters, {needed} must grant it; \
-         decided in {elapsed:?} [{report}]",
-        by(holder), report.count(Vote::No), report.masters().len()
+         {}decided in {elapsed:?} [{report}]",
+        by(holder), report.count(Vote::No), report.masters().len(), foreign_hint(report)
     )]
     Taken {
         /// The resource, as text.
@@ -100,6 +100,19 @@ pub enum LockError {
     /// The request was polled outside of a tokio runtime; nothing was sent.
     #[error("a lock can only be taken in a tokio runtime")]
     NoRuntime,
+    /// The key holds an application's data on so many masters that no quorum is left: it has no expiry, has another type,
+    /// or is a string of more than 256 bytes. It was not changed, and the request did not use up its wait.
+    #[error(
+        "the key of {resource:?} is not a lock: it holds other data, which was left as it is; set `key_prefix` in all \
+         clients to keep locks apart, or use another name [{report}]"
+    )]
+    #[non_exhaustive]
+    NotALock {
+        /// The resource, as text.
+        resource: String,
+        /// What each master said.
+        report: RoundReport,
+    },
     /// A [shutdown](crate::Redlock::shutdown) has begun.
     #[error("no lock is granted after a shutdown has begun")]
     Shutdown,
@@ -136,18 +149,25 @@ impl LockError {
             Some(Self::NoQuorum { .. }) => "no_quorum",
             Some(Self::ValidityUsedUp { .. }) => "too_late",
             Some(Self::Overloaded { .. }) => "overloaded",
+            Some(Self::NotALock { .. }) => "not_a_lock",
             Some(Self::Shutdown) => "shutdown",
             Some(Self::TicketGone { .. }) => "ticket_gone",
             Some(_) => "invalid",
         }
     }
 
-    /// Where the error says who has the lock.
-    pub(crate) fn holder_mut(&mut self) -> Option<&mut Option<String>> {
+    pub(crate) fn cause_mut(&mut self) -> &mut LockError {
         match self {
-            LockError::WaitedTooLong { last, .. } => last.holder_mut(),
-            LockError::Taken { holder, .. } => Some(holder),
-            _ => None,
+            LockError::WaitedTooLong { last, .. } => last.cause_mut(),
+            other => other,
+        }
+    }
+
+    /// Whether only an operator can end what refused this attempt.
+    pub(crate) fn is_permanent(&self) -> bool {
+        match self {
+            LockError::NoQuorum { report, needed, .. } => report.lacks_counters(*needed),
+            other => matches!(other, LockError::NotALock { .. }),
         }
     }
 
@@ -156,6 +176,7 @@ impl LockError {
         match self {
             LockError::Taken { report, .. }
             | LockError::NoQuorum { report, .. }
+            | LockError::NotALock { report, .. }
             | LockError::TicketGone { report, .. }
             | LockError::ValidityUsedUp { report, .. } => Some(report),
             LockError::WaitedTooLong { last, .. } => last.report(),
@@ -332,6 +353,15 @@ fn by(holder: &Option<String>) -> String {
     holder
         .as_ref()
         .map_or_else(String::new, |name| format!(" by {name:?}"))
+}
+
+fn foreign_hint(report: &RoundReport) -> &'static str {
+    match report.met_foreign_value {
+        true => {
+            "its key is another library's lock, or is not a lock at all: set `key_prefix` to keep locks apart from other data; "
+        }
+        false => "",
+    }
 }
 
 /// What to do where there is no quorum.

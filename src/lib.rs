@@ -71,6 +71,8 @@ mod coordinator;
 #[cfg(feature = "redis")]
 mod error;
 #[cfg(feature = "redis")]
+mod format;
+#[cfg(feature = "redis")]
 pub mod guide;
 #[cfg(feature = "redis")]
 mod kinds;

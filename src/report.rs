@@ -44,12 +44,17 @@ impl fmt::Display for MasterReport {
 /// value there was another than the operation needs; see [`Vote`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RoundReport {
-    masters: Vec<MasterReport>,
+    masters: Box<[MasterReport]>,
+    /// The masters refused because of a value that this library did not write.
+    pub(crate) met_foreign_value: bool,
 }
 
 impl RoundReport {
     pub(crate) fn new(masters: Vec<MasterReport>) -> Self {
-        Self { masters }
+        Self {
+            masters: masters.into(),
+            met_foreign_value: false,
+        }
     }
 
     /// The masters' reports.
@@ -100,6 +105,15 @@ impl RoundReport {
         let missing = needed.saturating_sub(others);
         quarantines.truncate(missing);
         quarantines.pop().unwrap_or_default()
+    }
+
+    /// Whether so many fencing counters are unusable that no quorum of this size is left. Waiting does not cure that.
+    pub(crate) fn lacks_counters(&self, needed: usize) -> bool {
+        let usable = self
+            .masters
+            .iter()
+            .filter(|master| !matches!(master.fault, Some(Fault::Counter { .. })));
+        usable.count() < needed
     }
 
     /// The first reason that a master had for not voting.

@@ -98,7 +98,7 @@ impl Election {
 fn leader(inspection: Inspection) -> Option<Holder> {
     match inspection {
         Inspection::Held(mut holders) => holders.pop(),
-        Inspection::Free | Inspection::Unclear => None,
+        Inspection::Free | Inspection::NotALock | Inspection::Unclear => None,
     }
 }
 

@@ -1,15 +1,15 @@
 //! Who has a lock.
 
-use std::collections::BTreeSet;
+use std::fmt;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use tokio::runtime::Handle;
 
 use crate::coordinator::Coordinator;
-use crate::core::{Quorum, Ttl};
-use crate::master::Share;
+use crate::core::Ttl;
+use crate::format::value::Value;
+use crate::master::read::Query;
+use crate::round::read::{Copies, Reading, Verdict};
 
 /// What the masters say of a lock; see [`Redlock::inspect`](crate::Redlock::inspect).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,15 +22,18 @@ pub enum Inspection {
     /// No quorum of masters agrees: it is being taken or released just now, or masters have no vote (see
     /// [`Redlock::masters`](crate::Redlock::masters)).
     Unclear,
+    /// The key holds an application's data; see [`LockError::NotALock`](crate::LockError::NotALock).
+    NotALock,
 }
 
 /// Somebody who has a lock.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holder {
     /// The owner's label, if the owner has one; see [`Builder::owner`](crate::Builder::owner).
     pub owner: Option<String>,
-    /// The value that the lock has on its masters; that of its [guard](crate::Guard::token).
+    /// The value that the lock has on its masters; that of its [guard](crate::Guard::token). Don't display a
+    /// [foreign](Self::is_foreign) one; `Debug` hides it.
     pub token: String,
     /// For how long a quorum of masters will have the lock at least, unless it is released.
     pub remaining: Duration,
@@ -43,128 +46,53 @@ impl Coordinator {
         let ttl = Ttl::new(self.settings.ttl).expect("it was checked when this was built");
         let keys = resources.iter().map(|name| self.key(&name.as_ref().into()));
         let keys: Vec<_> = keys.collect();
-        let limit = masters.time_limit();
-        let mut replies = FuturesUnordered::new();
-        for master in &masters.all {
-            replies.push(master.inspect(&keys, ttl, limit));
-        }
-        let mut answers: Vec<Vec<Vec<Share>>> = Vec::new();
-        while let Some(reply) = replies.next().await {
-            let Ok(answer) = reply else { continue };
-            let alike = answers.iter().filter(|other| agree(other, &answer)).count();
-            answers.push(answer);
-            // The others are too few to change the result.
-            if self.settings.quorum.is_met_by(alike + 1) {
-                break;
-            }
-        }
-        let of_lock = |number: usize| answers.iter().filter_map(move |answer| answer.get(number));
-        let locks = 0..keys.len();
-        locks
-            .map(|lock| judge(self.settings.quorum, &of_lock(lock).collect::<Vec<_>>()))
-            .collect()
+        let query = Query {
+            keys: &keys,
+            all_members: true,
+            voting_on: Some(ttl),
+            timeout: masters.time_limit(),
+        };
+        let mut reading = Reading::new(&masters, masters.every(), query);
+        reading.until(Reading::is_decided).await;
+        let inspections = reading.views().map(|view| match view.verdict() {
+            Verdict::Free => Inspection::Free,
+            Verdict::Held => Inspection::Held(view.holders().map(Holder::new).collect()),
+            Verdict::Data => Inspection::NotALock,
+            Verdict::Unclear => Inspection::Unclear,
+        });
+        inspections.collect()
     }
 }
 
-/// Whether two masters name the same holders of each lock.
-fn agree(one: &[Vec<Share>], other: &[Vec<Share>]) -> bool {
-    fn tokens(shares: &[Share]) -> BTreeSet<&str> {
-        shares.iter().map(|share| &*share.token).collect()
+impl Holder {
+    fn new(copies: &Copies<'_>) -> Self {
+        Self {
+            owner: Value::parse(copies.token)
+                .and_then(|value| value.owner)
+                .map(str::to_owned),
+            token: copies.token.to_owned(),
+            remaining: copies.remaining(),
+        }
     }
-    one.iter()
-        .zip(other)
-        .all(|(one, other)| tokens(one) == tokens(other))
-}
 
-/// What the holders come to that each master knows.
-fn judge(quorum: Quorum, masters: &[&Vec<Share>]) -> Inspection {
-    let free = masters.iter().filter(|shares| shares.is_empty()).count();
-    if quorum.is_met_by(free) {
-        return Inspection::Free;
-    }
-    let shares: Vec<&Share> = masters.iter().copied().flatten().collect();
-    let mut holders: Vec<Holder> = Vec::new();
-    for share in &shares {
-        if holders.iter().any(|holder| holder.token == share.token) {
-            continue;
-        }
-        let same = shares.iter().filter(|other| other.token == share.token);
-        let mut remaining: Vec<Duration> = same.map(|share| share.remaining).collect();
-        remaining.sort_unstable();
-        if let Some(shortest) = remaining.len().checked_sub(quorum.needed()) {
-            holders.push(Holder {
-                owner: share
-                    .token
-                    .rsplit_once(':')
-                    .map(|(owner, _)| owner.to_owned()),
-                token: share.token.clone(),
-                remaining: remaining[shortest],
-            });
-        }
-    }
-    match holders.is_empty() {
-        true => Inspection::Unclear,
-        false => Inspection::Held(holders),
+    /// Whether the value may not be this library's. Another library's lock, a token of the first release, and an application's
+    /// short string with an expiry all look alike.
+    pub fn is_foreign(&self) -> bool {
+        Value::is_foreign(&self.token)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn share(token: &str, seconds: u64) -> Share {
-        Share {
-            token: token.into(),
-            remaining: Duration::from_secs(seconds),
-        }
-    }
-
-    fn found(masters: &[Vec<Share>]) -> Inspection {
-        judge(
-            Quorum::majority(5).unwrap(),
-            &masters.iter().collect::<Vec<_>>(),
-        )
-    }
-
-    fn held(token: &str, owner: Option<&str>, seconds: u64) -> Holder {
-        Holder {
-            owner: owner.map(str::to_owned),
-            token: token.into(),
-            remaining: Duration::from_secs(seconds),
-        }
-    }
-
-    #[test]
-    fn only_what_a_quorum_says_counts() {
-        let (a, b) = (
-            |seconds| vec![share("x:a", seconds)],
-            || vec![share("b", 9)],
-        );
-        assert_eq!(
-            found(&[vec![], vec![], vec![], a(1), a(1)]),
-            Inspection::Free
-        );
-        assert_eq!(
-            found(&[vec![], vec![], a(1), a(1), b()]),
-            Inspection::Unclear
-        );
-        assert_eq!(found(&[a(1), a(1)]), Inspection::Unclear);
-        assert_eq!(found(&[]), Inspection::Unclear);
-        let holder = held("x:a", Some("x"), 3);
-        assert_eq!(
-            found(&[a(1), a(4), a(3), a(5), b()]),
-            Inspection::Held(vec![holder])
-        );
-    }
-
-    #[test]
-    fn all_who_share_a_lock_are_named() {
-        let both = || vec![share("a", 1), share("b", 2)];
-        let only = || vec![share("b", 3)];
-        let found = found(&[both(), both(), both(), only(), vec![share("c", 1)]]);
-        assert_eq!(
-            found,
-            Inspection::Held(vec![held("a", None, 1), held("b", None, 2)])
-        );
+impl fmt::Debug for Holder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let token = if self.is_foreign() {
+            "<foreign>"
+        } else {
+            &self.token
+        };
+        f.debug_struct("Holder")
+            .field("owner", &self.owner)
+            .field("token", &token)
+            .field("remaining", &self.remaining)
+            .finish()
     }
 }

@@ -11,7 +11,8 @@ use tokio::time::sleep;
 
 use crate::api::section::hold;
 use crate::core::Vote;
-use crate::core::helper_key;
+use crate::format::key;
+use crate::format::value::{State, Value};
 use crate::{
     Fenced, Guard, HoldError, Inspection, InvalidRequest, Kind, LeaseHandle, LockError, Plain,
     Request,
@@ -137,6 +138,14 @@ impl<K: Kind> OncePer<K> {
                         marker,
                     }));
                 }
+                // Only this library's marker shows that the period had its run.
+                Err(error)
+                    if error
+                        .report()
+                        .is_some_and(|report| report.met_foreign_value) =>
+                {
+                    limits.count(error)?
+                }
                 // Fewer refusals may be the leftovers of a failed attempt, while other masters are away.
                 Err(LockError::Taken { report, .. })
                     if quorum.is_blocked_by(report.count(Vote::No)) =>
@@ -199,9 +208,10 @@ impl<K: Kind> OncePer<K> {
         let marker = [self.marker(self.due(requested))];
         match self.request.coordinator.inspect(&marker).await.pop() {
             // Without the suffix, it is an attempt that may still fail.
-            Some(Inspection::Held(holders)) => {
-                holders.iter().any(|holder| holder.token.ends_with("-kept"))
-            }
+            Some(Inspection::Held(holders)) => holders
+                .iter()
+                .filter_map(|holder| Value::parse(&holder.token))
+                .any(|value| value.state == State::MinHold),
             _ => false,
         }
     }
@@ -230,8 +240,7 @@ impl<K: Kind> OncePer<K> {
     }
 
     fn marker(&self, start: Duration) -> Vec<u8> {
-        let name = format!("once:{}:{}", self.period.as_millis(), start.as_millis());
-        helper_key(&self.request.resource, &name)
+        key::marker(&self.request.resource, self.period, start)
     }
 }
 

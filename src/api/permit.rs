@@ -7,12 +7,8 @@ use crate::api::guard::{Guard, Released};
 use crate::api::kind::{Kind, sealed};
 use crate::api::request::Request;
 use crate::error::{InvalidRequest, LockError, ReleaseError};
+use crate::format::permits::{self, MOST};
 use crate::kinds::permit::Semaphore;
-use crate::master::permits;
-
-/// So many permits there may be: a client that finds one taken looks at all of them, which takes a server a
-/// millisecond then.
-pub(crate) const MOST: usize = 1_024;
 
 /// One of some permits; see [`Request::one_of`].
 #[derive(Clone, Copy, Debug)]

@@ -12,7 +12,6 @@ use tokio::runtime::Handle;
 use tracing::Instrument;
 
 use crate::api::guard::Guard;
-use crate::api::inspection::Inspection;
 use crate::api::kind::{Fenceable, Kind, Plain, Shared};
 use crate::api::permit::OneOf;
 use crate::api::section::{HoldError, LeaseHandle, hold};
@@ -21,6 +20,7 @@ use crate::core::{Terms, Ttl, is_helper_key};
 use crate::error::{InvalidRequest, LockError, as_text};
 use crate::kinds::Target;
 use crate::lease::LeaseState;
+use crate::round::explain::explain;
 use crate::settings::{InvalidTime, Retry, Wait};
 use crate::waiting::limits::WaitLimits;
 use crate::waiting::{self, Access, Contender};
@@ -42,6 +42,7 @@ const LONGEST_KEY: usize = 8 * 1024;
 /// | `NoQuorum` | so many masters have no vote that no quorum is left, and there is no waiting or no attempt left; or they came up too lately to vote within the wait |
 /// | `ValidityUsedUp` | the masters took so long that nothing is left of the TTL, and there is no waiting or no attempt left |
 /// | `WaitedTooLong` | the wait is over; its [cause](LockError::cause) is what the last attempt came to |
+/// | `NotALock` | the key holds an application's data |
 /// | `Overloaded` | the process asks for more than the masters can serve; nothing was sent |
 /// | `Invalid` | the request can't be served by any attempt; nothing was sent |
 /// | `Shutdown` | a [shutdown](crate::Redlock::shutdown) has begun |
@@ -274,6 +275,7 @@ impl<K: Kind> Request<K> {
     /// It takes at most the [master time-out](crate::Builder::master_timeout), or
     /// twice that for a [fenced](Self::fenced) lock whose counters have come apart. A permit takes two more round trips
     /// for each one that turns out to be taken. Several resources take a few more if only some of them are free.
+    /// A refusal takes one more, to find out whether the key is a lock.
     ///
     /// # Errors
     ///
@@ -345,11 +347,7 @@ impl<K> Request<K> {
         loop {
             let guard = match waiting::acquire(contender, &mut limits).await {
                 Ok(lease) => Guard::new(lease),
-                // A semaphore has no one holder.
-                Err(error) if matches!(contender.access(), Access::OneOf(_)) => return Err(error),
-                Err(error) => {
-                    return Err(Box::pin(self.name_the_holder(&self.resource, error)).await);
-                }
+                Err(error) => return Err(Box::pin(explain_refusal(contender, error)).await),
             };
             match self.keep(slice::from_ref(&guard)).await {
                 Ok(()) => return Ok(guard),
@@ -393,18 +391,6 @@ impl<K> Request<K> {
         Ok(())
     }
 
-    /// Adds who has the lock to the error that says that others have it, where owners have labels.
-    pub(crate) async fn name_the_holder(&self, resource: &[u8], mut error: LockError) -> LockError {
-        if self.coordinator.settings.owner.is_some()
-            && let Some(holder) = error.holder_mut()
-            && let Some(Inspection::Held(holders)) =
-                self.coordinator.inspect(&[resource]).await.pop()
-        {
-            *holder = holders.into_iter().find_map(|holder| holder.owner);
-        }
-        error
-    }
-
     /// Refuses what no attempt could serve. Gives the key, and the terms of the lock.
     pub(crate) fn check(&self, resource: &Arc<[u8]>) -> Result<(Arc<[u8]>, Terms), InvalidRequest> {
         let key = self.coordinator.key(resource);
@@ -426,6 +412,14 @@ impl<K> Request<K> {
         }
         Ok((key, self.coordinator.settings.terms(ttl)?))
     }
+}
+
+/// Adds to the last refusal of a request what is at the key.
+pub(super) async fn explain_refusal(contender: &impl Contender, error: LockError) -> LockError {
+    let (masters, access) = (contender.masters(), contender.access());
+    // A semaphore has no one holder.
+    let wants_label = masters.settings.owner.is_some() && !matches!(access, Access::OneOf(_));
+    explain(masters, &access.keys(contender.key()), wants_label, error).await
 }
 
 impl<K: Clone> Clone for Request<K> {

@@ -11,7 +11,7 @@ use futures::future::{join_all, select_all};
 
 use crate::api::guard::Guard;
 use crate::api::kind::{Fenceable, Kind, sealed};
-use crate::api::request::Request;
+use crate::api::request::{Request, explain_refusal};
 use crate::error::{ExtendError, InvalidRequest, LeaseTooShort, LockError, ReleaseError};
 use crate::kinds::exclusive::Exclusive;
 use crate::kinds::fenced::fenced;
@@ -82,9 +82,7 @@ impl Kind for AllOf {
         loop {
             let guards: Vec<Guard> = match several::acquire(&locks, &mut limits).await {
                 Ok(leases) => leases.into_iter().map(Guard::new).collect(),
-                Err((resource, error)) => {
-                    return Err(request.name_the_holder(&resource, *error).await);
-                }
+                Err((index, error)) => return Err(explain_refusal(&locks[index], *error).await),
             };
             match request.keep(&guards).await {
                 Ok(()) => return Ok(Guards(guards)),

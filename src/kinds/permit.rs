@@ -5,17 +5,17 @@
 
 use std::sync::Arc;
 
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 
 use super::Target;
 use super::exclusive::Exclusive;
 use crate::coordinator::Masters;
 use crate::core::MasterSet;
 use crate::error::LockError;
+use crate::format::permits;
 use crate::lease::LeaseState;
-use crate::master::permits;
+use crate::master::read::Query;
+use crate::round::read::{Reading, Verdict};
 use crate::runtime::random;
 use crate::waiting::limits::WaitLimits;
 use crate::waiting::{Access, Contender, Cue, Place};
@@ -119,31 +119,23 @@ impl Semaphore<'_> {
             terms,
             ..
         } = &self.target;
-        let keys: Vec<_> = (0..self.permits)
-            .map(|number| permits::permit(key, number))
-            .collect();
-        let (quorum, limit) = (masters.settings.quorum, masters.time_limit());
-        let deadline = Instant::now() + limit.min(terms.window());
-        let mut replies = FuturesUnordered::new();
-        for master in &masters.all {
-            replies.push(master.inspect(&keys, terms.ttl(), limit));
-        }
-        let (mut free_on, mut answers) = (vec![0; keys.len()], 0);
-        while let Ok(Some(reply)) = timeout_at(deadline, replies.next()).await {
-            let Ok(holders) = reply else { continue };
-            answers += 1;
-            for (count, holders) in free_on.iter_mut().zip(holders) {
-                *count += usize::from(holders.is_empty());
-            }
-            let most = free_on.iter().copied().max()?;
-            if quorum.is_met_by(most) || quorum.is_blocked_by(answers - most) {
-                break;
-            }
-        }
+        let query = Query {
+            keys: &self.access().keys(key),
+            all_members: false,
+            voting_on: Some(terms.ttl()),
+            timeout: masters.time_limit().min(terms.window()),
+        };
+        let mut reading = Reading::new(masters, masters.every(), query);
+        let decided = reading.until(|reading| {
+            reading.views().any(|view| view.verdict() == Verdict::Free)
+                || reading.views().all(|view| view.is_blocked())
+        });
+        let _ = timeout(query.timeout, decided).await;
         // Masters without scripts can't say. If too few did, any permit is worth a try that none of them knows as held.
-        let enough = quorum.needed().min(answers);
-        let free = (0..self.permits).filter(|number| free_on[usize::from(*number)] >= enough);
-        let free: Vec<u16> = free.collect();
+        let free = (0..)
+            .zip(reading.views())
+            .filter(|(_, view)| view.verdict() == Verdict::Free || view.free == view.answers);
+        let free: Vec<u16> = free.map(|(number, _)| number).collect();
         (!free.is_empty()).then(|| free[any(free.len())])
     }
 }

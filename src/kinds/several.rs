@@ -31,14 +31,11 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// For how long a lock is kept while an earlier one is waited for, which is against the order.
 const OUT_OF_ORDER: Duration = Duration::from_millis(20);
 
-/// A failed request: the resource that it did not get, and why.
-pub(crate) type Failure = (Arc<[u8]>, Box<LockError>);
-
 /// Acquires all of at least one lock. The leases are in the order of the locks.
 pub(crate) async fn acquire(
     locks: &[Exclusive<'_>],
     limits: &mut WaitLimits,
-) -> Result<Vec<Arc<LeaseState>>, Failure> {
+) -> Result<Vec<Arc<LeaseState>>, Refused> {
     let mut order: Vec<usize> = (0..locks.len()).collect();
     order.sort_unstable_by_key(|index| locks[*index].key());
     let mut progress = Progress {
@@ -48,7 +45,7 @@ pub(crate) async fn acquire(
         renewed: Instant::now(),
     };
     if let Err((index, error)) = progress.run(limits).await {
-        return Err((progress.locks[index].target.resource.clone(), error));
+        return Err((order[index], error));
     }
     let mut leases = vec![None; locks.len()];
     for (index, held) in order.into_iter().zip(&mut progress.held) {

@@ -2,10 +2,11 @@ use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use crate::core::{Ttl, helper_key};
+use crate::core::Ttl;
+use crate::format::key;
+use crate::format::swap::Swap;
+use crate::format::token::{ProcessName, Token};
 use crate::master::queue::{Join, Score};
-use crate::master::swap::Swap;
-use crate::master::token::{ProcessName, Token};
 
 /// A process that waits and is not woken looks this often: a holder may have died, an operator may
 /// have deleted the lock, the task at the head of the queue may not be polled.
@@ -85,8 +86,6 @@ pub(crate) enum Action {
     Leave(ProcessName),
     /// See whether the key's value is the token, and be told when that changes.
     Check,
-    /// See for how long the key lives, whoever has it: the answer is how long to rest.
-    Look,
 }
 
 impl Action {
@@ -105,8 +104,7 @@ impl Action {
             | Action::Join(..)
             | Action::JoinSemaphore { .. }
             | Action::Leave(_)
-            | Action::Check
-            | Action::Look => None,
+            | Action::Check => None,
         }
     }
 
@@ -159,10 +157,15 @@ impl Command {
         Self::make(self.action, self.key.clone(), self.token.clone(), server)
     }
 
-    /// The plain release, for a server that keeps no queue.
+    /// The same command for a server that keeps no queue.
     pub(crate) fn without_queue(&self) -> Arc<Self> {
         let (key, token) = (self.key.clone(), self.token.clone());
-        Self::make(Action::Release, key, token, self.server.clone())
+        let action = match self.action {
+            Action::ReleaseAndWake(_) => Action::Release,
+            Action::TakeShared(ttl, _) => Action::TakeShared(ttl, None),
+            other => other,
+        };
+        Self::make(action, key, token, self.server.clone())
     }
 
     /// The lock's key on the server.
@@ -175,16 +178,12 @@ impl Command {
 
     /// The key of the lock's counter.
     pub(crate) fn counter(&self) -> Vec<u8> {
-        self.beside("fence")
+        self.on_server(&key::counter(&self.key))
     }
 
     /// The key of the queue of processes.
     pub(crate) fn queue(&self) -> Vec<u8> {
-        self.beside("queue")
-    }
-
-    fn beside(&self, name: &str) -> Vec<u8> {
-        self.on_server(&helper_key(&self.key, name))
+        self.on_server(&key::queue(&self.key))
     }
 
     /// Another key, as it is on the server.

@@ -4,9 +4,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use super::swap::Swap;
 use super::{Action, Fault, Reply};
 use crate::core::{Age, Moment, Quarantine, Ttl};
+use crate::format::swap::Swap;
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
 

@@ -69,8 +69,10 @@ pub enum Fault {
     NoGeneration,
     /// The lock's counter can't count: it is at 2^53, or is no counter at all.
     /// Somebody else has written it. The server didn't give the lock, nor the counter
-    /// a new life; the count may have gone up.
-    #[error("the lock's counter can't count: {cause}")]
+    /// a new life. A key that is no counter is left as it is.
+    #[error(
+        "the lock's counter can't count: {cause} (if its key, which ends in `:fence`, is not a lock's, set `key_prefix` to keep locks apart from other data)"
+    )]
     Counter {
         /// The server's own words.
         cause: Arc<str>,

@@ -10,13 +10,10 @@ mod fault;
 mod health;
 #[cfg(feature = "testing")]
 mod memory;
-pub(crate) mod permits;
 pub(crate) mod queue;
+pub(crate) mod read;
 mod redis;
 mod reply;
-pub(crate) mod survey;
-pub(crate) mod swap;
-pub(crate) mod token;
 mod unconfirmed;
 
 use std::future::Future;
@@ -26,8 +23,9 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
+use self::read::{Content, Page, Pending, Query};
 use crate::core::{Moment, Takeover, Ttl};
-use crate::master::token::ProcessName;
+use crate::format::token::ProcessName;
 
 pub(crate) use self::eligibility::Eligibility;
 pub(crate) use self::redis::{CredentialSources, Network, RedisClient, Route, Timeouts, TlsFiles};
@@ -89,27 +87,15 @@ pub(crate) trait Master: Send + Sync {
     /// be polled in a tokio runtime.
     fn state(&self, ttl: Ttl) -> Pin<Box<dyn Future<Output = MasterState> + Send + '_>>;
 
-    /// Who has each of these locks, unless the master has no vote on a lock with this TTL. It has this time to answer,
-    /// once there is a connection. Must be polled in a tokio runtime.
-    fn inspect<'a>(&'a self, keys: &'a [Arc<[u8]>], ttl: Ttl, limit: Duration) -> Inspecting<'a>;
+    /// What it has at each key. Must be polled in a tokio runtime.
+    fn read<'a>(&'a self, query: Query<'a>) -> Pending<'a, Vec<Content>>;
 
-    /// Reads locks for a listing. Must be polled in a tokio runtime.
-    fn survey<'a>(&'a self, survey: survey::Survey<'a>) -> survey::Surveying<'a>;
+    /// One page of the keys under a prefix. The first has cursor 0. Must be polled in a tokio runtime.
+    fn scan<'a>(&'a self, prefix: &'a [u8], cursor: u64) -> Pending<'a, Page>;
 
     /// A command went unanswered for the whole time-out. Until the master
     /// answers again, it is not asked for locks.
     fn fell_silent(&self);
-}
-
-/// The holders of each lock are on their way.
-pub(crate) type Inspecting<'a> =
-    Pin<Box<dyn Future<Output = Result<Vec<Vec<Share>>, Fault>> + Send + 'a>>;
-
-/// One holder of a lock, as one master knows it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Share {
-    pub(crate) token: String,
-    pub(crate) remaining: Duration,
 }
 
 /// Who hears what a master tells.

@@ -3,7 +3,7 @@
 use std::num::NonZeroI64;
 use std::time::Duration;
 
-use crate::master::token::ProcessName;
+use crate::format::token::ProcessName;
 
 /// A request to join a queue. A process that is in it already keeps its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,9 +4,9 @@ use std::sync::{Arc, Mutex};
 
 use tokio::time::Instant;
 
-use super::token::Token;
 use super::{Action, Command};
 use crate::core::Ttl;
+use crate::format::token::Token;
 use crate::runtime::mutex::lock;
 
 /// So many releases are kept for a master that can't be reached. The keys of the others live for their

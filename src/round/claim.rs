@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 use crate::coordinator::{Coordinator, Masters};
 use crate::core::{MasterSet, Moment, Refusal, Terms, Ttl};
 use crate::error::{LockError, as_text};
-use crate::master::token::Token;
+use crate::format::token::Token;
 use crate::master::{Action, Command};
 use crate::report::RoundReport;
 use crate::round::release::Release;

@@ -2,6 +2,8 @@
 
 pub(crate) mod acquire;
 pub(crate) mod claim;
+pub(crate) mod explain;
+pub(crate) mod read;
 pub(crate) mod release;
 pub(crate) mod replies;
 

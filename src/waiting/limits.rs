@@ -43,7 +43,10 @@ impl WaitLimits {
             LockError::NoQuorum { report, needed, .. } => report.no_quorum_for(*needed),
             _ => Duration::ZERO,
         };
-        if self.wait == Wait::No || self.most_attempts.is_some_and(|most| self.attempts >= most) {
+        if self.wait == Wait::No
+            || refused.is_permanent()
+            || self.most_attempts.is_some_and(|most| self.attempts >= most)
+        {
             return Err(refused);
         }
         if self.left().is_zero() {

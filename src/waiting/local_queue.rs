@@ -13,8 +13,9 @@ use super::Access;
 use super::throttle::Throttle;
 use crate::coordinator::{Masters, Subscriber, Waiters};
 use crate::core::fold;
-use crate::master::token::ProcessName;
-use crate::master::{LOOK, permits};
+use crate::format::permits;
+use crate::format::token::ProcessName;
+use crate::master::LOOK;
 use crate::runtime::mutex::lock;
 
 /// For how long it counts that other processes waited. A request that tried at once within this time would overtake the

@@ -28,6 +28,8 @@ pub(crate) use self::place::Place;
 use self::waiter::Waiter;
 use crate::coordinator::Masters;
 use crate::error::LockError;
+use crate::format::permits;
+use crate::round::explain::explain;
 
 /// A request for one kind of lock, as the loop sees it.
 pub(crate) trait Contender: Sync {
@@ -57,6 +59,18 @@ pub(crate) enum Access {
     Exclusive,
     Shared,
     OneOf(u16),
+}
+
+impl Access {
+    /// The keys that can be acquired by those who queue under this one.
+    pub(crate) fn keys(self, key: &Arc<[u8]>) -> Vec<Arc<[u8]>> {
+        match self {
+            Self::OneOf(count) => (0..count)
+                .map(|number| permits::permit(key, number))
+                .collect(),
+            Self::Exclusive | Self::Shared => vec![key.clone()],
+        }
+    }
 }
 
 /// Why an attempt is made now.
@@ -114,7 +128,11 @@ pub(crate) async fn wait<C: Contender>(
     let mut waiter = Waiter::new(masters, key, access);
     let mut ticket = None;
     loop {
-        if let Some(error) = refused.take() {
+        if let Some(mut error) = refused.take() {
+            if waiter.should_check_key(&error) {
+                let _slot = masters.queue().joins.admit().await;
+                error = Box::pin(explain(masters, &access.keys(key), false, error)).await;
+            }
             waiter.note(&error);
             limits.count(error)?;
         }

@@ -11,8 +11,9 @@ use super::Access;
 use super::local_queue::{Line, Source, Task, Turn, is_recent};
 use crate::coordinator::Masters;
 use crate::core::Lease;
-use crate::master::token::Token;
-use crate::master::{Action, Command, LOOK, permits};
+use crate::format::permits;
+use crate::format::token::Token;
+use crate::master::{Action, Command, LOOK};
 use crate::round::claim::{Claim, Handover};
 
 /// For how long the tasks of a process hand a lock to one another before another process is woken: about ten hand-overs of

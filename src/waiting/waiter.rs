@@ -14,9 +14,11 @@ use super::{Access, Cue, Place};
 use crate::coordinator::Masters;
 use crate::core::MasterSet;
 use crate::error::LockError;
+use crate::format::permits;
+use crate::format::token::Token;
 use crate::master::queue::{Advice, FreePermits, Join, Score};
-use crate::master::token::Token;
-use crate::master::{Action, Command, LOOK, permits};
+use crate::master::read::{Content, Query};
+use crate::master::{Action, Command, LOOK};
 use crate::round::replies::Replies;
 
 /// How long a live process may take to react to a wake-up, beside the time for its round.
@@ -57,6 +59,9 @@ pub(super) struct Waiter<'a> {
     /// How often it has found a holder that wakes nobody.
     polls: u32,
     is_poller: bool,
+    /// No master let it queue before the last attempt.
+    has_backed_off: bool,
+    next_key_check: Instant,
     #[cfg(feature = "metrics")]
     _counted: crate::metrics::Waiting,
 }
@@ -85,6 +90,8 @@ impl<'a> Waiter<'a> {
             false_alarms: 0,
             polls: 0,
             is_poller: false,
+            has_backed_off: false,
+            next_key_check: Instant::now(),
             #[cfg(feature = "metrics")]
             _counted: crate::metrics::Waiting::begin(),
         }
@@ -100,6 +107,17 @@ impl<'a> Waiter<'a> {
             self.refusers = Some(report.refusers());
             self.patience = 2 * *elapsed;
         }
+    }
+
+    /// Whether to find out if the key is a lock at all. Nobody can queue for one that is not, so only pollers need to.
+    pub(super) fn should_check_key(&mut self, refused: &LockError) -> bool {
+        let is_due = mem::take(&mut self.has_backed_off)
+            && matches!(refused, LockError::Taken { .. })
+            && self.next_key_check <= Instant::now();
+        if is_due {
+            self.next_key_check = Instant::now() + LOOK;
+        }
+        is_due
     }
 
     /// Waits until an attempt is worth making.
@@ -215,6 +233,7 @@ impl<'a> Waiter<'a> {
     /// Sleeps outside of any master's queue. A new connection, or a release in this process, ends the sleep.
     async fn back_off(&mut self, place: &Place, pause: Duration) -> Cue {
         place.listen_to(Source::Backoff);
+        self.has_backed_off = true;
         let _ = timeout(self.stretch(pause), place.woken()).await;
         self.take_offer(place).unwrap_or(Cue::Retry)
     }
@@ -364,11 +383,14 @@ impl<'a> Waiter<'a> {
             return true;
         }
         let _slot = self.masters.queue().joins.admit().await;
-        let mut reply = self.send(other, Action::Look, self.key);
-        reply
-            .hear(self.masters.all[other].usual_limit(), |_| true)
-            .await;
-        reply.advice() == Some(Advice::Free)
+        let query = Query {
+            keys: std::slice::from_ref(self.key),
+            all_members: false,
+            voting_on: None,
+            timeout: self.masters.all[other].usual_limit(),
+        };
+        let read = timeout(query.timeout, self.masters.all[other].read(query)).await;
+        matches!(read, Ok(Ok(contents)) if matches!(contents[..], [Content::Free]))
     }
 
     fn send(&self, master: usize, action: Action, key: &Arc<[u8]>) -> Replies {

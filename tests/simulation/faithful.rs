@@ -22,24 +22,41 @@ macro_rules! script {
 }
 
 const RELEASE: &str = script!("release");
-const RELEASE_AND_WAKE: &str = script!("wake", "release_and_wake");
+const RELEASE_AND_WAKE: &str = script!(
+    "format/base",
+    "format/lock",
+    "format/queue",
+    "wake",
+    "release_and_wake"
+);
 const EXTEND: &str = script!("extend");
-const KEEP: &str = script!("keep");
-const TAKE_SHARED: &str = script!("shared/take", "shared/share");
-const EXTEND_SHARED: &str = script!("shared/extend", "shared/share");
-const RELEASE_SHARED: &str = script!("wake", "shared/release");
-const JOIN: &str = script!("join");
-const INSPECT: &str = script!("inspect");
+const SWAP: &str = script!("swap");
+const TAKE_SHARED: &str = script!(
+    "format/base",
+    "format/lock",
+    "format/queue",
+    "shared/take",
+    "shared/share"
+);
+const EXTEND_SHARED: &str = script!(
+    "format/base",
+    "format/lock",
+    "format/queue",
+    "shared/extend",
+    "shared/share"
+);
+const RELEASE_SHARED: &str = script!(
+    "format/base",
+    "format/lock",
+    "format/queue",
+    "wake",
+    "shared/release"
+);
+const JOIN: &str = script!("format/base", "format/lock", "format/queue", "join");
+const INSPECT: &str = script!("format/base", "format/lock", "format/queue", "read");
 
 /// What is done with a token. Releases take no notice of the time.
-const OF_TOKENS: [&str; 6] = [
-    RELEASE,
-    EXTEND,
-    KEEP,
-    TAKE_SHARED,
-    EXTEND_SHARED,
-    RELEASE_SHARED,
-];
+const OF_TOKENS: [&str; 5] = [RELEASE, EXTEND, TAKE_SHARED, EXTEND_SHARED, RELEASE_SHARED];
 
 const TAKE: &str = "return redis.call('SET', KEYS[1], ARGV[1], 'NX')";
 const READ: &str = "return redis.call('GET', KEYS[1])";
@@ -52,10 +69,13 @@ const TOLERANCE: u64 = 500;
 
 const CONNECTIONS: usize = 3;
 const KEYS: [&str; 2] = ["r0", "r1"];
-const VALUES: [&str; 2] = ["token-a", "token-b"];
-/// The first is the channel of a connection, and of the owners of tokens that are as short as those above. Nobody hears
+const VALUES: [&str; 2] = [
+    "00000000000a0000000000008000800000000000000a",
+    "00000000000a0000000000008000800000000000000b",
+];
+/// The first is the channel of a connection, and of the owners of the tokens above. Nobody hears
 /// the second.
-const PROCESSES: [&str; 2] = ["redquorum:", "gone"];
+const PROCESSES: [&str; 2] = ["redquorum:00000000000a", "redquorum:00000000000b"];
 
 /// A command of one of the connections, and whether time passes after it.
 #[derive(Clone, Debug)]
@@ -164,7 +184,9 @@ fn scripted() -> impl Strategy<Value = Vec<String>> {
             words(&["EVALSHA", &hash(script), "1", &key, &value, &ttl])
         }),
         script().prop_map(|script| words(&["SCRIPT", "LOAD", script])),
-        Just(words(&["EVAL", INSPECT, "2", KEYS[0], KEYS[1]])),
+        Just(words(&["EVAL", INSPECT, "2", KEYS[0], KEYS[1], "0", "9"])),
+        (held(), value())
+            .prop_map(|([key, old, ttl], new)| words(&["EVAL", SWAP, "1", &key, &old, new, &ttl])),
         Just(words(&["SCRIPT", "FLUSH"])),
         (key(), value()).prop_map(|(key, value)| words(&["EVAL", TAKE, "1", key, value])),
         key().prop_map(|key| words(&["EVAL", READ, "1", key])),

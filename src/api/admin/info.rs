@@ -62,6 +62,9 @@ pub enum HolderState {
     MinHold,
     /// It was detached, and its ticket has not been resumed yet.
     Detached,
+    /// It is on too few masters to be a lock, but together with other keys it keeps the lock from being free. An attempt is
+    /// under way, or its client died.
+    Leftover,
 }
 
 /// Too few masters answered to list or unlock.
@@ -91,6 +94,7 @@ impl fmt::Display for HolderState {
             Self::Held => "held",
             Self::MinHold => "min-hold",
             Self::Detached => "detached",
+            Self::Leftover => "leftover",
         })
     }
 }

@@ -3,26 +3,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::join_all;
 use tokio::runtime::Handle;
 
-use super::value::Value;
-use super::{AdminError, HolderInfo, LockInfo, LockKind};
-use crate::api::permit::MOST as MOST_PERMITS;
+use super::{AdminError, HolderInfo, HolderState, LockInfo, LockKind};
 use crate::api::redlock::Redlock;
 use crate::coordinator::Masters;
-use crate::core::{Vote, helper_key};
-use crate::master::survey::{Entry, Survey};
-use crate::master::{Fault, Master, permits};
+use crate::core::{MasterSet, Vote, is_helper_key};
+use crate::format::token::ProcessName;
+use crate::format::value::{State, Value};
+use crate::format::{key, permits};
+use crate::master::read::{Content, PAGE_TIMEOUT, Query};
+use crate::master::{Fault, Master};
 use crate::report::{MasterReport, RoundReport};
+use crate::round::read::{Copies, Reading, Verdict, View};
 
-/// Keys per command in the second pass.
+/// Keys that are read at a time in the second pass.
 const BATCH: usize = 512;
 
 impl Redlock {
-    /// Lists the locks whose names start with `prefix`, sorted by name; `""` lists all.
+    /// Lists the locks whose names start with `prefix`, sorted by name; `""` lists all. Permits and the
+    /// [markers](Self::markers) of jobs match by the name of their semaphore or job.
     ///
     /// It runs `SCAN` under the [key prefix](crate::Builder::key_prefix) on each master, so it needs the
     /// permission `+scan`, and its time grows with the size of the database. Only keys that expire and hold a
@@ -42,15 +44,29 @@ impl Redlock {
     ///
     /// Dropping the future changes nothing.
     pub async fn list(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<LockInfo>, AdminError> {
-        let mut reader = Reader::new(self);
-        let mut keys = reader.scan().await?;
-        keys.retain(|key| {
-            let (name, prefix) = (reader.name(key), prefix.as_ref());
-            as_permit(name)
-                .map_or(name, |(name, _)| name)
-                .starts_with(prefix)
-        });
-        reader.locks(&Vec::from_iter(keys)).await
+        let prefix = prefix.as_ref();
+        let matches = |name: &[u8]| match key::semaphore_of(name) {
+            Some((semaphore, _)) => semaphore.starts_with(prefix),
+            None => {
+                name.starts_with(prefix)
+                    || key::job_of(name).is_some_and(|job| job.starts_with(prefix))
+            }
+        };
+        let masters = self.coordinator.masters(&Handle::current());
+        Reader::new(&masters).list(&[], &matches).await
+    }
+
+    /// The markers that [`once_per`](crate::Request::once_per) has left for this job: one for each recent period that had a run.
+    ///
+    /// # Errors
+    ///
+    /// As for [`list`](Self::list), and so are permissions, panics and cancel safety.
+    pub async fn markers(&self, job: impl AsRef<[u8]>) -> Result<Vec<LockInfo>, AdminError> {
+        let stem = key::marker_stem(job.as_ref());
+        let masters = self.coordinator.masters(&Handle::current());
+        Reader::new(&masters)
+            .list(&stem, &|name| key::job_of(name).is_some())
+            .await
     }
 
     /// Like [`list`](Self::list) for one exact name, and without `SCAN`. The result is empty if the name is free.
@@ -61,67 +77,111 @@ impl Redlock {
     /// As for [`list`](Self::list), and so are panics and cancel safety.
     pub async fn find(&self, resource: impl AsRef<[u8]>) -> Result<Vec<LockInfo>, AdminError> {
         let resource = resource.as_ref();
-        let permits = (0..MOST_PERMITS).map(|number| permit_name(resource, number));
-        let prefix = &self.coordinator.settings.key_prefix[..];
-        let names = permits.chain([resource.to_vec()]);
-        let keys: Vec<_> = names.map(|name| [prefix, &name].concat()).collect();
-        Reader::new(self).locks(&keys).await
+        let semaphore = permits::semaphore(resource);
+        let names = (0..permits::MOST).map(|number| permits::permit(&semaphore, number as u16));
+        let keys: Vec<_> = names
+            .chain([resource.into()])
+            .map(|name| self.coordinator.key(&name))
+            .collect();
+        let masters = self.coordinator.masters(&Handle::current());
+        Reader::new(&masters).locks(&keys).await
     }
 }
+
+/// Selects resources by name.
+type Filter<'a> = &'a (dyn Fn(&[u8]) -> bool + Sync);
+
+/// The processes in each queue, on any master.
+type Queues = BTreeMap<Arc<[u8]>, BTreeSet<String>>;
 
 /// Reads from the masters. One that fails is not asked again.
-struct Reader {
-    masters: Arc<Masters>,
-    faults: Vec<Option<Fault>>,
+struct Reader<'a> {
+    masters: &'a Masters,
+    faults: BTreeMap<usize, Fault>,
 }
 
-/// For each key and each of its tokens, the time left on every master that has it. The flag marks a sorted set.
-type Copies = BTreeMap<Vec<u8>, BTreeMap<(String, bool), Vec<Duration>>>;
-
-impl Reader {
-    fn new(redlock: &Redlock) -> Self {
-        let masters = redlock.coordinator.masters(&Handle::current());
-        let faults = vec![None; masters.all.len()];
-        Self { masters, faults }
+impl<'a> Reader<'a> {
+    fn new(masters: &'a Masters) -> Self {
+        Self {
+            masters,
+            faults: BTreeMap::new(),
+        }
     }
 
-    fn name<'a>(&self, key: &'a [u8]) -> &'a [u8] {
+    fn name<'k>(&self, key: &'k [u8]) -> &'k [u8] {
         let prefix = &self.masters.settings.key_prefix[..];
         key.strip_prefix(prefix).unwrap_or(key)
     }
 
-    /// The keys that hold a token on any master.
-    async fn scan(&mut self) -> Result<BTreeSet<Vec<u8>>, AdminError> {
-        let prefix = &self.masters.settings.key_prefix;
+    /// The locks whose names start with `stem` and pass the filter.
+    async fn list(&mut self, stem: &[u8], filter: Filter<'_>) -> Result<Vec<LockInfo>, AdminError> {
         let scans = self
             .masters
             .all
             .iter()
-            .map(|master| scan(&**master, prefix));
+            .map(|master| self.scan(&**master, stem, filter));
         let scans = join_all(scans).await;
-        Ok(self.require_quorum(scans)?.into_iter().flatten().collect())
+        let mut keys = BTreeSet::new();
+        for (master, scan) in scans.into_iter().enumerate() {
+            match scan {
+                Ok(found) => keys.extend(found),
+                Err(fault) => drop(self.faults.insert(master, fault)),
+            }
+        }
+        self.require_quorum()?;
+        self.locks(&Vec::from_iter(keys)).await
     }
 
-    async fn locks(&mut self, keys: &[Vec<u8>]) -> Result<Vec<LockInfo>, AdminError> {
+    /// The keys that hold a token on this master. Names are filtered before any value is read.
+    async fn scan(
+        &self,
+        master: &dyn Master,
+        stem: &[u8],
+        filter: Filter<'_>,
+    ) -> Result<Vec<Arc<[u8]>>, Fault> {
+        let prefix = [&self.masters.settings.key_prefix, stem].concat();
+        let (mut keys, mut cursor) = (Vec::new(), 0);
+        loop {
+            let mut page = master.scan(&prefix, cursor).await?;
+            page.keys
+                .retain(|key| !is_helper_key(key) && filter(self.name(key)));
+            let contents = master.read(query(&page.keys, false)).await?;
+            let found = page.keys.into_iter().zip(contents);
+            keys.extend(found.filter_map(|(key, content)| match content {
+                Content::Exclusive(share) => Value::parse(&share.token).map(|_| key),
+                Content::Shared(_) => Some(key),
+                Content::Free | Content::Data | Content::Queue(_) => None,
+            }));
+            cursor = page.cursor;
+            if cursor == 0 {
+                return Ok(keys);
+            }
+        }
+    }
+
+    async fn locks(&mut self, keys: &[Arc<[u8]>]) -> Result<Vec<LockInfo>, AdminError> {
         let mut holders: BTreeMap<_, Vec<HolderInfo>> = BTreeMap::new();
-        for (key, tokens) in self.read(keys).await? {
-            let name = self.name(&key);
-            for ((token, is_set), times) in tokens {
-                let (name, kind, permit) = match (is_set, as_permit(name)) {
-                    (true, _) => (name, LockKind::Shared, None),
-                    (false, Some((name, number))) => (name, LockKind::Permits, Some(number)),
-                    (false, None) => (name, LockKind::Exclusive, None),
-                };
-                if let Some(holder) = self.holder(&key, permit, token, times) {
-                    holders
-                        .entry((name.to_vec(), kind))
-                        .or_default()
-                        .push(holder);
+        for batch in keys.chunks(BATCH) {
+            let reading = self.read(batch).await?;
+            for (key, view) in batch.iter().zip(reading.views()) {
+                let name = self.name(key);
+                for copies in &view.tokens {
+                    let (name, kind, permit) = match (copies.is_shared, key::semaphore_of(name)) {
+                        (true, _) => (name, LockKind::Shared, None),
+                        (false, Some((name, number))) => (name, LockKind::Permits, Some(number)),
+                        (false, None) => (name, LockKind::Exclusive, None),
+                    };
+                    if let Some(holder) = self.holder(key, permit, &view, copies) {
+                        holders
+                            .entry((name.to_vec(), kind))
+                            .or_default()
+                            .push(holder);
+                    }
                 }
             }
         }
         let queues: BTreeSet<_> = holders.values().flatten().map(queue_key).collect();
-        let queues = self.read(&Vec::from_iter(queues)).await?;
+        let queues = self.queues(&Vec::from_iter(queues)).await?;
         let locks = holders.into_iter().map(|((resource, kind), mut holders)| {
             holders.sort_by_key(|holder| holder.permit);
             let waiters = count_waiters(&holders, &queues);
@@ -135,112 +195,108 @@ impl Reader {
         Ok(locks.collect())
     }
 
-    /// The holder with this token, if it can have a quorum. Masters that did not answer may have the token too.
+    /// The holder with this token, if it can have a quorum or keeps others from having one.
     fn holder(
         &self,
-        key: &[u8],
+        key: &Arc<[u8]>,
         permit: Option<usize>,
-        token: String,
-        mut times: Vec<Duration>,
+        view: &View<'_>,
+        copies: &Copies<'_>,
     ) -> Option<HolderInfo> {
-        let value = Value::parse(&token)?;
-        let needed = self.masters.settings.quorum.needed();
-        let unknown = self.faults.iter().flatten().count();
         // A session id, say, is on one server. The same UUID on independent masters is a lock.
-        if times.len() + unknown < needed || value.is_ambiguous() && times.len() < 2 {
-            return None;
-        }
-        times.sort_unstable();
+        let value = Value::parse(copies.token)
+            .filter(|value| !value.is_ambiguous() || copies.count() > 1)?;
+        // Masters that did not answer may have the token too.
+        let state = match (copies.has_quorum(self.faults.len()), value.state) {
+            (true, State::Held) => HolderState::Held,
+            (true, State::MinHold) => HolderState::MinHold,
+            (true, State::Detached) => HolderState::Detached,
+            (false, _) if view.verdict() == Verdict::Unclear => HolderState::Leftover,
+            (false, _) => return None,
+        };
         Some(HolderInfo {
             owner: value.owner.map(str::to_owned),
-            state: value.state,
-            remaining: times[times.len().saturating_sub(needed)],
-            key: key.into(),
+            token: copies.token.to_owned(),
+            remaining: copies.remaining(),
+            key: key.clone(),
             permit,
-            token,
+            state,
         })
     }
 
-    async fn read(&mut self, keys: &[Vec<u8>]) -> Result<Copies, AdminError> {
-        let mut copies = Copies::new();
+    async fn queues(&mut self, keys: &[Arc<[u8]>]) -> Result<Queues, AdminError> {
+        let mut queues = Queues::new();
         for batch in keys.chunks(BATCH) {
-            let masters = self.masters.all.iter().zip(&self.faults);
-            let pages = masters.map(|(master, fault)| match fault {
-                Some(fault) => Box::pin(std::future::ready(Err(fault.clone()))),
-                None => master.survey(Survey::Keys(batch)),
-            });
-            let pages = join_all(pages).await;
-            let pages = self.require_quorum(pages)?.into_iter();
-            for entry in pages.flat_map(|page| page.entries) {
-                let tokens = copies.entry(entry.key).or_default();
-                for share in entry.shares {
-                    let times = tokens.entry((share.token, entry.is_set)).or_default();
-                    times.push(share.remaining);
+            let reading = self.read(batch).await?;
+            for (index, key) in batch.iter().enumerate() {
+                for content in reading.contents(index) {
+                    if let Content::Queue(channels) = content {
+                        queues
+                            .entry(key.clone())
+                            .or_default()
+                            .extend(channels.iter().cloned());
+                    }
                 }
             }
         }
-        Ok(copies)
+        Ok(queues)
     }
 
-    /// Records the faults among the masters' results, and returns the answers.
-    fn require_quorum<T>(&mut self, results: Vec<Result<T, Fault>>) -> Result<Vec<T>, AdminError> {
-        self.faults = results
-            .iter()
-            .map(|result| result.as_ref().err().cloned())
-            .collect();
-        let answers: Vec<T> = results.into_iter().flatten().collect();
-        let needed = self.masters.settings.quorum.needed();
-        if answers.len() >= needed {
-            return Ok(answers);
+    async fn read<'k>(&mut self, keys: &'k [Arc<[u8]>]) -> Result<Reading<'k>, AdminError>
+    where
+        'a: 'k,
+    {
+        let failed = self.faults.keys().copied().map(MasterSet::only);
+        let among = failed.fold(self.masters.every(), MasterSet::without);
+        let mut reading = Reading::new(self.masters, among, query(keys, true));
+        reading.until(|_| false).await;
+        self.faults.extend(reading.faults.drain(..));
+        self.require_quorum().map(|()| reading)
+    }
+
+    fn require_quorum(&self) -> Result<(), AdminError> {
+        let quorum = self.masters.settings.quorum;
+        if !quorum.is_blocked_by(self.faults.len()) {
+            return Ok(());
         }
-        let masters = self.masters.all.iter().zip(&self.faults);
-        let reports = masters.map(|(master, fault)| MasterReport {
-            address: master.address().clone(),
-            vote: Some(fault.as_ref().map_or(Vote::Yes, |_| Vote::Absent)),
-            latency: None,
-            fault: fault.clone(),
+        let reports = self.masters.all.iter().enumerate().map(|(index, master)| {
+            let fault = self.faults.get(&index);
+            MasterReport {
+                address: master.address().clone(),
+                vote: Some(fault.map_or(Vote::Yes, |_| Vote::Absent)),
+                latency: None,
+                fault: fault.cloned(),
+            }
         });
-        let report = RoundReport::new(reports.collect());
+        let (needed, report) = (quorum.needed(), RoundReport::new(reports.collect()));
         Err(AdminError { needed, report })
     }
 }
 
-async fn scan(master: &dyn Master, prefix: &[u8]) -> Result<Vec<Vec<u8>>, Fault> {
-    let has_token = |entry: &Entry| {
-        entry
-            .shares
-            .iter()
-            .any(|share| Value::parse(&share.token).is_some())
-    };
-    let (mut keys, mut cursor) = (Vec::new(), 0);
-    loop {
-        let page = master.survey(Survey::Scan { prefix, cursor }).await?;
-        keys.extend(
-            page.entries
-                .into_iter()
-                .filter(has_token)
-                .map(|entry| entry.key),
-        );
-        cursor = page.cursor;
-        if cursor == 0 {
-            return Ok(keys);
-        }
+/// A master in quarantine answers too.
+fn query(keys: &[Arc<[u8]>], all_members: bool) -> Query<'_> {
+    Query {
+        keys,
+        all_members,
+        voting_on: None,
+        timeout: PAGE_TIMEOUT,
     }
 }
 
-fn queue_key(holder: &HolderInfo) -> Vec<u8> {
+fn queue_key(holder: &HolderInfo) -> Arc<[u8]> {
     match permits::of(&holder.key) {
-        Some((semaphore, _)) => helper_key(&semaphore, "queue"),
-        None => helper_key(&holder.key, "queue"),
+        Some((semaphore, _)) => key::queue(&semaphore).into(),
+        None => key::queue(&holder.key).into(),
     }
 }
 
 /// A process stays in the queue of a lock until it releases, so holders other than those of permits are subtracted.
-fn count_waiters(holders: &[HolderInfo], queues: &Copies) -> usize {
+fn count_waiters(holders: &[HolderInfo], queues: &Queues) -> usize {
     let keys: BTreeSet<_> = holders.iter().map(queue_key).collect();
-    let members = keys.iter().filter_map(|key| queues.get(key)).flatten();
-    let processes = members.filter_map(|((member, _), _)| member.strip_prefix("redquorum:"));
-    let mut processes: BTreeSet<&str> = processes.collect();
+    let channels = keys.iter().filter_map(|key| queues.get(key)).flatten();
+    let mut processes: BTreeSet<&str> = channels
+        .filter_map(|channel| ProcessName::of_channel(channel))
+        .collect();
     let values = holders
         .iter()
         .filter(|holder| holder.permit.is_none())
@@ -249,21 +305,4 @@ fn count_waiters(holders: &[HolderInfo], queues: &Copies) -> usize {
         processes.remove(process);
     }
     processes.len()
-}
-
-fn permit_name(semaphore: &[u8], number: usize) -> Vec<u8> {
-    helper_key(semaphore, &format!("permit:{number}"))
-}
-
-/// The inverse of [`permit_name`].
-fn as_permit(name: &[u8]) -> Option<(&[u8], usize)> {
-    let (rest, digits) = name.split_at(name.iter().rposition(|byte| *byte == b':')? + 1);
-    let number = str::from_utf8(digits).ok()?.parse().ok()?;
-    let tagged = rest.strip_suffix(b":permit:")?;
-    let bare = tagged
-        .strip_prefix(b"{")
-        .and_then(|rest| rest.strip_suffix(b"}"));
-    let mut semaphores = bare.into_iter().chain([tagged]);
-    let semaphore = semaphores.find(|semaphore| permit_name(semaphore, number) == name)?;
-    (number < MOST_PERMITS).then_some((semaphore, number))
 }

@@ -3,6 +3,5 @@
 mod info;
 mod list;
 mod unlock;
-mod value;
 
 pub use self::info::{AdminError, HolderInfo, HolderState, LockInfo, LockKind};

@@ -9,8 +9,8 @@ use super::{AdminError, HolderInfo, LockInfo, LockKind};
 use crate::api::redlock::Redlock;
 use crate::coordinator::Masters;
 use crate::error::as_text;
-use crate::master::survey::PAGE_TIMEOUT;
-use crate::master::token::{ProcessName, Token};
+use crate::format::token::{ProcessName, Token};
+use crate::master::read::PAGE_TIMEOUT;
 use crate::master::{Action, Command};
 use crate::round::replies::Replies;
 

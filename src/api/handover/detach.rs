@@ -5,7 +5,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::{Cleanup, Ticket, decide};
-use crate::master::swap::{Swap, TicketId};
+use crate::format::swap::{Swap, TicketId};
 use crate::master::{Action, Command};
 use crate::round::replies::Replies;
 use crate::{FencedGuard, Guard, InvalidTime, LossReason, Permit, RoundReport};

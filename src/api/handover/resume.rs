@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use super::{Cleanup, Ticket, decide};
 use crate::api::kind::sealed;
+use crate::api::request::explain_refusal;
 use crate::core::{Terms, Vote};
 use crate::error::as_text;
+use crate::format::key;
+use crate::format::swap::Swap;
+use crate::format::token::Token;
 use crate::kinds::exclusive::Exclusive;
 use crate::lease::LeaseState;
-use crate::master::swap::Swap;
-use crate::master::token::Token;
 use crate::master::{Action, Command};
 use crate::round::claim::Claim;
 use crate::round::replies::Replies;
@@ -48,11 +50,14 @@ impl Kind for Resume {
         let (key, terms) = request.check(&request.resource)?;
         // Safety does not depend on this lock. Without it, resumers A and B could each swap two of four masters,
         // and nobody would run the job.
-        let turn = format!("redquorum:resume:{}", ticket.id.0.simple());
-        let turn = Exclusive::new(request.target(&turn.as_bytes().into())?);
+        let turn = key::resume_turn(ticket.id);
+        let turn = Exclusive::new(request.target(&turn.into())?);
         let mut limits = request.limits()?;
         let turn = loop {
-            let turn = Guard::new(waiting::acquire(&turn, &mut limits).await?);
+            let turn = match waiting::acquire(&turn, &mut limits).await {
+                Ok(lease) => Guard::new(lease),
+                Err(error) => return Err(explain_refusal(&turn, error).await),
+            };
             match confirm(turn.state().claim(), &key, ticket, terms).await {
                 Ok(()) => break turn,
                 Err(gone @ LockError::TicketGone { .. }) => return Err(gone),

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use thiserror::Error;
 
 use crate::error::as_text;
-use crate::master::swap::TicketId;
+use crate::format::swap::TicketId;
 
 /// The right to [resume](crate::Redlock::resume) a [detached](crate::Guard::detach) lock, once.
 ///

@@ -15,6 +15,14 @@ const BEGUN: i64 = 1_000_000_000_000_000;
 /// Counts one more, as `take_fenced.lua` does: by the clock, unless this generation
 /// has counted before. The error says why it can't.
 pub(super) fn count(fields: &mut Fields, generation: &str, micros: u64) -> Result<u64, String> {
+    let is_generation =
+        |field: &String| field.len() >= 32 && field.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if !fields
+        .iter()
+        .all(|(field, value)| is_generation(field) && counted(value).is_some())
+    {
+        return Err("its key holds other data".to_owned());
+    }
     let before = fields.get(generation).map_or(Some(0), |own| integer(own));
     let before = before.ok_or("hash value is not an integer")?;
     let next = before.checked_add(1);
@@ -23,9 +31,11 @@ pub(super) fn count(fields: &mut Fields, generation: &str, micros: u64) -> Resul
     if next >= BEGUN {
         return below_limit(next.unsigned_abs());
     }
-    let counts: Option<Vec<u64>> = fields.values().map(|value| counted(value)).collect();
-    let highest = counts.ok_or("another generation has no count")?;
-    let highest = highest.into_iter().max().unwrap_or(0);
+    let highest = fields
+        .values()
+        .filter_map(|value| counted(value))
+        .max()
+        .unwrap_or(0);
     let count = below_limit(micros.max(highest.saturating_add(1)))?;
     *fields = Fields::from([(generation.to_owned(), count.to_string())]);
     Ok(count)

@@ -3,7 +3,6 @@
 
 mod counter;
 mod server;
-mod survey;
 mod view;
 
 use std::collections::BTreeMap;
@@ -19,7 +18,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::server::{Entry, Given, Memory, Reach, Value};
 use self::view::MemoryMasterView;
-use super::{Action, Command, Eligibility, Fault, Reply, Share};
+use super::read::Content;
+use super::{Action, Command, Eligibility, Fault, Reply};
 use crate::runtime::mutex::lock;
 
 /// A master in the memory of this process, whose keys expire by tokio's clock,
@@ -179,7 +179,7 @@ impl MemoryMaster {
         Some(expires - now)
     }
 
-    /// Sets a key, as another client could.
+    /// Sets a key, as another client could. Without a TTL it is [not a lock](crate::LockError::NotALock).
     pub fn set(&self, key: impl AsRef<[u8]>, value: impl Into<String>, ttl: Option<Duration>) {
         self.set_entry(key.as_ref(), Value::Text(value.into()), ttl);
     }
@@ -278,15 +278,15 @@ impl MemoryMaster {
         self.memory().refusal()
     }
 
-    /// Who has each of these locks.
-    pub(super) async fn shares(&self, keys: &[Arc<[u8]>]) -> Vec<Vec<Share>> {
+    /// What it has at each key.
+    pub(super) async fn read(&self, keys: &[Arc<[u8]>]) -> Vec<Content> {
         sleep(self.round_trip()).await;
         while self.memory().reach == Reach::Stalled {
             sleep(Duration::from_millis(1)).await;
         }
         let now = Instant::now();
         let memory = self.memory();
-        keys.iter().map(|key| memory.shares(key, now)).collect()
+        keys.iter().map(|key| memory.content(key, now)).collect()
     }
 
     /// How long it takes to answer.

@@ -10,8 +10,10 @@ use tokio::time::Instant;
 
 use super::counter::{self, Fields};
 use crate::core::Ttl;
-use crate::master::token::ProcessName;
-use crate::master::{Action, Answer, Command, Fault, Reply, Share, UnconfirmedRelease};
+use crate::format::token::ProcessName;
+use crate::format::value;
+use crate::master::read::{Content, Share};
+use crate::master::{Action, Answer, Command, Fault, Reply, UnconfirmedRelease};
 
 /// What it has, what it is sent, and in which trouble it is.
 pub(super) struct Memory {
@@ -163,7 +165,6 @@ impl Memory {
             Action::Join(..)
             | Action::JoinSemaphore { .. }
             | Action::Leave(_)
-            | Action::Look
             | Action::TakeShared(..) => return Ok(Answer::No),
             action if held.is_some() && wants_it_free(action) => {
                 return Ok(Answer::No);
@@ -194,7 +195,7 @@ impl Memory {
                 }
             }
             Action::KeepFor(ttl) => {
-                let kept = format!("{}-kept", command.token.as_str());
+                let kept = command.token.min_hold_value();
                 self.set(&command.key, &kept, ttl, now);
             }
             Action::Check => {}
@@ -251,23 +252,27 @@ impl Memory {
         }
     }
 
-    /// Who has a lock.
-    pub(super) fn shares(&self, key: &[u8], now: Instant) -> Vec<Share> {
+    /// Does what `read.lua` does.
+    pub(super) fn content(&self, key: &[u8], now: Instant) -> Content {
         let Some(entry) = self.live(key, now) else {
-            return Vec::new();
+            return Content::Free;
         };
-        let share = |token: &str, ends: Option<Instant>| Share {
-            token: token.to_owned(),
-            remaining: ends.map_or(Duration::MAX, |ends| ends - now),
+        let share = |(token, ends): (&String, &Instant)| Share {
+            token: token.clone(),
+            remaining: *ends - now,
         };
-        match &entry.value {
-            Value::Text(token) => vec![share(token, entry.expires)],
-            Value::Shares(shares) => {
-                let live = shares.iter().filter(|(_, ends)| **ends > now);
-                live.map(|(token, ends)| share(token, Some(*ends)))
-                    .collect()
+        match (&entry.value, &entry.expires) {
+            (Value::Text(token), Some(ends)) if token.len() <= value::LONGEST => {
+                Content::Exclusive(share((token, ends)))
             }
-            Value::Hash(_) => Vec::new(),
+            (Value::Shares(shares), _) => Content::Shared(
+                shares
+                    .iter()
+                    .filter(|(_, ends)| **ends > now)
+                    .map(share)
+                    .collect(),
+            ),
+            _ => Content::Data,
         }
     }
 
@@ -331,7 +336,7 @@ impl Memory {
 
     /// What a real one has in its INFO.
     fn generation(&self) -> String {
-        self.kills.to_string()
+        format!("{:040x}", self.kills)
     }
 
     /// The server's clock, in microseconds since 1970.

@@ -14,10 +14,9 @@ use tokio::time::{Instant, timeout};
 use super::MemoryMaster;
 use super::server::Reach;
 use crate::core::{Age, Moment, Takeover, Ttl};
-use crate::master::survey::{Survey, Surveying};
+use crate::master::read::{Content, PAGE_TIMEOUT, Page, Pending, Query};
 use crate::master::{
-    Command, Eligibility, Fault, Inspecting, Master, MasterState, Origin, ReplyTo,
-    UnconfirmedRelease,
+    Command, Eligibility, Fault, Master, MasterState, Origin, ReplyTo, UnconfirmedRelease,
 };
 
 pub(crate) struct MemoryMasterView {
@@ -133,22 +132,45 @@ impl Master for MemoryMasterView {
         std::future::ready(state).boxed()
     }
 
-    fn inspect<'a>(&'a self, keys: &'a [Arc<[u8]>], ttl: Ttl, limit: Duration) -> Inspecting<'a> {
-        let quarantined =
-            self.eligibility
-                .quarantined(ttl, self.age(), self.eligibility.clock.now());
-        match self.master.fault().or(quarantined) {
-            Some(fault) => std::future::ready(Err(fault)).boxed(),
-            None => {
-                let late = move |_| Fault::TimedOut { after: limit };
-                let asked = timeout(limit, self.master.shares(keys));
-                asked.map(move |shares| shares.map_err(late)).boxed()
+    fn read<'a>(&'a self, query: Query<'a>) -> Pending<'a, Vec<Content>> {
+        Box::pin(async move {
+            let quarantined = |ttl| {
+                self.eligibility
+                    .quarantined(ttl, self.age(), self.eligibility.clock.now())
+            };
+            if let Some(fault) = self
+                .master
+                .fault()
+                .or(query.voting_on.and_then(quarantined))
+            {
+                return Err(fault);
             }
-        }
+            let after = query.timeout;
+            timeout(after, self.master.read(query.keys))
+                .await
+                .map_err(|_| Fault::TimedOut { after })
+        })
     }
 
-    fn survey<'a>(&'a self, survey: Survey<'a>) -> Surveying<'a> {
-        Box::pin(super::survey::run(&self.master, survey))
+    fn scan<'a>(&'a self, prefix: &'a [u8], _: u64) -> Pending<'a, Page> {
+        Box::pin(async move {
+            let round_trip = Query {
+                keys: &[],
+                all_members: false,
+                voting_on: None,
+                timeout: PAGE_TIMEOUT,
+            };
+            self.read(round_trip).await?;
+            let keys = self
+                .master
+                .keys()
+                .into_iter()
+                .filter(|key| key.starts_with(prefix));
+            Ok(Page {
+                keys: keys.map(Into::into).collect(),
+                cursor: 0,
+            })
+        })
     }
 
     fn fell_silent(&self) {

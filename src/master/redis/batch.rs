@@ -155,8 +155,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::format::token::Token;
     use crate::master::ReplyTo;
-    use crate::master::token::Token;
 
     const TAKE: usize = 0;
     const RELEASE: usize = 1;

@@ -5,8 +5,8 @@ use ::redis::{ErrorKind, RedisResult, cmd};
 use super::comparing::Comparing;
 use super::route::Connection;
 use super::{protocol, refusal};
+use crate::format::token::ProcessName;
 use crate::master::Fault;
-use crate::master::token::ProcessName;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Capabilities {
@@ -65,7 +65,7 @@ pub(super) async fn allows_eval(connection: &Connection) -> RedisResult<bool> {
 
 /// Has the server wake this process from the queues of locks. RESP2 has no room for that.
 async fn subscribe(mut connection: Connection, process: ProcessName) -> RedisResult<bool> {
-    match connection.subscribe(protocol::channel(process)).await {
+    match connection.subscribe(process.channel()).await {
         Ok(()) => Ok(true),
         Err(error) if refusal::is_of_all_commands(&error) => Err(error),
         Err(error)

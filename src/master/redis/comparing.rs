@@ -2,8 +2,8 @@
 
 use ::redis::{Cmd, RedisResult, cmd};
 
-use super::probe;
 use super::route::Connection;
+use crate::format::key;
 use crate::master::{Action, Command};
 
 /// What a server offers for that. It does `SET … IFEQ`, too.
@@ -18,7 +18,7 @@ pub(super) enum Comparing {
 impl Comparing {
     /// Tries what the server offers, on a key that no lock has.
     pub(super) async fn find(connection: &Connection, prefix: &[u8]) -> RedisResult<Option<Self>> {
-        let key = probe::key(prefix);
+        let key = key::probe(prefix, 0);
         let offers = |comparing: Self| connection.ask_optional(comparing.delete(&key, "none"));
         Ok(
             match tokio::try_join!(offers(Self::DelIfEq), offers(Self::DelEx))? {
@@ -49,7 +49,7 @@ impl Comparing {
         let (value, ttl) = match command.action {
             Action::Release | Action::ReleaseAndWake(_) => return Some(self.delete(&key, token)),
             Action::Extend { taken, .. } => (token.to_owned(), taken),
-            Action::KeepFor(ttl) => (format!("{token}-kept"), ttl),
+            Action::KeepFor(ttl) => (command.token.min_hold_value(), ttl),
             Action::Swap(ttl, swap) => {
                 let (old, new) = swap.values(&command.token);
                 let arguments = (&*key, new, "IFEQ", old, "PX", ttl.as_millis());

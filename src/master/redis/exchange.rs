@@ -25,7 +25,7 @@ impl Session {
     pub(super) async fn exchange(&self, commands: Vec<Queued>) {
         let form = Form {
             in_full: !self.capabilities.knows_scripts,
-            in_batches: self.capabilities.takes_scripts,
+            in_batches: self.capabilities.takes_scripts && !self.is_sharded(),
         };
         let mut refused = self.send(commands, form).await;
         while !refused.is_empty() {
@@ -144,6 +144,7 @@ impl Session {
         (asked, answered): Times,
     ) -> bool {
         if protocol::is_refused(answer) {
+            self.note_sharding(answer);
             return false;
         }
         let Some(results) = self.batching.results(batch, answer) else {

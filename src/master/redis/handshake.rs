@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::capabilities::Capabilities;
 use super::link::Link;
-use super::protocol::{allowed, describe};
+use super::protocol::{allowed, describe, is_cross_slot};
 use super::route::{Connection, Endpoint, Login, Pushes};
 use super::server_info::Info;
 use super::session::{Session, ping};
@@ -69,10 +69,10 @@ async fn greet(
             connection.ask_optional(cmd("CLIENT").arg("ID").take()),
             Info::ask(&connection),
             Capabilities::negotiate(&connection, prefix, link.caller.process),
-            check_slot(link, &connection),
+            check_slots(link, &connection),
         )
     };
-    let (client_id, info, capabilities, ()) = link.dialer.step(introduction).await?;
+    let (client_id, info, capabilities, is_sharded) = link.dialer.step(introduction).await?;
     let first_trip = began.elapsed();
 
     let (run_id, lost, place) = (info.run_id.clone(), link.last_origin(), endpoint.name());
@@ -98,6 +98,7 @@ async fn greet(
         endpoint: endpoint.clone(),
         capabilities,
         batching: Default::default(),
+        is_sharded: AtomicBool::new(is_sharded),
         has_lost_scripts: AtomicBool::new(false),
         is_queue_denied: AtomicBool::new(false),
         troubles: Mutex::default(),
@@ -113,17 +114,20 @@ async fn greet(
     })
 }
 
-/// Fails if a stale slot map has led to the wrong node, before that is recorded as the master.
-async fn check_slot(link: &Link, connection: &Connection) -> RedisResult<()> {
-    if link.route.slot().is_none() {
-        return Ok(());
-    }
+/// Returns whether the server refuses the keys of different locks in one command. Fails if a stale slot map has led to the
+/// wrong node, before that is recorded as the master.
+async fn check_slots(link: &Link, connection: &Connection) -> RedisResult<bool> {
     match connection
-        .ask(probe::ownership(&link.record.eligibility.key_prefix))
+        .ask(probe::two_slots(&link.record.eligibility.key_prefix))
         .await
     {
-        Err(error) if refusal::is_by_no_master(&describe(&error)) => Err(error),
-        answer => allowed(answer).map(drop),
+        Err(error)
+            if link.route.slot().is_some() && refusal::is_by_no_master(&describe(&error)) =>
+        {
+            Err(error)
+        }
+        answer if is_cross_slot(&answer) => Ok(true),
+        answer => allowed(answer).map(|_| false),
     }
 }
 

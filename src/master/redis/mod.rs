@@ -19,6 +19,7 @@
 //! | `session.rs`, `exchange.rs` | one connection; one pipeline of commands over it |
 //! | `comparing.rs` | the commands of new servers that do what scripts do on others |
 //! | `protocol.rs`, `script.rs` | commands, answers and scripts as they go over the wire |
+//! | `read.rs` | reading locks, and scanning for them |
 //! | `words.rs` | what servers say, made fit to be read |
 
 mod backlog;
@@ -34,6 +35,7 @@ mod network;
 mod notices;
 mod probe;
 mod protocol;
+mod read;
 mod refusal;
 mod route;
 mod script;
@@ -41,7 +43,6 @@ mod sender;
 mod server_info;
 mod session;
 mod supervisor;
-mod survey;
 mod timeouts;
 mod upkeep;
 mod url;
@@ -53,12 +54,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::AbortHandle;
-use tokio::time::timeout;
 
 use self::link::{Link, State};
-use super::{Command, Fault, Inspecting, Master, MasterState, Origin, ReplyTo, UnconfirmedRelease};
+use super::{Command, Master, MasterState, Origin, ReplyTo, UnconfirmedRelease};
 use crate::core::{Moment, Takeover, Ttl};
-use crate::master::survey::{Survey, Surveying};
+use crate::master::read::{Content, Page, Pending, Query};
 
 pub(crate) use self::network::Network;
 pub(crate) use self::protocol::wire;
@@ -142,27 +142,12 @@ impl Master for RedisMaster {
         Box::pin(health::check(&self.link, ttl))
     }
 
-    fn inspect<'a>(&'a self, keys: &'a [Arc<[u8]>], ttl: Ttl, limit: Duration) -> Inspecting<'a> {
-        Box::pin(async move {
-            self.link.decided().await;
-            let session = self.link.session()?;
-            let eligibility = &session.status.eligibility;
-            let quarantined =
-                eligibility.quarantined(ttl, session.status.age, eligibility.clock.now());
-            match session.status.barred.clone().or(quarantined) {
-                Some(fault) => Err(fault),
-                None => {
-                    let tag = session.tag.as_deref().unwrap_or_default();
-                    let asked = protocol::inspect(session.connection.clone(), tag, keys);
-                    let late = |_| Err(Fault::TimedOut { after: limit });
-                    timeout(limit, asked).await.unwrap_or_else(late)
-                }
-            }
-        })
+    fn read<'a>(&'a self, query: Query<'a>) -> Pending<'a, Vec<Content>> {
+        Box::pin(read::read(&self.link, query))
     }
 
-    fn survey<'a>(&'a self, survey: Survey<'a>) -> Surveying<'a> {
-        Box::pin(survey::run(&self.link, survey))
+    fn scan<'a>(&'a self, prefix: &'a [u8], cursor: u64) -> Pending<'a, Page> {
+        Box::pin(read::scan(&self.link, prefix, cursor))
     }
 
     fn fell_silent(&self) {

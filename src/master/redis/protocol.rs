@@ -1,17 +1,13 @@
-use std::sync::Arc;
-use std::time::Duration;
-
-use ::redis::{Cmd, RedisError, RedisResult, ServerErrorKind, Value, cmd, from_redis_value};
+use ::redis::{Cmd, RedisError, RedisResult, ServerErrorKind, Value, cmd};
 use futures::future::try_join_all;
 
 use super::connection::Connection;
 use super::script::{self, Source};
 use super::words::in_short;
-use crate::core::{Ttl, helper_key};
-use crate::master::permits;
+use crate::core::Ttl;
+use crate::format::{key, permits};
 use crate::master::queue::{Advice, Join};
-use crate::master::token::ProcessName;
-use crate::master::{Action, Answer, Command, Fault, LOOK, Reply, Share};
+use crate::master::{Action, Answer, Command, Fault, LOOK, Reply};
 
 /// The least count that is too high: above it, numbers of Lua and of JSON are not
 /// exact. The script gives none.
@@ -37,12 +33,11 @@ pub(crate) fn wire(command: &Command) -> Cmd {
         }
         (Some(script), _) => call(command, "EVAL", &script.text),
         (None, Action::Take(ttl) | Action::Restore(ttl)) => set_if_absent(command, ttl.as_millis()),
-        (None, Action::Check) => of_key("GET", command),
         (None, Action::Leave(process)) => cmd("ZREM")
             .arg(command.queue())
-            .arg(channel(process))
+            .arg(process.channel())
             .take(),
-        (None, _) => of_key("PTTL", command),
+        (None, _) => cmd("GET").arg(&*command.key_on_server()).take(),
     }
 }
 
@@ -65,11 +60,6 @@ pub(super) fn track_next_read() -> Cmd {
     let mut wish = cmd("CLIENT");
     wish.arg("CACHING").arg("YES");
     wish
-}
-
-/// What a process is called in the queues of locks, and the channel on which scripts tell it of locks.
-pub(super) fn channel(process: ProcessName) -> String {
-    format!("redquorum:{process}")
 }
 
 /// Asks for something on the connection; in order, like every command.
@@ -134,12 +124,6 @@ fn set_if_absent(command: &Command, millis: u64) -> Cmd {
     set
 }
 
-fn of_key(name: &str, command: &Command) -> Cmd {
-    let mut plain = cmd(name);
-    plain.arg(&*command.key_on_server());
-    plain
-}
-
 fn add_arguments(script: &mut Cmd, command: &Command) {
     let token = command.token.as_str();
     match command.action {
@@ -152,26 +136,35 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
                 .arg(2)
                 .arg(&*command.key_on_server())
                 .arg(command.queue());
-            script.arg(token).arg(ttl.as_millis()).arg(channel(process));
+            script
+                .arg(token)
+                .arg(ttl.as_millis())
+                .arg(process.channel());
         }
-        Action::TakeShared(ttl, None)
-        | Action::Restore(ttl)
-        | Action::Extend { ttl, .. }
-        | Action::KeepFor(ttl) => {
+        Action::TakeShared(ttl, None) | Action::Restore(ttl) | Action::Extend { ttl, .. } => {
             script.arg(1).arg(&*command.key_on_server()).arg(token);
             script.arg(ttl.as_millis());
         }
         Action::ReleaseAndWake(process) => {
             let permit = permits::of(&command.key);
             // A permit's release also has the semaphore's queue and its reservations.
-            let beside = |semaphore: &[u8], name| command.on_server(&helper_key(semaphore, name));
-            let shared = permit
-                .map(|(semaphore, _)| (beside(&semaphore, "queue"), beside(&semaphore, "since")));
+            let shared = permit.map(|(semaphore, _)| {
+                (
+                    command.on_server(&key::queue(&semaphore)),
+                    command.on_server(&key::reservations(&semaphore)),
+                )
+            });
             script.arg(if shared.is_some() { 4 } else { 2 });
             script.arg(&*command.key_on_server()).arg(command.queue());
-            script.arg(&shared).arg(token).arg(channel(process));
+            script.arg(&shared).arg(token).arg(process.channel());
             // Without a token, it passes on an offer that no task here can use.
             script.arg(shared.map(|_| u8::from(command.token.is_none())));
+        }
+        Action::KeepFor(ttl) => {
+            script.arg(1).arg(&*command.key_on_server()).arg(token);
+            script
+                .arg(command.token.min_hold_value())
+                .arg(ttl.as_millis());
         }
         Action::Swap(ttl, swap) => {
             script.arg(1).arg(&*command.key_on_server());
@@ -195,7 +188,7 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
             for number in 0..permits {
                 script.arg(&*permits::permit(&semaphore, number));
             }
-            script.arg(command.on_server(&helper_key(&command.key, "since")));
+            script.arg(command.on_server(&key::reservations(&command.key)));
             add_join(script, join);
             script.arg(wanted);
         }
@@ -207,7 +200,7 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
 
 fn add_join(script: &mut Cmd, join: Join) {
     script
-        .arg(channel(join.process))
+        .arg(join.process.channel())
         .arg(LOOK.as_millis() as u64);
     script.arg(join.waited_millis);
 }
@@ -223,32 +216,13 @@ fn add_counter(script: &mut Cmd, command: &Command, number: u64, life: Ttl) {
     script.arg(command.server.generation.as_deref());
 }
 
-/// Asks who has each of these locks.
-pub(super) async fn inspect(
-    connection: Connection,
-    tag: &str,
-    keys: &[Arc<[u8]>],
-) -> Result<Vec<Vec<Share>>, Fault> {
-    let mut eval = cmd("EVAL");
-    eval.arg(&script::INSPECT.text).arg(keys.len());
-    keys.iter().for_each(|key| {
-        eval.arg([tag.as_bytes(), key].concat());
-    });
-    let answer = ask(connection, &eval).await;
-    let locks: Vec<Vec<(Vec<u8>, i64)>> = answer
-        .and_then(|answer| Ok(from_redis_value(answer)?))
-        .map_err(|error| Fault::Rejected {
-        cause: describe(&error).into(),
-    })?;
-    let share = |(token, millis): (Vec<u8>, i64)| Share {
-        token: String::from_utf8_lossy(&token).into_owned(),
-        // It lives for ever if that is below 0.
-        remaining: u64::try_from(millis).map_or(Duration::MAX, Duration::from_millis),
-    };
-    let shares = locks
-        .into_iter()
-        .map(|lock| lock.into_iter().map(share).collect());
-    Ok(shares.collect())
+/// Whether the server refused a command because its keys are in different slots.
+pub(super) fn is_cross_slot(answer: &RedisResult<Value>) -> bool {
+    match answer {
+        Ok(Value::ServerError(error)) => error.code() == "CROSSSLOT",
+        Ok(_) => false,
+        Err(error) => error.code() == Some("CROSSSLOT"),
+    }
 }
 
 pub(super) fn is_no_script(answer: &RedisResult<Value>) -> bool {
@@ -269,14 +243,13 @@ pub(super) fn read(command: &Command, answer: RedisResult<Value>) -> Reply {
         (Action::TakeFenced(_), Ok(Value::Int(count))) => counted(count),
         (Action::TakeFenced(_), Ok(Value::Nil)) => Ok(Answer::No),
         (Action::ReleaseAndWake(_), Ok(Value::Int(2))) => Ok(Answer::WokeAnother),
+        (Action::Join(..) | Action::JoinSemaphore { .. }, Ok(Value::Nil)) => Ok(Answer::No),
         (Action::Join(..) | Action::JoinSemaphore { .. }, Ok(value)) => advice(&value),
         // From a server without scripts.
         (Action::Swap(..), Ok(Value::Okay)) => Ok(Answer::Yes),
         (Action::Swap(..), Ok(Value::Nil)) => Ok(Answer::No),
         (Action::Extend { .. } | Action::KeepFor(_), Ok(Value::Okay)) => Ok(Answer::Yes),
         (Action::Extend { .. } | Action::KeepFor(_), Ok(Value::Nil)) => Ok(Answer::No),
-        (Action::Look, Ok(Value::Int(-2))) => Ok(Answer::Advice(Advice::Free)),
-        (Action::Look, Ok(Value::Int(-1..))) => Ok(Answer::Advice(Advice::Sleep(LOOK))),
         (action, Ok(Value::Int(answer @ 0..=1))) if !is_plain(action) => Ok(match answer {
             0 => Answer::No,
             _ => Answer::Yes,
@@ -287,7 +260,7 @@ pub(super) fn read(command: &Command, answer: RedisResult<Value>) -> Reply {
             Ok(Answer::Yes)
         }
         (Action::Check, Ok(Value::BulkString(_) | Value::Nil)) => Ok(Answer::No),
-        (_, Ok(other)) => Err(out_of_step(&other)),
+        (_, Ok(_)) => Err(out_of_step()),
         (action, Err(error)) => fault(action, &error),
     }
 }
@@ -300,12 +273,13 @@ fn advice(value: &Value) -> Reply {
     };
     let numbers: Option<Vec<i64>> = items.iter().map(number).collect();
     let advice = numbers.and_then(|numbers| Advice::parse(&numbers));
-    advice.map(Answer::Advice).ok_or_else(|| out_of_step(value))
+    advice.map(Answer::Advice).ok_or_else(out_of_step)
 }
 
-fn out_of_step(value: &Value) -> Fault {
+/// The answer is not quoted, because it may be an application's value.
+fn out_of_step() -> Fault {
     Fault::Broken {
-        cause: in_short(format_args!("an answer to another command: {value:?}")).into(),
+        cause: "an answer to another command".into(),
     }
 }
 

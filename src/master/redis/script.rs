@@ -4,7 +4,8 @@ use std::sync::LazyLock;
 
 use ::redis::Script;
 
-use crate::master::{Action, Command, permits};
+use crate::format::permits;
+use crate::master::{Action, Command};
 
 /// A script as it is sent: without its comments, which servers would have to read.
 pub(super) struct Source {
@@ -24,25 +25,24 @@ macro_rules! scripts {
 
 scripts! {
     TAKE_FENCED: "take_fenced";
-    TAKE_SHARED: "shared/take", "shared/share";
+    TAKE_SHARED: "format/base", "format/lock", "format/queue", "shared/take", "shared/share";
     RAISE: "raise";
     EXTEND: "extend";
-    EXTEND_SHARED: "shared/extend", "shared/share";
+    EXTEND_SHARED: "format/base", "format/lock", "shared/extend", "shared/share";
     RELEASE: "release";
-    RELEASE_AND_WAKE: "wake", "release_and_wake";
-    RELEASE_SHARED: "wake", "shared/release";
-    RELEASE_PERMIT: "wake", "permit/offer", "permit/release";
-    KEEP: "keep";
+    RELEASE_AND_WAKE: "format/base", "format/queue", "wake", "release_and_wake";
+    RELEASE_SHARED: "format/base", "format/lock", "format/queue", "wake", "shared/release";
+    RELEASE_PERMIT: "format/base", "format/queue", "wake", "permit/offer", "permit/release";
     BATCH: "batch";
-    JOIN: "join";
-    JOIN_SEMAPHORE: "permit/offer", "permit/join";
-    INSPECT: "inspect";
-    SURVEY: "survey";
+    JOIN: "format/base", "format/lock", "format/queue", "join";
+    JOIN_SEMAPHORE: "format/base", "format/lock", "format/queue", "permit/offer", "permit/join";
+    READ: "format/base", "format/lock", "format/queue", "read";
     SWAP: "swap";
 }
 
 /// The scripts that are called by their hashes.
-pub(super) static LOADED: [&LazyLock<Source>; 8] = [
+pub(super) static LOADED: [&LazyLock<Source>; 9] = [
+    &READ,
     &TAKE_FENCED,
     &TAKE_SHARED,
     &RELEASE,
@@ -67,12 +67,10 @@ pub(super) fn source(command: &Command) -> Option<&'static Source> {
         }
         (Action::ReleaseAndWake(_), false) => &RELEASE_AND_WAKE,
         (Action::Release | Action::ReleaseAndWake(_), true) => &RELEASE_SHARED,
-        (Action::KeepFor(_), _) => &KEEP,
-        (Action::Swap(..), _) => &SWAP,
+        (Action::KeepFor(_) | Action::Swap(..), _) => &SWAP,
         (Action::Join(..), _) => &JOIN,
         (Action::JoinSemaphore { .. }, _) => &JOIN_SEMAPHORE,
-        (Action::Take(_) | Action::Check | Action::Look | Action::Leave(_), _)
-        | (Action::Restore(_), false) => {
+        (Action::Take(_) | Action::Check | Action::Leave(_), _) | (Action::Restore(_), false) => {
             return None;
         }
     })

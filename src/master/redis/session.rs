@@ -15,6 +15,7 @@ use super::route::{Connection, Endpoint};
 use super::server_info::{ServerRecord, ServerStatus};
 use super::{protocol, refusal};
 use crate::core::{Moment, Ttl};
+use crate::format::key;
 use crate::master::{Action, Command, Fault, ForServer, Reply, ReplyTo};
 use crate::runtime::mutex::lock;
 
@@ -45,6 +46,8 @@ pub(super) struct Session {
     pub(super) endpoint: Endpoint,
     pub(super) capabilities: Capabilities,
     pub(super) batching: Batching,
+    /// The server refuses the keys of different locks in one command.
+    pub(super) is_sharded: AtomicBool,
     /// The server has lost the scripts that are called by hash.
     pub(super) has_lost_scripts: AtomicBool,
     /// The ACL has refused a command inside a queue script, which the handshake can't foresee.
@@ -81,6 +84,17 @@ impl Session {
     pub(super) fn give_up(&self) {
         self.is_broken.store(true, Ordering::Relaxed);
         self.broken.notify_one();
+    }
+
+    pub(super) fn is_sharded(&self) -> bool {
+        self.is_sharded.load(Ordering::Relaxed)
+    }
+
+    /// The handshake misses a service that is sharded later, or whose ACL forbids the probe.
+    pub(super) fn note_sharding(&self, answer: &RedisResult<Value>) {
+        if protocol::is_cross_slot(answer) {
+            self.is_sharded.store(true, Ordering::Relaxed);
+        }
     }
 
     pub(super) fn wakes(&self) -> bool {
@@ -177,7 +191,9 @@ impl Session {
 
     /// Makes it the command that this server alone is sent.
     pub(super) fn make_own(&self, command: &mut Arc<Command>) {
-        if matches!(command.action, Action::ReleaseAndWake(_)) && !self.wakes() {
+        if matches!(command.action, Action::ReleaseAndWake(_)) && !self.wakes()
+            || self.is_sharded() && !key::shares_slot_with_helpers(&command.key)
+        {
             *command = command.without_queue();
         }
         let generation = self.status.generation.as_ref();

@@ -20,7 +20,7 @@ use super::sender;
 use super::session::{Queued, Session};
 use super::upkeep::{self, SILENT};
 use crate::core::Backoff;
-use crate::master::token::Token;
+use crate::format::token::Token;
 use crate::master::{Action, Command, Fault, Inbox, Origin, ReplyTo};
 use crate::runtime::random;
 

@@ -5,27 +5,35 @@
 -- 0: the lock is available, and nobody is ahead. Another number: the milliseconds to sleep.
 -- {1, milliseconds, 0}: this process is first, but the holder will not wake it.
 -- {2, milliseconds, score}: it is up to the first process to act, which has this score.
+-- Nothing: the lock or its queue is an application's key, so nobody can queue on this master (S21).
 local lock, queue, process = KEYS[1], KEYS[2], ARGV[1]
 local interval, waited = tonumber(ARGV[2]), tonumber(ARGV[3])
-local function head()
-  local entry = redis.call('ZRANGE', queue, '0', '0', 'WITHSCORES')
-  return entry[1] or process, tonumber(entry[2] or 0)
+local function first_or_own()
+  local first, score = head(queue)
+  return first == nil and process or first, score or 0
 end
 
 local left = redis.call('PTTL', lock)
-local is_available = left == -2 or ARGV[4] == '1' and redis.call('TYPE', lock).ok == 'zset'
-local first, score = head()
+-- false: there is no key. nil: it is no string.
+local token = left >= 0 and call_typed('GET', lock)
+if left == -1 or token == nil and not read_lock_end(lock) or token and #token > LONGEST_VALUE then
+  return false
+end
+local is_available = token == false or token == nil and ARGV[4] == '1'
+local first, score = first_or_own()
 -- There may be more silent processes behind the first, so all that are ahead are dropped.
 -- The live ones hear of it, and join again at their old position.
 local is_silent = ARGV[5] and score == tonumber(ARGV[5])
 while first ~= process do
-  if is_silent then
+  if not first then
+    return false
+  elseif is_silent then
     redis.call('PUBLISH', first, 'free:' .. lock)
   elseif waited < interval or redis.call('PUBLISH', first, '') > 0 then
     break
   end
   redis.call('ZREM', queue, first)
-  first, score = head()
+  first, score = first_or_own()
 end
 if is_available and first == process then
   return 0
@@ -33,14 +41,13 @@ end
 
 -- PUBLISH comes before ZADD: a process that may not publish stays out of this queue.
 local will_wake = true
-local token = redis.pcall('GET', lock)
-if type(token) == 'string' then
+if token then
   -- A holder that was woken is still first, and knows that others wait. A minimum hold ends by expiry.
   local holder = 'redquorum:' .. string.sub(token, -44, -33)
-  if holder ~= first and string.sub(token, -5) ~= '-kept' then
-    will_wake = redis.call('PUBLISH', holder, 'wanted:' .. lock) > 0 and #token >= 44
+  if holder ~= first and not is_min_hold(token) then
+    will_wake = is_token(token) and redis.call('PUBLISH', holder, 'wanted:' .. lock) > 0
   end
-elseif not token and score > 0 then
+elseif token == false and score > 0 then
   -- The last holder did not know that others wait.
   score = -score
   redis.call('PUBLISH', first, 'free:' .. lock)

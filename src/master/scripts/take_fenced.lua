@@ -9,6 +9,14 @@
 if redis.call('EXISTS', KEYS[1]) == 1 then
   return false
 end
+-- Nothing is written to a hash that is no counter (S21). A generation is a replication id or a run id.
+local counter = redis.call('HGETALL', KEYS[2])
+for field = 1, #counter, 2 do
+  local is_generation = counter[field] == ARGV[4] or #counter[field] >= 32 and string.find(counter[field], '^%x+$')
+  if not is_generation or not string.find(counter[field + 1], '^%-?%d+$') then
+    return redis.error_reply('COUNTER of fencing tokens: its key holds other data')
+  end
+end
 local count = redis.call('HINCRBY', KEYS[2], ARGV[4], '1')
 local is_new = count < 1e15
 if is_new then
@@ -17,16 +25,12 @@ if is_new then
   -- at the time in microseconds.
   local now = redis.call('TIME')
   count = now[1] * 1000000 + now[2]
-  local counter = redis.call('HGETALL', KEYS[2])
   for value = 2, #counter, 2 do
-    if not string.find(counter[value], '^%-?%d+$') then
-      return redis.error_reply('COUNTER of fencing tokens: another generation has no count')
-    end
     count = math.max(count, counter[value] + 1)
   end
 end
 if count >= 2 ^ 53 then
-  return redis.error_reply('COUNTER of fencing tokens: ' .. count .. ' is not below 2^53')
+  return redis.error_reply('COUNTER of fencing tokens: the count is not below 2^53')
 end
 if is_new then
   -- Whoever may HINCRBY, as above, leaves no counter behind that has lost its count.

@@ -2,17 +2,16 @@
 -- A woken process stays first, with its score negated, until it has had the lock or joins again.
 -- If it has done neither by the next release, it is dropped, unless `again` has it woken once more.
 local function wake(lock, queue, leaving, again)
-  redis.call('ZREM', queue, leaving)
+  call_typed('ZREM', queue, leaving)
   while true do
-    local first = redis.call('ZRANGE', queue, '0', '0', 'WITHSCORES')
-    if not first[1] then
+    local first, score = head(queue)
+    if not first then
       return false
     end
-    local score = tonumber(first[2])
-    if (score > 0 or again) and redis.call('PUBLISH', first[1], 'free:' .. lock) > 0 then
-      redis.call('ZADD', queue, string.format('%.0f', -math.abs(score)), first[1])
+    if (score > 0 or again) and redis.call('PUBLISH', first, 'free:' .. lock) > 0 then
+      redis.call('ZADD', queue, string.format('%.0f', -math.abs(score)), first)
       return true
     end
-    redis.call('ZREM', queue, first[1])
+    redis.call('ZREM', queue, first)
   end
 end

@@ -1,5 +1,15 @@
 //! What the scripts do on a real server.
 
+/// The script that is made of these files, after those that recognise formats.
+macro_rules! script {
+    ($($file:literal),+) => {
+        script!(@ "format/base", "format/lock", "format/queue", $($file),+)
+    };
+    (@ $($file:literal),+) => {
+        concat!($(include_str!(concat!("../../../src/master/scripts/", $file, ".lua"))),+)
+    };
+}
+
 mod counter;
 mod raising;
 mod sharing;
@@ -14,11 +24,13 @@ use tokio::time::timeout;
 
 const SECOND: Duration = Duration::from_secs(1);
 
+/// Processes in a queue.
+const OWN: &str = "redquorum:00000000000a";
+const OTHER: &str = "redquorum:00000000000b";
+const GONE: &str = "redquorum:00000000000c";
+
 const RELEASE: &str = include_str!("../../../src/master/scripts/release.lua");
-const RELEASE_AND_WAKE: &str = concat!(
-    include_str!("../../../src/master/scripts/wake.lua"),
-    include_str!("../../../src/master/scripts/release_and_wake.lua")
-);
+const RELEASE_AND_WAKE: &str = script!("wake", "release_and_wake");
 const EXTEND: &str = include_str!("../../../src/master/scripts/extend.lua");
 
 /// The reply, or that there was an error, and whether it is a counter's.
@@ -117,26 +129,18 @@ async fn a_release_wakes_the_first_live_process_once() {
     let mut c = server.connection().await;
     let client = redis::Client::open(server.url()).unwrap();
     let mut here = client.get_async_pubsub().await.unwrap();
-    here.subscribe(&["own", "here"]).await.unwrap();
-    let queue = ["ZADD", "queue", "1", "own", "2", "gone", "3", "here"];
+    here.subscribe(&[OWN, OTHER]).await.unwrap();
+    let queue = ["ZADD", "queue", "1", OWN, "2", GONE, "3", OTHER];
     run(&mut c, &queue).await;
     let mut replies = Vec::new();
     for _ in 0..2 {
         run(&mut c, &["SET", "lock", "mine"]).await;
-        let release = [
-            "EVAL",
-            RELEASE_AND_WAKE,
-            "2",
-            "lock",
-            "queue",
-            "mine",
-            "own",
-        ];
+        let release = ["EVAL", RELEASE_AND_WAKE, "2", "lock", "queue", "mine", OWN];
         replies.push(run(&mut c, &release).await);
         replies.push(run(&mut c, &["GET", "lock"]).await);
         replies.push(run(&mut c, &["ZRANGE", "queue", "0", "-1", "WITHSCORES"]).await);
     }
-    let woken = Value::Array(vec![text("here"), text("-3")]);
+    let woken = Value::Array(vec![text(OTHER), text("-3")]);
     let none = Value::Array(Vec::new());
     let expected = [
         Value::Int(2),
@@ -155,15 +159,20 @@ async fn a_release_wakes_the_first_live_process_once() {
 
 #[tokio::test]
 async fn a_permit_that_was_named_to_one_process_is_named_to_no_other() {
-    const JOIN: &str = concat!(
-        include_str!("../../../src/master/scripts/permit/offer.lua"),
-        include_str!("../../../src/master/scripts/permit/join.lua")
-    );
+    const JOIN: &str = script!("permit/offer", "permit/join");
     let server = Server::start().await;
     let mut joins = redis::pipe();
-    for process in ["00a", "00b", "00a"] {
+    for process in [OWN, OTHER, OWN] {
         joins.cmd("EVAL").arg(&[
-            JOIN, "3", "queue", "permit", "reserved", process, "1000", "0", "1",
+            JOIN,
+            "3",
+            "queue",
+            "{s}:permit:0",
+            "{s}:permit:any:since",
+            process,
+            "1000",
+            "0",
+            "1",
         ]);
     }
     let replies: Vec<Value> = joins

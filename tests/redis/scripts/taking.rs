@@ -9,6 +9,10 @@ use crate::support::server::Server;
 
 const TAKE_FENCED: &str = include_str!("../../../src/master/scripts/take_fenced.lua");
 
+/// Other generations.
+const YOU: &str = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
+const THEY: &str = "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb";
+
 /// What a free lock's script says where the counter is this, what the counter is then,
 /// and whether the lock was taken.
 async fn takes_after(
@@ -87,12 +91,12 @@ async fn s16_a_counter_of_another_generation_is_raised_to_the_clock() {
     let server = Server::start().await;
     let c = &mut server.connection().await;
     for below in [
-        &[("you", "5")][..],
-        &[("you", "-5")],
+        &[(YOU, "5")][..],
+        &[(YOU, "-5")],
         &[("me", "1")],
         &[("me", "-2")],
         &[("me", "999999999999998")],
-        &[("you", "5"), ("me", "1"), ("they", "7")],
+        &[(YOU, "5"), ("me", "1"), (THEY, "7")],
     ] {
         let seconds = clock(c).await;
         let taken = takes_after(c, TAKE_FENCED, below).await;
@@ -104,9 +108,9 @@ async fn s16_a_counter_of_another_generation_is_raised_to_the_clock() {
         assert!(by_the_clock);
     }
     for above in [
-        &[("you", "9007199254740000")][..],
-        &[("you", "9007199254740000"), ("me", "1"), ("they", "5")],
-        &[("they", "5"), ("me", "1"), ("you", "9007199254740000")],
+        &[(YOU, "9007199254740000")][..],
+        &[(YOU, "9007199254740000"), ("me", "1"), (THEY, "5")],
+        &[(THEY, "5"), ("me", "1"), (YOU, "9007199254740000")],
     ] {
         assert_eq!(
             takes_after(c, TAKE_FENCED, above).await,
@@ -126,12 +130,12 @@ async fn s16_a_full_counter_gives_no_lock() {
             &[("me", "9007199254740992")][..],
         ),
         (
-            &[("you", "9007199254740991")],
-            &[("you", "9007199254740991"), ("me", "1")],
+            &[(YOU, "9007199254740991")],
+            &[(YOU, "9007199254740991"), ("me", "1")],
         ),
         (
-            &[("you", "99999999999999999999999999")],
-            &[("you", "99999999999999999999999999"), ("me", "1")],
+            &[(YOU, "99999999999999999999999999")],
+            &[(YOU, "99999999999999999999999999"), ("me", "1")],
         ),
     ] {
         let failed = takes_after(c, TAKE_FENCED, before).await;
@@ -151,10 +155,10 @@ async fn s16_a_damaged_counter_gives_no_lock() {
     let server = Server::start().await;
     let c = &mut server.connection().await;
     for value in ["none", "", "1.5", "5 ", "0x10", "nan", "-"] {
-        for (writer, error) in [("me", an_error()), ("you", no_count())] {
+        for writer in ["me", YOU] {
             let (reply, counter, taken) = takes_after(c, TAKE_FENCED, &[(writer, value)]).await;
-            let kept = counter[0] == (writer.into(), value.into());
-            assert_eq!((reply, kept, taken), (error, true, false));
+            let kept = counter == fields(&[(writer, value)]);
+            assert_eq!((reply, kept, taken), (no_count(), true, false));
         }
     }
     run(c, &["DEL", "count", "lock"]).await;
@@ -176,7 +180,7 @@ async fn s16_a_forbidden_command_loses_no_count() {
     let c = &mut server.connection().await;
     for forbidden in ["-time", "-hgetall", "-hset", "-del", "-pexpire", "-set"] {
         run(c, &["DEL", "lock"]).await;
-        set_counter(c, &[("you", "9007199254740000")]).await;
+        set_counter(c, &[(YOU, "9007199254740000")]).await;
         let rules = ["ACL", "SETUSER", "default", forbidden];
         run(c, &rules).await;
         let limited = take(c, TAKE_FENCED, "mine").await;

@@ -45,6 +45,11 @@ impl Server {
                 Some(time) => self.expire_at(call, key, time),
                 None => not_a_number(),
             },
+            ("STRLEN", [key]) => match self.get(call, key) {
+                Reply::Bulk(text) => Reply::Int(text.len() as i64),
+                Reply::Nil => Reply::Int(0),
+                error => error,
+            },
             ("PTTL", [key]) => self.pttl(call, key),
             ("EXISTS", [key]) => Reply::Int(self.read(call, key).is_some().into()),
             ("TYPE", [key]) => Reply::Simple(match self.read(call, key) {
@@ -105,12 +110,13 @@ impl Server {
                 Some(score) => Reply::bulk(&score.to_string()),
                 None => Reply::Nil,
             },
-            [b"ZRANGE", key, b"0", b"0", with_scores @ ..] => {
-                let set = self.read_set(call, key)?;
-                members(set.in_order().first(), with_scores)
-            }
-            [b"ZRANGE", key, b"0", b"-1", with_scores @ ..] => {
-                members(&self.read_set(call, key)?.in_order(), with_scores)
+            [b"ZRANGE", key, b"0", last, with_scores @ ..] => {
+                let last = number(last).ok_or_else(not_a_number)?;
+                let count = usize::try_from(last).map_or(usize::MAX, |last| last + 1);
+                members(
+                    self.read_set(call, key)?.in_order().iter().take(count),
+                    with_scores,
+                )
             }
             [b"ZRANGE", key, b"-1", b"-1", with_scores @ ..] => {
                 let set = self.read_set(call, key)?;

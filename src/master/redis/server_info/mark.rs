@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use ::redis::{RedisResult, cmd, from_redis_value};
+use ::redis::{RedisResult, Value, cmd};
 
-use crate::core::helper_key;
+use crate::format::{key, value};
 use crate::master::redis::route::Connection;
 
 /// For how long a mark stays after nobody needs it any more. A server whose mark has
@@ -16,36 +16,37 @@ const LIFE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// by a restart.
 pub(super) const DATA: &str = "data";
 
-/// The key of a mark: under the prefix, so that whoever may lock may leave it, and
-/// beside a hash tag, so that no lock has this key.
-fn key(prefix: &[u8], name: &str) -> Vec<u8> {
-    let tagged = [prefix, b"{", name.as_bytes(), b"}"].concat();
-    helper_key(&tagged, "since")
-}
-
 /// The time in the mark: this one, if there was no mark before. `None` if the server
-/// allows no mark.
+/// allows no mark, or has other data at its key.
 pub(super) async fn leave(
     connection: &Connection,
     prefix: &[u8],
     name: &str,
     time: Duration,
 ) -> RedisResult<Option<Duration>> {
-    let key = key(prefix, name);
+    let key = key::mark(prefix, name);
     let mut set = cmd("SET");
     set.arg(&key).arg(time.as_micros() as u64).arg("NX");
     set.arg("PX").arg(LIFE.as_millis() as u64);
-    let get = cmd("GET").arg(&key).take();
     let (_, found) =
-        tokio::try_join!(biased; connection.ask_optional(set), connection.ask_optional(get))?;
-    let micros = found.and_then(|time| from_redis_value(time).ok());
-    Ok(micros.map(Duration::from_micros))
+        tokio::try_join!(biased; connection.ask_optional(set), read(connection, &key))?;
+    Ok(found)
 }
 
-/// Takes the mark away.
+/// Takes the mark away, but no other data (S21).
 pub(super) async fn remove(connection: &Connection, prefix: &[u8], name: &str) -> RedisResult<()> {
-    connection
-        .ask_optional(cmd("DEL").arg(key(prefix, name)).take())
-        .await?;
+    let key = key::mark(prefix, name);
+    if read(connection, &key).await?.is_some() {
+        connection.ask_optional(cmd("DEL").arg(key).take()).await?;
+    }
     Ok(())
+}
+
+async fn read(connection: &Connection, key: &[u8]) -> RedisResult<Option<Duration>> {
+    Ok(
+        match connection.ask_optional(cmd("GET").arg(key).take()).await? {
+            Some(Value::BulkString(text)) => value::mark_time(&text),
+            _ => None,
+        },
+    )
 }

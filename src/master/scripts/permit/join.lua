@@ -4,8 +4,12 @@
 -- ARGV[3]: the milliseconds it has waited; ARGV[4]: how many permits it can use.
 -- {0, number, ...}: these permits are free for it. A number: the milliseconds to sleep.
 -- {1, milliseconds, number}: this process is first, and the holder of this permit will not wake it.
+-- Nothing: the queue or a permit is an application's key, so nobody can queue on this master (S21).
 local queue, reservations, process, permits = KEYS[1], KEYS[#KEYS], ARGV[1], #KEYS - 2
 local sleep, wanted = tonumber(ARGV[2]), tonumber(ARGV[4])
+if head(queue) == false then
+  return false
+end
 local now = micros()
 local arrival = now - ARGV[3] * 1000
 
@@ -24,8 +28,20 @@ for step = 1, permits do
   table.insert(tokens[number + 1] and held or free, number)
 end
 
+-- MGET does not tell a free permit from a key of another type. Each call checks the one that it would name first.
+local sample = free[1] or held[1]
+local value = tokens[sample + 1]
+if type(value) ~= 'string' or not is_token(value) then
+  local left = redis.call('PTTL', KEYS[sample + 2])
+  if left == -1 or left >= 0 and (type(value) ~= 'string' or #value > LONGEST_VALUE) then
+    redis.call('ZREM', queue, process)
+    return false
+  end
+end
+
 if #free > 0 then
-  local reserved, scores = {}, redis.call('ZRANGE', reservations, '0', '-1', 'WITHSCORES')
+  local reserved = {}
+  local scores = has_reservations(reservations) and redis.call('ZRANGE', reservations, '0', '-1', 'WITHSCORES') or {}
   for index = 1, #scores, 2 do
     if scores[index + 1] / 1024 > now / 1000 - RESERVED then
       reserved[scores[index]] = scores[index + 1] % 1024
@@ -84,7 +100,7 @@ end
 local unannounced
 for index, number in ipairs(held) do
   local token = tostring(tokens[number + 1])
-  local is_kept = string.sub(token, -5) == '-kept'
+  local is_kept = is_min_hold(token)
   if is_kept or index <= 4 then
     local left = redis.call('PTTL', KEYS[number + 2])
     sleep = left >= 0 and math.min(left + 1, sleep) or sleep

@@ -4,17 +4,17 @@
 -- ARGV[1]: the token; ARGV[2]: the process; ARGV[3]: 1 if the process leaves the semaphore's queue.
 -- 0: not the owner's, 1: deleted, 2: deleted, and a process was woken.
 if ARGV[3] == '1' then
-  redis.call('ZREM', KEYS[3], ARGV[2])
+  call_typed('ZREM', KEYS[3], ARGV[2])
 end
 local is_woken = wake(KEYS[1], KEYS[2], ARGV[2])
-local token = redis.call('GET', KEYS[1])
-if token and token ~= ARGV[1] then
+local token = call_typed('GET', KEYS[1])
+if token ~= false and token ~= ARGV[1] then
   return 0
 end
 if offer(KEYS[1], KEYS[3], KEYS[4]) then
   is_woken = true
 else
-  redis.call('ZREM', KEYS[4], KEYS[1])
+  call_typed('ZREM', KEYS[4], KEYS[1])
 end
 if not token then
   return 0

@@ -3,8 +3,8 @@
 -- 0: it has none any more, 1: its share lives for at least that.
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
-local has_others = true
 local ends = tonumber(redis.call('ZSCORE', KEYS[1], ARGV[1]) or 0)
-if ends < now then
+local last = ends >= now and read_lock_end(KEYS[1])
+if not last then
   return 0
 end

@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use crate::core::helper_key;
 
+/// The most permits of a semaphore. A client that finds one taken reads all, which takes a server a millisecond.
+pub(crate) const MOST: usize = 1_024;
+
 const ANY: &[u8] = b"any";
 
 /// The name under which requests wait for any permit of a resource.

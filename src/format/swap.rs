@@ -14,7 +14,7 @@ impl TicketId {
 
     /// The value of the lock while it is detached.
     pub(crate) fn value(self) -> String {
-        format!("{}-ticket", self.0.simple())
+        format!("{}{}", self.0.simple(), super::value::TICKET)
     }
 }
 

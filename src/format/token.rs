@@ -40,7 +40,9 @@ impl Token {
     /// The same for all rounds of this process.
     #[cfg(redquorum_break)]
     fn stale(is_shared: bool) -> Self {
-        static STALE: LazyLock<Arc<str>> = LazyLock::new(|| as_text(&random_digits()).into());
+        static STALE: LazyLock<Arc<str>> = LazyLock::new(|| {
+            format!("{}{}", ProcessName::NOBODY, as_text(&random_digits())).into()
+        });
         Self {
             text: STALE.clone(),
             is_shared,
@@ -65,6 +67,11 @@ impl Token {
     /// The token as it is stored.
     pub(crate) fn as_str(&self) -> &str {
         &self.text
+    }
+
+    /// The value of the key during a minimum hold. A late extension does not find its token there.
+    pub(crate) fn min_hold_value(&self) -> String {
+        format!("{}{}", self.text, super::value::MIN_HOLD)
     }
 
     pub(crate) fn is_none(&self) -> bool {
@@ -93,6 +100,18 @@ impl ProcessName {
 
     /// A name that is in no queue.
     pub(crate) const NOBODY: Self = Self([b'0'; Self::DIGITS]);
+
+    const CHANNEL: &str = "redquorum:";
+
+    /// Its entry in queues, and the channel on which scripts notify it.
+    pub(crate) fn channel(self) -> String {
+        format!("{}{self}", Self::CHANNEL)
+    }
+
+    /// The process in a [`channel`](Self::channel).
+    pub(crate) fn of_channel(channel: &str) -> Option<&str> {
+        channel.strip_prefix(Self::CHANNEL)
+    }
 
     pub(crate) fn fresh() -> Self {
         let digits = random_digits();

@@ -1,0 +1,64 @@
+//! What is read from one master.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+
+use super::Fault;
+use crate::core::Ttl;
+
+/// The timeout for each command of an operator's query, which is far more work than a lock.
+pub(crate) const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Which keys to read, and how.
+#[derive(Clone, Copy)]
+pub(crate) struct Query<'a> {
+    pub(crate) keys: &'a [Arc<[u8]>],
+    /// Whether to read all members of a read lock or a queue, or only the first.
+    pub(crate) all_members: bool,
+    /// If set, a master that has no vote on a lock with this TTL does not answer.
+    pub(crate) voting_on: Option<Ttl>,
+    /// For each command, once there is a connection.
+    pub(crate) timeout: Duration,
+}
+
+/// What one master has at a key.
+#[derive(Clone)]
+pub(crate) enum Content {
+    Free,
+    /// No lock of any library: a key without an expiry, a long string, or another type.
+    Data,
+    /// A short string with an expiry, whoever wrote it.
+    Exclusive(Share),
+    Shared(Vec<Share>),
+    /// The channels of waiting processes.
+    Queue(Vec<String>),
+}
+
+impl Content {
+    pub(crate) fn shares(&self) -> &[Share] {
+        match self {
+            Self::Exclusive(share) => std::slice::from_ref(share),
+            Self::Shared(shares) => shares,
+            Self::Free | Self::Data | Self::Queue(_) => &[],
+        }
+    }
+}
+
+/// One holder of a lock, as one master knows it.
+#[derive(Clone)]
+pub(crate) struct Share {
+    pub(crate) token: String,
+    pub(crate) remaining: Duration,
+}
+
+/// Some of the keys under a prefix.
+pub(crate) struct Page {
+    pub(crate) keys: Vec<Arc<[u8]>>,
+    /// The cursor of the next page; 0 after the last.
+    pub(crate) cursor: u64,
+}
+
+/// A master's answer to a read.
+pub(crate) type Pending<'a, T> = BoxFuture<'a, Result<T, Fault>>;

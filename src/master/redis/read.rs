@@ -1,0 +1,179 @@
+//! Reads keys with `read.lua`, and finds them with `SCAN`. Locks share the server, so each command's work is bounded.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::redis::{Cmd, FromRedisValue, RedisResult, Value, cmd, from_redis_value};
+use futures::future::try_join_all;
+use tokio::time::timeout;
+
+use super::link::Link;
+use super::protocol;
+use super::script::READ;
+use super::session::Session;
+use crate::format::value;
+use crate::master::Fault;
+use crate::master::read::{Content, PAGE_TIMEOUT, Page, Query, Share};
+
+const KEYS_PER_SCAN: usize = 512;
+const KEYS_PER_CALL: usize = 128;
+const MEMBERS_PER_CALL: usize = 512;
+
+/// A kind, the milliseconds left, and a value or members with their scores.
+type Row = (u8, u64, Vec<Vec<u8>>);
+
+pub(super) async fn read(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault> {
+    let session = session(link).await?;
+    let (eligibility, age) = (&session.status.eligibility, session.status.age);
+    let quarantined = |ttl| eligibility.quarantined(ttl, age, eligibility.clock.now());
+    if let Some(fault) = query.voting_on.and_then(quarantined) {
+        return Err(fault);
+    }
+    let size = if session.is_sharded() {
+        1
+    } else {
+        KEYS_PER_CALL
+    };
+    let mut calls = Vec::new();
+    for keys in query.keys.chunks(size) {
+        calls.push(read_keys(&session, Query { keys, ..query }));
+    }
+    Ok(try_join_all(calls).await?.into_iter().flatten().collect())
+}
+
+async fn read_keys(session: &Session, query: Query<'_>) -> Result<Vec<Content>, Fault> {
+    let mut contents = Vec::with_capacity(query.keys.len());
+    while contents.len() < query.keys.len() {
+        let keys = &query.keys[contents.len()..];
+        let (now, rows) = call(session, Query { keys, ..query }, 0).await?;
+        for (keys, mut row) in keys.chunks(1).zip(rows) {
+            let mut rank = MEMBERS_PER_CALL;
+            while row.2.len() == 2 * rank {
+                let (_, next) = call(session, Query { keys, ..query }, rank).await?;
+                let same_kind = next.into_iter().find(|next| next.0 == row.0);
+                row.2.extend(same_kind.into_iter().flat_map(|next| next.2));
+                rank += MEMBERS_PER_CALL;
+            }
+            contents.push(content(row, now));
+        }
+    }
+    Ok(contents)
+}
+
+/// Returns the server's time, and the rows of at least one key.
+async fn call(session: &Session, query: Query<'_>, rank: usize) -> Result<(u64, Vec<Row>), Fault> {
+    let members = if query.all_members {
+        MEMBERS_PER_CALL
+    } else {
+        1
+    };
+    let command = |name: &str, script: &str| -> Cmd {
+        let mut call = cmd(name);
+        call.arg(script).arg(query.keys.len());
+        for key in query.keys {
+            call.arg(with_tag(session, key));
+        }
+        call.arg(rank).arg(rank + members - 1).take()
+    };
+    let reply = async {
+        if session.capabilities.knows_scripts {
+            let reply = session.connection.ask(command("EVALSHA", &READ.hash)).await;
+            if !protocol::is_no_script(&reply) && !protocol::is_not_allowed(&reply) {
+                return reply;
+            }
+        }
+        session.connection.ask(command("EVAL", &READ.text)).await
+    };
+    let (now, rows): (u64, Vec<Row>) = receive(session, query.timeout, reply).await?;
+    (!rows.is_empty())
+        .then_some((now, rows))
+        .ok_or_else(unexpected)
+}
+
+fn content((kind, left, words): Row, now: u64) -> Content {
+    let text = |word: &Vec<u8>| String::from_utf8_lossy(word).into_owned();
+    let share = |pair: &[Vec<u8>]| {
+        let (token, ends) = (text(&pair[0]), text(&pair[1]).parse::<f64>().ok()?);
+        let remaining = Duration::from_millis((ends as u64).checked_sub(now)?);
+        (!value::Value::is_foreign(&token)).then_some(Share { token, remaining })
+    };
+    match (kind, &*words) {
+        (0, _) => Content::Free,
+        (2, [value]) => Content::Exclusive(Share {
+            token: text(value),
+            remaining: Duration::from_millis(left),
+        }),
+        (3, _) => {
+            let mut shares: Vec<Share> = words.chunks_exact(2).filter_map(share).collect();
+            // A share that is extended between two calls is read twice.
+            shares.sort_by(|one, other| one.token.cmp(&other.token));
+            shares.dedup_by(|one, other| one.token == other.token);
+            Content::Shared(shares)
+        }
+        (4, _) => Content::Queue(words.iter().step_by(2).map(text).collect()),
+        _ => Content::Data,
+    }
+}
+
+pub(super) async fn scan(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Fault> {
+    let session = session(link).await?;
+    let mut scan = cmd("SCAN");
+    scan.arg(cursor).arg("COUNT").arg(KEYS_PER_SCAN);
+    scan.arg("MATCH").arg(pattern(&with_tag(&session, prefix)));
+    let (cursor, keys): (u64, Vec<Vec<u8>>) =
+        receive(&session, PAGE_TIMEOUT, session.connection.ask(scan)).await?;
+    let keys = keys
+        .iter()
+        .map(|key| session.without_tag(key).into())
+        .collect();
+    Ok(Page { keys, cursor })
+}
+
+async fn session(link: &Link) -> Result<Arc<Session>, Fault> {
+    link.decided().await;
+    let session = link.session()?;
+    session.status.barred.clone().map_or(Ok(session), Err)
+}
+
+async fn receive<T: FromRedisValue>(
+    session: &Session,
+    after: Duration,
+    reply: impl Future<Output = RedisResult<Value>>,
+) -> Result<T, Fault> {
+    let reply = timeout(after, reply)
+        .await
+        .map_err(|_| Fault::TimedOut { after })?;
+    session.note_sharding(&reply);
+    let value = reply.map_err(|error| {
+        let cause = protocol::describe(&error).into();
+        match protocol::is_answer(&error) {
+            true => Fault::Rejected { cause },
+            false => Fault::Broken { cause },
+        }
+    })?;
+    // The parser's error would quote the values.
+    from_redis_value(value).map_err(|_| unexpected())
+}
+
+fn unexpected() -> Fault {
+    Fault::Broken {
+        cause: "an answer to another command than a read".into(),
+    }
+}
+
+fn with_tag(session: &Session, key: &[u8]) -> Vec<u8> {
+    [session.tag.as_deref().unwrap_or_default().as_bytes(), key].concat()
+}
+
+/// The glob pattern for keys that start with these bytes.
+fn pattern(prefix: &[u8]) -> Vec<u8> {
+    let mut pattern = Vec::new();
+    for byte in prefix {
+        if br"*?[]\".contains(byte) {
+            pattern.push(b'\\');
+        }
+        pattern.push(*byte);
+    }
+    pattern.push(b'*');
+    pattern
+}

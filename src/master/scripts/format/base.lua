@@ -1,0 +1,15 @@
+-- The files in format/ recognise what the library wrote (S21). src/format/ does the same in the client.
+
+-- A longer string is no lock of any library.
+local LONGEST_VALUE = 256
+
+-- Like redis.call, but returns nil if the key has another type.
+local function call_typed(...)
+  local reply = redis.pcall(...)
+  if type(reply) ~= 'table' or not reply.err then
+    return reply
+  elseif not string.find(reply.err, 'WRONGTYPE') then
+    -- Raises the error with its own code.
+    return redis.call(...)
+  end
+end

@@ -1,0 +1,80 @@
+//! Finds out what is behind a refusal. `SET NX` says only that the key exists.
+
+use std::sync::Arc;
+
+use super::read::{Reading, Verdict, View};
+use crate::coordinator::Masters;
+use crate::core::{MasterSet, Vote};
+use crate::error::LockError;
+use crate::format::value::Value;
+use crate::master::read::Query;
+
+/// Turns `Taken` into `NotALock` if all `keys` hold an application's data: a lock has one key, a semaphore one for each permit.
+/// Otherwise it notes a foreign value, and the holder's label if that is wanted. If the masters can't be read, the error stays.
+pub(crate) async fn explain(
+    masters: &Masters,
+    keys: &[Arc<[u8]>],
+    wants_label: bool,
+    mut error: LockError,
+) -> LockError {
+    let LockError::Taken {
+        resource,
+        holder,
+        report,
+        ..
+    } = error.cause_mut()
+    else {
+        return error;
+    };
+    let query = Query {
+        keys,
+        all_members: wants_label,
+        voting_on: None,
+        timeout: masters.time_limit(),
+    };
+    if !wants_label {
+        // Nearly always the key is a lock, and one master that has just answered can tell.
+        let refuser = report
+            .masters()
+            .iter()
+            .position(|master| master.vote == Some(Vote::No));
+        let refuser = refuser.map(MasterSet::only).unwrap_or_default();
+        let mut sample = Reading::new(
+            masters,
+            refuser,
+            Query {
+                keys: &keys[..1],
+                ..query
+            },
+        );
+        sample.until(|_| false).await;
+        if !sample.views().all(|view| is_foreign(&view)) {
+            return error;
+        }
+    }
+    let mut reading = Reading::new(masters, masters.every(), query);
+    // A master that is still connecting must not hold up the error.
+    let _ = tokio::time::timeout(query.timeout, reading.until(Reading::is_decided)).await;
+    if reading.views().all(|view| view.verdict() == Verdict::Data) {
+        let (resource, report) = (resource.clone(), report.clone());
+        return LockError::NotALock { resource, report };
+    }
+    report.met_foreign_value = reading.views().all(|view| is_foreign(&view));
+    if let Some(view) = reading.views().next().filter(|_| wants_label) {
+        *holder = view
+            .holders()
+            .find_map(|copies| Value::parse(copies.token)?.owner)
+            .map(str::to_owned);
+    }
+    error
+}
+
+/// Whether only values of others keep the lock from being free.
+fn is_foreign(view: &View<'_>) -> bool {
+    view.verdict() != Verdict::Free
+        && view.data + view.tokens.len() > 0
+        && view
+            .tokens
+            .iter()
+            .all(|copies| Value::is_foreign(copies.token))
+}
