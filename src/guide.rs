@@ -30,6 +30,7 @@ macro_rules! pages {
         /// [permissions]: crate::guide::permissions
         /// [protocol: keys]: crate::guide::protocol#keys
         /// [protocol: values]: crate::guide::protocol#values
+        /// [protocol: other data]: crate::guide::protocol#other-data
         /// [protocol]: crate::guide::protocol
         /// [runbook]: crate::guide::runbook
         /// [safety]: crate::guide::safety

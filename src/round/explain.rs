@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use tokio::time::timeout;
+
 use super::read::{Reading, Verdict, View};
 use crate::coordinator::Masters;
 use crate::core::{MasterSet, Vote};
@@ -33,33 +35,41 @@ pub(crate) async fn explain(
         timeout: masters.time_limit(),
     };
     if !wants_label {
-        // Nearly always the key is a lock, and one master that has just answered can tell.
-        let refuser = report
-            .masters()
+        // Nearly always the key is a lock, and the masters that have just refused can tell.
+        let refusers = masters
+            .every()
             .iter()
-            .position(|master| master.vote == Some(Vote::No));
-        let refuser = refuser.map(MasterSet::only).unwrap_or_default();
+            .filter(|master| report.masters()[*master].vote == Some(Vote::No));
+        let refusers = refusers
+            .map(MasterSet::only)
+            .fold(MasterSet::EMPTY, MasterSet::union);
         let mut sample = Reading::new(
             masters,
-            refuser,
+            refusers,
             Query {
                 keys: &keys[..1],
                 ..query
             },
         );
-        sample.until(|_| false).await;
-        if !sample.views().all(|view| is_foreign(&view)) {
+        let _ = timeout(query.timeout, sample.until(|_| false)).await;
+        if sample.views().all(|view| foreign(&view) == 0) {
             return error;
         }
     }
     let mut reading = Reading::new(masters, masters.every(), query);
     // A master that is still connecting must not hold up the error.
-    let _ = tokio::time::timeout(query.timeout, reading.until(Reading::is_decided)).await;
+    let _ = timeout(query.timeout, reading.until(Reading::is_decided)).await;
     if reading.views().all(|view| view.verdict() == Verdict::Data) {
         let (resource, report) = (resource.clone(), report.clone());
         return LockError::NotALock { resource, report };
     }
-    report.met_foreign_value = reading.views().all(|view| is_foreign(&view));
+    report.met_foreign_value = reading.views().all(|view| {
+        foreign(&view) > 0
+            && masters
+                .settings
+                .quorum
+                .is_blocked_by(foreign(&view) + reading.faults.len())
+    });
     if let Some(view) = reading.views().next().filter(|_| wants_label) {
         *holder = view
             .holders()
@@ -69,12 +79,11 @@ pub(crate) async fn explain(
     error
 }
 
-/// Whether only values of others keep the lock from being free.
-fn is_foreign(view: &View<'_>) -> bool {
-    view.verdict() != Verdict::Free
-        && view.data + view.tokens.len() > 0
-        && view
-            .tokens
-            .iter()
-            .all(|copies| Value::is_foreign(copies.token))
+/// On how many masters the key has something that this library did not write.
+fn foreign(view: &View<'_>) -> usize {
+    let values = view
+        .tokens
+        .iter()
+        .filter(|copies| Value::is_foreign(copies.token));
+    view.data + values.map(|copies| copies.count()).sum::<usize>()
 }

@@ -129,7 +129,7 @@ pub(crate) async fn wait<C: Contender>(
     let mut ticket = None;
     loop {
         if let Some(mut error) = refused.take() {
-            if waiter.should_check_key(&error) {
+            if !limits.left().is_zero() && waiter.should_check_key(&error) {
                 let _slot = masters.queue().joins.admit().await;
                 error = Box::pin(explain(masters, &access.keys(key), false, error)).await;
             }

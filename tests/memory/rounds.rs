@@ -34,10 +34,11 @@ async fn the_round_is_lost_at_the_reply_that_rules_a_quorum_out() {
     take_elsewhere(&masters[..3], None);
     delay(&masters, &[2, 7, 4, 0, 0]);
     masters[4].stall();
-    let began = Instant::now();
     let refused = redlock(&masters).lock(KEY).try_once().await.unwrap_err();
-    assert_eq!(began.elapsed(), ms(14));
-    assert!(matches!(refused, LockError::Taken { .. }), "{refused}");
+    assert!(
+        matches!(refused, LockError::Taken { elapsed, .. } if elapsed == ms(14)),
+        "{refused}"
+    );
     let report = refused.report().unwrap();
     assert_eq!((report.count(Vote::Yes), report.count(Vote::No)), (1, 3));
     assert_eq!(report.masters()[4].vote, None, "it was not waited for");
@@ -116,7 +117,8 @@ async fn an_attempt_that_is_under_way_when_the_wait_is_over_is_the_last_one() {
         let (tokens, attempts) = tokens_and_attempts(&masters, ms(wait)).await;
         assert_eq!(tokens, attempts as usize, "in {wait} ms");
         let late = began.elapsed().saturating_sub(ms(wait));
-        assert!(late <= ROUND + ms(2), "{late:?} after {wait} ms");
+        // The attempt, and two reads that explain a foreign value.
+        assert!(late <= 3 * ROUND + ms(2), "{late:?} after {wait} ms");
     }
 }
 

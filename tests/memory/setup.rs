@@ -34,6 +34,8 @@ pub(crate) fn delay(masters: &[MemoryMaster], each_way: &[u64]) {
 
 /// Gives the key to somebody else, on these masters.
 pub(crate) fn take_elsewhere(masters: &[MemoryMaster], ttl: Option<Duration>) {
+    // A key without an expiry would be no lock.
+    let ttl = ttl.or(Some(Duration::from_secs(86_400)));
     for master in masters {
         master.set(KEY, "other", ttl);
     }

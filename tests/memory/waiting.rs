@@ -187,8 +187,8 @@ async fn the_bound_of_the_pauses_doubles_up_to_the_cap() {
 #[tokio::test(start_paused = true)]
 async fn a_key_that_a_dead_client_left_on_a_minority_does_not_block() {
     let masters = masters::<5>();
-    masters[0].set(KEY, "dead", None);
-    masters[3].set(KEY, "dead", None);
+    masters[0].set(KEY, "dead", Some(ms(86_400_000)));
+    masters[3].set(KEY, "dead", Some(ms(86_400_000)));
     let began = Instant::now();
     let lock = redlock(&masters).lock(KEY).await.unwrap();
     assert_eq!(began.elapsed(), Duration::ZERO);

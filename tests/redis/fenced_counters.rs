@@ -131,6 +131,10 @@ type Fields = BTreeMap<String, String>;
 
 /// Fields as `generation=count,generation=count`.
 fn fields(text: &str) -> Fields {
+    // Other generations have ids of 40 digits.
+    let text = text
+        .replace("you", &"1".repeat(40))
+        .replace("they", &"2".repeat(40));
     let fields = text.split(',').map(|field| {
         let (generation, count) = field.split_once('=').unwrap();
         (generation.to_owned(), count.to_owned())
@@ -173,7 +177,7 @@ async fn a_counter_that_is_too_high_hurts_nothing_but_its_lock() {
     }
     assert_eq!(server.get("a").await, None);
     let left = counter(&server).await;
-    assert_eq!(left["you"], "9007199254740992");
+    assert_eq!(left[&"1".repeat(40)], "9007199254740992");
     let left: u64 = inspect::ask(&server.url(), redis::cmd("PTTL").arg("{a}:fence")).await;
     assert!(left <= 90_000, "it has a new life");
     other.extend(SECOND).await.unwrap();
@@ -203,9 +207,9 @@ async fn a_counter_that_is_none_is_told_as_such_and_breaks_no_connection() {
     for (words, cause) in [
         (["SET", "5:", "PX", "90000"], "WRONGTYPE"),
         (["RPUSH", "1", "2", "3"], "WRONGTYPE"),
-        (["HSET", &own, "none", ""], "not an integer"),
+        (["HSET", &own, "none", ""], "other data"),
         (["HSET", &own, "9223372036854775807", ""], "overflow"),
-        (["HSET", "you", "none", ""], "another generation"),
+        (["HSET", "you", "none", ""], "other data"),
     ] {
         let mut make = redis::cmd(words[0]);
         make.arg("{a}:fence");

@@ -153,7 +153,13 @@ async fn a_release_by_another_library_wakes_the_waiter(kind: Kind) {
     let url = scene.fleet[0].url();
     let mut waits = Vec::new();
     for _ in 0..5 {
-        let () = inspect::ask(&url, redis::cmd("SET").arg(scene.key()).arg("theirs")).await;
+        let () = inspect::ask(
+            &url,
+            redis::cmd("SET")
+                .arg(scene.key())
+                .arg(&["theirs", "PX", "600000"]),
+        )
+        .await;
         let waiter = kind.spawn(&scene.here);
         scene.queued(1).await;
         let released = Instant::now();
@@ -226,10 +232,11 @@ async fn s19_silent_waiters_lose_their_places(kind: Kind) {
     let mut silent = master.client().get_async_pubsub().await.unwrap();
     let queue = redquorum::core::helper_key(kind.queue().as_bytes(), "queue");
     for number in 1..=3 {
-        silent.subscribe(number).await.unwrap();
+        let channel = format!("redquorum:{number:012}");
+        silent.subscribe(&channel).await.unwrap();
         let () = inspect::ask(
             &master.url(),
-            redis::cmd("ZADD").arg(&queue).arg(number).arg(number),
+            redis::cmd("ZADD").arg(&queue).arg(number).arg(channel),
         )
         .await;
     }

@@ -229,18 +229,3 @@ async fn a_master_that_has_lost_its_scripts_is_given_all_of_them_with_the_next_r
     share.release().await.unwrap();
     assert_eq!(unknown().await, before);
 }
-
-#[tokio::test]
-async fn a_key_that_is_no_lock_is_taken_and_stays_as_it_is() {
-    let resource = unique("lock");
-    for url in shared().await.urls() {
-        let _: () = inspect::ask(&url, redis::cmd("LPUSH").arg(&resource).arg("a")).await;
-    }
-    let refused = redlock().await.lock(&resource).try_once().await;
-    assert!(matches!(refused, Err(LockError::Taken { .. })));
-    for url in shared().await.urls() {
-        let length: i64 = inspect::ask(&url, redis::cmd("LLEN").arg(&resource)).await;
-        assert_eq!(length, 1);
-        let _: () = inspect::ask(&url, redis::cmd("DEL").arg(&resource)).await;
-    }
-}

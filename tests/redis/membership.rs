@@ -86,7 +86,7 @@ async fn a_lock_on_a_bare_quorum_excludes_the_next_list_but_not_the_one_after() 
     for master in [0, 1] {
         inspect::ask::<()>(
             &fleet[master].url(),
-            redis::cmd("SET").arg(IDLE).arg("holder"),
+            redis::cmd("SET").arg(IDLE).arg(&["holder", "PX", "600000"]),
         )
         .await;
     }
@@ -104,7 +104,7 @@ async fn token(fleet: &Fleet, list: &[usize], absent: &[usize]) -> u64 {
     for master in absent {
         inspect::ask::<()>(
             &fleet[*master].url(),
-            redis::cmd("SET").arg(IDLE).arg("other"),
+            redis::cmd("SET").arg(IDLE).arg(&["other", "PX", "600000"]),
         )
         .await;
     }

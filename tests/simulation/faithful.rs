@@ -2,7 +2,7 @@
 //! and the same pushes.
 
 use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::{Duration, UNIX_EPOCH};
 
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
@@ -53,7 +53,7 @@ const RELEASE_SHARED: &str = script!(
     "shared/release"
 );
 const JOIN: &str = script!("format/base", "format/lock", "format/queue", "join");
-const INSPECT: &str = script!("format/base", "format/lock", "format/queue", "read");
+const READ_LOCKS: &str = script!("format/base", "format/lock", "format/queue", "read");
 
 /// What is done with a token. Releases take no notice of the time.
 const OF_TOKENS: [&str; 5] = [RELEASE, EXTEND, TAKE_SHARED, EXTEND_SHARED, RELEASE_SHARED];
@@ -184,7 +184,9 @@ fn scripted() -> impl Strategy<Value = Vec<String>> {
             words(&["EVALSHA", &hash(script), "1", &key, &value, &ttl])
         }),
         script().prop_map(|script| words(&["SCRIPT", "LOAD", script])),
-        Just(words(&["EVAL", INSPECT, "2", KEYS[0], KEYS[1], "0", "9"])),
+        Just(words(&[
+            "EVAL", READ_LOCKS, "2", KEYS[0], KEYS[1], "0", "9"
+        ])),
         (held(), value())
             .prop_map(|([key, old, ttl], new)| words(&["EVAL", SWAP, "1", &key, &old, new, &ttl])),
         Just(words(&["SCRIPT", "FLUSH"])),
@@ -291,7 +293,6 @@ async fn compare(real: &server::Server, steps: &[Step]) -> Result<(), TestCaseEr
 
 /// A real server and a simulated one, with as many connections.
 struct Pair {
-    began: Instant,
     connections: Vec<Connection>,
     simulated: Server,
     clients: Vec<i64>,
@@ -319,7 +320,6 @@ impl Pair {
         let mut simulated = Server::new(Options::default(), "simulated".to_owned(), 0);
         let clients = (0..CONNECTIONS).map(|_| simulated.connect()).collect();
         let mut pair = Self {
-            began: Instant::now(),
             connections,
             simulated,
             clients,
@@ -370,7 +370,7 @@ impl Pair {
     }
 
     fn now(&self) -> u64 {
-        1_000_000 + self.began.elapsed().as_millis() as u64
+        UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis() as u64
     }
 
     /// A key that is over is found when it is looked for, if not before: in both, or
@@ -439,7 +439,8 @@ impl Connection {
 /// Whether two replies mean the same: errors have the same code, and times to live
 /// are about the same.
 fn alike(words: &[String], real: &[u8], simulated: &[u8]) -> bool {
-    let has_times = words[0] == "PTTL" || words.get(1).is_some_and(|s| s == JOIN || s == INSPECT);
+    let has_times =
+        words[0] == "PTTL" || words.get(1).is_some_and(|s| s == JOIN || s == READ_LOCKS);
     match (real.first(), simulated.first()) {
         (Some(b'-'), Some(b'-')) => code(real) == code(simulated),
         _ if has_times => {
@@ -456,10 +457,10 @@ fn alike(words: &[String], real: &[u8], simulated: &[u8]) -> bool {
 
 /// Whether both are numbers that are about the same.
 fn is_near(real: &str, simulated: &str) -> bool {
-    let number = |line: &str| line.strip_prefix(':')?.parse::<i64>().ok();
+    let number = |line: &str| line.trim_start_matches(':').parse::<i64>().ok();
     let both = number(real).zip(number(simulated));
     both.is_some_and(|(real, simulated)| {
-        // Scores in a queue are times of day, and the clocks differ.
+        // Scores in a queue are in microseconds.
         let is_score = real.abs() > 1 << 50;
         real.signum() == simulated.signum() && (is_score || real.abs_diff(simulated) < TOLERANCE)
     })

@@ -144,7 +144,7 @@ fn skew(dice: &mut Dice, planted: Planted) -> Skew {
         _ => dice.below(17_001) as i64 - 8_500,
     };
     Skew {
-        offset: Duration::from_secs(200_000) + dice.millis(0, 2000),
+        offset: Duration::from_secs(1_800_000_000) + dice.millis(0, 2000),
         parts_per_million,
     }
 }

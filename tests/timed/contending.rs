@@ -45,7 +45,11 @@ async fn assert_handed_on(lock: Guard, waiting: Waiting, what: &str) {
 
 async fn set(fleet: &Fleet, master: usize) {
     let mut set = redis::cmd("SET");
-    let () = inspect::ask(&fleet[master].url(), set.arg("a").arg("orphan")).await;
+    let () = inspect::ask(
+        &fleet[master].url(),
+        set.arg("a").arg(&["orphan", "PX", "600000"]),
+    )
+    .await;
 }
 
 async fn refuse_writes(fleet: &Fleet, master: usize) {

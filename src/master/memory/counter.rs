@@ -15,8 +15,8 @@ const BEGUN: i64 = 1_000_000_000_000_000;
 /// Counts one more, as `take_fenced.lua` does: by the clock, unless this generation
 /// has counted before. The error says why it can't.
 pub(super) fn count(fields: &mut Fields, generation: &str, micros: u64) -> Result<u64, String> {
-    let is_generation =
-        |field: &String| field.len() >= 32 && field.bytes().all(|byte| byte.is_ascii_hexdigit());
+    // An in-process master numbers its generations.
+    let is_generation = |field: &str| counted(field).is_some();
     if !fields
         .iter()
         .all(|(field, value)| is_generation(field) && counted(value).is_some())

@@ -336,7 +336,7 @@ impl Memory {
 
     /// What a real one has in its INFO.
     fn generation(&self) -> String {
-        format!("{:040x}", self.kills)
+        self.kills.to_string()
     }
 
     /// The server's clock, in microseconds since 1970.
