@@ -3,7 +3,7 @@
 //! `api.rs` calls every released function with its released types, matches every field and variant, and requires every
 //! trait that a type had. A compile error there is a breaking change: restore the item, and deprecate it if need be.
 //!
-//! Where the two releases contradict each other, the record has 9b23a16's form: `ReleaseRound::vote` and `close` take the
+//! Where the first two releases contradict each other, the record has 9b23a16's form: `ReleaseRound::vote` and `close` take the
 //! time, `LockError::Taken` has a `holder`, and code that is generic over a `Request<K>` needs bounds on `K`.
 #![allow(deprecated)]
 
@@ -15,8 +15,10 @@ mod api {
     use std::hash::Hash;
     use std::ops::*;
     use std::panic::{RefUnwindSafe, UnwindSafe};
+    use std::path::PathBuf;
+    use std::str::FromStr;
     use std::sync::Arc;
-    use std::time::Duration;
+    use std::time::{Duration, SystemTime};
 
     use redis::Client;
     use redquorum as rq;

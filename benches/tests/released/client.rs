@@ -28,6 +28,8 @@ async fn main() {
                 Ok(guard) => plain = Some(guard),
                 Err(error) => assert!(matches!(error, LockError::Taken { .. }), "{error}"),
             },
+            #[cfg(feature = "read-locks")]
+            "share" => plain = Some(request.shared().await.unwrap()),
             "fence" => fenced = Some(request.fenced().await.unwrap()),
             "extend" => {
                 let guard = plain.as_ref().or(fenced.as_deref()).unwrap();

@@ -4,10 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use futures::future::join_all;
+use redquorum::{LockKind, Redlock};
 use redquorum_benches::process::Process;
 use redquorum_benches::support::{self, fleet::Fleet};
 
-const RELEASES: [&str; 2] = ["7c263dc", "9b23a16"];
+const RELEASES: [&str; 3] = ["7c263dc", "9b23a16", "ca9a13c"];
+const WITH_READ_LOCKS_AND_QUEUES: [&str; 2] = ["9b23a16", "ca9a13c"];
 const CURRENT: &str = "current";
 const RESOURCE: &str = "stock";
 
@@ -57,11 +59,7 @@ async fn released_and_current_clients_exclude_each_other() {
 async fn a_read_lock_and_a_released_writer_exclude_each_other() {
     for release in RELEASES {
         let fleet = Fleet::start(3).await;
-        let builder = support::builder().masters(fleet.urls());
-        let redlock = builder
-            .master_timeout(Duration::from_secs(5))
-            .build()
-            .unwrap();
+        let redlock = current(&fleet);
         let mut writer = Client::start(release, &fleet);
         let share = redlock.lock(RESOURCE).shared().auto_extend().await.unwrap();
         assert_eq!(writer.does("try").await, None, "{release}");
@@ -119,5 +117,60 @@ async fn on_a_busy_lock_tokens_increase_and_no_version_starves() {
             grants.iter().all(|grants| *grants >= GRANTS / 50),
             "{release}: {grants:?}"
         );
+    }
+}
+
+fn current(fleet: &Fleet) -> Redlock {
+    let builder = support::builder().masters(fleet.urls());
+    builder
+        .master_timeout(Duration::from_secs(5))
+        .build()
+        .unwrap()
+}
+
+#[tokio::test]
+async fn released_read_locks_are_recognised() {
+    for release in WITH_READ_LOCKS_AND_QUEUES {
+        let fleet = Fleet::start(3).await;
+        let [mut old, mut new] = [release, CURRENT].map(|version| Client::start(version, &fleet));
+        old.does("share").await.unwrap();
+        assert_eq!(new.does("try").await, None, "{release}");
+        new.does("share").await.unwrap();
+        let locks = current(&fleet).find(RESOURCE).await.unwrap();
+        assert_eq!(
+            (locks[0].kind, locks[0].holders.len()),
+            (LockKind::Shared, 2),
+            "{release}"
+        );
+        new.does("release").await;
+        old.does("extend").await.unwrap();
+        old.does("release").await;
+        new.does("lock").await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_current_waiter_joins_a_released_queue() {
+    for release in WITH_READ_LOCKS_AND_QUEUES {
+        let fleet = Fleet::start(3).await;
+        let redlock = current(&fleet);
+        let guard = redlock.lock(RESOURCE).auto_extend().await.unwrap();
+        let mut waiters = [release, CURRENT].map(|version| Client::start(version, &fleet));
+        for (ahead, waiter) in waiters.iter_mut().enumerate() {
+            waiter.0.tell(&"lock").await;
+            fleet.wait_until_queued(RESOURCE, ahead + 1).await;
+        }
+        assert_eq!(
+            redlock.find(RESOURCE).await.unwrap()[0].waiters,
+            2,
+            "{release}"
+        );
+        guard.release().await.unwrap();
+        join_all(waiters.iter_mut().map(async |waiter| {
+            let token: Option<u64> = waiter.0.answer().await;
+            assert!(token.is_some(), "{release}");
+            waiter.does("release").await;
+        }))
+        .await;
     }
 }

@@ -1,4 +1,5 @@
-//! The flags, variables, configuration keys, exit statuses and JSON fields of release 9b23a16. Add to these; never change them.
+//! The flags, variables, configuration keys, exit statuses and JSON fields of releases 9b23a16 and ca9a13c.
+//! Add to these; never change them.
 
 use serde_json::Value;
 use tokio::process::Command;
@@ -12,7 +13,9 @@ async fn shell(fleet: &Fleet, line: &str) -> (i32, String, String) {
     let url = fleet[0].url();
     let config = format!(
         "masters = ['{url}']\nquorum = 1\nttl = '20s'\nmax-ttl = '1m'\nwait = '30s'\nmax-hold = '1h'\n\
-         master-timeout = '5s'\nconnect-timeout = '5s'\nrestart-quarantine = false\nowner = 'file'\nkey-prefix = 'p:'"
+         master-timeout = '5s'\nconnect-timeout = '5s'\nrestart-quarantine = false\nowner = 'file'\nkey-prefix = 'p:'\n\
+         drift-factor = 0.01\ndrift-floor = '2ms'\nmin-validity = '1ms'\ncounter-life = '1d'\n\
+         retry-base = '10ms'\nretry-cap = '1s'\nretry-attempts = 100"
     );
     std::fs::write(folder.path().join("all.toml"), config).unwrap();
     let output = Command::new("sh")
@@ -77,6 +80,23 @@ async fn released_command_lines_keep_their_exit_status() {
         (0, "rq run kept --min-hold 1m -- true"),
         (75, "rq run kept --wait 0s --quiet -- true"),
         (75, "rq run kept -w 0s -q -- true"),
+        (0, "rq list | grep kept && rq list ke | grep kept"),
+        (1, "rq unlock kept"),
+        (65, "rq unlock kept -y --holder other"),
+        (
+            0,
+            "rq unlock kept --yes --holder file && rq run kept -w 0s -- true",
+        ),
+        (0, "rq unlock free"),
+        (0, "redis-cli -u $URL set p:data text; rq who data"),
+        (65, "rq unlock data -y"),
+        (0, "rq run job --once-per 366d --skew 1m -- true"),
+        (75, "rq run job --once-per 366d --skew 1m -- true"),
+        (75, "rq run a -- rq run a -- true"),
+        (0, "rq run a --key-prefix q: -- rq run a -- true"),
+        (0, "rq run a --wait forever -- printenv REDQUORUM_HELD"),
+        (0, "rq status --verbose && rq status -v"),
+        (1, "rq status >/dev/full"),
         (7, "rq run a -- sh -c 'exit 7'"),
         (143, "rq run a -- sh -c 'kill $$'"),
         (2, "rq run a"),
@@ -91,6 +111,9 @@ async fn released_command_lines_keep_their_exit_status() {
     ];
     let down = [
         (69, "rq status"),
+        (69, "rq list"),
+        (69, "rq unlock a -y"),
+        (0, "rq who a --json | grep '\"fault\":\"'"),
         (69, "rq run a --wait 0s -- true"),
         (
             69,
@@ -114,6 +137,26 @@ async fn released_command_lines_keep_their_exit_status() {
 }
 
 #[tokio::test]
+async fn released_file_settings_keep_their_flag_variable_and_key() {
+    let fleet = Fleet::start(1).await;
+    for name in [
+        "password",
+        "sentinel-password",
+        "tls-ca",
+        "tls-cert",
+        "tls-key",
+    ] {
+        let variable = name.to_uppercase().replace('-', "_");
+        let line = format!(
+            "rq --help | grep REDQUORUM_{variable}_FILE && \
+             printf '\\n{name}-file = \"\"' >>all.toml && rq status --{name}-file ''"
+        );
+        let (status, _, errors) = shell(&fleet, &line).await;
+        assert_eq!(status, 0, "{line}\n{errors}");
+    }
+}
+
+#[tokio::test]
 async fn released_json_fields_keep_their_types() {
     let fleet = Fleet::start(1).await;
     let json = async |line| serde_json::from_str::<Value>(&shell(&fleet, line).await.1).unwrap();
@@ -123,7 +166,15 @@ async fn released_json_fields_keep_their_types() {
         status["needed"] == 1 && status["quorum"] == true,
         "{status}"
     );
+    assert!(
+        status["tolerance"] == 0 && status["warnings"].is_array(),
+        "{status}"
+    );
     let master = &status["masters"][0];
+    assert!(
+        master.get("server").is_some() && master["warnings"].is_array(),
+        "{master}"
+    );
     assert!(
         master["connected"] == true && master["votes"] == true,
         "{master}"
@@ -155,6 +206,38 @@ async fn released_json_fields_keep_their_types() {
         "{free}"
     );
 
+    let notice = json("rq run a -v --json -- true 2>&1 | head -1").await;
+    assert!(notice["notice"].is_string(), "{notice}");
+
     let failure = json("rq --json -c missing.toml status 2>&1 >/dev/null").await;
     assert!(failure["error"].is_string(), "{failure}");
+}
+
+#[tokio::test]
+async fn released_json_fields_of_list_and_unlock_keep_their_types() {
+    let fleet = Fleet::start(1).await;
+    let json = async |line| serde_json::from_str::<Value>(&shell(&fleet, line).await.1).unwrap();
+    for (line, kind, permit) in [
+        ("rq run a -- rq list --json", "exclusive", Value::Null),
+        ("rq run a --shared -- rq list --json", "shared", Value::Null),
+        (
+            "rq run a --permits 1 -- rq list --json",
+            "permits",
+            0.into(),
+        ),
+    ] {
+        let lock = &json(line).await["locks"][0];
+        assert!(
+            lock["lock"] == "a" && lock["kind"] == kind && lock["waiters"] == 0,
+            "{lock}"
+        );
+        assert_eq!(lock["holders"][0].get("permit"), Some(&permit));
+        assert_eq!(lock["holders"][0]["state"], "held");
+    }
+    let unlocked = json("rq run a --min-hold 1m -- true; rq unlock a -y --json").await;
+    assert!(
+        unlocked["lock"] == "a" && unlocked["removed"] == 1,
+        "{unlocked}"
+    );
+    assert_eq!(unlocked["holders"][0]["state"], "min-hold");
 }
