@@ -11,6 +11,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let masters = std::env::var("REDQUORUM_MASTERS")?;
     let redlock = Redlock::builder()
         .masters(masters.split(','))
+        .key_prefix("lock:") // keeps locks apart from the application's keys
         .restart_quarantine(false) // only to try it on a new server: remove it in production
         .build()?;
 

@@ -11,6 +11,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let masters = std::env::var("REDQUORUM_MASTERS")?;
     let redlock = Redlock::builder()
         .masters(masters.split(','))
+        .key_prefix("lock:")
         .restart_quarantine(false) // only to try it on a new server: remove it in production
         .owner(std::env::var("HOSTNAME").unwrap_or_else(|_| "a host without a name".to_owned()))
         .build()?;

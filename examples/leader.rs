@@ -12,6 +12,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let name = std::env::args().nth(1).ok_or("usage: leader NAME")?;
     let redlock = Redlock::builder()
         .masters(std::env::var("REDQUORUM_MASTERS")?.split(','))
+        .key_prefix("lock:")
         .restart_quarantine(false) // only to try it on a new server: remove it in production
         .owner(name)
         .build()?;

@@ -19,7 +19,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let masters: Vec<_> = (1..=3)
         .map(|n| MemoryMaster::new(format!("m{n}")))
         .collect();
-    let redlock = Redlock::builder().memory_masters(&masters).build()?;
+    let redlock = Redlock::builder()
+        .key_prefix("lock:")
+        .memory_masters(&masters)
+        .build()?;
     let mut counter = 0;
 
     assert_eq!(count(&redlock, &mut counter).await?, 1);

@@ -76,7 +76,9 @@ fn unavailable(cause: impl std::fmt::Display) -> (StatusCode, String) {
 #[tokio::main]
 async fn main() -> Result<(), AnyError> {
     let masters = std::env::var("REDQUORUM_MASTERS")?;
-    let redlock = Redlock::builder().masters(masters.split(','));
+    let redlock = Redlock::builder()
+        .key_prefix("lock:")
+        .masters(masters.split(','));
     // Only to try it on new servers: remove this in production.
     let redlock = redlock.restart_quarantine(false).build()?;
     let store = redis::Client::open(std::env::var("STORE")?)?;

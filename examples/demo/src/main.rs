@@ -148,7 +148,10 @@ async fn until_masters_vote(masters: &Fleet) -> Result<(), AnyError> {
     // Servers count their uptime in whole seconds, the last of which counts for
     // nothing: 2 s more, and workers find them old enough at once.
     let ttl = worker::TTL + Duration::from_secs(2);
-    let builder = Redlock::builder().masters(masters.urls()).ttl(ttl);
+    let builder = Redlock::builder()
+        .key_prefix("lock:")
+        .masters(masters.urls())
+        .ttl(ttl);
     let redlock = builder.build()?;
     let first = redlock.lock("demo:first").wait(5 * ttl).await?;
     first.release().await?;

@@ -16,7 +16,13 @@ const POLL: Duration = Duration::from_millis(20);
 
 /// Fails if the holder loses the lock, or if a contender gets it before the release.
 pub async fn under_a_held_lock(masters: &mut Fleet) -> Result<(), AnyError> {
-    let client = || Redlock::builder().masters(masters.urls()).ttl(TTL).build();
+    let client = || {
+        Redlock::builder()
+            .key_prefix("lock:")
+            .masters(masters.urls())
+            .ttl(TTL)
+            .build()
+    };
     let (holder, contender) = (client()?, client()?);
     let guard = holder.lock(RESOURCE).wait(5 * TTL).auto_extend().await?;
 

@@ -76,7 +76,11 @@ impl Worker {
     /// master. Building it does no I/O, so masters may be down.
     async fn new(job: Job) -> Result<Self, AnyError> {
         Ok(Self {
-            redlock: Redlock::builder().masters(&job.masters).ttl(TTL).build()?,
+            redlock: Redlock::builder()
+                .key_prefix("lock:")
+                .masters(&job.masters)
+                .ttl(TTL)
+                .build()?,
             counter: Counter::at(&job.counter).await?,
             figures: Figures::default(),
             job,
