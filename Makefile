@@ -73,6 +73,7 @@ bench: ## Compare with the baseline and other libraries (20 minutes); OUT=dir fo
 	cargo bench -p redquorum-benches --bench compare -- $(if $(OUT),--out $(abspath $(OUT)))
 	cargo bench -p redquorum-benches --bench contention -- $(if $(OUT),--out $(abspath $(OUT)))
 	cargo bench -p redquorum-benches --bench leases -- $(if $(OUT),--out $(abspath $(OUT)))
+	cargo bench -p redquorum-benches --bench listing -- $(if $(OUT),--out $(abspath $(OUT)))
 
 bench-core: ## Measure the decisions of the pure core
 	cargo bench -p redquorum-benches --bench core

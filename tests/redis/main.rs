@@ -25,6 +25,7 @@ mod extending;
 mod fenced_counters;
 mod fenced_processes;
 mod fencing;
+mod foreign;
 mod guarded;
 mod health;
 mod identity;

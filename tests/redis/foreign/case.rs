@@ -1,0 +1,299 @@
+//! One operation that meets data at one key, and what must come of it.
+
+use std::fmt::{Debug, Display};
+use std::time::Duration;
+
+use redis::AsyncCommands;
+use redis::aio::MultiplexedConnection;
+use redquorum::{Inspection, LockError, Redlock, Wait};
+
+use super::data::{Data, Snapshot, assert_error, assert_hidden};
+use super::kind::{Key, Kind};
+
+/// The wait of a request that is expected to time out.
+const BRIEFLY: Duration = Duration::from_millis(100);
+const TTL: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Operation {
+    // The data is there from the start.
+    Acquire(Key),
+    Wait(Key),
+    Inspect,
+    List,
+    // The data replaces the key while a client waits.
+    KeepWaiting(Key),
+    // The data replaces a lock that is held.
+    Extend,
+    Release,
+    Drop,
+    Detach,
+    Resume,
+    Unlock,
+    /// The data is at the lock by which resumers take turns.
+    ResumeInTurn,
+}
+
+impl Operation {
+    /// All that apply to a kind of lock.
+    pub fn all(kind: Kind) -> Vec<Self> {
+        use Key::*;
+        use Operation::*;
+        let common = [
+            Acquire(Lock),
+            Wait(Queue),
+            KeepWaiting(Lock),
+            KeepWaiting(Queue),
+            Extend,
+            Release,
+            Drop,
+        ];
+        let special: &[Self] = match kind {
+            Kind::Plain => &[Inspect, List, Detach, Resume, ResumeInTurn, Unlock],
+            Kind::Fenced => &[Acquire(Counter), KeepWaiting(Counter), Detach, Resume],
+            Kind::Shared => &[Unlock],
+            Kind::Permit => &[
+                Wait(Reservations),
+                KeepWaiting(Reservations),
+                Inspect,
+                List,
+                Detach,
+                Resume,
+                Unlock,
+            ],
+            Kind::OncePer => &[Acquire(Marker)],
+            Kind::Election => &[Acquire(Counter), Inspect],
+            Kind::Several | Kind::MinHold => &[],
+        };
+        [&common, special].concat()
+    }
+}
+
+pub struct Case<'a> {
+    pub name: String,
+    pub kind: Kind,
+    pub data: Data,
+    /// The client under test, and two that compete with it.
+    pub clients: &'a [Redlock; 3],
+    /// The masters that get the data.
+    pub occupied: &'a [MultiplexedConnection],
+    pub blocks_quorum: bool,
+    /// Whether the ACL lets the client tell data from a lock.
+    pub can_classify: bool,
+    pub snapshots: Vec<Snapshot>,
+}
+
+impl Case<'_> {
+    pub async fn run(&mut self, operation: Operation) {
+        match operation {
+            Operation::Acquire(key) => {
+                self.occupy(key).await;
+                self.acquire(key).await;
+            }
+            Operation::Wait(key) => self.wait(key, true).await,
+            Operation::KeepWaiting(key) => self.wait(key, false).await,
+            Operation::Inspect => self.inspect().await,
+            Operation::List => self.list().await,
+            Operation::Resume | Operation::ResumeInTurn => self.resume(operation).await,
+            Operation::Unlock => self.unlock().await,
+            _ => self.overwrite_held(operation).await,
+        }
+    }
+
+    async fn occupy(&mut self, key: Key) {
+        for key in self.kind.keys(key, &self.name) {
+            self.write(&key).await;
+        }
+    }
+
+    async fn write(&mut self, key: &str) {
+        for master in self.occupied {
+            self.snapshots.push(self.data.write(master, key).await);
+        }
+    }
+
+    /// Whether data at `key` looks like a holder, for whom a request waits.
+    fn looks_taken(&self, key: Key) -> bool {
+        self.blocks_quorum
+            && matches!(key, Key::Lock | Key::Marker)
+            && (self.data.may_be_lock() || !self.can_classify)
+    }
+
+    /// Acquires, and checks the outcome. Wherever possible there is no time limit, so an error can't be a timeout.
+    fn acquire(&self, key: Key) -> impl Future<Output = ()> + use<> {
+        let (redlock, name) = (self.clients[0].clone(), self.name.clone());
+        let (kind, wait) = match (self.looks_taken(key), self.kind) {
+            (true, Kind::Election) => (Kind::Fenced, BRIEFLY.into()),
+            (true, kind) => (kind, BRIEFLY.into()),
+            (false, kind) => (kind, Wait::Forever),
+        };
+        let expected = self.expected_error(key);
+        async move {
+            match (
+                Box::pin(kind.acquire(&redlock, &name, wait)).await,
+                expected,
+            ) {
+                (Ok(held), None) => {
+                    held.guard().extend(TTL).await.unwrap();
+                    held.release().await.unwrap();
+                }
+                (Err(error), Some((variant, phrases))) => {
+                    assert_error(error.cause(), variant, phrases);
+                    assert!(
+                        key != Key::Counter || format!("{error:?}").contains("Counter"),
+                        "{error:?}"
+                    );
+                }
+                (result, expected) => panic!("expected the error {expected:?}: {result:?}"),
+            }
+        }
+    }
+
+    /// The variant, where `""` is any, and phrases of the message.
+    fn expected_error(&self, key: Key) -> Option<(&'static str, &'static [&'static str])> {
+        match key {
+            _ if !self.blocks_quorum => None,
+            Key::Queue | Key::Reservations => None,
+            Key::Counter => Some(("NoQuorum", &["key_prefix"])),
+            _ if !self.can_classify => Some(("", &[])),
+            _ if self.data.may_be_lock() => Some(("Taken", &["key_prefix"])),
+            Key::Lock | Key::Marker => Some(("NotALock", &["not a lock", "key_prefix"])),
+        }
+    }
+
+    /// One client holds the lock, one gives up, and the client under test waits until after the release.
+    async fn wait(&mut self, key: Key, occupy_first: bool) {
+        let ([_, holder, impatient], rival) = (self.clients, self.kind.rival());
+        // A request that times out must meet the data before it does.
+        let occupy_first = occupy_first || self.looks_taken(key);
+        let held = rival
+            .acquire(holder, &self.name, Wait::Forever)
+            .await
+            .unwrap();
+        if occupy_first {
+            self.occupy(key).await;
+        }
+        let waiter = self.acquire(key);
+        let others = async {
+            let error = rival
+                .acquire(impatient, &self.name, BRIEFLY)
+                .await
+                .unwrap_err();
+            assert_error(
+                error.cause(),
+                if self.looks_taken(key) { "" } else { "Taken" },
+                &[],
+            );
+            if !occupy_first {
+                self.occupy(key).await;
+            }
+            let released = held.release().await;
+            assert_hidden(&released);
+            assert!(key == Key::Lock || released.is_ok(), "{released:?}");
+        };
+        tokio::join!(waiter, others);
+    }
+
+    async fn inspect(&mut self) {
+        self.occupy(Key::Lock).await;
+        let (redlock, name) = (&self.clients[0], &*self.name);
+        let found = match self.kind {
+            Kind::Permit => redlock.inspect_permits(name, 2).await.unwrap(),
+            Kind::Election => {
+                let election = redlock.election(name);
+                for leader in [election.leader().await, election.watch().changed().await] {
+                    assert_hidden(&leader);
+                    assert_eq!(leader.is_some(), self.looks_taken(Key::Lock));
+                }
+                vec![redlock.inspect(name).await, redlock.inspect("free").await]
+            }
+            _ => redlock.inspect_all([name, "free"]).await,
+        };
+        assert_hidden(&found);
+        assert_eq!(found[1], Inspection::Free);
+        match &found[0] {
+            found if !self.blocks_quorum => assert_eq!(*found, Inspection::Free),
+            found if !self.data.may_be_lock() => assert_eq!(format!("{found:?}"), "NotALock"),
+            Inspection::Held(holders) => assert_eq!((holders.len(), &holders[0].owner), (1, &None)),
+            found => panic!("not held: {found:?}"),
+        }
+    }
+
+    async fn list(&mut self) {
+        self.occupy(Key::Lock).await;
+        assert_eq!(self.clients[0].list(&self.name).await.unwrap(), []);
+        assert_eq!(self.clients[0].find(&self.name).await.unwrap(), []);
+    }
+
+    async fn overwrite_held(&mut self, operation: Operation) {
+        let held = self
+            .kind
+            .acquire(&self.clients[0], &self.name, Wait::Forever)
+            .await
+            .unwrap();
+        self.occupy(Key::Lock).await;
+        match operation {
+            Operation::Extend => self.assert_fails_if_blocked(held.guard().extend(TTL).await),
+            Operation::Detach => self.assert_fails_if_blocked(held.into_guard().detach(TTL).await),
+            Operation::Release => {
+                let released = held.release().await;
+                assert_hidden(&released);
+                assert!(self.blocks_quorum || released.is_ok(), "{released:?}");
+            }
+            _ => drop(held),
+        }
+    }
+
+    async fn resume(&mut self, operation: Operation) {
+        let redlock = &self.clients[0];
+        let held = self
+            .kind
+            .acquire(redlock, &self.name, Wait::Forever)
+            .await
+            .unwrap();
+        let ticket = held.into_guard().detach(TTL).await.unwrap();
+        let mut wait = Wait::Forever;
+        if operation == Operation::ResumeInTurn {
+            let key = &self.kind.keys(Key::Lock, &self.name)[0];
+            let value: String = self.occupied[0].clone().get(key).await.unwrap();
+            let id = value.strip_suffix("-ticket").unwrap();
+            self.write(&format!("lock:redquorum:resume:{id}")).await;
+            if self.looks_taken(Key::Lock) {
+                wait = BRIEFLY.into();
+            }
+        } else {
+            self.occupy(Key::Lock).await;
+        }
+        let resumed = redlock.resume(&ticket).wait(wait).await;
+        assert!(
+            !matches!(resumed, Err(LockError::NoQuorum { .. })),
+            "{resumed:?}"
+        );
+        self.assert_fails_if_blocked(resumed);
+    }
+
+    /// The listing is older than the data.
+    async fn unlock(&mut self) {
+        let [redlock, holder, _] = self.clients;
+        let _held = self
+            .kind
+            .acquire(holder, &self.name, Wait::Forever)
+            .await
+            .unwrap();
+        self.occupy(Key::Queue).await;
+        let [lock] = &redlock.find(&self.name).await.unwrap().try_into().unwrap();
+        assert_eq!(lock.waiters, 0);
+        self.occupy(Key::Lock).await;
+        let removed = redlock.unlock(lock).await.unwrap();
+        assert!(self.blocks_quorum || removed == 1);
+        assert_eq!(redlock.find(&self.name).await.unwrap(), []);
+    }
+
+    #[track_caller]
+    fn assert_fails_if_blocked(&self, result: Result<impl Debug, impl Debug + Display>) {
+        assert_eq!(result.is_err(), self.blocks_quorum, "{result:?}");
+        if let Err(error) = result {
+            assert_error(&error, "", &[]);
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Data at the keys that belong to no lock: the probes, and the marks of the restart quarantine.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use redquorum::Builder;
+
+use super::data::{Data, assert_hidden};
+use super::{PATIENCE, builder};
+use crate::support;
+use crate::support::server::{DURABLE, Server};
+use crate::support::shards::Shards;
+use crate::support::wait::eventually;
+
+const PROBES: &[&str] = &["{none}:since", "{none0}:since", "{none1}:since"];
+
+/// Each type of data has a client and a key prefix of its own. `tag` is what precedes the prefix on the server.
+async fn lock_beside(server: &Server, tag: &str, keys: &[&str], builder: impl Fn() -> Builder) {
+    let connection = server.connection().await;
+    join_all(Data::all().enumerate().map(async |(number, data)| {
+        let mut snapshots = Vec::new();
+        for key in keys {
+            snapshots.push(
+                data.write(&connection, &format!("{tag}{number}:{key}"))
+                    .await,
+            );
+        }
+        let redlock = builder().key_prefix(format!("{number}:")).build().unwrap();
+        let lock = redlock.lock("a").wait(PATIENCE).await;
+        drop(lock.unwrap_or_else(|error| panic!("{data:?}: {error}")));
+        let masters = redlock.masters().await;
+        assert!(masters.has_quorum(), "{data:?}: {masters}");
+        assert_hidden(&masters);
+        for snapshot in snapshots {
+            snapshot.assert_unchanged().await;
+        }
+    }))
+    .await;
+}
+
+fn quarantined(server: &Server) -> Builder {
+    let ttl = Duration::from_secs(1);
+    builder(&[server.url()])
+        .restart_quarantine(true)
+        .ttl(ttl)
+        .max_ttl(ttl)
+}
+
+async fn replica_of(primary: &Server) -> Server {
+    primary.run("CONFIG SET repl-diskless-sync-delay 0").await;
+    let (replica, address) = (Server::start().await, primary.addr());
+    replica
+        .run(&format!("REPLICAOF {} {}", address.ip(), address.port()))
+        .await;
+    eventually("the replica is connected", PATIENCE, async || {
+        replica
+            .ask::<String>("INFO replication")
+            .await
+            .contains("master_link_status:up")
+    })
+    .await;
+    replica
+}
+
+/// The only key on the server that ends with `suffix`, while a client holds the lock `a`.
+async fn key_ending(server: &Server, builder: Builder, suffix: &str) -> String {
+    let redlock = builder.key_prefix("").build().unwrap();
+    let _lock = redlock.lock("a").wait(PATIENCE).await.unwrap();
+    let [key] = server.ask(&format!("KEYS *{suffix}")).await;
+    key
+}
+
+#[tokio::test]
+async fn s21_probes_leave_data_alone() {
+    let server = Server::start().await;
+    lock_beside(&server, "", PROBES, || builder(&[server.url()])).await;
+}
+
+#[tokio::test]
+async fn s21_probes_leave_data_alone_on_a_cluster() {
+    let shards = Shards::start(1, 0).await;
+    let node = &shards.nodes[0];
+    lock_beside(node, "", PROBES, || builder(&shards.urls())).await;
+
+    let cluster = || support::builder().cluster(shards.urls(), 1);
+    let key = key_ending(node, cluster(), "}a").await;
+    for tag in ["", key.strip_suffix('a').unwrap()] {
+        lock_beside(node, tag, PROBES, cluster).await;
+    }
+}
+
+#[tokio::test]
+async fn s21_the_mark_of_a_durable_master_does_not_replace_data() {
+    let server = Server::start_with(DURABLE).await;
+    lock_beside(&server, "", &["{data}:since"], || quarantined(&server)).await;
+}
+
+/// Clients remove the mark of a durable master that has replicas.
+#[tokio::test]
+async fn s21_data_is_not_removed_as_a_mark() {
+    let server = Server::start_with(DURABLE).await;
+    let _replica = replica_of(&server).await;
+    lock_beside(&server, "", &["{data}:since"], || quarantined(&server)).await;
+}
+
+#[tokio::test]
+async fn s21_the_mark_of_a_promoted_replica_does_not_replace_data() {
+    let server = replica_of(&Server::start().await).await;
+    server.run("REPLICAOF NO ONE").await;
+    let mark = key_ending(&server, quarantined(&server), "}:since").await;
+    lock_beside(&server, "", &[&mark], || quarantined(&server)).await;
+}
+
+/// Read as a time, a small number would say that the master has had its data since 1970.
+#[tokio::test]
+async fn s13_data_at_a_mark_does_not_end_the_quarantine() {
+    let server = Server::start_with(DURABLE).await;
+    let connection = server.connection().await;
+    for data in Data::all() {
+        let snapshot = data.write(&connection, "lock:{data}:since").await;
+        let builder = builder(&[server.url()]).restart_quarantine(true);
+        let redlock = builder
+            .ttl(3 * PATIENCE)
+            .max_ttl(3 * PATIENCE)
+            .build()
+            .unwrap();
+        assert!(redlock.lock("a").try_once().await.is_err(), "{data:?}");
+        snapshot.assert_unchanged().await;
+    }
+}

@@ -1,0 +1,136 @@
+//! Every operation, with every type of data at every key that it touches.
+//!
+//! A seed decides which cases run side by side, and which masters have the data. `SEED=7` sets another.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::panic::AssertUnwindSafe;
+
+use futures::future::join_all;
+use futures::{FutureExt, StreamExt, stream};
+use redquorum::Redlock;
+use tokio::time::timeout;
+use tracing::level_filters::LevelFilter;
+use tracing::subscriber::{NoSubscriber, set_default};
+
+use super::case::{Case, Operation};
+use super::data::{Data, assert_hidden};
+use super::kind::Kind;
+use super::{PATIENCE, builder, connect};
+use crate::support::fleet::Fleet;
+use crate::support::server::Server;
+
+const CONCURRENCY: usize = 128;
+
+#[tokio::test]
+async fn s21_no_operation_changes_or_shows_data() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    // While there is only one dispatcher, tracing disables the events that another thread reaches first.
+    let _second = tracing::Dispatch::new(NoSubscriber::new());
+    let subscriber = tracing_subscriber::fmt().with_max_level(LevelFilter::TRACE);
+    let _logging = set_default(subscriber.with_writer(log.reopen().unwrap()).finish());
+
+    let fleet = Fleet::start(3).await;
+    run(&fleet, &fleet.urls(), true, cases(|_, _| true)).await;
+
+    let log = std::fs::read_to_string(log.path()).unwrap();
+    assert!(!log.is_empty());
+    log.lines().for_each(|line| assert_hidden(&line));
+}
+
+fn seed() -> u64 {
+    std::env::var("SEED").map_or(0, |seed| seed.parse().expect("SEED is a number"))
+}
+
+fn random(input: impl Hash) -> usize {
+    let mut hasher = DefaultHasher::new();
+    (seed(), input).hash(&mut hasher);
+    hasher.finish() as usize
+}
+
+/// The selected operations with all data, shuffled.
+pub fn cases(select: impl Fn(Kind, Operation) -> bool) -> Vec<(Kind, Operation, Data)> {
+    let mut cases = Vec::new();
+    for kind in Kind::ALL {
+        for operation in Operation::all(kind) {
+            if select(kind, operation) {
+                cases.extend(Data::all().map(|data| (kind, operation, data)));
+            }
+        }
+    }
+    cases.sort_by_cached_key(|case| random(format!("{case:?}")));
+    cases
+}
+
+/// Runs the cases on three masters, which clients reach at `urls`. Panics with a list of all that failed.
+pub async fn run(
+    fleet: &Fleet,
+    urls: &[String],
+    can_classify: bool,
+    cases: Vec<(Kind, Operation, Data)>,
+) {
+    let masters = join_all(fleet.iter().map(Server::connection)).await;
+    let (of_one, of_three) = (clients(&urls[..1]).await, clients(urls).await);
+    let run_case = async |(number, (kind, operation, data))| {
+        let (layout, clients, occupied, blocks_quorum) = match random(number) % 9 {
+            master @ 0..3 => ("1 of 3", &of_three, &masters[master..=master], false),
+            3..5 => ("2 of 3", &of_three, &masters[1..], true),
+            5..7 => ("3 of 3", &of_three, &masters[..], true),
+            _ => ("1 of 1", &of_one, &masters[..1], true),
+        };
+        let name = format!("case-{number:04}");
+        let label = format!("{kind:?}, {operation:?}, {data:?} on {layout}");
+        let snapshots = Vec::new();
+        let mut case = Case {
+            name,
+            kind,
+            data,
+            clients,
+            occupied,
+            blocks_quorum,
+            can_classify,
+            snapshots,
+        };
+        let failure = failure_of(&label, Box::pin(case.run(operation))).await;
+        (label, failure, case.snapshots)
+    };
+    let running = stream::iter(cases.into_iter().enumerate()).map(run_case);
+    let outcomes: Vec<_> = running.buffer_unordered(CONCURRENCY).collect().await;
+    join_all(of_one.iter().chain(&of_three).map(Redlock::settled)).await;
+
+    let mut failures = Vec::new();
+    for (label, failure, snapshots) in outcomes {
+        let checks = snapshots
+            .into_iter()
+            .map(|snapshot| snapshot.assert_unchanged());
+        failures.extend(failure);
+        failures.extend(failure_of(&label, join_all(checks)).await);
+    }
+    failures.sort();
+    assert!(
+        failures.is_empty(),
+        "{} failures with SEED={}:\n{}",
+        failures.len(),
+        seed(),
+        failures.join("\n")
+    );
+}
+
+/// A client with an owner label also looks up who holds a lock that is taken.
+async fn clients(urls: &[String]) -> [Redlock; 3] {
+    [
+        connect(builder(urls)).await,
+        connect(builder(urls).owner("holder")).await,
+        connect(builder(urls).owner("impatient")).await,
+    ]
+}
+
+async fn failure_of(label: &str, check: impl Future) -> Option<String> {
+    match timeout(PATIENCE, AssertUnwindSafe(check).catch_unwind()).await {
+        Ok(Ok(_)) => None,
+        Ok(Err(panic)) => {
+            let message = panic.downcast_ref().map_or("panicked", String::as_str);
+            Some(format!("{label}: {message}"))
+        }
+        Err(_) => Some(format!("{label}: hangs")),
+    }
+}

@@ -1,0 +1,33 @@
+//! Locks beside an application's own data (S21).
+
+mod acl;
+mod case;
+mod crossslot;
+mod data;
+mod kind;
+mod leftovers;
+mod marks;
+mod matrix;
+mod waiting;
+
+use std::time::Duration;
+
+use redquorum::{Builder, Redlock};
+
+use crate::support;
+
+/// A limit that only a failing test reaches.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+fn builder(urls: &[String]) -> Builder {
+    let builder = support::builder().masters(urls).key_prefix("lock:");
+    builder.master_timeout(Duration::from_secs(5))
+}
+
+/// A client that is connected to all its masters.
+async fn connect(builder: Builder) -> Redlock {
+    let redlock = builder.build().unwrap();
+    let masters = redlock.masters().await;
+    assert!(masters.has_quorum(), "{masters}");
+    redlock
+}

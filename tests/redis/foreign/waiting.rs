@@ -1,0 +1,107 @@
+//! Waiters beside data: they don't spin, and they get what becomes free.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use redquorum::Wait;
+use tokio::time::timeout;
+
+use super::data::{Data, assert_error};
+use super::kind::{Key, Kind};
+use super::{PATIENCE, builder, connect};
+use crate::support::server::Server;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// One waiter for each type of data waits for a second. A single one that spins sends thousands of commands.
+async fn assert_no_spinning(kind: Kind, key: Key) {
+    let server = Server::start().await;
+    let (connection, urls) = (server.connection().await, [server.url()]);
+    let (holder, waiter) = (connect(builder(&urls)).await, connect(builder(&urls)).await);
+    let waiters = join_all(Data::all().map(async |data| {
+        let name = crate::support::masters::unique("r");
+        let _held = kind
+            .rival()
+            .acquire(&holder, &name, Wait::Forever)
+            .await
+            .unwrap();
+        let snapshot = data.write(&connection, &kind.keys(key, &name)[0]).await;
+        kind.acquire(&waiter, &name, SECOND).await.unwrap_err();
+        snapshot.assert_unchanged().await;
+    }))
+    .await;
+    let mut calls = 0;
+    for command in ["set", "eval", "evalsha"] {
+        calls += server.commandstats(command).await;
+    }
+    assert!(
+        calls < 75 * waiters.len() as u64,
+        "{kind:?}, {key:?}: {calls} commands"
+    );
+}
+
+#[tokio::test]
+async fn s21_waiters_do_not_spin() {
+    let kinds = [Kind::Plain, Kind::Shared, Kind::Permit, Kind::Several];
+    let cases = kinds
+        .into_iter()
+        .flat_map(|kind| [(kind, Key::Lock), (kind, Key::Queue)]);
+    let cases = cases.chain([(Kind::Permit, Key::Reservations)]);
+    join_all(cases.map(|(kind, key)| assert_no_spinning(kind, key))).await;
+}
+
+#[tokio::test]
+async fn s21_a_semaphore_works_with_its_other_permits() {
+    let server = Server::start().await;
+    let (connection, urls) = (server.connection().await, [server.url()]);
+    let (holder, waiter) = (connect(builder(&urls)).await, connect(builder(&urls)).await);
+    let cases = Data::all().enumerate().map(async |(number, data)| {
+        let (name, free) = (format!("gpu-{number}"), number % 3);
+        let occupy = async |permit| {
+            data.write(&connection, &format!("lock:{{{name}}}:permit:{permit}"))
+                .await
+        };
+        let mut snapshots = vec![occupy((free + 1) % 3).await, occupy((free + 2) % 3).await];
+        let permit = holder.lock(&name).one_of(3).await.unwrap();
+        assert_eq!(permit.number(), free);
+
+        let request = || waiter.lock(&name).one_of(3).wait(Wait::Forever);
+        let (next, ()) = tokio::join!(request().into_future(), async {
+            let error = holder
+                .lock(&name)
+                .one_of(3)
+                .wait(SECOND / 4)
+                .await
+                .unwrap_err();
+            assert_error(error.cause(), "Taken", &[]);
+            permit.release().await.unwrap();
+        });
+        assert_eq!(next.unwrap().number(), free);
+
+        if !data.may_be_lock() {
+            snapshots.push(occupy(free).await);
+            assert_error(&request().await.unwrap_err(), "NotALock", &["key_prefix"]);
+        }
+        for snapshot in snapshots {
+            snapshot.assert_unchanged().await;
+        }
+    });
+    timeout(PATIENCE, join_all(cases))
+        .await
+        .expect("no request hangs");
+}
+
+#[tokio::test]
+async fn a_lock_of_another_library_is_waited_for() {
+    let server = Server::start().await;
+    let redlock = connect(builder(&[server.url()])).await;
+    let cases = Kind::ALL.map(async |kind| {
+        let name = format!("{kind:?}");
+        let (key, longest) = (&kind.keys(Key::Lock, &name)[0], "x".repeat(256));
+        server.run(&format!("SET {key} {longest} PX 500")).await;
+        kind.acquire(&redlock, &name, PATIENCE).await.unwrap();
+    });
+    timeout(PATIENCE, join_all(cases))
+        .await
+        .expect("no request hangs");
+}
