@@ -14,12 +14,16 @@ Exit status:
   `run` exits with the program's status, or 128 + N if signal N ended it.
   1    the output can't be written, or `unlock` was not confirmed
   2    invalid command line
-  65   invalid configuration or request
+  65   invalid configuration or request, or the key holds data that is not a lock
   69   no quorum of masters is available
   74   the lock was lost while the program ran
   75   the lock is held by someone else, or the job already ran in this period
   126  the program can't be executed
   127  the program was not found";
+
+/// The advice for a key that holds something other than a lock of this library.
+pub const USE_PREFIX: &str =
+    "--key-prefix, or `key-prefix` in the config file, keeps locks apart from other data";
 
 pub const UNAVAILABLE: u8 = 69;
 pub const TAKEN: u8 = 75;
@@ -30,14 +34,14 @@ pub enum Exit {
     Config(#[from] ConfigError),
     #[error("{0}")]
     Usage(String),
-    #[error(transparent)]
+    #[error("{0}{flag}", flag = prefix_flag(.0))]
     Lock(#[from] LockError),
     #[error(
         "{0:?} is held by the `redquorum run` that started this one, so waiting would deadlock; locks are not reentrant"
     )]
     Nested(String),
     #[error(
-        "{0:?} has already run in this period, or is running; `redquorum list` shows its marker"
+        "{0:?} has already run in this period, or is running; `redquorum who` shows its marker"
     )]
     AlreadyRan(String),
     #[error(transparent)]
@@ -66,7 +70,7 @@ impl Exit {
             Exit::Config(_) | Exit::Usage(_) => 65,
             Exit::Lock(error) => match error.cause() {
                 LockError::Taken { .. } => TAKEN,
-                LockError::Invalid(_) => 65,
+                LockError::Invalid(_) | LockError::NotALock { .. } => 65,
                 _ => UNAVAILABLE,
             },
             Exit::Admin(_) => UNAVAILABLE,
@@ -76,6 +80,14 @@ impl Exit {
             Exit::Program { .. } => 126,
             Exit::Signal(signal) => 128 + *signal as u8,
         }
+    }
+}
+
+/// The library's message names only the builder's setting.
+fn prefix_flag(error: &LockError) -> &'static str {
+    match error.cause() {
+        LockError::NotALock { .. } => "; use --key-prefix, or `key-prefix` in the config file",
+        _ => "",
     }
 }
 

@@ -7,8 +7,12 @@ use clap::Args;
 use redquorum::{Holder, HolderInfo, HolderState, Inspection, LockInfo, MasterStates, Redlock};
 use serde_json::{Value, json};
 
-use crate::exit::Exit;
+use crate::exit::{Exit, USE_PREFIX};
 use crate::output::{Output, escape};
+use crate::settings::Settings;
+
+/// Stands in for a value that this library did not write, which may be private.
+pub const FOREIGN: &str = "another library's lock or an application's value";
 
 pub async fn who(redlock: &Redlock, name: &str, output: Output) -> Result<u8, Exit> {
     let mut json = json!({ "lock": name, "state": "held", "holders": [] });
@@ -27,13 +31,16 @@ pub async fn who(redlock: &Redlock, name: &str, output: Output) -> Result<u8, Ex
             }
             Inspection::Held(holders) => {
                 json["holders"] = holders.iter().map(foreign_json).collect();
-                lines.extend(holders.iter().map(|holder| {
-                    let owner = holder.owner.as_ref().unwrap_or(&holder.token);
-                    format!(
-                        "{owner} has {name:?} for another {} at least",
-                        time(holder.remaining)
-                    )
-                }));
+                lines.extend(
+                    holders
+                        .iter()
+                        .map(|holder| describe_inspected(name, holder)),
+                );
+            }
+            Inspection::NotALock => {
+                let fault = format!("the key {name:?} holds data that is not a lock; {USE_PREFIX}");
+                lines.push(fault.clone());
+                (json["state"], json["fault"]) = ("unclear".into(), fault.into());
             }
             _ => {
                 let states = redlock.masters().await;
@@ -45,8 +52,38 @@ pub async fn who(redlock: &Redlock, name: &str, output: Output) -> Result<u8, Ex
                 (json["state"], json["fault"]) = ("unclear".into(), fault.into());
             }
         }
+    } else if holders(&locks).all(|holder| holder.state == HolderState::Leftover) {
+        let fault = "no holder has a quorum; leftovers block the lock until they expire or `unlock` removes them";
+        lines.push(fault.to_owned());
+        (json["state"], json["fault"]) = ("unclear".into(), fault.into());
     }
+    let markers = describe(&find_markers(redlock, name, &mut json, output).await);
+    lines.extend(
+        markers
+            .iter()
+            .map(|line| format!("marker of a run: {line}")),
+    );
     output.result(json, lines).map(|()| 0)
+}
+
+/// Finds a job's markers and adds them to `json`. A failure is only a notice, because `+scan` is optional.
+async fn find_markers(
+    redlock: &Redlock,
+    name: &str,
+    json: &mut Value,
+    output: Output,
+) -> Vec<LockInfo> {
+    match redlock.markers(name).await {
+        Ok(markers) => {
+            json["markers"] = markers.iter().map(lock_json).collect();
+            markers
+        }
+        Err(error) => {
+            output.notice(format!("can't look for --once-per markers, which needs a quorum and the permission +scan: {error}"));
+            (json["markers"], json["markers_fault"]) = (Value::Null, error.to_string().into());
+            Vec::new()
+        }
+    }
 }
 
 pub async fn list(redlock: &Redlock, prefix: &str, output: Output) -> Result<u8, Exit> {
@@ -69,7 +106,12 @@ pub struct Unlock {
 }
 
 impl Unlock {
-    pub async fn run(&self, redlock: &Redlock, output: Output) -> Result<u8, Exit> {
+    pub async fn run(
+        &self,
+        redlock: &Redlock,
+        settings: &Settings,
+        output: Output,
+    ) -> Result<u8, Exit> {
         let name = &self.name;
         let locks = self.find(redlock).await?;
         if !locks.is_empty() {
@@ -86,20 +128,28 @@ impl Unlock {
             _ => format!("removed {removed} holders of {name:?}"),
         };
         let shown: Value = holders(&locks).map(holder_json).collect();
+        let mut json = json!({ "lock": name, "holders": shown, "removed": removed });
+        let markers = find_markers(redlock, name, &mut json, output).await;
+        let advice = markers.iter().map(|marker| {
+            let command = settings.unlock_command(&marker.resource);
+            format!("the marker of a run stays; to allow another run in its period: {command}")
+        });
         output
-            .result(
-                json!({ "lock": name, "holders": shown, "removed": removed }),
-                [line],
-            )
+            .result(json, [line].into_iter().chain(advice))
             .map(|()| 0)
     }
 
     async fn find(&self, redlock: &Redlock) -> Result<Vec<LockInfo>, Exit> {
         let name = &self.name;
         let mut locks = redlock.find(name).await?;
-        if locks.is_empty() && matches!(redlock.inspect(name).await, Inspection::Held(_)) {
+        if locks.is_empty()
+            && matches!(
+                redlock.inspect(name).await,
+                Inspection::Held(_) | Inspection::NotALock
+            )
+        {
             return Err(Exit::Usage(format!(
-                "the key {name:?} exists but is not a redquorum lock; nothing was removed"
+                "the key {name:?} exists but is not a redquorum lock; nothing was removed; {USE_PREFIX}"
             )));
         }
         if let Some(wanted) = self.holder.as_ref().filter(|_| !locks.is_empty()) {
@@ -202,6 +252,17 @@ fn describe(locks: &[LockInfo]) -> Vec<String> {
         .iter()
         .flat_map(|lock| lock.holders.iter().map(|holder| line(lock, holder)))
         .collect()
+}
+
+fn describe_inspected(name: &str, holder: &Holder) -> String {
+    let left = time(holder.remaining);
+    if holder.is_foreign() {
+        return format!(
+            "the key {name:?} holds {FOREIGN} for another {left} at least; {USE_PREFIX}"
+        );
+    }
+    let owner = holder.owner.as_ref().unwrap_or(&holder.token);
+    format!("{owner} has {name:?} for another {left} at least")
 }
 
 fn time(duration: Duration) -> String {

@@ -5,6 +5,7 @@ mod exit;
 mod job;
 mod locks;
 mod output;
+mod quote;
 mod run;
 mod settings;
 mod signals;
@@ -47,7 +48,7 @@ enum Command {
     Run(Run),
     /// Check the masters. Exits with 0 if a lock can be acquired, otherwise 69.
     Status,
-    /// Show who holds a lock or its permits.
+    /// Show who holds a lock or its permits, and the markers of its --once-per runs.
     Who {
         /// Name of the lock.
         name: String,
@@ -93,7 +94,7 @@ impl Arguments {
         let config = || self.settings.config(output);
         let redlock = || Ok::<_, Exit>(config()?.builder().build()?);
         match &self.command {
-            Command::Run(run) => block_on(run.run(&config()?, output)),
+            Command::Run(run) => block_on(run.run(&config()?, &self.settings, output)),
             Command::Status => block_on(status::show(&redlock()?, output)),
             Command::Who { name } => block_on(locks::who(&redlock()?, name, output)),
             Command::List { prefix } => block_on(locks::list(
@@ -101,7 +102,7 @@ impl Arguments {
                 prefix.as_deref().unwrap_or_default(),
                 output,
             )),
-            Command::Unlock(unlock) => block_on(unlock.run(&redlock()?, output)),
+            Command::Unlock(unlock) => block_on(unlock.run(&redlock()?, &self.settings, output)),
             Command::Completions { shell } => {
                 let mut script = Vec::new();
                 clap_complete::generate(*shell, &mut Self::command(), "redquorum", &mut script);

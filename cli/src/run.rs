@@ -4,12 +4,12 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::Args;
-use redquorum::{Config, FencedGuard, Guard, LockError, LockKind, Redlock, Wait};
+use redquorum::{Config, Fault, FencedGuard, Guard, LockError, LockKind, Redlock, Wait};
 
 use crate::exit::{Exit, TAKEN};
 use crate::job::{Finished, Job};
 use crate::output::Output;
-use crate::settings::{duration, limit};
+use crate::settings::{Settings, duration, limit};
 use crate::signals::Signals;
 use crate::waiting::{self, Wanted};
 
@@ -76,7 +76,12 @@ impl Held {
 }
 
 impl Run {
-    pub async fn run(&self, config: &Config, output: Output) -> Result<u8, Exit> {
+    pub async fn run(
+        &self,
+        config: &Config,
+        settings: &Settings,
+        output: Output,
+    ) -> Result<u8, Exit> {
         let mut signals =
             Signals::listen().map_err(|error| Exit::program(&self.program[0], error))?;
         let redlock = self.redlock(config)?;
@@ -92,7 +97,7 @@ impl Run {
             signal = signals.next_fatal() => Err(Exit::Signal(signal)),
         };
         let finished = match held {
-            Ok(held) => self.run_under(held, &mut signals, output).await,
+            Ok(held) => self.run_under(held, &mut signals, settings, output).await,
             Err(exit) => Err(exit),
         };
         // A refused or cancelled attempt has keys to release too.
@@ -140,7 +145,7 @@ impl Run {
     /// A short wait can end before a new process has connected. That deserves one more attempt.
     async fn acquire(&self, redlock: &Redlock, wait: Wait) -> Result<Held, Exit> {
         match self.request(redlock, wait).await {
-            Err(Exit::Lock(error)) if matches!(error.cause(), LockError::NoQuorum { .. }) => {
+            Err(Exit::Lock(error)) if may_be_connecting(&error) => {
                 redlock.masters().await;
                 self.request(redlock, Wait::No).await
             }
@@ -185,6 +190,7 @@ impl Run {
         &self,
         held: Held,
         signals: &mut Signals,
+        settings: &Settings,
         output: Output,
     ) -> Result<Finished, Exit> {
         let Held {
@@ -212,11 +218,23 @@ impl Run {
         }
         if let Some(marker) = marker.filter(|_| !matches!(finished, Ok(Finished { status: 0, .. })))
         {
-            let marker = String::from_utf8_lossy(&marker).replace('\'', r"'\''");
+            let command = settings.unlock_command(&marker);
             output.notice(format!(
-                "the run failed; to allow another in this period: redquorum unlock '{marker}'"
+                "the run failed; to allow another in this period: {command}"
             ));
         }
         finished
     }
+}
+
+/// Whether the masters that had no vote could make a quorum once they are connected. An unusable counter stays unusable.
+fn may_be_connecting(error: &LockError) -> bool {
+    let LockError::NoQuorum { needed, report, .. } = error.cause() else {
+        return false;
+    };
+    let usable = report
+        .masters()
+        .iter()
+        .filter(|master| !matches!(master.fault, Some(Fault::Counter { .. })));
+    usable.count() >= *needed
 }

@@ -1,6 +1,7 @@
 //! Combines flags, environment variables and the config file, in that order of precedence.
 
 use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use serde_json::json;
 use crate::config_file;
 use crate::exit::Exit;
 use crate::output::Output;
+use crate::quote::quote;
 
 /// Longer than the library's default. A command has no latency to protect, often makes a single attempt, and is started
 /// by cron at the moment when the host is busiest.
@@ -82,7 +84,7 @@ pub struct Settings {
     /// Label that others see as the lock's holder. Default: the host name.
     #[arg(long, global = true, value_name = "LABEL", env = "REDQUORUM_OWNER")]
     owner: Option<String>,
-    /// Prefix of the locks' keys on the masters.
+    /// Prefix of the locks' keys on the masters, such as lock:. All clients of a lock need the same one.
     #[arg(long, global = true, value_name = "PREFIX")]
     key_prefix: Option<String>,
     /// Let masters vote right after they start. For tests only: a restart can then give a lock two holders.
@@ -135,6 +137,61 @@ impl Settings {
         }
         Ok(config)
     }
+
+    /// The command that removes this lock, for a shell with another directory and other variables than cron's.
+    ///
+    /// It has `--config` and `--masters` even if they are empty, to override that shell's variables.
+    pub fn unlock_command(&self, name: &[u8]) -> String {
+        let absolute = |file| {
+            let file = path(file)?;
+            let file = std::path::absolute(&file).unwrap_or(file);
+            Some(quote(file.as_os_str().as_bytes()))
+        };
+        let prefix = self.key_prefix.as_ref();
+        let flags = [
+            (
+                "config",
+                absolute(&self.config).or_else(|| Some(quote(b""))),
+            ),
+            ("masters", Some(self.masters_argument())),
+            ("key-prefix", prefix.map(|prefix| quote(prefix.as_bytes()))),
+            ("password-file", absolute(&self.password_file)),
+            (
+                "sentinel-password-file",
+                absolute(&self.sentinel_password_file),
+            ),
+            ("tls-ca-file", absolute(&self.tls_ca_file)),
+            ("tls-cert-file", absolute(&self.tls_cert_file)),
+            ("tls-key-file", absolute(&self.tls_key_file)),
+        ];
+        let mut words = vec!["redquorum unlock".to_owned(), quote(name)];
+        words.extend(
+            flags
+                .into_iter()
+                .filter_map(|(flag, value)| Some(format!("--{flag}={}", value?))),
+        );
+        words.extend(self.no_quarantine.then(|| "--no-quarantine".to_owned()));
+        words.join(" ")
+    }
+
+    /// A variable stands in for URLs with a secret. The shell refuses the command while it is unset.
+    fn masters_argument(&self) -> String {
+        let urls = self.masters.join(" ");
+        if !may_have_secret(&urls) {
+            return quote(urls.as_bytes());
+        }
+        let variable = match std::env::var("REDQUORUM_MASTERS") {
+            Ok(value) if value == urls => "REDQUORUM_MASTERS",
+            _ => "MASTER_URLS",
+        };
+        format!("\"${{{variable}:?set it to the URLs of the masters}}\"")
+    }
+}
+
+/// Whether any of these valid URLs has a password, parameters or a fragment.
+fn may_have_secret(urls: &str) -> bool {
+    let mut logins = urls.split('/').filter_map(|part| part.rsplit_once('@'));
+    urls.contains(['?', '#']) || logins.any(|(login, _)| login.contains(':'))
 }
 
 /// Parses a flag's duration as the config file does.

@@ -4,10 +4,11 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use redquorum::{HolderInfo, Inspection, LockKind, Redlock, Wait};
+use redquorum::{Holder, HolderInfo, Inspection, LockKind, Redlock, Wait};
 use tokio::time::{sleep, timeout};
 
-use crate::locks::{holder_names, master_faults};
+use crate::exit::USE_PREFIX;
+use crate::locks::{FOREIGN, holder_names, master_faults};
 use crate::output::Output;
 
 /// The tokens of all enclosing `run` commands, without their labels, separated by spaces.
@@ -125,12 +126,14 @@ impl Wanted<'_> {
             Err(error) => return Some(Obstacle::Masters(error.to_string())),
             Ok(holders) if !holders.is_empty() => format!("held by {}", holder_names(&holders)),
             Ok(_) => match self.redlock.inspect(self.name).await {
-                Inspection::Held(_) if self.kind == LockKind::Exclusive => {
-                    "held by a client of another library, or the key is not a lock"
+                Inspection::Held(holders)
+                    if self.kind != LockKind::Permits && holders.iter().any(Holder::is_foreign) =>
+                {
+                    format!("its key holds {FOREIGN}; {USE_PREFIX}")
                 }
-                _ => "other waiters come first, or the masters started less than one TTL ago",
-            }
-            .to_owned(),
+                _ => "other waiters come first, or the masters started less than one TTL ago"
+                    .to_owned(),
+            },
         };
         Some(Obstacle::Holders(text))
     }

@@ -1,8 +1,10 @@
 //! The command on real masters.
 
 mod connection;
+mod foreign;
 mod input;
 mod locks;
+mod markers;
 mod released;
 mod shell;
 mod supervision;

@@ -1,0 +1,71 @@
+//! Keys that hold an application's data or another library's lock.
+
+use crate::shell::Host;
+use crate::support::{fleet::Fleet, inspect};
+
+async fn store(fleet: &Fleet, command: &[&str]) {
+    for url in fleet.urls() {
+        inspect::ask::<()>(&url, redis::cmd(command[0]).arg(&command[1..])).await;
+    }
+}
+
+#[tokio::test]
+async fn application_data_is_reported_without_waiting_or_showing_it() {
+    let (host, fleet) = Host::with_masters(3).await;
+    store(&fleet, &["SET", "text", "private:private"]).await;
+    store(&fleet, &["SETEX", "long", "600", &"private".repeat(1000)]).await;
+    store(&fleet, &["HSET", "hash", "private", "private"]).await;
+    store(&fleet, &["ZADD", "board", "1", "private"]).await;
+    for key in ["text", "long", "hash", "board"] {
+        for (command, flags, status) in [
+            ("run", "--quiet -- true", 65),
+            ("run", "--shared -v -- true", 65),
+            ("run", "--once-per 1d --json -- true", 65),
+            ("unlock", "-y", 65),
+            ("who", "-v", 0),
+            ("who", "--json", 0),
+        ] {
+            host.run(&format!("redquorum {command} {key} {flags}"))
+                .await
+                .gave(status, "--key-prefix")
+                .without("private");
+        }
+        host.run(&format!("redquorum run {key} --key-prefix lock: -- true"))
+            .await
+            .gave(0, "");
+    }
+}
+
+#[tokio::test]
+async fn a_value_that_may_be_a_lock_is_shown_only_in_the_json_token() {
+    let (host, fleet) = Host::with_masters(3).await;
+    store(&fleet, &["SETEX", "cart", "600", "private:private"]).await;
+    host.run("redquorum who cart -v")
+        .await
+        .gave(0, "another library")
+        .gave(0, "--key-prefix")
+        .without("private");
+    host.run("redquorum run cart -v -w 0s -- true")
+        .await
+        .gave(75, "")
+        .without("private");
+    let _waiter = host.start("redquorum run cart -v -- true 2>err");
+    host.wait_for("err", "--key-prefix").await;
+    assert!(!host.read("err").contains("private"));
+    let who = host.run("redquorum who cart --json").await.json();
+    assert!(
+        who["state"] == "held" && who["holders"][0]["owner"].is_null(),
+        "{who}"
+    );
+    assert_eq!(who["holders"][0]["token"], "private:private");
+}
+
+#[tokio::test]
+async fn data_in_place_of_the_fencing_counter_ends_the_wait() {
+    let (host, fleet) = Host::with_masters(3).await;
+    store(&fleet, &["SET", "{a}:fence", "private"]).await;
+    host.run("redquorum run a -q -- true")
+        .await
+        .gave(69, "counter")
+        .without("private");
+}
