@@ -6,6 +6,7 @@
 //! | `compare/` | locks that nobody else wants, and masters that fail |
 //! | `contention/` | waiting for a busy lock, in several processes |
 //! | `leases.rs` | keeping many locks |
+//! | `listing.rs` | listing locks beside an application's data |
 //! | `core.rs` | the decisions of the pure core, in nanoseconds |
 //! | `instructions.rs` | instructions and allocations of one lock |
 //!

@@ -122,7 +122,12 @@ impl Unlock {
             removed += redlock.unlock(lock).await?;
         }
         let line = match removed {
-            0 if locks.is_empty() => format!("nobody has {name:?}"),
+            0 if locks.is_empty() => match redlock.inspect(name).await {
+                Inspection::Free => format!("nobody has {name:?}"),
+                _ => format!(
+                    "removed nothing: no redquorum lock {name:?} was found, but no quorum says that it is free"
+                ),
+            },
             0 => format!("removed nothing: {name:?} was released or changed hands meanwhile"),
             1 => format!("removed 1 holder of {name:?}"),
             _ => format!("removed {removed} holders of {name:?}"),

@@ -10,7 +10,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
 
 use crate::api::section::hold;
-use crate::core::Vote;
 use crate::format::key;
 use crate::format::value::{State, Value};
 use crate::{
@@ -122,7 +121,6 @@ impl<K: Kind> OncePer<K> {
         }
         let requested = self.current();
         self.request.check(&self.marker(requested).into())?;
-        let quorum = self.request.coordinator.settings.quorum;
         let mut limits = self.request.limits()?;
         let mut request = self.request.clone();
         while let Some(guard) = self.lock_unless_marked(request, requested).await? {
@@ -138,20 +136,13 @@ impl<K: Kind> OncePer<K> {
                         marker,
                     }));
                 }
-                // Only this library's marker shows that the period had its run.
-                Err(error)
-                    if error
-                        .report()
-                        .is_some_and(|report| report.met_foreign_value) =>
-                {
-                    limits.count(error)?
+                // No other library has a lock at a marker's key.
+                Err(LockError::Taken {
+                    resource, report, ..
+                }) if report.met_foreign_value => {
+                    return Err(LockError::NotALock { resource, report });
                 }
-                // Fewer refusals may be the leftovers of a failed attempt, while other masters are away.
-                Err(LockError::Taken { report, .. })
-                    if quorum.is_blocked_by(report.count(Vote::No)) =>
-                {
-                    break;
-                }
+                // Only a committed marker shows that the period had its run.
                 Err(error) if is_taken(&error) && self.is_marked(requested).await => break,
                 Err(error) if error.report().is_none() => return Err(error),
                 Err(error) => limits.count(error)?,

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::read::{Reading, Verdict, View};
 use crate::coordinator::Masters;
 use crate::core::{MasterSet, Vote};
 use crate::error::LockError;
 use crate::format::value::Value;
-use crate::master::read::Query;
+use crate::master::read::{PAGE_TIMEOUT, Query};
 
 /// Turns `Taken` into `NotALock` if all `keys` hold an application's data: a lock has one key, a semaphore one for each permit.
 /// Otherwise it notes a foreign value, and the holder's label if that is wanted. If the masters can't be read, the error stays.
@@ -34,6 +34,7 @@ pub(crate) async fn explain(
         voting_on: None,
         timeout: masters.time_limit(),
     };
+    let deadline = Instant::now() + query.timeout.min(PAGE_TIMEOUT);
     if !wants_label {
         // Nearly always the key is a lock, and the masters that have just refused can tell.
         let refusers = masters
@@ -51,14 +52,14 @@ pub(crate) async fn explain(
                 ..query
             },
         );
-        let _ = timeout(query.timeout, sample.until(|_| false)).await;
+        let _ = timeout_at(deadline, sample.until(|_| false)).await;
         if sample.views().all(|view| foreign(&view) == 0) {
             return error;
         }
     }
     let mut reading = Reading::new(masters, masters.every(), query);
     // A master that is still connecting must not hold up the error.
-    let _ = timeout(query.timeout, reading.until(Reading::is_decided)).await;
+    let _ = timeout_at(deadline, reading.until(Reading::is_decided)).await;
     if reading.views().all(|view| view.verdict() == Verdict::Data) {
         let (resource, report) = (resource.clone(), report.clone());
         return LockError::NotALock { resource, report };

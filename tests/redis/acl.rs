@@ -96,6 +96,7 @@ async fn hand_on(redlock: &Redlock, server: &Server) {
     };
     let _: () = inspect::ask(&server.url(), redis::cmd("SCRIPT").arg("FLUSH")).await;
     let _ = lock.extend(20 * SECOND).await;
+    redlock.inspect("a").await;
     let other = patient(server);
     let mut waiting = tokio::spawn(other.lock("a").into_future());
     eventually("it waits", 5 * SECOND, async || {

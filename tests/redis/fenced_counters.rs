@@ -268,9 +268,9 @@ async fn in_process_masters_count_as_real_ones_do() {
         ("ME=999999999999998", Counted::ByTheClock),
         ("ME=1", Counted::ByTheClock),
         ("ME=-5", Counted::ByTheClock),
-        ("you=5", Counted::ByTheClock),
-        ("you=-5", Counted::ByTheClock),
-        ("you=005", Counted::ByTheClock),
+        ("you=1000000000000005", Counted::ByTheClock),
+        ("you=5", Counted::NotAtAll),
+        ("you=5,they=-3", Counted::NotAtAll),
         ("you=5,ME=1", Counted::ByTheClock),
         (
             "you=9007199254740000",

@@ -255,7 +255,7 @@ impl Worker {
         let (ledger, client) = (self.world.ledger.clone(), self.client);
         let kind = wish.kind;
         let section = |lease| section(ledger, client, wish, lease, length);
-        let limit = wait + length + self.world.setting.master_timeout * 2 + SLACK;
+        let limit = wait + length + self.world.setting.master_timeout * 3 + SLACK;
         let holding = async {
             match kind {
                 Kind::Alone => request.hold(section).await,
@@ -285,7 +285,7 @@ impl Worker {
         let wait = self.dice.millis(0, 3000);
         let all = self.world.setting.resources;
         let other = format!("r{}", self.dice.index(all));
-        let limit = wait + self.world.setting.master_timeout * 2 + SLACK;
+        let limit = wait + self.world.setting.master_timeout * 3 + SLACK;
         let request = match self.world.setting.planted {
             Planted::OneOfTwo => self.redlock.lock_all([&other]),
             _ => self.redlock.lock_all([&wish.resource, &other]),

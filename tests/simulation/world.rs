@@ -162,6 +162,9 @@ impl World {
                     }
                 }
             }
+            // A read, with the ranks of the members.
+            [b"EVAL", .., b"0", b"0" | b"511"]
+                if !words.iter().any(|word| word.starts_with(PROCESS)) => {}
             // The probe of a health check.
             [b"SET", _, _, b"XX"] => {}
             [b"SET", key, token, ..] => {
@@ -189,7 +192,7 @@ impl World {
             [b"EVAL", _, b"1", _, token] => {
                 return self.observe_release(master, token, reply);
             }
-            [b"EVAL", script, b"1", _, token, _] if is_keeping(script) => {
+            [b"EVAL", _, b"1", _, token, value, _] if value.ends_with(KEPT) => {
                 self.saw("a lock stayed taken after its release");
                 // Some more releases may follow.
                 let ledger = &mut self.ledger.borrow_mut();
@@ -252,11 +255,6 @@ impl World {
 /// To be told of what the next command reads: a part of that command.
 fn is_a_wish(words: &[Vec<u8>]) -> bool {
     matches!(words, [client, caching, ..] if client == b"CLIENT" && caching == b"CACHING")
-}
-
-/// Whether this is the script that leaves a lock taken when it is released.
-fn is_keeping(script: &[u8]) -> bool {
-    script.windows(KEPT.len()).any(|part| part == KEPT)
 }
 
 fn key(words: &[Vec<u8>]) -> Option<&[u8]> {

@@ -194,7 +194,10 @@ async fn a_share_gives_way_to_those_who_wait_on_one_of_the_masters_alone() {
     let mut refused = 0;
     for server in fleet.iter() {
         let mut master = server.connection().await;
-        let _: () = master.zadd("{a}:queue", "another", 1).await.unwrap();
+        let _: () = master
+            .zadd("{a}:queue", "redquorum:00000000000a", 1)
+            .await
+            .unwrap();
         match redlock.lock("a").shared().try_once().await {
             Ok(share) => drop(share.release().await.unwrap()),
             Err(_) => refused += 1,

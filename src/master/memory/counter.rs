@@ -15,12 +15,11 @@ const BEGUN: i64 = 1_000_000_000_000_000;
 /// Counts one more, as `take_fenced.lua` does: by the clock, unless this generation
 /// has counted before. The error says why it can't.
 pub(super) fn count(fields: &mut Fields, generation: &str, micros: u64) -> Result<u64, String> {
-    // An in-process master numbers its generations.
-    let is_generation = |field: &str| counted(field).is_some();
-    if !fields
-        .iter()
-        .all(|(field, value)| is_generation(field) && counted(value).is_some())
-    {
+    let is_count = |(field, value): (&String, &String)| {
+        field == generation || counted(value) >= Some(BEGUN as u64)
+    };
+    let are_numbers = fields.values().all(|value| counted(value).is_some());
+    if !(fields.is_empty() || are_numbers && fields.iter().any(is_count)) {
         return Err("its key holds other data".to_owned());
     }
     let before = fields.get(generation).map_or(Some(0), |own| integer(own));

@@ -9,13 +9,20 @@
 if redis.call('EXISTS', KEYS[1]) == 1 then
   return false
 end
--- Nothing is written to a hash that is no counter (S21). A generation is a replication id or a run id.
+-- Nothing is written to a hash that is no counter (S21). A counter's fields are replication ids or run ids, and one of them
+-- is this generation's or has a count that began at the clock.
 local counter = redis.call('HGETALL', KEYS[2])
-for field = 1, #counter, 2 do
-  local is_generation = counter[field] == ARGV[4] or #counter[field] >= 32 and string.find(counter[field], '^%x+$')
-  if not is_generation or not string.find(counter[field + 1], '^%-?%d+$') then
-    return redis.error_reply('COUNTER of fencing tokens: its key holds other data')
+local is_counter = #counter == 0
+for index = 1, #counter, 2 do
+  local field, value = counter[index], tonumber(string.match(counter[index + 1], '^%-?%d+$') or '')
+  if not value or field ~= ARGV[4] and (#field ~= #ARGV[4] and #field ~= 40 or string.find(field, '%W')) then
+    is_counter = false
+    break
   end
+  is_counter = is_counter or field == ARGV[4] or value >= 1e15
+end
+if not is_counter then
+  return redis.error_reply('COUNTER of fencing tokens: its key holds other data')
 end
 local count = redis.call('HINCRBY', KEYS[2], ARGV[4], '1')
 local is_new = count < 1e15

@@ -156,7 +156,7 @@ impl Case<'_> {
             Key::Queue | Key::Reservations => None,
             Key::Counter => Some(("NoQuorum", &["key_prefix"])),
             _ if !self.can_classify => Some(("", &[])),
-            _ if self.data.may_be_lock() => Some(("Taken", &["key_prefix"])),
+            Key::Lock if self.data.may_be_lock() => Some(("Taken", &["key_prefix"])),
             Key::Lock | Key::Marker => Some(("NotALock", &["not a lock", "key_prefix"])),
         }
     }

@@ -91,8 +91,7 @@ async fn s16_a_counter_of_another_generation_is_raised_to_the_clock() {
     let server = Server::start().await;
     let c = &mut server.connection().await;
     for below in [
-        &[(YOU, "5")][..],
-        &[(YOU, "-5")],
+        &[(YOU, "1000000000000005")][..],
         &[("me", "1")],
         &[("me", "-2")],
         &[("me", "999999999999998")],
