@@ -24,6 +24,7 @@
 //! | [`Quarantine`], [`Age`] | for how long a master that came up has no vote |
 //! | [`Tenure`], [`Identity`] | who answers at an address, and since when |
 //! | [`Grant`], [`Takeover`] | whether a holder keeps the vote of a master that restarted |
+//! | [`ExtendStep`], [`ExtendReply`] | what an extension sends to one master, and what its reply counts for |
 //!
 //! The algorithm is that of <https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/>.
 
@@ -38,6 +39,7 @@ mod quarantine;
 mod quorum;
 mod reclaim;
 mod renewal;
+mod repair;
 mod round;
 mod tally;
 mod time;
@@ -56,6 +58,7 @@ pub use quarantine::{Age, Identity, Quarantine, Tenure};
 pub use quorum::{InvalidQuorum, Quorum};
 pub use reclaim::{Grant, Takeover};
 pub use renewal::Renewal;
+pub use repair::{ExtendReply, ExtendStep};
 pub use round::{
     Acquire, AcquireRound, AcquireVerdict, Extend, ExtendRound, ExtendVerdict, Fence, FenceRound,
     LeaseLoss, Operation, Refusal, Release, ReleaseRound, ReleaseVerdict, Round,

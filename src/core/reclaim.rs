@@ -13,7 +13,7 @@ use super::{Age, Lease, Moment};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Takeover {
     /// At the latest.
-    at: Moment,
+    pub(super) at: Moment,
     /// Until then, a previous server may still grant locks.
     overlap_ends: Moment,
 }
@@ -43,8 +43,8 @@ impl Takeover {
 /// A master's last grant or extension of one lock that counted as a vote. The default is none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Grant {
-    arrived: Moment,
-    ends: Moment,
+    pub(super) arrived: Moment,
+    pub(super) ends: Moment,
 }
 
 impl Grant {

@@ -1,0 +1,86 @@
+//! The repair rule (S9): an extension also sets the key, if it is free, on each master where the holder has no standing grant.
+//!
+//! Say A holds a lock on M1 and M2, because M3 was down. M3 returns, and M2 fails. A's next extension sets the key on M3. That
+//! is a grant like any other, so M1 and M3 renew the lease. But if the key is missing from M1, whose grant stands, somebody
+//! deleted it. That is a no, and the key returns there only after a quorum has confirmed the lock without M1.
+
+use super::{Grant, Lease, Moment, Takeover, Vote};
+
+/// What an extension sends to one master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ExtendStep {
+    /// Extend the key if it has the token.
+    Extend,
+    /// Set the key if it is free, and then do the same.
+    SetAndExtend,
+}
+
+/// What one master answered to an [`ExtendStep`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ExtendReply {
+    /// The key has the token, and the new TTL.
+    Extended,
+    /// The same, from a master that was in quarantine when it was asked.
+    ExtendedInQuarantine,
+    /// The key does not have the token.
+    Missing,
+    /// The same, and it could not be set, because it has another value.
+    Occupied,
+}
+
+/// In these methods, `takeover` is `None` if there is no quarantine, or the server is not known yet.
+impl Grant {
+    /// What to send to the master of this grant. The grant stands until it ends, or another server takes over.
+    pub fn step(self, takeover: Option<Takeover>, now: Moment) -> ExtendStep {
+        match now < self.ends && !self.is_of_previous_server(takeover) {
+            true => ExtendStep::Extend,
+            false => ExtendStep::SetAndExtend,
+        }
+    }
+
+    /// What the reply to an extension counts for. A yes becomes the master's grant. The round began at `asked`, and a quorum in it
+    /// is worth `lease`.
+    pub fn count(
+        &mut self,
+        reply: ExtendReply,
+        takeover: Option<Takeover>,
+        lease: Lease,
+        asked: Moment,
+        arrived: Moment,
+    ) -> Vote {
+        let keeps_vote =
+            takeover.is_some_and(|takeover| self.counts_in_quarantine(takeover, arrived));
+        match reply {
+            ExtendReply::ExtendedInQuarantine if !keeps_vote => Vote::Absent,
+            ExtendReply::Extended | ExtendReply::ExtendedInQuarantine => {
+                if self.is_of_previous_server(takeover) {
+                    // The old key may have had longer to live than the new one.
+                    self.ends = Moment::default();
+                }
+                self.record(lease, arrived);
+                Vote::Yes
+            }
+            ExtendReply::Missing if self.is_excused(takeover, asked, arrived) => Vote::Absent,
+            ExtendReply::Missing | ExtendReply::Occupied => Vote::No,
+        }
+    }
+
+    /// Whether it is no sign of a loss that a command sent at `asked` found no key: the key may be reclaimed, or was set since.
+    pub fn is_excused(self, takeover: Option<Takeover>, asked: Moment, now: Moment) -> bool {
+        takeover.map_or(asked < self.arrived, |takeover| {
+            self.excuses_missing_key(takeover, asked, now)
+        })
+    }
+
+    /// Drops the grant of a master that voted no in a round that began at `asked` and was won, so that the next extension sets the
+    /// key there. A grant that has arrived since then stays.
+    pub fn forget(&mut self, asked: Moment) {
+        if self.arrived <= asked {
+            *self = Self::default();
+        }
+    }
+
+    fn is_of_previous_server(self, takeover: Option<Takeover>) -> bool {
+        takeover.is_some_and(|takeover| self.arrived <= takeover.at)
+    }
+}
