@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
 
 use crate::api::section::hold;
+use crate::core::Vote;
 use crate::format::key;
 use crate::format::value::{State, Value};
 use crate::{
@@ -121,6 +122,7 @@ impl<K: Kind> OncePer<K> {
         }
         let requested = self.current();
         self.request.check(&self.marker(requested).into())?;
+        let quorum = self.request.coordinator.settings.quorum;
         let mut limits = self.request.limits()?;
         let mut request = self.request.clone();
         while let Some(guard) = self.lock_unless_marked(request, requested).await? {
@@ -139,7 +141,7 @@ impl<K: Kind> OncePer<K> {
                 // No other library has a lock at a marker's key.
                 Err(LockError::Taken {
                     resource, report, ..
-                }) if report.met_foreign_value => {
+                }) if report.met_foreign_value && quorum.is_blocked_by(report.count(Vote::No)) => {
                     return Err(LockError::NotALock { resource, report });
                 }
                 // Only a committed marker shows that the period had its run.

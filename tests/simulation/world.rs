@@ -19,7 +19,7 @@ use super::sightings::Sightings;
 const PROCESS: &[u8] = b"redquorum:";
 
 /// What is added to the token when a lock stays taken after its release.
-const KEPT: &[u8] = b"'-kept'";
+const KEPT: &[u8] = b"-kept";
 
 /// Whoever was told of a change, and asks within this time, was woken by it.
 const WOKEN: Duration = Duration::from_millis(20);
