@@ -70,6 +70,7 @@ struct Process {
     id: u32,
     waiters: Arc<dyn Waiters>,
     unsettled: Arc<watch::Sender<()>>,
+    unconfirmed: watch::Sender<()>,
     upkeep: Arc<watch::Sender<()>>,
     /// Taking and releasing are fastest over connections in the caller's runtime.
     runtimes: Vec<Arc<Masters>>,
@@ -207,6 +208,11 @@ impl Coordinator {
         unsettled.closed().await;
     }
 
+    /// Each released lock of this process that may still keep others out has a receiver.
+    pub(crate) fn unconfirmed(&self) -> watch::Sender<()> {
+        self.process().unconfirmed.clone()
+    }
+
     /// The key of a resource.
     pub(crate) fn key(&self, resource: &Arc<[u8]>) -> Arc<[u8]> {
         match &*self.settings.key_prefix {
@@ -223,6 +229,7 @@ impl Process {
             waiters: (subscribers.waiters)(),
             unsettled: Arc::new(watch::Sender::new(())),
             upkeep: Arc::new(watch::Sender::new(())),
+            unconfirmed: watch::Sender::new(()),
             runtimes: Vec::new(),
         }
     }
@@ -245,13 +252,7 @@ impl Masters {
 
     /// The masters that tell of changes.
     pub(crate) fn telling(&self) -> MasterSet {
-        let mut set = MasterSet::EMPTY;
-        for (index, master) in self.all.iter().enumerate() {
-            if master.tracks() {
-                set.insert(index);
-            }
-        }
-        set
+        self.select(|master| self.all[master].tracks())
     }
 
     /// The first of these masters in the order that all clients share for this key. It breaks ties and keeps the queue, so
@@ -266,11 +267,23 @@ impl Masters {
         }
     }
 
-    /// How long a round waits for its masters: as long as the slowest of them may take, as a rule, and
+    /// How long a round waits for masters that it can do without: as long as the slowest of them may take, as a rule, and
     /// never less than the master time-out.
     pub(crate) fn time_limit(&self) -> Duration {
         let limits = self.all.iter().map(|master| master.usual_limit());
-        limits.fold(self.settings.master_timeout, Duration::max)
+        limits.fold(self.settings.short_timeout(), Duration::max)
+    }
+
+    /// How long a round for a lock with this TTL waits for masters that its verdict needs.
+    pub(crate) fn verdict_limit(&self, ttl: Duration) -> Duration {
+        self.settings.verdict_timeout(ttl).max(self.time_limit())
+    }
+
+    pub(crate) fn select(&self, is_wanted: impl Fn(usize) -> bool) -> MasterSet {
+        let wanted = (0..self.all.len()).filter(|master| is_wanted(*master));
+        wanted
+            .map(MasterSet::only)
+            .fold(MasterSet::EMPTY, MasterSet::union)
     }
 
     /// To be kept during a background round for a held lock.

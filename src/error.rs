@@ -10,7 +10,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 use crate::core::Vote;
-use crate::master::in_millis;
+use crate::master::{Fault, in_millis};
 use crate::report::RoundReport;
 use crate::settings::{InvalidRetry, InvalidTime};
 
@@ -163,10 +163,17 @@ impl LockError {
         }
     }
 
+    /// Whether this attempt lacked a quorum only because of such faults.
+    pub(crate) fn is_due_to(&self, is_cause: impl Fn(&Fault) -> bool) -> bool {
+        matches!(self, LockError::NoQuorum { report, needed, .. } if report.has_quorum_despite(*needed, is_cause))
+    }
+
     /// Whether only an operator can end what refused this attempt.
     pub(crate) fn is_permanent(&self) -> bool {
         match self {
-            LockError::NoQuorum { report, needed, .. } => report.lacks_counters(*needed),
+            LockError::NoQuorum { report, needed, .. } => {
+                !report.has_quorum_despite(*needed, |fault| !matches!(fault, Fault::Counter { .. }))
+            }
             other => matches!(other, LockError::NotALock { .. }),
         }
     }

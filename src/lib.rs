@@ -91,6 +91,8 @@ mod runtime;
 #[cfg(feature = "redis")]
 mod settings;
 #[cfg(feature = "redis")]
+mod timing;
+#[cfg(feature = "redis")]
 mod waiting;
 
 #[cfg(feature = "serde")]

@@ -1,11 +1,15 @@
 //! What is counted and measured, with the feature `metrics`. The names and their labels are part of the public API: the
 //! operations guide lists them.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use metrics::{
     Gauge, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
+
+use crate::runtime::mutex::lock;
 
 const REQUESTS: &str = "redquorum_requests_total";
 const WAIT: &str = "redquorum_wait_seconds";
@@ -52,9 +56,36 @@ pub(crate) fn ended(reason: &'static str, held: Duration) {
     histogram!(HOLD, "end" => reason).record(held);
 }
 
-/// A master can be asked for locks from now on, or can't.
-pub(crate) fn connected(master: &str, is_connected: bool) {
-    gauge!(CONNECTED, "master" => master.to_owned()).set(u8::from(is_connected));
+/// Counts a connection to a master until it is dropped. The gauge is 1 while any `Redlock` of the process has one.
+pub(crate) struct Connected(Arc<str>);
+
+impl Connected {
+    pub(crate) fn begin(master: &Arc<str>) -> Self {
+        count_connections(master, 1);
+        Self(master.clone())
+    }
+}
+
+impl Drop for Connected {
+    fn drop(&mut self) {
+        count_connections(&self.0, -1);
+    }
+}
+
+/// Makes the gauge show up for a master that was never connected.
+pub(crate) fn not_connected(master: &Arc<str>) {
+    count_connections(master, 0);
+}
+
+fn count_connections(master: &Arc<str>, change: isize) {
+    // By process, because a forked child has none of its parent's connections.
+    static COUNTS: Mutex<BTreeMap<(u32, Arc<str>), isize>> = Mutex::new(BTreeMap::new());
+    let mut counts = lock(&COUNTS);
+    let count = counts
+        .entry((std::process::id(), master.clone()))
+        .or_default();
+    *count += change;
+    gauge!(CONNECTED, "master" => master.to_string()).set(u8::from(*count > 0));
 }
 
 /// Counts a request as waiting until it is dropped.

@@ -47,6 +47,8 @@ pub struct RoundReport {
     masters: Box<[MasterReport]>,
     /// The masters refused because of a value that this library did not write.
     pub(crate) met_foreign_value: bool,
+    /// The masters did not answer a later attempt before the wait ended.
+    pub(crate) is_outdated: bool,
 }
 
 impl RoundReport {
@@ -54,6 +56,7 @@ impl RoundReport {
         Self {
             masters: masters.into(),
             met_foreign_value: false,
+            is_outdated: false,
         }
     }
 
@@ -107,13 +110,17 @@ impl RoundReport {
         quarantines.pop().unwrap_or_default()
     }
 
-    /// Whether so many fencing counters are unusable that no quorum of this size is left. Waiting does not cure that.
-    pub(crate) fn lacks_counters(&self, needed: usize) -> bool {
-        let usable = self
+    /// Whether a quorum of this size could vote if it were not for such faults.
+    pub(crate) fn has_quorum_despite(
+        &self,
+        needed: usize,
+        is_passing: impl Fn(&Fault) -> bool,
+    ) -> bool {
+        let voting = self
             .masters
             .iter()
-            .filter(|master| !matches!(master.fault, Some(Fault::Counter { .. })));
-        usable.count() < needed
+            .filter(|master| master.fault.as_ref().is_none_or(&is_passing));
+        voting.count() >= needed
     }
 
     /// The first reason that a master had for not voting.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 use crate::core::{Backoff, Drift, InvalidBackoff, InvalidTerms, InvalidTtl, Quorum, Terms, Ttl};
+use crate::timing;
 
 /// The TTL of a lock, and so the length of the quarantine, unless configured otherwise.
 pub(crate) const DEFAULT_TTL: Duration = Duration::from_secs(10);
@@ -21,7 +22,7 @@ pub(crate) struct Settings {
     pub(crate) wait: Wait,
     pub(crate) retry: Retry,
     pub(crate) max_hold: Duration,
-    pub(crate) master_timeout: Duration,
+    pub(crate) master_timeout: Option<Duration>,
     pub(crate) key_prefix: Vec<u8>,
     /// What is before the random part of tokens.
     pub(crate) owner: Option<String>,
@@ -41,7 +42,7 @@ impl Default for Settings {
             wait: Wait::For(Duration::from_secs(15)),
             retry: Retry::default(),
             max_hold: Duration::from_secs(3600),
-            master_timeout: Duration::from_millis(50),
+            master_timeout: None,
             key_prefix: Vec::new(),
             owner: None,
             counter_life: Duration::from_secs(24 * 60 * 60),
@@ -50,6 +51,17 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// After this time a round goes on without a slow master, if it can.
+    pub(crate) fn short_timeout(&self) -> Duration {
+        self.master_timeout.unwrap_or(timing::SHORT_TIMEOUT)
+    }
+
+    /// How long a round for a lock with this TTL waits for a master that its verdict needs.
+    pub(crate) fn verdict_timeout(&self, ttl: Duration) -> Duration {
+        self.master_timeout
+            .unwrap_or_else(|| timing::verdict_timeout(ttl))
+    }
+
     /// The terms of a lock with this TTL.
     pub(crate) fn terms(&self, ttl: Duration) -> Result<Terms, InvalidTime> {
         if let Some(longest) = self.max_ttl.filter(|longest| ttl > *longest) {

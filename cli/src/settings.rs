@@ -14,10 +14,6 @@ use crate::exit::Exit;
 use crate::output::Output;
 use crate::quote::quote;
 
-/// Longer than the library's default. A command has no latency to protect, often makes a single attempt, and is started
-/// by cron at the moment when the host is busiest.
-const MASTER_TIMEOUT: Duration = Duration::from_millis(500);
-
 // Paths are `OsString`s because clap refuses an empty `PathBuf`, and an empty variable must count as unset.
 #[derive(Args)]
 #[command(next_help_heading = "Connection")]
@@ -116,7 +112,6 @@ impl Settings {
         let owner = self.owner.clone().filter(|owner| !owner.is_empty());
         config.owner = owner.or(config.owner).or_else(host);
         config.key_prefix = self.key_prefix.clone().or(config.key_prefix);
-        config.master_timeout.get_or_insert(MASTER_TIMEOUT);
         if self.no_quarantine {
             config.restart_quarantine = Some(false);
         }

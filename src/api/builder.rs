@@ -39,7 +39,7 @@ const LONGEST_OWNER: usize = 64;
 /// | [`wait`](Self::wait) | up to 15 s | |
 /// | [`retry`](Self::retry) | 5 ms doubling to 250 ms, any number of attempts | |
 /// | [`max_hold`](Self::max_hold) | 1 hour | |
-/// | [`master_timeout`](Self::master_timeout) | 50 ms | at least 10 ms |
+/// | [`master_timeout`](Self::master_timeout) | 50 ms; up to 1 s if the verdict needs the master | at least 10 ms |
 /// | [`connect_timeout`](Self::connect_timeout) | 1 s | at least 10 ms |
 /// | [`counter_life`](Self::counter_life) | 1 day | at least twice the TTL |
 /// | [`owner`](Self::owner) | none | 1 to 64 bytes, no colon |
@@ -280,15 +280,16 @@ impl Builder {
         self
     }
 
-    /// How long one round waits for a master. Set it to several round trips to the
-    /// farthest master.
+    /// How long one round waits for a master. By default a round goes on without a slow master after 50 ms if a quorum has
+    /// answered. Otherwise it waits for a tenth of the TTL, between 50 ms and 1 s, and within a nonzero [wait](Self::wait). This
+    /// setting replaces both times.
     ///
     /// The client measures the round trip to each master (`PING`) when it connects, and
     /// after a master was silent. If two round trips and 10 ms are more than this
     /// time-out, a round waits for that long instead. It never waits for longer than the
     /// validity allows.
     pub fn master_timeout(mut self, timeout: Duration) -> Self {
-        self.settings.master_timeout = timeout;
+        self.settings.master_timeout = Some(timeout);
         self
     }
 
@@ -338,7 +339,7 @@ impl Builder {
         let mut settings = self.settings;
         settings.drift = Drift::new(self.drift_factor, self.drift_floor)?;
         settings.retry.backoff()?;
-        check_timeout("master", settings.master_timeout)?;
+        check_timeout("master", settings.short_timeout())?;
         check_timeout("connect", self.connect_timeout)?;
         check_owner(settings.owner.as_deref())?;
         let sources = self.sources.into_iter().collect::<Result<Vec<_>, _>>()?;
@@ -365,7 +366,8 @@ impl Builder {
             key_prefix: settings.key_prefix.as_slice().into(),
         };
         let timeouts = Timeouts {
-            command: settings.master_timeout,
+            command: settings.short_timeout(),
+            verdict: settings.verdict_timeout(settings.ttl),
             connect: self.connect_timeout,
         };
         let mut network = Network::new(timeouts, self.credentials, self.tls).map_err(|error| {

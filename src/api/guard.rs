@@ -93,7 +93,7 @@ impl Guard {
     /// The masters keep the lock for as long as before, so that nobody else gets it
     /// sooner: [release](Self::release) it for that.
     ///
-    /// It takes at most the [master time-out](crate::Builder::master_timeout), and
+    /// It waits for masters within the [master timeout](crate::Builder::master_timeout), twice if it finds them restarted, and
     /// never longer than what is left of the lease.
     ///
     /// # Errors
@@ -112,8 +112,15 @@ impl Guard {
         let masters = self.lease.claim().live_masters();
         let terms = masters.settings.terms(ttl)?;
         self.lease.monitor_if_long(ttl);
-        let limit = masters.time_limit();
-        let extended = self.lease.extend(&masters, terms, limit).await;
+        let limit = masters.verdict_limit(ttl);
+        let known = self.lease.reclaimable(&masters);
+        let mut extended = self.lease.extend(&masters, terms, limit).await;
+        // The round may have waited for a connection, and only then found that the server has restarted.
+        if matches!(extended, Err(ExtendError::Unknown { .. }))
+            && !self.lease.reclaimable(&masters).without(known).is_empty()
+        {
+            extended = self.lease.extend(&masters, terms, limit).await;
+        }
         #[cfg(feature = "metrics")]
         crate::metrics::extended(ExtendError::label(&extended));
         extended

@@ -50,10 +50,10 @@ impl Coordinator {
             keys: &keys,
             all_members: true,
             voting_on: Some(ttl),
-            timeout: masters.time_limit(),
+            timeout: masters.verdict_limit(self.settings.ttl),
         };
         let mut reading = Reading::new(&masters, masters.every(), query);
-        reading.until(Reading::is_decided).await;
+        reading.decide(Reading::is_decided).await;
         let inspections = reading.views().map(|view| match view.verdict() {
             Verdict::Free => Inspection::Free,
             Verdict::Held => Inspection::Held(view.holders().map(Holder::new).collect()),

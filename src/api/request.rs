@@ -272,8 +272,8 @@ impl<K: Kind> Request<K> {
     /// Makes one attempt, without waiting for others to release the lock. If several
     /// clients ask for a free lock at the same moment, one of them gets it.
     ///
-    /// It takes at most the [master time-out](crate::Builder::master_timeout), or
-    /// twice that for a [fenced](Self::fenced) lock whose counters have come apart. A permit takes two more round trips
+    /// Each round waits for masters within the [master timeout](crate::Builder::master_timeout). If nobody wins a split vote, or a
+    /// connection breaks, it tries again for one such timeout. A permit takes two more round trips
     /// for each one that turns out to be taken. Several resources take a few more if only some of them are free.
     /// A refusal takes one more, to find out whether the key is a lock.
     ///

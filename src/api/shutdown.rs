@@ -29,7 +29,8 @@ impl Redlock {
     /// 1. New and waiting requests fail with [`LockError::Shutdown`](crate::LockError::Shutdown).
     /// 2. Each [`hold`](crate::Request::hold) section is dropped at its next `.await`, and then its lock is
     ///    released. A section with [`finish_on_loss`](crate::Request::finish_on_loss) may finish.
-    /// 3. It waits until all guards are released or dropped, and then until [`settled`](Self::settled).
+    /// 3. It waits until all guards are released or dropped, and then until a quorum has confirmed each release, or the
+    ///    key has expired.
     ///
     /// It never takes a lock from a guard, whose owner may be in the middle of a write. Such owners can watch
     /// [`shutting_down`](Self::shutting_down). In a forked child, the guards and requests that the parent had at
@@ -53,6 +54,7 @@ impl Redlock {
         let released = async {
             users.wait().await;
             self.settled().await;
+            self.coordinator.unconfirmed().closed().await;
         };
         timeout(limit, released).await.map_err(|_| ShutdownError {
             limit,

@@ -1,6 +1,7 @@
 //! The plain lock: one holder at a time.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Target;
 use crate::coordinator::Masters;
@@ -32,9 +33,16 @@ impl<'a> Exclusive<'a> {
         &self,
         mut claim: Box<Claim>,
         place: &mut Option<Place>,
+        limits: &WaitLimits,
     ) -> Result<Arc<LeaseState>, LockError> {
         let target = &self.target;
-        let lease = decide(&mut claim, &target.resource, &target.terms).await?;
+        let lease = decide(
+            &mut claim,
+            &target.resource,
+            &target.terms,
+            limits.for_masters(),
+        )
+        .await?;
         let enter = || Place::enter(&target.masters, &target.key, Access::Exclusive).0;
         place.take().unwrap_or_else(enter).keep_with(&claim, lease);
         Ok(LeaseState::new(claim, target.resource.clone(), lease))
@@ -52,6 +60,10 @@ impl Contender for Exclusive<'_> {
         &self.target.key
     }
 
+    fn ttl(&self) -> Duration {
+        self.target.terms.ttl().as_duration()
+    }
+
     fn access(&self) -> Access {
         Access::Exclusive
     }
@@ -60,8 +72,8 @@ impl Contender for Exclusive<'_> {
         &self,
         _: Cue,
         place: &mut Option<Place>,
-        _: &WaitLimits,
+        limits: &WaitLimits,
     ) -> impl Future<Output = Result<Self::Won, LockError>> + Send {
-        self.finish(self.send(), place)
+        self.finish(self.send(), place, limits)
     }
 }

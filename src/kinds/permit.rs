@@ -4,6 +4,7 @@
 //! each hold one on two of three masters.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::timeout;
 
@@ -37,6 +38,10 @@ impl Contender for Semaphore<'_> {
         &self.target.key
     }
 
+    fn ttl(&self) -> Duration {
+        self.target.terms.ttl().as_duration()
+    }
+
     fn access(&self) -> Access {
         Access::OneOf(self.permits)
     }
@@ -52,9 +57,14 @@ impl Contender for Semaphore<'_> {
         let mut result = match cue {
             // When many permits are released at once, two processes may go for the same one. A request that keeps losing stays
             // at the head of its line, or the requests behind it would take the offers that arrive meanwhile.
-            Cue::Permit(number) if limits.has_retried() => self.try_permit(number, None).await,
-            Cue::Permit(number) => self.try_permit(number, place.take()).await,
-            _ => self.try_permit(self.guess().await, None).await,
+            Cue::Permit(number) if limits.has_retried() => {
+                self.try_permit(number, None, limits).await
+            }
+            Cue::Permit(number) => self.try_permit(number, place.take(), limits).await,
+            _ => {
+                self.try_permit(self.guess(limits).await, None, limits)
+                    .await
+            }
         };
         // Each refusal means that somebody else got a permit.
         for searches in 0..self.permits {
@@ -64,8 +74,8 @@ impl Contender for Semaphore<'_> {
             {
                 break;
             }
-            match Box::pin(self.find_free()).await {
-                Some(number) => result = self.try_permit(number, None).await,
+            match Box::pin(self.find_free(limits)).await {
+                Some(number) => result = self.try_permit(number, None, limits).await,
                 None => break,
             }
         }
@@ -78,27 +88,28 @@ impl Semaphore<'_> {
         &self,
         number: u16,
         place: Option<Place>,
+        limits: &WaitLimits,
     ) -> Result<Arc<LeaseState>, LockError> {
         let resource = permits::permit(&self.target.resource, number);
         let lock = Exclusive::new(self.target.with_resource(resource));
         let claim = lock.send();
         // The next task need not wait for the verdict. Its join follows this round on the connection, and sees the permit taken.
         drop(place);
-        let lease = lock.finish(claim, &mut None).await?;
+        let lease = lock.finish(claim, &mut None, limits).await?;
         lease.set_permit(number.into());
         Ok(lease)
     }
 
     /// The permit to try first. A refused round waits for masters that are still connecting, because they may break a tie.
     /// So while there are any, it is faster to ask which permits are free.
-    async fn guess(&self) -> u16 {
+    async fn guess(&self, limits: &WaitLimits) -> u16 {
         let free = match self
             .masters()
             .all
             .iter()
             .any(|master| master.is_connecting())
         {
-            true => Box::pin(self.find_free()).await,
+            true => Box::pin(self.find_free(limits)).await,
             false => None,
         };
         free.unwrap_or_else(|| any(self.permits.into()) as u16)
@@ -112,7 +123,7 @@ impl Semaphore<'_> {
     }
 
     /// A permit that is free on a quorum. Returns as soon as the replies decide that, so a silent minority costs no time.
-    async fn find_free(&self) -> Option<u16> {
+    async fn find_free(&self, limits: &WaitLimits) -> Option<u16> {
         let Target {
             masters,
             key,
@@ -123,10 +134,14 @@ impl Semaphore<'_> {
             keys: &self.access().keys(key),
             all_members: false,
             voting_on: Some(terms.ttl()),
-            timeout: masters.time_limit().min(terms.window()),
+            timeout: masters
+                .verdict_limit(self.ttl())
+                .min(limits.for_masters())
+                .max(masters.time_limit())
+                .min(terms.window()),
         };
         let mut reading = Reading::new(masters, masters.every(), query);
-        let decided = reading.until(|reading| {
+        let decided = reading.decide(|reading| {
             reading.views().any(|view| view.verdict() == Verdict::Free)
                 || reading.views().all(|view| view.is_blocked())
         });

@@ -20,7 +20,7 @@ use crate::error::LockError;
 use crate::lease::LeaseState;
 use crate::runtime::random;
 use crate::waiting::limits::WaitLimits;
-use crate::waiting::{self, Contender, admission};
+use crate::waiting::{self, Contender, Undecided, admission};
 
 /// How many rounds run at a time. More would hold up other locks on the same connections.
 pub(crate) const BATCH: usize = 256;
@@ -93,12 +93,12 @@ impl Progress<'_> {
     /// Acquires each lock that is not held. `gives_way`: it queues for a contended lock without trying it first.
     async fn collect(&mut self, gives_way: bool, limits: &mut WaitLimits) -> Result<(), Refused> {
         let (count, mut width, mut next, mut steps) = (self.locks.len(), BATCH, 0, 0);
-        let mut tie = None;
+        let (mut tie, mut undecided) = (None, Undecided::default());
         while let Some(first) = (next..count).find(|index| self.held[*index].is_none()) {
             let end = count.min(first + width);
             let contended = (first..end).find(|index| gives_way && self.is_contended(*index));
             let batch = first..contended.unwrap_or(end);
-            let blocked = match self.try_batch(batch).await {
+            let blocked = match self.try_batch(batch, limits).await {
                 Ok(()) => contended.map(|index| (index, None)),
                 Err((index, error)) => Some((index, Some(*error))),
             };
@@ -108,6 +108,7 @@ impl Progress<'_> {
                 Some((index, Some(error))) if limits.is_single_attempt() => {
                     match self.pause_in_tie(index, &error, &mut tie) {
                         Some(pause) => sleep(pause).await,
+                        None if undecided.retries(self.locks[index], &error, limits).await => {}
                         None => return Err((index, error.into())),
                     }
                 }
@@ -136,13 +137,13 @@ impl Progress<'_> {
     }
 
     /// Tries these locks at once, and keeps those before the first that is refused.
-    async fn try_batch(&mut self, batch: Range<usize>) -> Result<(), Refused> {
+    async fn try_batch(&mut self, batch: Range<usize>, limits: &WaitLimits) -> Result<(), Refused> {
         let mut rounds = Vec::new();
         for (index, held) in batch.clone().zip(&mut self.held[batch]) {
             let lock = self.locks[index];
             if held.is_none() {
                 rounds.push(async move {
-                    let won = lock.finish(lock.send(), &mut None).await;
+                    let won = lock.finish(lock.send(), &mut None, limits).await;
                     (index, won.map(|lease| *held = Some(lease)))
                 });
             }
@@ -218,7 +219,9 @@ impl Progress<'_> {
         if self.renewed.elapsed() < step {
             return;
         }
-        let limit = target.masters.time_limit();
+        let limit = target
+            .masters
+            .verdict_limit(target.terms.ttl().as_duration());
         for batch in self.held.chunks(BATCH) {
             let mut extensions = Vec::new();
             for lease in batch.iter().flatten() {

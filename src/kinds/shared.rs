@@ -1,6 +1,7 @@
 //! The read lock: any number of holders, who give way to writers that came first.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Target;
 use crate::coordinator::Masters;
@@ -25,6 +26,10 @@ impl Contender for Reader<'_> {
         &self.0.key
     }
 
+    fn ttl(&self) -> Duration {
+        self.0.terms.ttl().as_duration()
+    }
+
     fn access(&self) -> Access {
         Access::Shared
     }
@@ -33,7 +38,7 @@ impl Contender for Reader<'_> {
         &self,
         cue: Cue,
         place: &mut Option<Place>,
-        _: &WaitLimits,
+        limits: &WaitLimits,
     ) -> Result<Self::Won, LockError> {
         let Self(target) = self;
         let ticket = place.as_ref().map(Place::ticket);
@@ -46,7 +51,13 @@ impl Contender for Reader<'_> {
             _ => Some(target.masters.name),
         };
         let mut claim = target.claim(Action::TakeShared(target.terms.ttl(), queued_as));
-        let lease = decide(&mut claim, &target.resource, &target.terms).await?;
+        let lease = decide(
+            &mut claim,
+            &target.resource,
+            &target.terms,
+            limits.for_masters(),
+        )
+        .await?;
         if let Some(place) = place.take() {
             place.admit_next();
         }

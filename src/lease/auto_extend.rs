@@ -8,6 +8,7 @@ use crate::coordinator::Masters;
 use crate::core::{Moment, Renewal, Terms};
 use crate::error::ExtendError;
 use crate::runtime::random;
+use crate::timing::REPAIR_PAUSE;
 
 /// The extensions of many locks that are due within this time are sent together, which makes them a batch.
 const GRID: Duration = Duration::from_millis(50);
@@ -63,6 +64,17 @@ impl AutoExtend {
             lease.cap();
         }
         due == Some(Duration::ZERO)
+    }
+
+    /// A master has returned or freed the key, so an undecided extension is worth retrying soon.
+    pub(super) fn retry_soon(&mut self, now: Moment) {
+        self.retry = self.retry.map(|retry| retry.min(now.after(REPAIR_PAUSE)));
+    }
+
+    /// Whether an extension is allowed now, and would not shorten a lease that was extended by hand.
+    pub(super) fn may_extend_early(&self, lease: &LeaseState) -> bool {
+        self.due_in(lease).is_some()
+            && self.terms.lease(lease.now()).deadline() >= lease.lease().deadline()
     }
 
     pub(super) async fn extend(&mut self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) {

@@ -1,63 +1,96 @@
-//! One extension round (S9, S10), which also reclaims the lock on masters that restarted (S20).
+//! One extension round (S9, S10), which also repairs the lock where a master lacks it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::{LeaseState, LossReason};
 use crate::coordinator::Masters;
-use crate::core::{ExtendRound, ExtendVerdict, Lease, LeaseLoss, Terms, Vote};
+use crate::core::{
+    ExtendReply, ExtendRound, ExtendVerdict, LeaseLoss, MasterSet, Terms, Ttl, Vote,
+};
 use crate::error::ExtendError;
+use crate::master::Answer;
 use crate::report::RoundReport;
-use crate::round;
 use crate::round::replies::Replies;
+use crate::round::{self, Ballot};
 
 /// What a confirmed extension does to the holder's deadline.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Deadline {
+enum Deadline {
     Move,
     /// The round only puts the key back, for the rest of the lease.
     Keep,
 }
 
-/// Turns the replies to one extension into votes.
-struct Ballot {
+/// Passes the replies to one extension to the core.
+struct Extension {
+    lease: Arc<LeaseState>,
     terms: Terms,
-    /// The replies of the masters on which the key was set just before the extension, if there are any.
-    reclaims: Option<Replies>,
+    /// The replies of the masters on which the key was set first, if there are any.
+    sets: Option<Replies>,
+    counted: MasterSet,
+    voted_no: MasterSet,
 }
 
-impl Ballot {
-    /// Counts one master's reply, and records the grant if it is a yes.
-    fn count(&mut self, lease: &LeaseState, replies: &Replies, master: usize) -> Vote {
-        let masters = replies.masters();
-        let Some(arrived) = replies.arrived(master) else {
+impl Ballot for Extension {
+    fn count(&mut self, replies: &Replies, master: usize) -> Vote {
+        self.counted.insert(master);
+        let Some((answer, arrived)) = replies.answer(master).zip(replies.arrived(master)) else {
             return Vote::Absent;
         };
-        let vote = match replies.vote(master) {
-            Vote::Absent
-                if replies.is_quarantined(master)
-                    && lease.counts_in_quarantine(masters, master, arrived) =>
-            {
-                Vote::Yes
-            }
-            // The extension reached the new server before a reclaim did.
-            Vote::No if lease.is_excused(replies, master) && !self.met_another_owner(master) => {
-                Vote::Absent
-            }
-            vote => vote,
+        let reply = match answer {
+            Answer::Yes => ExtendReply::Extended,
+            Answer::InQuarantine(_) => ExtendReply::ExtendedInQuarantine,
+            _ if self.refused_to_set(master) => ExtendReply::Occupied,
+            _ => ExtendReply::Missing,
         };
-        if vote == Vote::Yes {
-            lease.record_grant(master, self.terms.lease(replies.started()), arrived);
+        let asked = replies.started();
+        let vote = self
+            .lease
+            .with_grant(replies.masters(), master, |grant, takeover| {
+                grant.count(reply, takeover, self.terms.lease(asked), asked, arrived)
+            });
+        if vote == Vote::No {
+            self.voted_no.insert(master);
         }
         vote
     }
 
-    /// For a master that lacks the token: whether it refused the reclaim.
-    fn met_another_owner(&mut self, master: usize) -> bool {
-        self.reclaims.as_mut().is_some_and(|reclaims| {
-            reclaims.read();
-            reclaims.refused().contains(master)
+    fn ask_skipped(&mut self, replies: &mut Replies) {
+        self.lease
+            .claim
+            .extend_on_skipped(self.sets.as_mut(), replies);
+    }
+}
+
+impl Extension {
+    fn refused_to_set(&mut self, master: usize) -> bool {
+        self.sets.as_mut().is_some_and(|sets| {
+            sets.read();
+            sets.refused().contains(master)
         })
+    }
+
+    /// Counts the replies that come after the verdict. If a quorum has confirmed the lock, masters that lack it are due for repair.
+    async fn finish(mut self, mut replies: Replies, limit: Duration, is_confirmed: bool) {
+        let masters = replies.masters().clone();
+        loop {
+            for master in replies.replied().without(self.counted).iter() {
+                self.count(&replies, master);
+            }
+            for master in std::mem::take(&mut self.voted_no)
+                .iter()
+                .filter(|_| is_confirmed)
+            {
+                self.lease
+                    .with_grant(&masters, master, |grant, _| grant.forget(replies.started()));
+                self.lease.request_repair(master);
+            }
+            if replies.is_complete() {
+                return;
+            }
+            replies.next_or_time_out(limit).await;
+        }
     }
 }
 
@@ -74,7 +107,23 @@ impl LeaseState {
             .await
     }
 
-    pub(super) async fn extend_keys(
+    /// The same for the rest of the lease, which keeps its deadline. Returns whether a quorum has confirmed the lock.
+    pub(crate) async fn repair(self: &Arc<Self>, masters: &Arc<Masters>) -> bool {
+        let (left, drift) = (self.remaining(), masters.settings.drift);
+        let ttl = Ttl::new(left).and_then(|ttl| Ttl::new(left.saturating_add(drift.of(ttl))));
+        let Ok(Ok(terms)) = ttl.map(|ttl| Terms::new(ttl, drift, Duration::ZERO)) else {
+            // The lease ends within a millisecond or so.
+            return false;
+        };
+        let repaired = self
+            .extend_keys(masters, terms, self.patience(masters), Deadline::Keep)
+            .await;
+        repaired
+            .inspect_err(|error| tracing::debug!(%error, "no quorum has confirmed a repair"))
+            .is_ok()
+    }
+
+    async fn extend_keys(
         self: &Arc<Self>,
         masters: &Arc<Masters>,
         terms: Terms,
@@ -82,14 +131,24 @@ impl LeaseState {
         deadline: Deadline,
     ) -> Result<Duration, ExtendError> {
         let old = self.lease();
-        let Some((mut ballot, mut replies)) = self.send_extension(masters, terms, old) else {
+        let send = || {
+            self.claim
+                .extend(masters, self.missing(masters), terms.ttl())
+        };
+        let Some((sets, mut replies)) = old.is_valid(self.now()).then(send).flatten() else {
             return Err(self.found_expired(Duration::ZERO, RoundReport::default()));
         };
         let started = replies.started();
         let mut round = ExtendRound::new(masters.settings.quorum, terms, started, old);
         let limit = limit.min(old.validity(started));
-        let count = |replies: &Replies, master| ballot.count(self, replies, master);
-        let verdict = round::run_counting(&mut round, &mut replies, limit, count).await;
+        let mut extension = Extension {
+            lease: self.clone(),
+            terms,
+            sets,
+            counted: MasterSet::EMPTY,
+            voted_no: MasterSet::EMPTY,
+        };
+        let verdict = round::run(&mut round, &mut replies, limit, &mut extension).await;
         let elapsed = self.now().since(started);
         let result = match verdict {
             ExtendVerdict::Renewed(lease) => {
@@ -115,50 +174,10 @@ impl LeaseState {
                 report: replies.report(),
             }),
         };
-        self.follow_up(ballot, replies, limit, result.is_ok());
+        if !replies.is_complete() || !extension.voted_no.is_empty() {
+            self.spawn(extension.finish(replies, limit, result.is_ok()));
+        }
         result
-    }
-
-    /// `None` if the lease has expired or was released.
-    fn send_extension(
-        &self,
-        masters: &Arc<Masters>,
-        terms: Terms,
-        old: Lease,
-    ) -> Option<(Ballot, Replies)> {
-        if !old.is_valid(self.now()) {
-            return None;
-        }
-        let reclaims = self
-            .claim
-            .restore(masters, self.reclaimable(masters), terms.ttl());
-        let replies = self.claim.extend(masters, terms.ttl())?;
-        Some((Ballot { terms, reclaims }, replies))
-    }
-
-    /// Counts the replies that come after the verdict, in the background: each moves its master's grant. If a quorum has
-    /// confirmed the lock, masters that lost the key are then given it back (S9).
-    fn follow_up(
-        self: &Arc<Self>,
-        mut ballot: Ballot,
-        mut replies: Replies,
-        limit: Duration,
-        is_confirmed: bool,
-    ) {
-        if replies.is_complete() && replies.refused().is_empty() {
-            return;
-        }
-        let lease = self.clone();
-        self.spawn(async move {
-            let counted = replies.replied();
-            replies.settle_within(limit).await;
-            for master in replies.replied().without(counted).iter() {
-                ballot.count(&lease, &replies, master);
-            }
-            if is_confirmed {
-                lease.restore(replies.refused(), ballot.terms.ttl()).await;
-            }
-        });
     }
 
     /// Ends the lease, and releases what may be left of it on all masters (S6).

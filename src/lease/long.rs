@@ -35,7 +35,7 @@ impl LeaseState {
                 leases
                     .iter()
                     .filter_map(Weak::upgrade)
-                    .for_each(|lease| lease.monitor(None));
+                    .for_each(|lease| lease.monitor());
             });
         }
     }

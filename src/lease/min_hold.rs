@@ -19,12 +19,12 @@ impl LeaseState {
         let masters = self.masters();
         let mut round = AcquireRound::new(masters.settings.quorum, terms, replies.started());
         // A master that is younger than the hold has lengthened the key all the same.
-        let count = |replies: &Replies, master| match replies.is_quarantined(master) {
+        let mut count = |replies: &Replies, master| match replies.agreed().contains(master) {
             true => Vote::Yes,
             false => replies.vote(master),
         };
         let verdict =
-            round::run_counting(&mut round, &mut replies, self.patience(masters), count).await;
+            round::run(&mut round, &mut replies, self.patience(masters), &mut count).await;
         if verdict.outcome().is_ok() {
             // Nobody repairs a hold after the release, so it should reach more than a bare quorum.
             replies

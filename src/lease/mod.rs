@@ -3,11 +3,12 @@
 
 mod auto_extend;
 mod extend;
+mod grants;
 mod long;
 mod loss;
 mod min_hold;
 mod monitor;
-mod reclaim;
+mod repair;
 mod suspension;
 mod upkeep;
 mod watch;
@@ -21,15 +22,14 @@ use std::task::Poll;
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use self::auto_extend::AutoExtend;
+use self::grants::Grants;
 pub use self::loss::LossReason;
-use self::reclaim::Grants;
 pub(crate) use self::watch::Watches;
 use crate::coordinator::Masters;
-use crate::core::{Lease, MasterSet, Moment, Terms, Ttl};
+use crate::core::{Lease, Moment, Terms};
 use crate::error::{LeaseTooShort, as_text};
 use crate::round::claim::Claim;
 use crate::round::release::Release;
@@ -38,16 +38,12 @@ use crate::runtime::mutex::lock;
 /// A loss is told this much before the deadline: what a timer of the runtime may be late by (S11).
 const EARLY: Duration = Duration::from_millis(5);
 
-/// Masters that refused a lock while several asked for it are free soon after: the others give up what
-/// they were granted.
-const SOON: Duration = Duration::from_millis(10);
-
 /// The state of a lock that was taken.
 pub(crate) struct LeaseState {
     claim: Box<Claim>,
     resource: Arc<[u8]>,
     state: Mutex<State>,
-    /// The lease ended, or now ends earlier.
+    /// The lease ended, now ends earlier, or is to be extended automatically.
     changed: Notify,
     /// A task looks after it.
     is_monitored: AtomicBool,
@@ -62,6 +58,8 @@ struct State {
     loss: Option<LossReason>,
     /// It is not extended any more, by `max_hold`.
     capped: bool,
+    /// Here until the monitor takes it.
+    auto_extend: Option<Box<AutoExtend>>,
     lost_token: Option<CancellationToken>,
 }
 
@@ -75,6 +73,7 @@ impl LeaseState {
                 grants: Grants::new(lease),
                 loss: None,
                 capped: false,
+                auto_extend: None,
                 lost_token: None,
             }),
             changed: Notify::new(),
@@ -83,7 +82,10 @@ impl LeaseState {
         });
         #[cfg(feature = "metrics")]
         crate::metrics::acquired();
-        lease.restore_where_refused();
+        // After a tie the lock is on a bare quorum, where one master that forgets it allows a second holder.
+        if !lease.claim.refused_by().is_empty() {
+            lease.monitor();
+        }
         lease
     }
 
@@ -132,40 +134,18 @@ impl LeaseState {
     fn patience(&self, masters: &Masters) -> Duration {
         let left = self.lease().validity(self.now());
         masters
-            .time_limit()
+            .verdict_limit(self.claim.ttl().as_duration())
             .max(left / 4)
             .min(left.saturating_sub(EARLY))
     }
 
-    /// Gives the key to the masters that refused it while it was taken, as soon as they may be free.
-    /// Until then the lock is on a bare quorum, and one master that forgets it is enough for a second
-    /// owner.
-    fn restore_where_refused(self: &Arc<Self>) {
-        let refused = self.claim.refused_by();
-        if refused.is_empty() {
-            return;
-        }
-        let lease = self.clone();
-        self.spawn(async move {
-            sleep(SOON).await;
-            let left = lease.remaining();
-            if let Ok(ttl) = Ttl::new(left) {
-                lease.restore(refused, ttl).await;
-            }
-        });
-    }
-
-    /// Gives the key to masters that don't have it: no vote (S9).
-    async fn restore(&self, masters: MasterSet, ttl: Ttl) {
-        if self.loss().is_none()
-            && let Some(mut replies) = self.claim.restore(&self.claim.live_masters(), masters, ttl)
-        {
-            replies.settle().await;
-            // A master doesn't tell a connection of what that connection itself has changed.
-            for master in replies.agreed().iter() {
-                self.masters().watches().changed(master, self.claim.key());
-            }
-        }
+    /// Has the monitor set the key on this master soon.
+    fn request_repair(self: &Arc<Self>, master: usize) {
+        self.monitor();
+        self.claim
+            .lasting_masters()
+            .watches()
+            .changed(master, self.claim.key());
     }
 
     /// Why the lease is over, if it is.
@@ -176,12 +156,14 @@ impl LeaseState {
     /// Extends the lock again and again, for this long from now.
     pub(crate) fn extend_automatically(self: &Arc<Self>, terms: Terms, longest: Duration) {
         let until = self.now().after(longest);
-        self.monitor(Some(AutoExtend::new(terms, until)));
+        self.state().auto_extend = Some(Box::new(AutoExtend::new(terms, until)));
+        self.changed.notify_waiters();
+        self.monitor();
     }
 
     /// Waits until the lease is over (S11). A task of its own finds out, however often this is polled.
     pub(crate) async fn lost(self: Arc<Self>) -> LossReason {
-        self.monitor(None);
+        self.monitor();
         loop {
             let mut changed = pin!(self.changed.notified());
             changed.as_mut().enable();
@@ -196,9 +178,9 @@ impl LeaseState {
     }
 
     /// Sees to it that a task looks after the lease.
-    fn monitor(self: &Arc<Self>, auto_extend: Option<AutoExtend>) {
+    fn monitor(self: &Arc<Self>) {
         if !self.is_monitored.swap(true, Ordering::AcqRel) {
-            self.spawn(monitor::run(self.clone(), auto_extend));
+            self.spawn(monitor::run(self.clone()));
         }
     }
 
@@ -235,7 +217,7 @@ impl LeaseState {
             token
         };
         match self.until_told() {
-            Ok(_) => self.monitor(None),
+            Ok(_) => self.monitor(),
             Err(_) => token.cancel(),
         }
         token

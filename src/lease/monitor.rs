@@ -1,4 +1,4 @@
-//! The task that looks after a lock until its lease is over: it extends the lock, and notices its loss. It
+//! The task that looks after a lock until its lease is over: it extends and repairs the lock, and notices its loss. It
 //! runs on the library's own thread, over connections of its own.
 
 use std::sync::Arc;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::auto_extend::AutoExtend;
+use super::repair::RepairSchedule;
 use super::{LeaseState, LossReason, suspension, upkeep};
 use crate::coordinator::Masters;
 use crate::core::MasterSet;
@@ -19,56 +20,60 @@ const SHORT: Duration = Duration::from_millis(10);
 /// With this many locks to look after, it pays to extend them in batches.
 const MANY: usize = 64;
 
-#[expect(
-    clippy::manual_async_fn,
-    reason = "an `async fn` has room for its arguments twice, in each lease"
-)]
-pub(super) fn run(
-    lease: Arc<LeaseState>,
-    mut auto_extend: Option<AutoExtend>,
-) -> impl Future<Output = ()> {
-    async move {
-        rest(&lease, auto_extend.as_ref(), SHORT).await;
-        if lease.until_told().is_err() {
-            return;
+pub(super) async fn run(lease: Arc<LeaseState>) {
+    let mut auto_extend = lease.state().auto_extend.take();
+    rest(&lease, auto_extend.as_deref(), SHORT).await;
+    if lease.until_told().is_err() {
+        return;
+    }
+    let masters = lease.claim.lasting_masters();
+    let watch = masters.watches().begin(lease.claim.key(), masters.every());
+    let mut longest_rest = suspension::POLL;
+    if let Some(auto_extend) = auto_extend.as_mut()
+        && join_the_many(&masters)
+    {
+        auto_extend.align();
+        longest_rest = Duration::MAX;
+    }
+    let mut repairs = RepairSchedule::default();
+    while lease.until_told().is_ok() {
+        auto_extend = auto_extend.or_else(|| lease.state().auto_extend.take());
+        if let Some(auto_extend) = auto_extend.as_mut().filter(|auto| auto.is_due(&lease)) {
+            if let Some(_turn) = upkeep::turn(&lease, &masters).await {
+                // Boxed, to keep a lease that rests small.
+                Box::pin(auto_extend.extend(&lease, &masters)).await;
+            }
+            continue;
         }
-        let masters = lease.claim.lasting_masters();
-        let all = MasterSet::first(masters.all.len());
-        let watch = masters.watches().begin(lease.claim.key(), all);
-        let mut longest_rest = suspension::POLL;
-        if let Some(auto_extend) = auto_extend.as_mut()
-            && join_the_many(&masters)
+        let longest = repairs
+            .due_in(lease.now())
+            .unwrap_or(longest_rest)
+            .min(longest_rest);
+        // A master that is connected again is a suspect too.
+        let suspects = tokio::select! {
+            biased;
+            suspects = watch.suspects() => suspects,
+            () = rest(&lease, auto_extend.as_deref(), longest) => MasterSet::EMPTY,
+        };
+        if let Some(auto_extend) = auto_extend.as_mut().filter(|_| !suspects.is_empty()) {
+            auto_extend.retry_soon(lease.now());
+        }
+        let news = suspects.union(lease.reclaimable(&masters));
+        if !news.is_empty() || !repairs.is_idle() {
+            repairs.update(repairable(&lease, &masters), news);
+        }
+        if repairs.due_in(lease.now()) == Some(Duration::ZERO)
+            && let Some(_turn) = upkeep::turn(&lease, &masters).await
         {
-            auto_extend.align();
-            longest_rest = Duration::MAX;
+            Box::pin(repair(&lease, &masters, auto_extend.as_deref_mut())).await;
+            repairs.record_repair(lease.now());
         }
-        let is_shared = lease.claim.token().is_shared();
-        while lease.until_told().is_ok() {
-            if let Some(auto_extend) = auto_extend.as_mut().filter(|auto| auto.is_due(&lease)) {
-                if let Some(_turn) = upkeep::turn(&lease, &masters).await {
-                    // Boxed, to keep a lease that rests small.
-                    Box::pin(auto_extend.extend(&lease, &masters)).await;
-                }
-                continue;
-            }
-            // A master that is connected again is a suspect too.
-            let suspects = tokio::select! {
-                biased;
-                suspects = watch.suspects() => suspects,
-                () = rest(&lease, auto_extend.as_ref(), longest_rest) => MasterSet::EMPTY,
-            };
-            if !lease.reclaimable(&masters).is_empty()
-                && let Some(_turn) = upkeep::turn(&lease, &masters).await
-            {
-                Box::pin(reclaim(&lease, &masters, auto_extend.as_mut())).await;
-            }
-            // A shared lock changes with each of its holders.
-            if !is_shared
-                && !suspects.is_empty()
-                && let Some(_turn) = upkeep::turn(&lease, &masters).await
-            {
-                Box::pin(check(&lease, &masters, suspects)).await;
-            }
+        // A shared lock changes with each of its holders.
+        if !lease.claim.token().is_shared()
+            && !suspects.is_empty()
+            && let Some(_turn) = upkeep::turn(&lease, &masters).await
+        {
+            Box::pin(check(&lease, &masters, suspects)).await;
         }
     }
 }
@@ -88,15 +93,20 @@ fn join_the_many(masters: &Masters) -> bool {
     true
 }
 
-/// Puts the key back now, not at the next planned extension (S20).
-async fn reclaim(
+/// The reachable masters without a standing grant.
+fn repairable(lease: &LeaseState, masters: &Masters) -> MasterSet {
+    let missing = lease.missing(masters);
+    masters.select(|master| missing.contains(master) && masters.all[master].outage().is_none())
+}
+
+async fn repair(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
     auto_extend: Option<&mut AutoExtend>,
 ) {
-    match auto_extend.filter(|auto_extend| auto_extend.due_in(lease).is_some()) {
+    match auto_extend.filter(|auto_extend| auto_extend.may_extend_early(lease)) {
         Some(auto_extend) => auto_extend.extend(lease, masters).await,
-        None => lease.put_back(masters).await,
+        None => _ = lease.repair(masters).await,
     }
 }
 
@@ -106,6 +116,9 @@ async fn rest(lease: &LeaseState, auto_extend: Option<&AutoExtend>, longest: Dur
     let Ok(left) = lease.until_told() else {
         return;
     };
+    if lease.state().auto_extend.is_some() {
+        return;
+    }
     let due = auto_extend.and_then(|auto_extend| auto_extend.due_in(lease));
     let longest = longest.min(left).min(due.unwrap_or(longest));
     tokio::select! {
@@ -133,7 +146,7 @@ async fn ask(lease: &LeaseState, masters: &Arc<Masters>, some: MasterSet) -> Rep
     let mut replies = lease.claim.check(masters, some);
     let limit = masters
         .time_limit()
-        .min(lease.until_told().unwrap_or_default());
+        .min(lease.until_told().unwrap_or_default() / 4);
     replies.settle_within(limit).await;
     replies
 }

@@ -64,7 +64,7 @@ pub(crate) enum Action {
         /// For how long the lock was taken.
         taken: Ttl,
     },
-    /// The same as taking, for a master that lost the key: no vote (S9).
+    /// The same as taking, also in quarantine. Only the extension that follows it is a vote (S9).
     Restore(Ttl),
     /// Delete the key if its value is the token.
     Release,

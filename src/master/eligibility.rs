@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use super::{Action, Fault, Reply};
+use super::{Action, Answer, Fault, Reply};
 use crate::core::{Age, Moment, Quarantine, Ttl};
 use crate::format::swap::Swap;
 use crate::runtime::clock::Clock;
@@ -31,18 +31,20 @@ impl Eligibility {
         }
     }
 
-    /// What the reply counts for of a master that was asked at this time.
-    ///
-    /// A master in quarantine is asked to extend locks, so that a key that is there lives on. But its yes counts for
-    /// nothing: a key that was given back to it (S9) would stand for what it has forgotten. Its no is the truth: without the key it
-    /// can't be one of a quorum that has it.
-    pub(crate) fn weigh(&self, action: Action, reply: Reply, age: Age, asked: Moment) -> Reply {
-        match (action, &reply) {
-            (Action::Extend { ttl, .. }, Ok(answer)) if !answer.is_no() => {
-                self.quarantined(ttl, age, asked).map_or(reply, Err)
-            }
-            _ => reply,
+    /// Marks a yes to an extension from a master that was in quarantine when it was asked.
+    pub(crate) fn mark_quarantine(
+        &self,
+        action: Action,
+        reply: Reply,
+        age: Age,
+        asked: Moment,
+    ) -> Reply {
+        if let (Action::Extend { ttl, .. }, Ok(Answer::Yes)) = (action, &reply)
+            && let Some(Fault::Quarantined { remaining }) = self.quarantined(ttl, age, asked)
+        {
+            return Ok(Answer::InQuarantine(remaining));
         }
+        reply
     }
 
     /// Why a master of this age has no vote on a lock with this TTL, if it has none yet.

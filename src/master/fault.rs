@@ -16,7 +16,7 @@ pub enum Fault {
     },
     /// It was not asked, since it left an earlier command unanswered and has
     /// said nothing since.
-    #[error("silent for {since:?}: not asked before it answers again")]
+    #[error("silent for {since:?}: asked only if a verdict needs it")]
     Silent {
         /// For how long.
         since: Duration,

@@ -37,7 +37,7 @@ pub use health::{MasterState, MasterStates};
 #[cfg(feature = "testing")]
 pub use memory::MemoryMaster;
 pub(crate) use reply::{Inbox, ReplyTo};
-pub(crate) use unconfirmed::{Origin, UnconfirmedRelease, UnconfirmedReleases};
+pub(crate) use unconfirmed::{Confirmations, Origin, UnconfirmedRelease, UnconfirmedReleases};
 
 /// One of the N independent masters.
 pub(crate) trait Master: Send + Sync {
@@ -47,7 +47,13 @@ pub(crate) trait Master: Send + Sync {
     /// Queues a command behind all that the master was asked before. It is sent at once if there is a connection, or else when the
     /// connection is there that is being made. A master that has no vote is not asked: the reply says why. The time is that before the
     /// first master was asked.
-    fn send(&self, command: &Arc<Command>, now: Moment, reply: ReplyTo);
+    fn send(&self, command: &Arc<Command>, now: Moment, need: Need, reply: ReplyTo);
+
+    /// Why it is skipped unless it is [needed](Need::Needed): it is silent or has no connection.
+    fn outage(&self) -> Option<Fault>;
+
+    /// Whether it would be asked for a lock with the default TTL.
+    fn can_vote(&self) -> bool;
 
     /// Queues a release whose answer nobody waits for, for a master that is [silent](Fault::Silent), too. Does nothing if the
     /// master can't be reached.
@@ -93,9 +99,18 @@ pub(crate) trait Master: Send + Sync {
     /// One page of the keys under a prefix. The first has cursor 0. Must be polled in a tokio runtime.
     fn scan<'a>(&'a self, prefix: &'a [u8], cursor: u64) -> Pending<'a, Page>;
 
-    /// A command went unanswered for the whole time-out. Until the master
-    /// answers again, it is not asked for locks.
-    fn fell_silent(&self);
+    /// A command went unanswered for the short timeout. The master is skipped until it answers again. After `replace_after`, the
+    /// connection is replaced if a new one does better.
+    fn fell_silent(&self, replace_after: Duration);
+}
+
+/// Whether a round can do without a master.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// It is skipped during an [outage](Master::outage).
+    Optional,
+    /// The command goes over a silent connection too. Without a connection, it waits for an early attempt to make one.
+    Needed,
 }
 
 /// Who hears what a master tells.
@@ -142,6 +157,8 @@ pub(crate) enum Answer {
     Yes,
     /// It did, and this is the count of the fenced lock.
     Counted(u64),
+    /// It extended the key, but is in quarantine for this long. The core decides what that counts for (S20).
+    InQuarantine(Duration),
     /// It did, and another process that waited for the lock was woken.
     WokeAnother,
     /// What a waiter is to do.

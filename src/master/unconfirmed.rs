@@ -2,10 +2,11 @@
 
 use std::sync::{Arc, Mutex};
 
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{Action, Command};
-use crate::core::Ttl;
+use crate::core::{MasterSet, Ttl};
 use crate::format::token::Token;
 use crate::runtime::mutex::lock;
 
@@ -22,6 +23,9 @@ pub(crate) struct Origin {
     pub(crate) client_id: i64,
 }
 
+/// The masters that are known not to have a released token.
+pub(crate) type Confirmations = watch::Sender<MasterSet>;
+
 /// A release that a master has not confirmed.
 #[derive(Clone)]
 pub(crate) struct UnconfirmedRelease {
@@ -34,6 +38,8 @@ pub(crate) struct UnconfirmedRelease {
     pub(crate) keep_until: Option<Instant>,
     /// The connection over which the key was asked for, if the release is repeated over another one.
     pub(crate) asked_over: Option<Origin>,
+    /// This master's number, and where a shutdown waits for its confirmation.
+    pub(crate) awaited: Option<(usize, Confirmations)>,
 }
 
 impl UnconfirmedRelease {
@@ -44,6 +50,12 @@ impl UnconfirmedRelease {
             .map(|until| until.saturating_duration_since(Instant::now()));
         let action = Ttl::new(left.unwrap_or_default()).map_or(release, Action::KeepFor);
         Command::new(action, self.key.clone(), self.token.clone())
+    }
+
+    pub(crate) fn confirm(&self) {
+        if let Some((master, confirmations)) = &self.awaited {
+            confirmations.send_if_modified(|confirmed| confirmed.insert(*master));
+        }
     }
 
     pub(crate) fn is_expired(&self, now: Instant) -> bool {

@@ -10,37 +10,38 @@ use crate::error::LockError;
 use crate::report::RoundReport;
 use crate::round::claim::Claim;
 use crate::round::replies::Replies;
-use crate::round::run;
+use crate::round::{AnyQuorum, run};
 
 /// The pause before masters are asked again in a tie for the second time, and each time after that.
 /// Most ties are over by then.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// Waits until a quorum of masters has decided about a claim that was sent. On an error the caller drops the claim, which
-/// releases it on all masters (S6, S8).
+/// releases it on all masters (S6, S8). Slow masters get no more than the short timeout beyond `wait`.
 pub(crate) async fn decide(
     claim: &mut Claim,
     resource: &[u8],
     terms: &Terms,
+    wait: Duration,
 ) -> Result<Lease, LockError> {
-    let mut decided = hear_all(claim, terms).await;
+    let mut decided = hear_all(claim, terms, wait).await;
     if decided.is_ok() && claim.token().is_shared() {
         // Boxed, to keep the future of the common path small.
         decided = Box::pin(let_others_go_first(claim, terms)).await;
     }
     let decided = match (decided, claim.counter_life()) {
         // Boxed, to keep the future of the common path small.
-        (Ok(lease), Some(life)) => Box::pin(fence(claim, life, terms, lease)).await,
+        (Ok(_), Some(life)) => Box::pin(fence(claim, life, terms, wait)).await,
         (Ok(lease), None) => Ok(lease),
         (Err(refusal), _) => Err((refusal, claim.takes().report())),
     };
     decided.map_err(|(refusal, report)| claim.refused(refusal, report, resource, *terms))
 }
 
-async fn hear_all(claim: &mut Claim, terms: &Terms) -> Result<Lease, Refusal> {
+async fn hear_all(claim: &mut Claim, terms: &Terms, wait: Duration) -> Result<Lease, Refusal> {
     let started = claim.takes().started();
     let mut round = AcquireRound::new(claim.masters().settings.quorum, *terms, started);
-    let mut decided = hear(claim.takes(), terms, &mut round).await;
+    let mut decided = hear(claim.takes(), terms, wait, &mut round).await;
     let (mut tied_since, mut is_asked_again) = (None, false);
     while decided == Err(Refusal::Taken) && is_first_of_a_tie(claim, terms, &mut tied_since).await {
         // The others give up what they were granted as soon as they hear that it is no quorum.
@@ -49,7 +50,7 @@ async fn hear_all(claim: &mut Claim, terms: &Terms) -> Result<Lease, Refusal> {
         }
         claim.ask_again();
         round = round.again();
-        decided = hear(claim.takes(), terms, &mut round).await;
+        decided = hear(claim.takes(), terms, wait, &mut round).await;
     }
     decided
 }
@@ -57,9 +58,12 @@ async fn hear_all(claim: &mut Claim, terms: &Terms) -> Result<Lease, Refusal> {
 async fn hear(
     takes: &mut Replies,
     terms: &Terms,
+    wait: Duration,
     round: &mut AcquireRound,
 ) -> Result<Lease, Refusal> {
-    run(round, takes, time_left(takes, terms)).await.outcome()
+    run(round, takes, time_limit(takes, terms, wait), &mut AnyQuorum)
+        .await
+        .outcome()
 }
 
 /// Whether this round has the vote of the first master, in the order that all clients share for
@@ -77,14 +81,18 @@ async fn is_first_of_a_tie(
     }
     // A master that this process is not connected to yet may be the first.
     let is_unknown = |master: usize| masters.all[master].is_connecting();
-    takes.hear(time_left(takes, terms), is_unknown).await;
+    let short = takes
+        .time_limit()
+        .min(terms.window())
+        .saturating_sub(takes.elapsed());
+    takes.hear(short, is_unknown).await;
     let Some(first) = masters.first_in_order(&key, takes.may_answer()) else {
         return false;
     };
     // The others have given up by then. If not, somebody has a quorum without the first master.
     let tie = 2 * masters.all[first].usual_limit();
     let tie = tie.saturating_sub(tied_since.get_or_insert_with(Instant::now).elapsed());
-    let left = time_left(takes, terms).min(tie);
+    let left = terms.window().saturating_sub(takes.elapsed()).min(tie);
     !left.is_zero()
         && takes.hear(left, |master| master == first).await
         && takes.agreed().contains(first)
@@ -108,11 +116,17 @@ async fn let_others_go_first(claim: &mut Claim, terms: &Terms) -> Result<Lease, 
     lease.ok_or(Refusal::TooLate)
 }
 
-/// What is left of the time for a round: the master time-out, and never more than the validity
-/// allows.
-fn time_left(takes: &Replies, terms: &Terms) -> Duration {
-    let limit = takes.time_limit().min(terms.window());
-    limit.saturating_sub(takes.elapsed())
+/// How long to wait for the masters from now on: never longer than the validity allows.
+fn time_limit(takes: &Replies, terms: &Terms, wait: Duration) -> Duration {
+    let elapsed = takes.elapsed();
+    let needed = takes
+        .masters()
+        .settings
+        .verdict_timeout(terms.ttl().as_duration());
+    let limit = needed
+        .min(wait.saturating_sub(elapsed))
+        .max(takes.time_limit());
+    limit.min(terms.window().saturating_sub(elapsed))
 }
 
 /// Makes sure that a quorum knows the fencing token (S16): at once where the
@@ -121,7 +135,7 @@ async fn fence(
     claim: &mut Claim,
     life: Ttl,
     terms: &Terms,
-    lease: Lease,
+    wait: Duration,
 ) -> Result<Lease, (Refusal, RoundReport)> {
     let masters = claim.masters().clone();
     let (quorum, now) = (masters.settings.quorum, masters.clock.now());
@@ -135,8 +149,8 @@ async fn fence(
         return decided.map_err(|refusal| (refusal, claim.takes().report()));
     }
     let mut raises = claim.raise(round.token(), life);
-    let limit = masters.time_limit().min(lease.validity(now));
-    let verdict = run(&mut round, &mut raises, limit).await;
+    let limit = time_limit(claim.takes(), terms, wait);
+    let verdict = run(&mut round, &mut raises, limit, &mut Replies::vote).await;
     verdict
         .outcome()
         .map_err(|refusal| (refusal, raises.report()))

@@ -57,6 +57,14 @@ struct Sent {
 }
 
 impl Sent {
+    /// Notes where a repair may have set the key, so that the release follows it.
+    fn record_sets(&mut self, sets: &Replies) {
+        if !Arc::ptr_eq(sets.masters(), self.takes.masters()) {
+            self.reclaimed = self.reclaimed.union(sets.may_have_agreed());
+        }
+        self.restored = self.restored.union(sets.may_have_agreed());
+    }
+
     /// This TTL, or the rest of the minimum hold if that is longer.
     fn or_min_hold(&self, ttl: Ttl) -> Ttl {
         Ttl::new(self.taken_until.since(self.takes.now())).map_or(ttl, |hold| hold.max(ttl))
@@ -179,16 +187,46 @@ impl Claim {
         self.fence
     }
 
-    /// Asks all masters to extend the key, over any connections; `None` if a release was sent before.
-    pub(crate) fn extend(&self, masters: &Arc<Masters>, ttl: Ttl) -> Option<Replies> {
+    /// The TTL that it was asked for with.
+    pub(crate) fn ttl(&self) -> Ttl {
+        self.take.ttl().expect("taking gives a time")
+    }
+
+    /// Asks all masters to extend the key, over any connections. On those in `missing` the key is set first, if it is free (S9).
+    /// Returns the replies to both commands; `None` if a release was sent before.
+    pub(crate) fn extend(
+        &self,
+        masters: &Arc<Masters>,
+        missing: MasterSet,
+        ttl: Ttl,
+    ) -> Option<(Option<Replies>, Replies)> {
         let mut sent = self.sent();
         if sent.phase != Phase::Asked || self.masters.are_foreign() {
             return None;
         }
-        sent.longest = ttl.max(sent.longest);
-        let taken = sent.or_min_hold(self.take.ttl().expect("taking gives a time"));
+        let life = sent.or_min_hold(ttl);
+        sent.longest = life.max(sent.longest);
+        let sets = (!missing.is_empty()).then(|| {
+            let sets = Replies::send_to(missing, masters, &self.command(Action::Restore(life)));
+            sent.record_sets(&sets);
+            sets
+        });
+        let taken = sent.or_min_hold(self.ttl());
         let command = self.command(Action::Extend { ttl, taken });
-        Some(Replies::send(masters, &command))
+        Some((sets, Replies::send(masters, &command)))
+    }
+
+    /// Sends both commands of an extension to the masters that it skipped, unless a release was sent meanwhile.
+    pub(crate) fn extend_on_skipped(&self, sets: Option<&mut Replies>, extensions: &mut Replies) {
+        let mut sent = self.sent();
+        if sent.phase != Phase::Asked {
+            return extensions.leave_skipped();
+        }
+        if let Some(sets) = sets {
+            sets.ask_skipped(extensions.skipped());
+            sent.record_sets(sets);
+        }
+        extensions.ask_skipped(extensions.skipped());
     }
 
     /// Asks all masters to keep the key for this time from when it was asked for; `None` if that time is over.
@@ -227,29 +265,6 @@ impl Claim {
 
     pub(crate) fn key(&self) -> &Arc<[u8]> {
         &self.key
-    }
-
-    /// Gives the key back to masters that lost it, if they have none (S9, S20); `None` if a release was sent
-    /// before. What they answer counts for nothing.
-    pub(crate) fn restore(
-        &self,
-        masters: &Arc<Masters>,
-        lost: MasterSet,
-        ttl: Ttl,
-    ) -> Option<Replies> {
-        let mut sent = self.sent();
-        if sent.phase != Phase::Asked || lost.is_empty() || self.masters.are_foreign() {
-            return None;
-        }
-        let ttl = sent.or_min_hold(ttl);
-        sent.longest = ttl.max(sent.longest);
-        let command = self.command(Action::Restore(ttl));
-        let replies = Replies::send_to(lost, masters, &command);
-        if !Arc::ptr_eq(masters, &self.masters) {
-            sent.reclaimed = sent.reclaimed.union(replies.may_have_agreed());
-        }
-        sent.restored = sent.restored.union(replies.may_have_agreed());
-        Some(replies)
     }
 
     /// Asks all masters to delete the key. Replies to the taking commands are
@@ -423,18 +438,20 @@ mod tests {
         let live_masters = redlock.coordinator.masters(&Handle::current());
         let claim = Claim::send(&redlock.coordinator, &live_masters, key, Action::Take(ttl));
         let all = MasterSet::first(3);
-        assert!(claim.extend(&live_masters, ttl).is_some());
+        assert!(claim.extend(&live_masters, all, ttl).is_some());
         claim.release_the_lost();
-        assert!(claim.extend(&live_masters, ttl).is_none());
-        assert!(claim.restore(&live_masters, all, ttl).is_none());
+        assert!(claim.extend(&live_masters, all, ttl).is_none());
         drop(claim.release_for_good());
-        assert!(claim.extend(&live_masters, ttl).is_none());
-        assert!(claim.restore(&live_masters, all, ttl).is_none());
+        assert!(claim.extend(&live_masters, all, ttl).is_none());
         drop(claim);
         redlock.settled().await;
         for master in &masters {
             assert!(master.keys().is_empty());
-            assert_eq!(master.executed(), 4, "a take, an extension, two releases");
+            assert_eq!(
+                master.executed(),
+                5,
+                "a take, a repair, an extension, two releases"
+            );
         }
     }
 }

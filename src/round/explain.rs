@@ -6,7 +6,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::read::{Reading, Verdict, View};
 use crate::coordinator::Masters;
-use crate::core::{MasterSet, Vote};
+use crate::core::Vote;
 use crate::error::LockError;
 use crate::format::value::Value;
 use crate::master::read::{PAGE_TIMEOUT, Query};
@@ -28,22 +28,19 @@ pub(crate) async fn explain(
     else {
         return error;
     };
+    if report.is_outdated {
+        return error;
+    }
     let query = Query {
         keys,
         all_members: wants_label,
         voting_on: None,
-        timeout: masters.time_limit(),
+        timeout: masters.verdict_limit(masters.settings.ttl),
     };
     let deadline = Instant::now() + query.timeout.min(PAGE_TIMEOUT);
     if !wants_label {
         // Nearly always the key is a lock, and the masters that have just refused can tell.
-        let refusers = masters
-            .every()
-            .iter()
-            .filter(|master| report.masters()[*master].vote == Some(Vote::No));
-        let refusers = refusers
-            .map(MasterSet::only)
-            .fold(MasterSet::EMPTY, MasterSet::union);
+        let refusers = masters.select(|master| report.masters()[master].vote == Some(Vote::No));
         let mut sample = Reading::new(
             masters,
             refusers,
@@ -59,7 +56,7 @@ pub(crate) async fn explain(
     }
     let mut reading = Reading::new(masters, masters.every(), query);
     // A master that is still connecting must not hold up the error.
-    let _ = timeout_at(deadline, reading.until(Reading::is_decided)).await;
+    let _ = timeout_at(deadline, reading.decide(Reading::is_decided)).await;
     if reading.views().all(|view| view.verdict() == Verdict::Data) {
         let (resource, report) = (resource.clone(), report.clone());
         return LockError::NotALock { resource, report };

@@ -7,50 +7,120 @@ pub(crate) mod read;
 pub(crate) mod release;
 pub(crate) mod replies;
 
-use std::mem;
-use std::task::{Poll, ready};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use self::replies::Replies;
-use crate::core::{MasterSet, Operation, Round, Vote};
+use crate::core::{Operation, Round, Tally, Vote};
 use crate::runtime::timeout::within;
 
-/// Hears the masters until they have decided, for this long at most.
-pub(crate) fn run<O: Operation>(
-    round: &mut Round<O>,
-    replies: &mut Replies,
-    limit: Duration,
-) -> impl Future<Output = O::Verdict> {
-    run_counting(round, replies, limit, Replies::vote)
+/// How a round treats the masters' replies.
+pub(crate) trait Ballot {
+    /// Whether the answers of any quorum make a verdict, so that a split vote need not wait for slow masters.
+    const ACCEPTS_SPLIT_VOTE: bool = false;
+
+    /// Turns one master's reply into its vote.
+    fn count(&mut self, replies: &Replies, master: usize) -> Vote {
+        replies.vote(master)
+    }
+
+    /// Sends the command to the masters that were skipped.
+    fn ask_skipped(&mut self, replies: &mut Replies) {
+        replies.ask_skipped(replies.skipped());
+    }
 }
 
-/// The same, where `count` turns each master's reply into its vote.
-pub(crate) async fn run_counting<O: Operation>(
+/// For attempts to acquire, and for releases.
+pub(crate) struct AnyQuorum;
+
+impl Ballot for AnyQuorum {
+    const ACCEPTS_SPLIT_VOTE: bool = true;
+}
+
+/// A round that needs a quorum of yeses, counted by this function.
+impl<F: FnMut(&Replies, usize) -> Vote> Ballot for F {
+    fn count(&mut self, replies: &Replies, master: usize) -> Vote {
+        self(replies, master)
+    }
+}
+
+/// Counts replies until there is a verdict, for `limit` at most. A master is waited for only while the verdict needs it:
+///
+/// - One that is known to be silent or unreachable was skipped. It is asked as soon as the others can't decide, or are late.
+/// - After the short timeout, a split vote of a quorum is final if the ballot accepts it.
+pub(crate) async fn run<O: Operation + Copy, B: Ballot>(
     round: &mut Round<O>,
     replies: &mut Replies,
     limit: Duration,
-    mut count: impl FnMut(&Replies, usize) -> Vote,
+    ballot: &mut B,
 ) -> O::Verdict {
-    let mut unread = replies.replied();
-    let decided = within(limit, |context| {
-        loop {
-            unread = unread.union(replies.read());
-            if !unread.is_empty() {
-                // After the deciding reply was processed (S2).
-                let now = replies.now();
-                for master in mem::replace(&mut unread, MasterSet::EMPTY).iter() {
-                    round.vote(master, count(replies, master), now);
-                }
-            }
-            if round.is_decided() {
-                return Poll::Ready(());
-            }
-            ready!(replies.wait_for(round.tally().missing(), context));
+    let short = replies.time_limit().min(limit);
+    let in_time = within(short, |context| {
+        poll(round, replies, ballot, false, context)
+    })
+    .await;
+    if in_time.is_none() && !has_enough::<B>(round.tally(), 0) {
+        // If a connection is dead, the second half is left for a new one.
+        replies.report_silence(limit / 2);
+        if limit > short {
+            within(limit - short, |context| {
+                poll(round, replies, ballot, true, context)
+            })
+            .await;
         }
-    });
-    if decided.await.is_none() {
+    }
+    if !round.is_decided() {
         replies.time_out();
         round.close(replies.now());
     }
+    replies.leave_skipped();
     round.verdict()
+}
+
+/// Ready when the round is decided, or may be closed.
+fn poll<O: Operation + Copy, B: Ballot>(
+    round: &mut Round<O>,
+    replies: &mut Replies,
+    ballot: &mut B,
+    is_late: bool,
+    context: &Context<'_>,
+) -> Poll<()> {
+    loop {
+        replies.read();
+        // After the deciding reply was processed (S2).
+        let (now, skipped) = (replies.now(), replies.skipped());
+        for master in replies.replied().without(skipped).iter() {
+            if !round.tally().has_voted(master) {
+                round.vote(master, ballot.count(replies, master), now);
+            }
+        }
+        if round.is_decided() {
+            return Poll::Ready(());
+        }
+        let mut without_skipped = *round;
+        for master in skipped.iter() {
+            without_skipped.vote(master, Vote::Absent, now);
+        }
+        let tally = without_skipped.tally();
+        if has_enough::<B>(tally, 0) && (is_late || without_skipped.is_decided()) {
+            *round = without_skipped;
+            return Poll::Ready(());
+        }
+        match !skipped.is_empty() && (is_late || !has_enough::<B>(tally, tally.open())) {
+            true => ballot.ask_skipped(replies),
+            false => ready!(replies.wait_for(tally.missing(), context)),
+        }
+    }
+}
+
+/// Whether these votes, and so many more, can make a verdict.
+fn has_enough<B: Ballot>(tally: &Tally, more: usize) -> bool {
+    let refusals = if B::ACCEPTS_SPLIT_VOTE {
+        tally.no().len()
+    } else {
+        0
+    };
+    tally
+        .quorum()
+        .is_met_by(tally.yes().len() + refusals + more)
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use tokio::time::timeout;
 
 use crate::coordinator::Masters;
 use crate::core::{MasterSet, Quorum};
@@ -19,6 +20,7 @@ type Answer = (usize, Result<Vec<Content>, Fault>);
 pub(crate) struct Reading<'a> {
     quorum: Quorum,
     keys: usize,
+    short_timeout: Duration,
     pending: FuturesUnordered<BoxFuture<'a, Answer>>,
     answers: Vec<Vec<Content>>,
     pub(crate) faults: Vec<(usize, Fault)>,
@@ -35,6 +37,7 @@ impl<'a> Reading<'a> {
         Self {
             quorum: masters.settings.quorum,
             keys: query.keys.len(),
+            short_timeout: masters.time_limit(),
             pending: among.iter().map(read).collect(),
             answers: Vec::new(),
             faults: Vec::new(),
@@ -51,6 +54,15 @@ impl<'a> Reading<'a> {
             if is_enough(self) {
                 return;
             }
+        }
+    }
+
+    /// The same, but once a quorum has answered, the others get only the short timeout.
+    pub(crate) async fn decide(&mut self, is_enough: impl Fn(&Self) -> bool + Sync) {
+        self.until(|reading| reading.quorum.is_met_by(reading.answers.len()) || is_enough(reading))
+            .await;
+        if !is_enough(self) {
+            let _ = timeout(self.short_timeout, self.until(is_enough)).await;
         }
     }
 

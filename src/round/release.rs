@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::coordinator::{Coordinator, Masters};
 use crate::core::{MasterSet, ReleaseRound, ReleaseVerdict, Ttl};
-use crate::master::{Action, Command, UnconfirmedRelease};
+use crate::master::{Action, Command, Confirmations, UnconfirmedRelease};
 use crate::report::RoundReport;
 use crate::round::replies::Replies;
-use crate::round::run;
+use crate::round::{AnyQuorum, run};
 
 /// The least time that stragglers have after the masters have decided, before
 /// they are settled in the background.
@@ -45,19 +45,9 @@ impl Release {
         holders: MasterSet,
         takes: (Arc<Masters>, MasterSet),
     ) -> Self {
-        let replies = Replies::send(masters, &command);
-        let silent = replies.silent().intersection(holders);
-        for index in silent.iter() {
-            masters.all[index].send_blindly(&command);
-        }
-        if !silent.is_empty() {
-            // No reply will show that it was written. Let the connections' tasks run before `settled` lets the process exit.
-            let unsettled = masters.unsettled();
-            coordinator.lasting_runtime(masters).spawn(async move {
-                tokio::time::sleep(LEAST_GRACE).await;
-                drop(unsettled);
-            });
-        }
+        let mut replies = Replies::send(masters, &command);
+        // A stopped server executes the release when it goes on, even if this process has ended by then.
+        replies.ask_skipped(replies.silent().intersection(holders));
         Self {
             coordinator: coordinator.clone(),
             masters: masters.clone(),
@@ -115,9 +105,9 @@ impl Release {
     pub(crate) async fn confirm(&mut self) -> ReleaseVerdict {
         let (masters, replies, holders) = (&self.masters, &mut self.replies, self.holders);
         let started = Instant::now();
-        let limit = masters.time_limit();
+        let limit = masters.verdict_limit(self.ttl.as_duration());
         let mut round = ReleaseRound::new(masters.settings.quorum);
-        let mut verdict = run(&mut round, replies, limit).await;
+        let mut verdict = run(&mut round, replies, limit, &mut AnyQuorum).await;
         let broken = replies.broken();
         if verdict == ReleaseVerdict::Unconfirmed && !broken.is_empty() {
             // To repeat a release is harmless (S7). It waits for the connection that is being made anew.
@@ -125,10 +115,12 @@ impl Release {
             self.repeated = broken;
             let left = limit.saturating_sub(started.elapsed());
             round = ReleaseRound::new(masters.settings.quorum);
-            verdict = run(&mut round, replies, left).await;
+            verdict = run(&mut round, replies, left, &mut AnyQuorum).await;
         }
         let taken = started.elapsed();
-        let grace = taken.max(LEAST_GRACE).min(limit.saturating_sub(taken));
+        let grace = taken
+            .max(LEAST_GRACE)
+            .min(masters.time_limit().saturating_sub(taken));
         replies.hear(grace, |master| holders.contains(master)).await;
         verdict
     }
@@ -164,17 +156,49 @@ impl Release {
         let unsettled = self.masters.unsettled();
         let runtime = self.coordinator.lasting_runtime(&self.masters);
         runtime.spawn(async move {
+            rest.replies.read();
+            if rest.blocks_quorum(rest.unconfirmed()) {
+                rest.confirm().await;
+            }
             rest.replies.settle().await;
             drop(rest);
             drop(unsettled);
         });
     }
 
+    /// The masters that may still have the token.
+    fn unconfirmed(&self) -> MasterSet {
+        self.replies.unanswered().intersection(self.holders)
+    }
+
+    fn blocks_quorum(&self, masters: MasterSet) -> bool {
+        self.masters.settings.quorum.is_blocked_by(masters.len())
+    }
+
+    /// Has a shutdown wait until a quorum is known to be free of the token, or the key has expired (P4).
+    fn delay_shutdown(&self, owing: MasterSet) -> Confirmations {
+        let confirmations = Confirmations::new(self.masters.every().without(owing));
+        let (kept, quorum, ttl) = (
+            confirmations.clone(),
+            self.masters.settings.quorum,
+            self.ttl.as_duration(),
+        );
+        let unconfirmed = self.coordinator.unconfirmed().subscribe();
+        self.coordinator
+            .lasting_runtime(&self.masters)
+            .spawn(async move {
+                let mut free = kept.subscribe();
+                let _ = timeout(ttl, free.wait_for(|free| quorum.is_met_by(free.len()))).await;
+                drop(unconfirmed);
+            });
+        confirmations
+    }
+
     /// Leaves it to the masters that may have the token, and have not confirmed that they don't: over connections
     /// that are there whatever becomes of the caller's runtime.
     fn owe_the_rest(&self) {
         let (asked_over, in_flight) = &self.takes;
-        let mut owing = self.replies.unanswered().intersection(self.holders);
+        let mut owing = self.unconfirmed();
         if !Arc::ptr_eq(asked_over, &self.masters) {
             // Over another connection, the release may have been faster than the take.
             owing = owing.union(self.replies.refused().intersection(*in_flight));
@@ -188,16 +212,29 @@ impl Release {
             Action::KeepFor(ttl) => Instant::now().checked_add(ttl.as_duration()),
             _ => None,
         };
+        let confirmations = self
+            .blocks_quorum(owing)
+            .then(|| self.delay_shutdown(owing));
         for index in owing.iter() {
-            // What may still be on its way is stopped before (S7).
-            let is_stray = in_flight.contains(index) && !Arc::ptr_eq(asked_over, &lasting);
-            lasting.all[index].owe(UnconfirmedRelease {
+            let mut release = UnconfirmedRelease {
                 key: self.command.key.clone(),
                 token: self.command.token.clone(),
                 until,
                 keep_until,
-                asked_over: asked_over.all[index].origin().filter(|_| is_stray),
-            });
+                asked_over: None,
+                awaited: confirmations
+                    .clone()
+                    .map(|confirmations| (index, confirmations)),
+            };
+            // A `SET` may still be on its way (S7). A connection that is in use sends the release behind it; another is killed.
+            let first = &asked_over.all[index];
+            if in_flight.contains(index) && !Arc::ptr_eq(asked_over, &lasting) {
+                match first.has_ended() {
+                    true => release.asked_over = first.origin(),
+                    false => first.owe(release.clone()),
+                }
+            }
+            lasting.all[index].owe(release);
         }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::coordinator::Masters;
 use crate::core::{MasterSet, Moment, Vote};
 use crate::master::queue::Advice;
-use crate::master::{Answer, Command, Fault, Inbox, Reply, ReplyTo};
+use crate::master::{Answer, Command, Fault, Inbox, Master, Need, Reply, ReplyTo};
 use crate::report::{MasterReport, RoundReport};
 use crate::runtime::timeout::within;
 
@@ -18,6 +18,8 @@ pub(crate) struct Replies {
     started: Moment,
     slots: Vec<Slot>,
     inbox: Inbox,
+    /// The masters that were skipped because of an outage, and the command that they may yet be sent.
+    skipped: Option<(MasterSet, Arc<Command>)>,
 }
 
 enum Slot {
@@ -46,6 +48,7 @@ impl Replies {
             started,
             slots: masters.all.iter().map(|_| Slot::Unsent).collect(),
             inbox: Inbox::default(),
+            skipped: None,
         };
         replies.ask(some, command, started);
         replies
@@ -57,9 +60,39 @@ impl Replies {
     }
 
     fn ask(&mut self, some: MasterSet, command: &Arc<Command>, now: Moment) {
+        self.queue(some, command, now, Need::Optional);
+        let skipped = self.select(Slot::is_outage).intersection(some);
+        self.skipped = (!skipped.is_empty()).then(|| (skipped, command.clone()));
+    }
+
+    pub(crate) fn skipped(&self) -> MasterSet {
+        self.skipped
+            .as_ref()
+            .map_or(MasterSet::EMPTY, |(skipped, _)| *skipped)
+    }
+
+    /// Sends the command to those of these masters that were skipped.
+    pub(crate) fn ask_skipped(&mut self, some: MasterSet) {
+        if let Some((skipped, command)) = self.skipped.take() {
+            self.queue(
+                skipped.intersection(some),
+                &command,
+                self.now(),
+                Need::Needed,
+            );
+            self.skipped = Some((skipped.without(some), command));
+        }
+    }
+
+    /// The skipped masters have no vote for good.
+    pub(crate) fn leave_skipped(&mut self) {
+        self.skipped = None;
+    }
+
+    fn queue(&mut self, some: MasterSet, command: &Arc<Command>, now: Moment, need: Need) {
         for master in some.iter() {
             self.slots[master] = Slot::Awaited;
-            self.masters.all[master].send(command, now, ReplyTo::new(&self.inbox, master));
+            self.masters.all[master].send(command, now, need, ReplyTo::new(&self.inbox, master));
         }
         // Some have said at once that they have no vote.
         self.read();
@@ -109,15 +142,8 @@ impl Replies {
         }
     }
 
-    /// Whether this master is in quarantine. As the reply to an extension, that means that it did extend the key.
-    pub(crate) fn is_quarantined(&self, master: usize) -> bool {
-        matches!(
-            self.slots[master],
-            Slot::Replied {
-                reply: Err(Fault::Quarantined { .. }),
-                ..
-            }
-        )
+    pub(crate) fn answer(&self, master: usize) -> Option<Answer> {
+        self.slots[master].answer()
     }
 
     /// The counts of the masters that granted a fenced lock.
@@ -133,16 +159,13 @@ impl Replies {
         counts.collect()
     }
 
-    /// Reads the replies that have come; says of which masters.
-    pub(crate) fn read(&mut self) -> MasterSet {
-        let mut read = MasterSet::EMPTY;
+    /// Reads the replies that have come.
+    pub(crate) fn read(&mut self) {
         let (started, slots) = (self.started, &mut self.slots);
         self.inbox.read(|master, reply, time| {
             let latency = time.map(|time| time.since(started));
             slots[master] = Slot::Replied { reply, latency };
-            read.insert(master);
         });
-        read
     }
 
     /// Waits until such masters have replied, for this long at most. Says whether they have.
@@ -167,23 +190,26 @@ impl Replies {
         self.inbox.wait_for(replies, context)
     }
 
-    /// Counts the masters that have not replied as timed out. Those that had
-    /// the whole time-out for it are told: a round may have less, if its
-    /// validity ends before. Their replies are no longer wanted.
+    /// Counts the masters that have not replied as timed out and silent.
     pub(crate) fn time_out(&mut self) {
+        self.report_silence(Duration::MAX);
+        self.give_up();
+    }
+
+    /// Tells the masters that have not replied that they are silent, if they had the whole short timeout.
+    pub(crate) fn report_silence(&mut self, replace_after: Duration) {
         self.read();
         let after = self.elapsed();
         for (slot, master) in self.slots.iter().zip(&self.masters.all) {
             let limit = self
                 .masters
                 .settings
-                .master_timeout
+                .short_timeout()
                 .max(master.usual_limit());
             if matches!(slot, Slot::Awaited) && after >= limit {
-                master.fell_silent();
+                master.fell_silent(replace_after);
             }
         }
-        self.give_up();
     }
 
     /// Counts the masters that have not replied as timed out: their replies are no longer wanted.
@@ -217,6 +243,18 @@ impl Replies {
         }
     }
 
+    /// Waits for one more reply, until `limit` after the start. Then the missing ones count as timed out.
+    pub(crate) async fn next_or_time_out(&mut self, limit: Duration) {
+        match within(limit.saturating_sub(self.elapsed()), |context| {
+            self.wait_for(1, context)
+        })
+        .await
+        {
+            Some(()) => self.read(),
+            None => self.time_out(),
+        }
+    }
+
     /// The replies that have not come, to be awaited elsewhere.
     pub(crate) fn take(&mut self) -> Replies {
         Replies {
@@ -224,6 +262,7 @@ impl Replies {
             started: self.started,
             slots: mem::take(&mut self.slots),
             inbox: mem::take(&mut self.inbox),
+            skipped: self.skipped.take(),
         }
     }
 
@@ -255,7 +294,10 @@ impl Replies {
             matches!(
                 slot,
                 Slot::Replied {
-                    reply: Ok(Answer::Yes | Answer::Counted(_) | Answer::WokeAnother),
+                    reply: Ok(Answer::Yes
+                        | Answer::Counted(_)
+                        | Answer::InQuarantine(_)
+                        | Answer::WokeAnother),
                     ..
                 }
             )
@@ -321,7 +363,7 @@ impl Replies {
         let masters = self.masters.all.iter();
         let reports = masters
             .zip(&self.slots)
-            .map(|(master, slot)| slot.report(master.address().clone()));
+            .map(|(master, slot)| slot.report(&**master));
         RoundReport::new(reports.collect())
     }
 
@@ -348,13 +390,39 @@ impl Slot {
         self.answer().is_some_and(Answer::is_no)
     }
 
-    fn report(&self, address: Arc<str>) -> MasterReport {
+    fn is_outage(&self) -> bool {
+        let Slot::Replied {
+            reply: Err(fault),
+            latency: None,
+        } = self
+        else {
+            return false;
+        };
+        matches!(
+            fault,
+            Fault::Silent { .. } | Fault::Unreachable { .. } | Fault::Unusable { .. }
+        )
+    }
+
+    fn report(&self, master: &dyn Master) -> MasterReport {
+        let address = master.address().clone();
         match self {
             Slot::Replied { reply, latency } => MasterReport {
                 address,
                 vote: Some(vote(reply)),
                 latency: *latency,
-                fault: reply.as_ref().err().cloned(),
+                fault: match reply {
+                    Ok(Answer::InQuarantine(remaining)) => Some(Fault::Quarantined {
+                        remaining: *remaining,
+                    }),
+                    Ok(_) => None,
+                    // If the command waited for a connection, the reader wants to know why there is none.
+                    Err(late @ Fault::TimedOut { .. }) => match master.outage() {
+                        None | Some(Fault::Silent { .. }) => Some(late.clone()),
+                        outage => outage,
+                    },
+                    Err(fault) => Some(fault.clone()),
+                },
             },
             Slot::Awaited | Slot::Unsent => MasterReport {
                 address,
@@ -369,7 +437,7 @@ impl Slot {
 fn vote(reply: &Reply) -> Vote {
     match reply {
         Ok(answer) if answer.is_no() => Vote::No,
+        Ok(Answer::InQuarantine(_)) | Err(_) => Vote::Absent,
         Ok(_) => Vote::Yes,
-        Err(_) => Vote::Absent,
     }
 }

@@ -49,15 +49,20 @@ fn is_behind(masters: &Masters) -> bool {
     masters.upkeep() >= UPKEEP
 }
 
-/// How many more commands the fastest quorum has room for: a slow minority holds nobody up.
+/// How many more commands the fastest working quorum has room for: a slow minority holds nobody up.
 fn room(masters: &Masters) -> usize {
     if is_behind(masters) {
         return 0;
     }
-    let mut backlogs: Vec<usize> = masters.all.iter().map(|master| master.backlog()).collect();
+    let working = masters.all.iter().filter(|master| master.can_vote());
+    let mut backlogs: Vec<usize> = working.map(|master| master.backlog()).collect();
     backlogs.sort_unstable();
+    // Without a working quorum, requests go ahead and report that.
+    let backlog = backlogs
+        .get(masters.settings.quorum.needed() - 1)
+        .or(backlogs.last());
     // Those that were admitted last may not have sent their commands yet.
     BACKLOG
-        .saturating_sub(backlogs[masters.settings.quorum.needed() - 1])
+        .saturating_sub(backlog.copied().unwrap_or(0))
         .div_ceil(2)
 }

@@ -7,6 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::core::Backoff;
 use crate::error::{InvalidRequest, LockError};
+use crate::master::Fault;
 use crate::runtime::random;
 use crate::settings::{Retry, Wait};
 
@@ -21,6 +22,8 @@ pub(crate) struct WaitLimits {
     no_quorum_for: Duration,
     /// Whether the wait for masters was told.
     told: bool,
+    /// What the previous attempt came to, if the lock was taken.
+    taken: Option<Box<LockError>>,
 }
 
 impl WaitLimits {
@@ -33,6 +36,7 @@ impl WaitLimits {
             most_attempts: retry.attempts,
             no_quorum_for: Duration::ZERO,
             told: false,
+            taken: None,
         })
     }
 
@@ -57,6 +61,7 @@ impl WaitLimits {
             return Err(refused);
         }
         self.tell(&refused);
+        self.taken = matches!(refused, LockError::Taken { .. }).then(|| refused.into());
         Ok(())
     }
 
@@ -66,6 +71,19 @@ impl WaitLimits {
             Wait::Forever => Duration::MAX,
             Wait::For(longest) => longest.saturating_sub(self.began.elapsed()),
             Wait::No => Duration::ZERO,
+        }
+    }
+
+    /// Whether the request does not wait for a holder.
+    pub(crate) fn is_immediate(&self) -> bool {
+        matches!(self.wait, Wait::No | Wait::For(Duration::ZERO))
+    }
+
+    /// How long an attempt may wait for masters. A request that does not wait for a holder still wants a verdict.
+    pub(crate) fn for_masters(&self) -> Duration {
+        match self.is_immediate() {
+            true => Duration::MAX,
+            false => self.left(),
         }
     }
 
@@ -104,7 +122,16 @@ impl WaitLimits {
     }
 
     /// The wait is over, and this is what the last attempt came to.
-    fn over(&self, refused: LockError) -> LockError {
+    fn over(&mut self, mut refused: LockError) -> LockError {
+        // An attempt that the end of the wait cut short says less than the one before.
+        if refused.is_due_to(|fault| matches!(fault, Fault::TimedOut { .. }))
+            && let Some(taken) = self.taken.take()
+        {
+            refused = *taken;
+            if let LockError::Taken { report, .. } = &mut refused {
+                report.is_outdated = true;
+            }
+        }
         LockError::WaitedTooLong {
             waited: self.began.elapsed(),
             attempts: self.attempts,

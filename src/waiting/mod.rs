@@ -9,6 +9,7 @@
 //! | `place.rs` | one task's place among them, and who is next when it releases the lock |
 //! | `waiter.rs` | the first task's dealings with the queue of processes, which is on one master |
 //! | `throttle.rs` | a bound on the commands that waiters have in flight |
+//! | `undecided.rs` | when a request that does not wait tries again |
 //! | `limits.rs` | how long and how often a request may try |
 
 pub(crate) mod admission;
@@ -16,15 +17,18 @@ pub(crate) mod limits;
 mod local_queue;
 mod place;
 mod throttle;
+mod undecided;
 mod waiter;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::timeout;
 
 use self::limits::WaitLimits;
 pub(crate) use self::local_queue::LocalQueue;
 pub(crate) use self::place::Place;
+pub(crate) use self::undecided::Undecided;
 use self::waiter::Waiter;
 use crate::coordinator::Masters;
 use crate::error::LockError;
@@ -42,6 +46,8 @@ pub(crate) trait Contender: Sync {
     fn key(&self) -> &Arc<[u8]>;
 
     fn access(&self) -> Access;
+
+    fn ttl(&self) -> Duration;
 
     /// Makes one attempt. It may take the request's place in the local queue, to keep it with the lock or to let the next
     /// task go ahead. If it fails after that, the request returns to its old position.
@@ -126,9 +132,15 @@ pub(crate) async fn wait<C: Contender>(
 ) -> Result<C::Won, LockError> {
     let (masters, key, access) = (contender.masters(), contender.key(), contender.access());
     let mut waiter = Waiter::new(masters, key, access);
-    let mut ticket = None;
+    let (mut ticket, mut undecided) = (None, Undecided::default());
     loop {
         if let Some(mut error) = refused.take() {
+            while Box::pin(undecided.retries(contender, &error, limits)).await {
+                match contender.attempt(Cue::First, &mut place, limits).await {
+                    Ok(won) => return Ok(won),
+                    Err(again) => error = again,
+                }
+            }
             if !limits.left().is_zero() && waiter.should_check_key(&error) {
                 let _slot = masters.queue().joins.admit().await;
                 error = Box::pin(explain(masters, &access.keys(key), false, error)).await;

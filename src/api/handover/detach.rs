@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use thiserror::Error;
+use tokio::time::{sleep, timeout};
 
-use super::{Cleanup, Ticket, decide};
+use super::{Cleanup, TIMEOUT, Ticket, decide};
 use crate::format::swap::{Swap, TicketId};
 use crate::master::{Action, Command};
 use crate::round::replies::Replies;
+use crate::timing::REPAIR_PAUSE;
 use crate::{FencedGuard, Guard, InvalidTime, LossReason, Permit, RoundReport};
 
 /// Why [`Guard::detach`] gave no ticket.
@@ -45,7 +47,7 @@ impl Guard {
     ///
     /// # Errors
     ///
-    /// See [`DetachError`]. Masters have two seconds to answer, or the master timeout if that is longer.
+    /// See [`DetachError`]. Masters have two seconds to confirm the lock, and two to replace its value, or the master timeout if that is longer.
     ///
     /// # Panics
     ///
@@ -64,10 +66,13 @@ impl Guard {
             Err(cause) => return Err(DetachError::Invalid { cause, guard: self }),
         };
         let masters = claim.live_masters();
-        // Restarted masters have no token to swap until the lock is reclaimed (S20).
-        if self.is_valid() && !lease.reclaimable(&masters).is_empty() {
-            lease.put_back(&masters).await;
-        }
+        // A swap that fails loses the lock. So a quorum must answer and have the token first, which may take a repair (S9).
+        let confirmed = async {
+            while self.is_valid() && !lease.repair(&masters).await {
+                sleep(REPAIR_PAUSE).await;
+            }
+        };
+        let _ = timeout(TIMEOUT, confirmed).await;
         let old = lease.lease();
         // The lease ends first, because the swap may shorten the key.
         if !self.is_valid() || lease.lose(LossReason::Released) != LossReason::Released {

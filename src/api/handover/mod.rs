@@ -32,12 +32,12 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 async fn decide(
     swaps: &mut Replies,
     terms: Terms,
-    count: impl FnMut(&Replies, usize) -> Vote,
+    mut count: impl FnMut(&Replies, usize) -> Vote,
 ) -> Result<Lease, Refusal> {
     let masters = swaps.masters();
     let mut round = AcquireRound::new(masters.settings.quorum, terms, swaps.started());
     let limit = masters.time_limit().max(TIMEOUT).min(terms.window());
-    crate::round::run_counting(&mut round, swaps, limit, count)
+    crate::round::run(&mut round, swaps, limit, &mut count)
         .await
         .outcome()
 }

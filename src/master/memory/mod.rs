@@ -247,6 +247,7 @@ impl MemoryMaster {
                 let release = owed.command(Action::Release);
                 // Whatever it says, the token is not there any more.
                 let _ = memory.execute(&release, now);
+                owed.confirm();
             }
         }
     }

@@ -16,7 +16,7 @@ use super::server::Reach;
 use crate::core::{Age, Moment, Takeover, Ttl};
 use crate::master::read::{Content, PAGE_TIMEOUT, Page, Pending, Query};
 use crate::master::{
-    Command, Eligibility, Fault, Master, MasterState, Origin, ReplyTo, UnconfirmedRelease,
+    Command, Eligibility, Fault, Master, MasterState, Need, Origin, ReplyTo, UnconfirmedRelease,
 };
 
 pub(crate) struct MemoryMasterView {
@@ -35,6 +35,11 @@ impl MemoryMasterView {
         }
     }
 
+    fn refusal(&self, need: Need) -> Option<Fault> {
+        self.outage()
+            .filter(|fault| need == Need::Optional || !matches!(fault, Fault::Silent { .. }))
+    }
+
     fn age(&self) -> Age {
         let up_for = self.master.up_for();
         Age::known(
@@ -49,14 +54,14 @@ impl Master for MemoryMasterView {
         self.master.address()
     }
 
-    fn send(&self, command: &Arc<Command>, now: Moment, mut reply: ReplyTo) {
+    fn send(&self, command: &Arc<Command>, now: Moment, need: Need, mut reply: ReplyTo) {
         let (action, age, eligibility) = (command.action, self.age(), self.eligibility.clone());
-        let fault = self.master.fault();
+        let fault = self.refusal(need);
         if let Some(fault) = fault.or_else(|| eligibility.refusal(action, age, now)) {
             return reply.refuse(fault);
         }
         let mut give = move |answer| {
-            let answer = eligibility.weigh(action, answer, age, now);
+            let answer = eligibility.mark_quarantine(action, answer, age, now);
             reply.answer(answer, eligibility.clock.now());
         };
         match self.master.send(command) {
@@ -65,6 +70,20 @@ impl Master for MemoryMasterView {
                 self.runtime.spawn(async move { give(later.await) });
             }
         }
+    }
+
+    fn outage(&self) -> Option<Fault> {
+        self.master.fault()
+    }
+
+    fn can_vote(&self) -> bool {
+        let (eligibility, shortest) = (
+            &self.eligibility,
+            Ttl::new(Duration::from_millis(1)).expect("a valid TTL"),
+        );
+        self.outage()
+            .or(eligibility.quarantined(shortest, self.age(), eligibility.clock.now()))
+            .is_none()
     }
 
     fn send_blindly(&self, release: &Arc<Command>) {
@@ -139,8 +158,7 @@ impl Master for MemoryMasterView {
                     .quarantined(ttl, self.age(), self.eligibility.clock.now())
             };
             if let Some(fault) = self
-                .master
-                .fault()
+                .refusal(Need::Needed)
                 .or(query.voting_on.and_then(quarantined))
             {
                 return Err(fault);
@@ -173,7 +191,7 @@ impl Master for MemoryMasterView {
         })
     }
 
-    fn fell_silent(&self) {
+    fn fell_silent(&self, _: Duration) {
         let mut memory = self.master.memory();
         if memory.reach == Reach::Stalled {
             memory.silent.get_or_insert_with(Instant::now);

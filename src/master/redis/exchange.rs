@@ -160,7 +160,7 @@ impl Session {
             return true;
         };
         // All commands of a batch have one action and one TTL.
-        let yes = self.status.eligibility.weigh(
+        let yes = self.status.eligibility.mark_quarantine(
             batch[0].command.action,
             Ok(Answer::Yes),
             self.status.age,

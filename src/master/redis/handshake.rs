@@ -110,7 +110,7 @@ async fn greet(
         round_trip: AtomicU64::new(first_trip.min(second_trip).as_micros() as u64),
         is_broken: AtomicBool::new(false),
         broken: Notify::new(),
-        silent: Notify::new(),
+        silence: Default::default(),
     })
 }
 

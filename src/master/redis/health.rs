@@ -12,13 +12,13 @@ use super::{probe, protocol, refusal};
 use crate::core::Ttl;
 use crate::master::{Fault, MasterState};
 use crate::runtime::mutex::lock;
+use crate::timing::REPLACE_AFTER;
 
 /// A cluster node that is listed as an independent master works only if it has all slots. So many are sampled.
 const SAMPLED_SLOTS: usize = 16;
 
 pub(super) async fn check(link: &Link, ttl: Ttl) -> MasterState {
-    link.decided().await;
-    let state = match link.session() {
+    let state = match link.ready(link.timeouts.verdict).await {
         Ok(session) => check_session(link, &session, ttl).await,
         Err(fault) => MasterState {
             connected: matches!(fault, Fault::Silent { .. }),
@@ -43,14 +43,14 @@ async fn check_session(link: &Link, session: &Session, ttl: Ttl) -> MasterState 
         .warnings
         .extend(lock(&session.troubles).renewal.clone());
 
-    let limit = link.timeouts.command.max(session.usual_limit());
+    let limit = link.timeouts.verdict.max(session.usual_limit());
     let asked = Instant::now();
     let probes = async { tokio::join!(probe_writes(session), allows_eval(&session.connection)) };
     let probed = timeout(limit, probes).await;
     let now = link.record.eligibility.clock.now();
     state.fault = match probed {
         Err(_) => {
-            session.silent.notify_one();
+            session.silence.report(REPLACE_AFTER);
             Some(Fault::TimedOut {
                 after: asked.elapsed(),
             })

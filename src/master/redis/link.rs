@@ -14,13 +14,9 @@ use super::route::{Dialer, Discovery, Route};
 use super::server_info::ServerRecord;
 use super::session::{Queued, Session};
 use crate::core::{Age, Moment, Takeover};
-use crate::master::{Caller, Command, Fault, Origin, ReplyTo, UnconfirmedReleases};
+use crate::master::{Caller, Command, Fault, Need, Origin, ReplyTo, UnconfirmedReleases};
 use crate::runtime::mutex::lock;
-
-/// A silent connection is given up after this many command time-outs, at least
-/// a second.
-const PATIENCE: u32 = 20;
-const LEAST_PATIENCE: Duration = Duration::from_secs(1);
+use crate::timing::LONGEST_TIMEOUT;
 
 /// What is known of the connection to one master, and the commands for it. The supervisor alone changes the
 /// state; everybody reads it.
@@ -35,6 +31,8 @@ pub(super) struct Link {
     pub(super) caller: Caller,
     /// A release is owed.
     pub(super) owed: Notify,
+    /// A verdict needs the master, and there is no connection.
+    pub(super) needed: Notify,
     /// Nobody uses the master any more.
     pub(super) closed: CancellationToken,
     pub(super) backlog: Backlog,
@@ -128,6 +126,7 @@ impl Link {
             unconfirmed: UnconfirmedReleases::default(),
             caller,
             owed: Notify::new(),
+            needed: Notify::new(),
             closed: CancellationToken::new(),
             backlog: Backlog::default(),
             line: Mutex::new(Line {
@@ -174,42 +173,49 @@ impl Link {
         }
     }
 
-    /// Waits until it is known whether there is a connection. One that is made may hang after another one was lost: then
-    /// it is not known in this time.
-    pub(super) async fn decided(&self) {
-        let decided = async {
-            loop {
-                let changed = self.changed.notified();
-                if !matches!(self.state(), State::Connecting) {
-                    return;
-                }
-                changed.await;
-            }
-        };
+    /// The same, after waiting for a connection that is being made, and until a silent one has been silent for `silence`.
+    pub(super) async fn ready(&self, silence: Duration) -> Result<Arc<Session>, Fault> {
         // Whoever connects says why there is none when its time is over.
-        let limit = self
+        let connecting = self
             .timeouts
             .provider()
             .saturating_add(self.timeouts.connect);
-        let _ = timeout(limit, decided).await;
+        let began = Instant::now();
+        loop {
+            let changed = self.changed.notified();
+            let left = match self.state() {
+                State::Connecting => connecting.saturating_sub(began.elapsed()),
+                State::Silent { since, .. } => silence.saturating_sub(since.elapsed()),
+                State::Up(_) | State::Down { .. } => Duration::ZERO,
+            };
+            if left.is_zero() || timeout(left, changed).await.is_err() {
+                return self.session();
+            }
+        }
     }
 
-    /// How long a silent connection is waited for.
+    /// The timeout for the connection's own commands.
     pub(super) fn patience(&self) -> Duration {
-        self.timeouts
-            .command
-            .saturating_mul(PATIENCE)
-            .max(LEAST_PATIENCE)
+        self.timeouts.verdict.max(LONGEST_TIMEOUT)
     }
 
     /// Queues a command, unless the master has no vote, or can't be reached.
-    pub(super) fn send(&self, command: &Arc<Command>, now: Moment, mut reply: ReplyTo) {
+    pub(super) fn send(&self, command: &Arc<Command>, now: Moment, need: Need, mut reply: ReplyTo) {
         let line = lock(&self.line);
         let refusal = match &line.state {
             State::Connecting => None,
             // It is given up at once, and another is made.
             State::Up(session) if session.is_broken.load(Ordering::Relaxed) => None,
             State::Up(session) => session.refusal(command.action, now),
+            State::Silent { session, .. } if need == Need::Needed => {
+                session.refusal(command.action, now)
+            }
+            State::Down { .. } if need == Need::Needed => {
+                self.needed.notify_one();
+                None
+            }
+            // A release must follow the commands that wait for the next connection (S7).
+            State::Down { .. } if command.action.is_release() && !line.queue.is_empty() => None,
             State::Silent { .. } | State::Down { .. } => Some(line.state.fault()),
         };
         match refusal.or_else(|| self.backlog.refusal(command.action)) {
@@ -264,8 +270,6 @@ impl Link {
             _ => true,
         };
         lock(&self.line).queue.retain_mut(refuse);
-        #[cfg(feature = "metrics")]
-        crate::metrics::connected(self.route.address(), true);
     }
 
     fn record_takeover(&self, session: &Session) {
@@ -317,7 +321,7 @@ impl Link {
             }
         }
         #[cfg(feature = "metrics")]
-        crate::metrics::connected(self.route.address(), false);
+        crate::metrics::not_connected(self.route.address());
         self.caller.listener.lost();
     }
 

@@ -10,7 +10,8 @@
 //! | `handshake.rs`, `capabilities.rs` | making a connection ready for commands; what its server can do |
 //! | `server_info/` | what a server tells of itself before its first vote, and since when it has its data (`mark.rs`) |
 //! | `link.rs` | what is known of the connection, and the queue of commands for it |
-//! | `supervisor.rs` | the task that connects, notices loss and silence, and repeats unconfirmed releases |
+//! | `supervisor.rs` | the task that connects, notices loss, and repeats unconfirmed releases |
+//! | `silence.rs` | whether to keep or replace a connection that does not answer |
 //! | `upkeep.rs` | periodic checks of an open connection, and the renewal of its login |
 //! | `health.rs`, `probe.rs` | whether a lock could be acquired there |
 //! | `refusal.rs`, `notices.rs` | what a server's errors mean; what is logged about a master |
@@ -42,6 +43,7 @@ mod script;
 mod sender;
 mod server_info;
 mod session;
+mod silence;
 mod supervisor;
 mod timeouts;
 mod upkeep;
@@ -56,7 +58,7 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 
 use self::link::{Link, State};
-use super::{Command, Master, MasterState, Origin, ReplyTo, UnconfirmedRelease};
+use super::{Command, Fault, Master, MasterState, Need, Origin, ReplyTo, UnconfirmedRelease};
 use crate::core::{Moment, Takeover, Ttl};
 use crate::master::read::{Content, Page, Pending, Query};
 
@@ -88,8 +90,22 @@ impl Master for RedisMaster {
         self.link.route.address()
     }
 
-    fn send(&self, command: &Arc<Command>, now: Moment, reply: ReplyTo) {
-        self.link.send(command, now, reply);
+    fn send(&self, command: &Arc<Command>, now: Moment, need: Need, reply: ReplyTo) {
+        self.link.send(command, now, need, reply);
+    }
+
+    fn outage(&self) -> Option<Fault> {
+        match self.link.state() {
+            State::Up(_) | State::Connecting => None,
+            state => Some(state.fault()),
+        }
+    }
+
+    fn can_vote(&self) -> bool {
+        match self.link.state() {
+            State::Up(session) => session.default_vote_fault().is_none(),
+            state => matches!(state, State::Connecting),
+        }
     }
 
     fn send_blindly(&self, release: &Arc<Command>) {
@@ -150,12 +166,12 @@ impl Master for RedisMaster {
         Box::pin(read::scan(&self.link, prefix, cursor))
     }
 
-    fn fell_silent(&self) {
+    fn fell_silent(&self, replace_after: Duration) {
         // Not one that is not connected: it has been asked nothing yet.
-        if let State::Up(session) = self.link.state()
+        if let State::Up(session) | State::Silent { session, .. } = self.link.state()
             && !self.link.backlog.is_moving(self.link.timeouts.command)
         {
-            session.silent.notify_one();
+            session.silence.report(replace_after);
         }
     }
 }

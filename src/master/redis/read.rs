@@ -23,7 +23,7 @@ const MEMBERS_PER_CALL: usize = 512;
 type Row = (u8, u64, Vec<Vec<u8>>);
 
 pub(super) async fn read(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault> {
-    let session = session(link).await?;
+    let session = session(link, query.timeout).await?;
     let (eligibility, age) = (&session.status.eligibility, session.status.age);
     let quarantined = |ttl| eligibility.quarantined(ttl, age, eligibility.clock.now());
     if let Some(fault) = query.voting_on.and_then(quarantined) {
@@ -116,7 +116,7 @@ fn content((kind, left, words): Row, now: u64) -> Content {
 }
 
 pub(super) async fn scan(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Fault> {
-    let session = session(link).await?;
+    let session = session(link, PAGE_TIMEOUT).await?;
     let mut scan = cmd("SCAN");
     scan.arg(cursor).arg("COUNT").arg(KEYS_PER_SCAN);
     scan.arg("MATCH").arg(pattern(&with_tag(&session, prefix)));
@@ -129,9 +129,8 @@ pub(super) async fn scan(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page
     Ok(Page { keys, cursor })
 }
 
-async fn session(link: &Link) -> Result<Arc<Session>, Fault> {
-    link.decided().await;
-    let session = link.session()?;
+async fn session(link: &Link, limit: Duration) -> Result<Arc<Session>, Fault> {
+    let session = link.ready(limit).await?;
     session.status.barred.clone().map_or(Ok(session), Err)
 }
 

@@ -13,6 +13,7 @@ use super::batch::Batching;
 use super::capabilities::Capabilities;
 use super::route::{Connection, Endpoint};
 use super::server_info::{ServerRecord, ServerStatus};
+use super::silence::Silence;
 use super::{protocol, refusal};
 use crate::core::{Moment, Ttl};
 use crate::format::key;
@@ -66,8 +67,7 @@ pub(super) struct Session {
     /// A command was found broken off, or the server is no master any more. The supervisor hears of that.
     pub(super) is_broken: AtomicBool,
     pub(super) broken: Notify,
-    /// A command went unanswered for the whole time-out.
-    pub(super) silent: Notify,
+    pub(super) silence: Silence,
 }
 
 /// What is wrong on a connection that stays open.
@@ -268,7 +268,7 @@ impl Session {
             _ => {}
         }
         let eligibility = &self.status.eligibility;
-        eligibility.weigh(command.action, reply, self.status.age, asked)
+        eligibility.mark_quarantine(command.action, reply, self.status.age, asked)
     }
 
     /// Whether the command goes with the wish to be told of changes of the key: not for a shared lock, which changes with

@@ -1,9 +1,8 @@
 //! The task that keeps the connection to one master: connects and reconnects
-//! with jittered backoff, notices loss and silence, repeats owed releases.
+//! with jittered backoff, notices loss, repeats owed releases.
 
 use std::collections::HashSet;
 use std::future::pending;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,13 +15,14 @@ use super::handshake::{self, Opened};
 use super::link::{Link, State};
 use super::notices::VoteLog;
 use super::route::Pushes;
-use super::sender;
 use super::session::{Queued, Session};
 use super::upkeep::{self, SILENT};
+use super::{sender, silence};
 use crate::core::Backoff;
 use crate::format::token::Token;
 use crate::master::{Action, Command, Fault, Inbox, Origin, ReplyTo};
 use crate::runtime::random;
+use crate::timing::NEEDED_RECONNECT;
 
 /// How often unconfirmed releases are repeated on a connection that stands: the server was slow, or
 /// rejected them.
@@ -96,6 +96,7 @@ async fn run(link: Arc<Link>) {
             biased;
             () = unused(&link) => true,
             () = sleep(pause) => is_last,
+            () = needed(&link) => is_last,
         };
         if is_over {
             return;
@@ -103,12 +104,17 @@ async fn run(link: Arc<Link>) {
     }
 }
 
-/// Waits until nobody uses the master any more, and no release is owed to it. It looks once: `attend` calls it again after
-/// each repetition of releases.
+/// Waits until a verdict needs the master. Many requests cause no more attempts than one.
+async fn needed(link: &Link) {
+    sleep(NEEDED_RECONNECT).await;
+    link.needed.notified().await;
+}
+
+/// Waits until nobody uses the master any more, and no release is owed to it.
 async fn unused(link: &Link) {
     link.closed.cancelled().await;
-    if !link.unconfirmed.are_expired() {
-        pending().await
+    while !link.unconfirmed.are_expired() {
+        sleep(REPEAT).await;
     }
 }
 
@@ -134,43 +140,49 @@ async fn attend(link: &Arc<Link>, opened: Opened, log: &mut VoteLog<'_>) -> &'st
         mut pushes,
         login,
     } = opened;
-    let mut report_vote = || log.report(session.default_vote_fault().as_ref());
-    report_vote();
-    repeat_releases(link, session).await;
+    // Owed releases come before any other command (S7). If they take too long, they are repeated below.
+    let _ = timeout(link.patience(), repeat_releases(link, session)).await;
     link.come_up(session);
     let sender = sender::run(link.clone(), session.clone());
-    let mut sender = AbortOnDropHandle::new(tokio::spawn(sender));
+    let sender = AbortOnDropHandle::new(tokio::spawn(sender));
     link.caller.listener.all_changed();
-    let mut repeat = pin!(sleep(REPEAT));
-    let mut upkeep = pin!(upkeep::run(link, session, login));
-    loop {
-        tokio::select! {
-            biased;
-            () = hear_pushes(link, session, &mut pushes) => return "the server closed the connection",
-            () = session.broken.notified() => return "the connection broke",
-            _ = &mut sender => return "the task that sends has ended",
-            () = unused(link) => {
-                flush(link).await;
-                return "nobody uses it any more";
-            }
-            cause = &mut upkeep => return cause,
-            () = session.silent.notified() => {
-                tokio::select! {
-                    biased;
-                    () = hear_pushes(link, session, &mut pushes) => return "the server closed the connection",
-                    cause = &mut upkeep => return cause,
-                    answer = answers_again(link, session) => if let Err(cause) = answer {
-                        return cause;
-                    },
-                }
-            }
-            () = link.owed.notified() => repeat_releases(link, session).await,
-            () = &mut repeat => {
-                repeat_releases(link, session).await;
-                report_vote();
-                repeat.set(sleep(REPEAT));
-            }
+    let repeating = async {
+        loop {
+            let _ = timeout(REPEAT, link.owed.notified()).await;
+            repeat_releases(link, session).await;
         }
+    };
+    tokio::select! {
+        biased;
+        () = hear_pushes(link, session, &mut pushes) => "the server closed the connection",
+        () = session.broken.notified() => "the connection broke",
+        _ = sender => "the task that sends has ended",
+        () = unused(link) => {
+            flush(link).await;
+            "nobody uses it any more"
+        }
+        cause = upkeep::run(link, session, login) => cause,
+        cause = silence::watch(link, session) => cause,
+        never = repeating => never,
+        never = report_vote(link, session, log) => never,
+    }
+}
+
+/// Keeps the log and the metrics up to date. A short silence is not worth a warning.
+async fn report_vote(link: &Link, session: &Session, log: &mut VoteLog<'_>) -> ! {
+    #[cfg(feature = "metrics")]
+    let mut connected = None;
+    loop {
+        let state = link.state();
+        let is_hung =
+            matches!(state, State::Silent { since, .. } if since.elapsed() >= link.patience());
+        #[cfg(feature = "metrics")]
+        if is_hung == connected.is_some() {
+            connected = (!is_hung).then(|| crate::metrics::Connected::begin(link.route.address()));
+        }
+        let fault = is_hung.then(|| state.fault());
+        log.report(fault.or_else(|| session.default_vote_fault()).as_ref());
+        sleep(REPEAT).await;
     }
 }
 
@@ -218,26 +230,6 @@ fn wake_next(link: &Link, key: &[u8]) {
     link.send_blindly(&command);
 }
 
-/// Waits until the silent connection answers; the error says why it doesn't.
-async fn answers_again(link: &Link, session: &Arc<Session>) -> Result<(), &'static str> {
-    let since = Instant::now();
-    link.set(State::Silent {
-        session: session.clone(),
-        since,
-    });
-    match timeout(link.patience(), session.measure()).await {
-        Err(_) => return Err(SILENT),
-        Ok(Err(_)) => return Err("the connection broke"),
-        Ok(Ok(())) => {}
-    }
-    tracing::debug!(master = %link.route.address(), after = ?since.elapsed(), "it answers again");
-    repeat_releases(link, session).await;
-    link.come_up(session);
-    // What it said late, nobody heard.
-    link.caller.listener.all_changed();
-    Ok(())
-}
-
 /// Repeats the releases that were not confirmed, and forgets those that are now. Those whose key has expired by itself are
 /// forgotten, too.
 async fn repeat_releases(link: &Link, session: &Session) {
@@ -252,10 +244,13 @@ async fn repeat_releases(link: &Link, session: &Session) {
             session.status.run_id.as_ref(),
             Some(origin),
         );
-        match timeout(link.patience(), kill).await {
-            Ok(Ok(())) => {}
-            Ok(Err(_)) => return session.give_up(),
-            Err(_) => return session.silent.notify_one(),
+        if session
+            .silence
+            .await_reply(link.patience(), kill)
+            .await
+            .is_err()
+        {
+            return session.give_up();
         }
     }
     let mut are_settled = Vec::new();
@@ -265,20 +260,20 @@ async fn repeat_releases(link: &Link, session: &Session) {
             command: owed.command(Action::ReleaseAndWake(link.caller.process)),
             reply: ReplyTo::new(&inbox, number),
         });
-        let sent = timeout(link.patience(), session.exchange(releases.collect()));
-        let is_silent = sent.await.is_err();
+        let sent = session.exchange(releases.collect());
+        session.silence.await_reply(link.patience(), sent).await;
         let (first, now) = (are_settled.len(), Instant::now());
         are_settled.resize(first + some.len(), false);
         inbox.read(|number, reply, _| {
             are_settled[first + number] = match reply {
-                Ok(_) => true,
+                Ok(_) => {
+                    some[number].confirm();
+                    true
+                }
                 Err(Fault::Rejected { .. }) => some[number].is_expired(now),
                 Err(_) => false,
             };
         });
-        if is_silent {
-            break;
-        }
     }
     link.unconfirmed.forget(&are_settled);
 }

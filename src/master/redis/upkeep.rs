@@ -41,31 +41,30 @@ async fn check_server(link: &Link, session: &Session) -> &'static str {
         if session.status.barred.is_some() {
             return "it is no master: asked again";
         }
-        match timeout(
-            link.patience(),
-            server_info::generation(&session.connection),
-        )
-        .await
+        let (silence, limit) = (&session.silence, link.patience());
+        match silence
+            .await_reply(limit, server_info::generation(&session.connection))
+            .await
         {
-            Ok(Ok(found)) if found.is_none() || found == session.status.generation => {}
-            Ok(Ok(_)) => return "the server or its data are not the same any more",
-            Ok(Err(error)) if error.code() == Some("BUSY") => {}
-            Ok(Err(_)) => return BROKEN,
-            Err(_) => return SILENT,
+            Ok(found) if found.is_none() || found == session.status.generation => {}
+            Ok(_) => return "the server or its data are not the same any more",
+            Err(error) if error.code() == Some("BUSY") => {}
+            Err(_) => return BROKEN,
         }
         if mark_retries > 0 {
-            mark_retries =
-                match timeout(link.patience(), link.record.retry_mark(&session.connection)).await {
-                    Ok(Ok(true)) => 0,
-                    Ok(_) => mark_retries - 1,
-                    Err(_) => return SILENT,
-                };
+            mark_retries = match silence
+                .await_reply(limit, link.record.retry_mark(&session.connection))
+                .await
+            {
+                Ok(true) => 0,
+                _ => mark_retries - 1,
+            };
         }
         if lock(&session.troubles).writes.is_some() {
-            let probed = timeout(link.patience(), health::probe_writes(session));
-            if probed.await.is_err() {
-                return SILENT;
-            }
+            // The probe records its result in `troubles`.
+            let _ = silence
+                .await_reply(limit, health::probe_writes(session))
+                .await;
         }
     }
 }
@@ -92,6 +91,7 @@ async fn follow(link: &Link, session: &Session) -> &'static str {
                     session.note_refusal(&protocol::describe(&error))
                 }
                 Ok(Err(_)) => return BROKEN,
+                // Only the other nodes can say whether it was replaced.
                 Err(_) => return SILENT,
             }
             session.confirm(now);

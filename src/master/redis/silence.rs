@@ -1,0 +1,115 @@
+//! A connection that does not answer. Either the server is stalled, and will answer on this connection as soon as on any other.
+//! Or the connection is dead without a FIN or RST, and a new one gets an answer. So a new one is tried, and only its success
+//! ends the old one.
+
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::link::{Link, State};
+use super::probe;
+use super::session::Session;
+use crate::master::Fault;
+use crate::runtime::mutex::lock;
+use crate::timing::{NEEDED_RECONNECT, REPLACE_AFTER, SHORT_TIMEOUT};
+
+/// Reports of unanswered commands on one connection.
+#[derive(Default)]
+pub(super) struct Silence {
+    /// When to try a new connection; `None` while this one answers.
+    replace_at: Mutex<Option<Instant>>,
+    reported: Notify,
+}
+
+impl Silence {
+    /// The report with the least time to spare counts.
+    pub(super) fn report(&self, replace_after: Duration) {
+        let at = Instant::now() + replace_after.min(REPLACE_AFTER);
+        let mut replace_at = lock(&self.replace_at);
+        if replace_at.is_none_or(|earlier| at < earlier) {
+            *replace_at = Some(at);
+            self.reported.notify_one();
+        }
+    }
+
+    /// Waits for a reply however long it takes, and reports silence after `limit`.
+    pub(super) async fn await_reply<T>(
+        &self,
+        limit: Duration,
+        reply: impl Future<Output = T>,
+    ) -> T {
+        let mut reply = pin!(reply);
+        loop {
+            match timeout(limit, &mut reply).await {
+                Ok(reply) => return reply,
+                Err(_) => self.report(Duration::ZERO),
+            }
+        }
+    }
+
+    fn replace_at(&self) -> Option<Instant> {
+        *lock(&self.replace_at)
+    }
+}
+
+/// Runs until the connection must be replaced, and says why.
+pub(super) async fn watch(link: &Link, session: &Arc<Session>) -> &'static str {
+    loop {
+        while session.silence.replace_at().is_none() {
+            session.silence.reported.notified().await;
+        }
+        let since = Instant::now();
+        link.set(State::Silent {
+            session: session.clone(),
+            since,
+        });
+        tokio::select! {
+            biased;
+            answer = session.measure() => if answer.is_err() {
+                return "the connection broke";
+            },
+            () = until_dead(link, session) => return "the connection was silent, though a new one was not",
+        }
+        tracing::debug!(master = %link.route.address(), after = ?since.elapsed(), "it answers again");
+        *lock(&session.silence.replace_at) = None;
+        link.come_up(session);
+        // What it said late, nobody heard.
+        link.caller.listener.all_changed();
+    }
+}
+
+async fn until_dead(link: &Link, session: &Session) {
+    while let Some(at) = session.silence.replace_at()
+        && timeout_at(at, session.silence.reported.notified())
+            .await
+            .is_ok()
+    {}
+    loop {
+        if !reacts_to_new_connection(link, session).await {
+            sleep(NEEDED_RECONNECT).await;
+            continue;
+        }
+        // A stall may have ended just now.
+        let grace = SHORT_TIMEOUT.max(session.usual_limit()) + link.backlog.allowance();
+        sleep(grace).await;
+        if !link.backlog.is_moving(grace) {
+            return;
+        }
+    }
+}
+
+/// Whether a new connection is answered or refused in time. It sends a write, because a server may pause only those.
+async fn reacts_to_new_connection(link: &Link, session: &Session) -> bool {
+    let began = Instant::now();
+    match link.dialer.open(&session.endpoint).await {
+        Ok((connection, ..)) => {
+            let write = connection.ask(probe::ownership(&link.record.eligibility.key_prefix));
+            timeout(link.timeouts.connect, write).await.is_ok()
+        }
+        Err(Fault::Credentials { .. }) => false,
+        Err(_) => began.elapsed() < link.timeouts.connect,
+    }
+}
