@@ -55,9 +55,7 @@ fn trusting(url: &str, authority: &Authority) -> Client {
 
 async fn take_and_release(builder: Builder) {
     // A busy machine may take longer than the default.
-    let builder = builder
-        .master_timeout(Duration::from_secs(5))
-        .connect_timeout(Duration::from_secs(10));
+    let builder = builder.connect_timeout(Duration::from_secs(10));
     let redlock = builder.build().unwrap();
     let lock = redlock.lock("a").await.unwrap();
     assert_eq!(lock.release().await.unwrap().removed, 1);

@@ -112,7 +112,7 @@ impl Guard {
         let masters = self.lease.claim().live_masters();
         let terms = masters.settings.terms(ttl)?;
         self.lease.monitor_if_long(ttl);
-        let limit = masters.verdict_limit(ttl);
+        let limit = masters.verdict_limit(self.lease.claim().ttl().as_duration());
         let known = self.lease.reclaimable(&masters);
         let mut extended = self.lease.extend(&masters, terms, limit).await;
         // The round may have waited for a connection, and only then found that the server has restarted.

@@ -142,8 +142,8 @@ impl Redlock {
 
     /// Waits until no release goes on in the background: of guards and requests that
     /// were dropped, and of attempts that failed. It does not wait for a master whose
-    /// connection broke, or that did not answer within the
-    /// [master time-out](crate::Builder::master_timeout): the release is repeated there
+    /// connection broke, or that did not answer within the short
+    /// [master timeout](crate::Builder::master_timeout): the release is repeated there
     /// when the master can be reached again.
     ///
     /// Call it at the end of the program, in the runtime that took the locks. A release

@@ -156,23 +156,10 @@ impl Release {
         let unsettled = self.masters.unsettled();
         let runtime = self.coordinator.lasting_runtime(&self.masters);
         runtime.spawn(async move {
-            rest.replies.read();
-            if rest.blocks_quorum(rest.unconfirmed()) {
-                rest.confirm().await;
-            }
             rest.replies.settle().await;
             drop(rest);
             drop(unsettled);
         });
-    }
-
-    /// The masters that may still have the token.
-    fn unconfirmed(&self) -> MasterSet {
-        self.replies.unanswered().intersection(self.holders)
-    }
-
-    fn blocks_quorum(&self, masters: MasterSet) -> bool {
-        self.masters.settings.quorum.is_blocked_by(masters.len())
     }
 
     /// Has a shutdown wait until a quorum is known to be free of the token, or the key has expired (P4).
@@ -198,7 +185,7 @@ impl Release {
     /// that are there whatever becomes of the caller's runtime.
     fn owe_the_rest(&self) {
         let (asked_over, in_flight) = &self.takes;
-        let mut owing = self.unconfirmed();
+        let mut owing = self.replies.unanswered().intersection(self.holders);
         if !Arc::ptr_eq(asked_over, &self.masters) {
             // Over another connection, the release may have been faster than the take.
             owing = owing.union(self.replies.refused().intersection(*in_flight));
@@ -213,7 +200,10 @@ impl Release {
             _ => None,
         };
         let confirmations = self
-            .blocks_quorum(owing)
+            .masters
+            .settings
+            .quorum
+            .is_blocked_by(owing.len())
             .then(|| self.delay_shutdown(owing));
         for index in owing.iter() {
             let mut release = UnconfirmedRelease {

@@ -106,7 +106,7 @@ async fn s09_a_master_that_lost_the_key_has_no_vote_for_the_extension() {
     let lock = hold(&masters, ms(1000)).await;
     masters[0].wipe();
     masters[1].stall();
-    assert_unknown(lock.extend(ms(1000)).await, ms(988 - 50));
+    assert_unknown(lock.extend(ms(1000)).await, ms(988 - 100));
 }
 
 #[tokio::test(start_paused = true)]
@@ -138,15 +138,15 @@ async fn s10_an_undecided_extension_leaves_the_deadline_and_the_keys() {
     masters[1].stall();
     masters[2].stall();
     let began = Instant::now();
-    assert_unknown(lock.extend(ms(9000)).await, ms(988 - 50));
-    assert_eq!(began.elapsed(), ms(50));
-    assert_eq!(lock.remaining(), ms(988 - 50));
+    assert_unknown(lock.extend(ms(9000)).await, ms(988 - 100));
+    assert_eq!(began.elapsed(), ms(100));
+    assert_eq!(lock.remaining(), ms(988 - 100));
     masters[1].resume();
     masters[2].resume();
     assert_eq!(having(&masters, lock.token()), 3);
     assert_eq!(
         lock.remaining(),
-        ms(988 - 50),
+        ms(988 - 100),
         "late answers change nothing"
     );
 }
@@ -212,7 +212,7 @@ async fn s10_an_undecided_shorter_extension_leaves_the_deadline() {
     let lock = hold(&masters, ms(1000)).await;
     masters[0].lose_replies(1);
     masters[1].lose_replies(1);
-    assert_unknown(lock.extend(ms(30)).await, ms(988 - 50));
+    assert_unknown(lock.extend(ms(30)).await, ms(988 - 100));
     sleep(ms(900)).await;
     assert_backed(&lock, &masters);
 }
@@ -305,7 +305,7 @@ async fn s10_a_release_after_an_undecided_extension_leaves_nothing() {
         let masters = masters::<3>();
         let lock = hold(&masters, ms(1000)).await;
         masters.iter().for_each(|master| lose(master, 1));
-        assert_unknown(lock.extend(ms(60_000)).await, ms(988 - 50));
+        assert_unknown(lock.extend(ms(60_000)).await, ms(988 - 100));
         assert_eq!(lock.release().await.unwrap().removed, 3);
         assert_no_keys(&masters);
     }

@@ -128,7 +128,8 @@ async fn the_lease_ends_before_the_swap_and_a_cancelled_detach_releases() {
     delay(&masters, &[0, 5, 20]);
     let lease = guard.lease();
     let mut detach = Box::pin(guard.detach(TTL));
-    timeout(ms(1), &mut detach).await.unwrap_err();
+    // A quorum confirms the lock in 10 ms, and then the swap is sent.
+    timeout(ms(11), &mut detach).await.unwrap_err();
     assert!(!lease.is_valid());
     drop(detach);
     heal(&masters).await;

@@ -324,8 +324,10 @@ async fn s09_a_key_that_was_given_back_lives_as_long_as_the_lease() {
     let lock = redlock(&masters).lock(KEY).ttl(SECOND).await.unwrap();
     masters[0].wipe();
     lock.extend(5 * SECOND).await.unwrap();
-    sleep(ms(1)).await;
-    assert_eq!(masters[0].expires_in(KEY), Some(ms(4999)));
+    // A lock is looked after from 10 ms on.
+    sleep(ms(11)).await;
+    assert_eq!(lock.remaining(), ms(5000 - 52 - 11));
+    assert_eq!(masters[0].expires_in(KEY), Some(ms(4988)));
     assert_backed(&lock, &masters[..1]);
 }
 

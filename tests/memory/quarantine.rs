@@ -291,7 +291,7 @@ async fn s13_the_yes_of_a_master_in_quarantine_does_not_extend() {
     assert!(matches!(fault, Some(Fault::Quarantined { .. })), "{report}");
     assert!(lock.remaining() <= remaining, "the deadline stands");
     // The key lives on all the same, for when the quarantine is over.
-    assert!(masters[1].expires_in(KEY) > Some(ms(900)));
+    assert_eq!(masters[1].expires_in(KEY), Some(ms(900)));
 
     let (_masters, lock) = given_back(false).await;
     lock.extend(SECOND).await.unwrap();

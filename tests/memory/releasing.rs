@@ -86,7 +86,7 @@ async fn a_release_takes_the_master_time_out_at_most() {
     let began = Instant::now();
     let unconfirmed = lock.release().await;
     assert!(matches!(unconfirmed, Err(ReleaseError::Unconfirmed { .. })));
-    assert_eq!(began.elapsed(), ms(50));
+    assert_eq!(began.elapsed(), ms(1000));
     heal(&masters).await;
     assert_no_keys(&masters);
 }

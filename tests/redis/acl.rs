@@ -29,7 +29,7 @@ async fn set_user(server: &Server, rules: &[&str]) {
 }
 
 fn builder(address: impl std::fmt::Display) -> Builder {
-    support::impatient_builder()
+    support::builder()
         .masters([format!("redis://redquorum:password@{address}")])
         .key_prefix("lock:")
 }
@@ -38,10 +38,9 @@ fn redlock(address: impl std::fmt::Display) -> Redlock {
     builder(address).build().unwrap()
 }
 
-/// For requests that try once: a busy machine doesn't exceed the master time-out.
 fn patient(server: &Server) -> Redlock {
     let builder = builder(server.addr());
-    builder.master_timeout(5 * SECOND).build().unwrap()
+    builder.build().unwrap()
 }
 
 /// How many commands the server has refused for want of permission.
@@ -276,7 +275,7 @@ async fn s13_the_second_line_is_what_exempts_a_master_that_syncs_always() {
     set_user(&server, &documented()).await;
     for exempt in [false, true] {
         // It answers when its file is on the disk.
-        let builder = Redlock::builder().master_timeout(5 * SECOND);
+        let builder = Redlock::builder();
         let builder = builder.key_prefix("lock:").ttl(600 * SECOND);
         let url = format!("redis://redquorum:password@{}", server.addr());
         let redlock = builder.masters([url]).build().unwrap();
@@ -301,13 +300,8 @@ async fn the_documented_lines_work_in_the_configuration_of_a_cluster_node() {
     )
     .await;
     let url = format!("redis://redquorum:password@{}", server.addr());
-    let redlock = crate::admitted::admitted(
-        support::builder()
-            .cluster([url], 3)
-            .master_timeout(5 * SECOND)
-            .key_prefix("lock:"),
-    )
-    .await;
+    let redlock =
+        crate::admitted::admitted(support::builder().cluster([url], 3).key_prefix("lock:")).await;
     redlock.lock("a").await.unwrap().release().await.unwrap();
     assert_eq!(denied(&server).await, 0);
 }

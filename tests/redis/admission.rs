@@ -242,7 +242,7 @@ async fn s13_masters_that_sync_always_are_exempt_from_the_quarantine() {
         master.mark_data("").await;
     }
     // They answer when their files are on the disk.
-    let patient = builder(fleet.urls()).master_timeout(5 * SECOND);
+    let patient = builder(fleet.urls());
     let redlock = admitted(patient.ttl(600 * SECOND).quorum(3)).await;
     let lock = redlock.lock(RESOURCE).try_once().await.unwrap();
     fleet[1].restart().await;
@@ -267,7 +267,7 @@ async fn s13_a_master_that_syncs_always_is_in_quarantine_once_and_not_after_a_re
     let url = server.url();
     // So long that it votes again before it is as old, however busy the machine is.
     let ttl = 6 * SECOND;
-    let patient = || builder([&url]).ttl(ttl).master_timeout(SECOND);
+    let patient = || builder([&url]).ttl(ttl);
     let redlock = patient().build().unwrap();
     assert!(is_quarantined(state(&redlock, 0).await.fault.as_ref()));
     drop(redlock.lock(RESOURCE).wait(10 * SECOND).await.unwrap());

@@ -13,10 +13,9 @@ pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const TTL: Duration = Duration::from_secs(2);
 pub(crate) const RESOURCE: &str = "orders:42";
 
-/// The quarantine is on. A busy machine doesn't exceed the master time-out.
+/// The quarantine is on.
 pub(crate) fn builder<U: AsRef<str>>(urls: impl IntoIterator<Item = U>) -> Builder {
-    let builder = Redlock::builder().masters(urls).ttl(TTL);
-    builder.master_timeout(SECOND / 2)
+    Redlock::builder().masters(urls).ttl(TTL)
 }
 
 pub(crate) fn without_quarantine<U: AsRef<str>>(urls: impl IntoIterator<Item = U>) -> Builder {

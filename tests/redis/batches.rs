@@ -24,11 +24,7 @@ async fn on_the_worker(test: impl Future<Output = ()> + Send + 'static) {
 }
 
 fn client(server: &Server) -> Redlock {
-    support::builder()
-        .masters([server.url()])
-        .master_timeout(SOON)
-        .build()
-        .unwrap()
+    support::builder().masters([server.url()]).build().unwrap()
 }
 
 async fn acquire(redlock: &Redlock, count: usize) -> Vec<Guard> {
@@ -147,7 +143,6 @@ async fn batches_work_in_a_cluster() {
     let shards = Shards::start(1, 0).await;
     let redlock = support::builder()
         .cluster(shards.urls(), 1)
-        .master_timeout(SOON)
         .build()
         .unwrap();
     on_the_worker(async move {

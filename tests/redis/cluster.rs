@@ -19,7 +19,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 fn redlock(shards: &Shards) -> Redlock {
     let builder = support::builder().cluster(shards.urls(), 3);
-    builder.master_timeout(5 * SECOND).build().unwrap()
+    builder.build().unwrap()
 }
 
 /// The node on which this key is.
@@ -257,9 +257,7 @@ async fn a_lock_is_kept_while_its_slots_move() {
 async fn s14_voter_slots_on_one_node_all_vote_and_the_slots_to_move_are_named() {
     let shards = Shards::start(1, 0).await;
     for voters in [1, 2, 3, 64] {
-        let builder = support::builder()
-            .cluster(shards.urls(), voters)
-            .master_timeout(5 * SECOND);
+        let builder = support::builder().cluster(shards.urls(), voters);
         let here = admitted(builder.clone()).await;
         let lock = here.lock(voters.to_string()).await.unwrap();
         let refused = admitted(builder)

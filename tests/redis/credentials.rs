@@ -45,7 +45,6 @@ async fn rotate(times: usize, every: Duration, ttl: Duration) {
     let redlock = admitted(
         without_quarantine(fleet.iter().map(url))
             .password_file(&file)
-            .master_timeout(5 * SECOND)
             .ttl(ttl),
     )
     .await;

@@ -66,7 +66,7 @@ async fn any_one_sentinel_may_fail() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn all_runtimes_and_reconnects_share_one_connection_to_each_sentinel() {
     let (mut primary, _sentinels, proxies, builder) = watched().await;
-    let redlock = admitted(builder.master_timeout(5 * SECOND)).await;
+    let redlock = admitted(builder).await;
     for _ in 0..3 {
         primary.kill();
         until_unhealthy(&redlock, &["found at"]).await;
@@ -83,7 +83,7 @@ async fn all_runtimes_and_reconnects_share_one_connection_to_each_sentinel() {
 #[tokio::test]
 async fn s13_without_a_majority_of_sentinels_the_primary_has_no_vote_until_they_are_back() {
     let (_primary, _sentinels, proxies, builder) = watched().await;
-    let redlock = admitted(builder.master_timeout(5 * SECOND)).await;
+    let redlock = admitted(builder).await;
     let lock = redlock.lock("a").ttl(60 * SECOND).await.unwrap();
     for proxy in &proxies[1..] {
         proxy.refuse().await;
@@ -173,9 +173,9 @@ async fn long_s13_a_forced_failover_with_the_old_primary_cut_off_never_makes_two
         node.run("CONFIG SET cluster-node-timeout 15000").await;
     }
     let client = |seed: &Server| {
-        let builder = Redlock::builder().cluster([seed.url()], 1).ttl(2 * SECOND);
-        builder
-            .master_timeout(SECOND)
+        Redlock::builder()
+            .cluster([seed.url()], 1)
+            .ttl(2 * SECOND)
             .wait(60 * SECOND)
             .build()
             .unwrap()

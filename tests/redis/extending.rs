@@ -26,7 +26,7 @@ async fn s10_an_extension_that_comes_late_shortens_no_lock() {
     }
     let proxies = fleet.proxies().await;
     let urls = proxies.iter().map(Proxy::url);
-    let redlock = support::impatient_builder().masters(urls).build().unwrap();
+    let redlock = support::builder().masters(urls).build().unwrap();
     let lock = redlock.lock("a").ttl(10 * SECOND).await.unwrap();
 
     for proxy in &proxies {

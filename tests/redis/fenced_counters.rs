@@ -21,13 +21,11 @@ const SAVES: &[&str] = &["--save", "3600 1"];
 /// With the quarantine, as a service has it.
 fn redlock(urls: Vec<String>) -> Redlock {
     let builder = Redlock::builder().masters(urls).ttl(SECOND);
-    let builder = builder.master_timeout(SECOND / 2);
     builder.wait(Wait::Forever).build().unwrap()
 }
 
-/// For requests that try once: a busy machine doesn't exceed the master time-out.
 fn patient() -> Builder {
-    support::builder().master_timeout(5 * SECOND)
+    support::builder()
 }
 
 async fn take(redlock: &Redlock) -> u64 {

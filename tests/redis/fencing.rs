@@ -14,13 +14,11 @@ const SECOND: Duration = Duration::from_secs(1);
 
 fn redlock(fleet: &Fleet) -> Redlock {
     let builder = support::builder().masters(fleet.urls());
-    let builder = builder.master_timeout(SECOND);
     builder.wait(Wait::Forever).build().unwrap()
 }
 
 fn with_the_quarantine(fleet: &Fleet) -> Redlock {
     let builder = Redlock::builder().masters(fleet.urls()).ttl(SECOND);
-    let builder = builder.master_timeout(SECOND / 2);
     builder.wait(Wait::Forever).build().unwrap()
 }
 

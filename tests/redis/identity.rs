@@ -63,10 +63,7 @@ async fn missing_guarantees_are_reported() {
             "can't be identified",
         ),
     ] {
-        let redlock = admitted(
-            without_quarantine(imitated(&server, imitation).await).master_timeout(5 * SECOND),
-        )
-        .await;
+        let redlock = admitted(without_quarantine(imitated(&server, imitation).await)).await;
         let report = redlock.masters().await.to_string();
         assert!(report.contains(warning), "{report}");
     }
@@ -75,9 +72,9 @@ async fn missing_guarantees_are_reported() {
 #[tokio::test]
 async fn s16_a_replication_id_of_zeros_is_no_generation() {
     let mut server = Server::start().await;
-    let redlock = admitted(
-        without_quarantine(imitated(&server, Imitation::GARNET).await).master_timeout(5 * SECOND),
-    )
+    let redlock = admitted(without_quarantine(
+        imitated(&server, Imitation::GARNET).await,
+    ))
     .await;
     let token = async || {
         let lock = redlock.lock("a").fenced().await.unwrap();

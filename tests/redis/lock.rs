@@ -18,7 +18,6 @@ const PATIENT: Duration = Duration::from_secs(5);
 async fn redlock() -> Redlock {
     support::builder()
         .masters(shared().await.urls())
-        .master_timeout(PATIENT)
         .build()
         .expect("five masters are a valid configuration")
 }
@@ -145,11 +144,7 @@ async fn any_bytes_are_a_resource_and_the_key_is_exactly_them() {
 #[tokio::test]
 async fn a_prefix_goes_before_the_resource() {
     let builder = support::builder().masters(shared().await.urls());
-    let redlock = builder
-        .master_timeout(PATIENT)
-        .key_prefix("app:")
-        .build()
-        .unwrap();
+    let redlock = builder.key_prefix("app:").build().unwrap();
     let resource = unique("lock");
     let lock = redlock.lock(&resource).await.unwrap();
     assert_eq!(lock.resource(), resource.as_bytes());
@@ -161,11 +156,7 @@ async fn a_prefix_goes_before_the_resource() {
 #[tokio::test]
 async fn one_master_is_a_simple_lock() {
     let url = shared().await.urls().remove(0);
-    let redlock = support::builder()
-        .masters([url])
-        .master_timeout(PATIENT)
-        .build()
-        .unwrap();
+    let redlock = support::builder().masters([url]).build().unwrap();
     let resource = unique("lock");
     let lock = redlock.lock(&resource).await.unwrap();
     let refused = redlock.lock(&resource).try_once().await.unwrap_err();
@@ -177,11 +168,7 @@ async fn one_master_is_a_simple_lock() {
 async fn clients_of_the_redis_crate_are_masters_too() {
     let urls = shared().await.urls();
     let clients = urls.iter().map(|url| redis::Client::open(&**url).unwrap());
-    let redlock = support::builder()
-        .redis_clients(clients)
-        .master_timeout(PATIENT)
-        .build()
-        .unwrap();
+    let redlock = support::builder().redis_clients(clients).build().unwrap();
     let lock = redlock.lock(unique("lock")).await.unwrap();
     assert_eq!(lock.release().await.unwrap().masters, 5);
 }
@@ -213,7 +200,7 @@ async fn scripts_that_a_master_has_lost_are_sent_again() {
 async fn a_master_that_has_lost_its_scripts_is_given_all_of_them_with_the_next_release() {
     let server = Server::start().await;
     let builder = support::builder().masters([server.url()]);
-    let redlock = builder.master_timeout(PATIENT).build().unwrap();
+    let redlock = builder.build().unwrap();
     let unknown = async || {
         let errors = inspect::info(&server.url(), "errorstats", "errorstat_NOSCRIPT").await;
         errors.unwrap_or_default()

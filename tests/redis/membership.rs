@@ -19,9 +19,10 @@ const IDLE: &str = "idle";
 
 fn client(fleet: &Fleet, list: &[usize]) -> Redlock {
     let urls = list.iter().map(|master| fleet[*master].url());
-    let builder = support::builder().masters(urls).ttl(LIMIT).wait(LIMIT);
-    builder
-        .master_timeout(Duration::from_secs(5))
+    support::builder()
+        .masters(urls)
+        .ttl(LIMIT)
+        .wait(LIMIT)
         .build()
         .unwrap()
 }

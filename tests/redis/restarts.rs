@@ -93,7 +93,7 @@ async fn keeps_locks_through_restarts(builder: Builder, count: usize, apart: Dur
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s20_locks_survive_a_restart_of_all_masters() {
-    let builder = || Redlock::builder().ttl(5 * SECOND).master_timeout(SECOND);
+    let builder = || Redlock::builder().ttl(5 * SECOND);
     let cases = [(1, Duration::ZERO), (3, SECOND / 2), (5, Duration::ZERO)];
     join_all(cases.map(|(count, apart)| keeps_locks_through_restarts(builder(), count, apart)))
         .await;
@@ -190,10 +190,7 @@ async fn until_reclaimed(fleet: &Fleet, lock: &Guard) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s20_a_long_lock_keeps_out_a_client_with_a_shorter_quarantine_until_it_is_deleted() {
     let mut fleet = Fleet::start(3).await;
-    let builder = Redlock::builder()
-        .masters(fleet.urls())
-        .ttl(2 * SECOND)
-        .master_timeout(SECOND);
+    let builder = Redlock::builder().masters(fleet.urls()).ttl(2 * SECOND);
     let lock = ready(&builder).await.lock("a").await.unwrap();
     lock.extend(60 * SECOND).await.unwrap();
     for master in fleet.iter_mut().take(2) {
@@ -216,10 +213,7 @@ async fn s20_a_long_lock_keeps_out_a_client_with_a_shorter_quarantine_until_it_i
 async fn s20_a_late_reclaim_does_not_outlive_the_release() {
     let mut fleet = Fleet::start(1).await;
     let proxy = fleet.proxies().await.remove(0);
-    let builder = Redlock::builder()
-        .masters([proxy.url()])
-        .ttl(2 * SECOND)
-        .master_timeout(5 * SECOND);
+    let builder = Redlock::builder().masters([proxy.url()]).ttl(2 * SECOND);
     let redlock = ready(&builder).await;
     let lock = redlock.lock("a").await.unwrap();
     lock.extend(600 * SECOND).await.unwrap();

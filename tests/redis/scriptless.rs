@@ -20,7 +20,7 @@ async fn server_allowing(commands: &[&str]) -> (Server, Redlock) {
         .arg(commands);
     let _: () = inspect::ask(&server.url(), &acl).await;
     let url = format!("redis://few:password@{}", server.addr());
-    let builder = support::builder().masters([url]).master_timeout(5 * SECOND);
+    let builder = support::builder().masters([url]);
     (server, builder.build().unwrap())
 }
 

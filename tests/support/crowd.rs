@@ -24,7 +24,7 @@ pub async fn connected(fleet: &Fleet) -> Redlock {
 
 /// The same for so many masters at these URLs.
 pub async fn connected_to(urls: Vec<String>, masters: usize) -> Redlock {
-    let builder = super::builder().masters(urls).master_timeout(LONG);
+    let builder = super::builder().masters(urls);
     let redlock = builder.wait(Wait::Forever).build().unwrap();
     eventually("all masters grant", LONG, async || {
         let lock = redlock.lock("connected").await.unwrap();

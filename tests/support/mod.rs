@@ -21,17 +21,9 @@ pub mod server;
 pub mod shards;
 pub mod wait;
 
-use std::time::Duration;
-
 /// A builder for masters that have only just been started, as those of tests are, and on which
 /// nobody held a lock before: without the quarantine, they vote at once. (`tests/redis/admission.rs`
-/// has it on.) A busy machine may stop a test for a while, so a round waits for longer than it does by default.
+/// has it on.)
 pub fn builder() -> redquorum::Builder {
-    let builder = redquorum::Redlock::builder().restart_quarantine(false);
-    builder.master_timeout(Duration::from_millis(500))
-}
-
-/// The same for masters that are silent on purpose: their connections are given up after 20 such time-outs.
-pub fn impatient_builder() -> redquorum::Builder {
-    builder().master_timeout(Duration::from_millis(100))
+    redquorum::Redlock::builder().restart_quarantine(false)
 }

@@ -123,7 +123,7 @@ async fn requests_and_releases_that_move_between_tasks_miss_no_reply() {
     let majority = connected(&fleet).await;
     // It has to hear of all, and would wait for the reply that it misses.
     let builder = support::builder().masters(fleet.urls()).quorum(3);
-    let all = builder.master_timeout(5 * SECOND).build().unwrap();
+    let all = builder.build().unwrap();
     for round in 0..300 {
         let (redlock, quorum) = if round % 8 < 4 {
             (&all, 3)

@@ -16,7 +16,7 @@ const AT_ONCE: Duration = Duration::from_millis(10);
 /// Patient, because a master that is gone refuses at once.
 fn redlock(fleet: &Fleet) -> Redlock {
     let builder = support::builder().masters(fleet.urls());
-    builder.master_timeout(SECOND).build().unwrap()
+    builder.build().unwrap()
 }
 
 /// How many masters remove a lock: as many as take part.

@@ -29,7 +29,7 @@ async fn masters(count: usize, quorum: usize) -> Masters {
     let fleet = Fleet::start(count).await;
     let proxies = fleet.proxies().await;
     let urls = proxies.iter().map(Proxy::url);
-    let builder = support::impatient_builder().masters(urls).quorum(quorum);
+    let builder = support::builder().masters(urls).quorum(quorum);
     let masters = Masters {
         _peace: machine::quiet().await,
         redlock: builder.build().unwrap(),

@@ -126,7 +126,7 @@ fn s07_no_key_is_given_back_after_its_release() {
     // So the refusal of the third is known before the second grants it.
     late.replies(Flow::Delay(SECOND / 20));
     let builder = support::builder().masters([fleet[0].url(), late.url(), fleet[2].url()]);
-    let redlock = builder.master_timeout(5 * SECOND).build().unwrap();
+    let redlock = builder.build().unwrap();
     let other = redis::cmd("SET").arg("a").arg("other").to_owned();
     lasting.block_on(inspect::ask::<()>(&fleet[2].url(), &other));
 
@@ -160,7 +160,7 @@ fn s17_a_guard_that_is_dropped_at_the_end_of_block_on_frees_the_lock_at_once() {
 fn a_runtime_that_is_idle_stops_no_other() {
     let (_lasting, fleet) = masters();
     let builder = support::builder().masters(fleet.urls());
-    let redlock = builder.master_timeout(5 * SECOND).build().unwrap();
+    let redlock = builder.build().unwrap();
     let idle = current_thread();
     let held = idle.block_on(redlock.lock("a").into_future()).unwrap();
     for _ in 0..3 {

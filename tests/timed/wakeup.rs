@@ -20,7 +20,6 @@ fn never() -> Retry {
 fn redlock(fleet: &Fleet) -> Redlock {
     support::builder()
         .masters(fleet.urls())
-        .master_timeout(5 * SECOND)
         .retry(never())
         .wait(Wait::Forever)
         .build()
@@ -62,7 +61,7 @@ async fn one_that_waits_does_not_ask_again_and_again_while_masters_are_slow() {
     let fleet = Fleet::start(3).await;
     let proxies = fleet.proxies().await;
     let builder = support::builder().masters(proxies.iter().map(Proxy::url));
-    let there = builder.master_timeout(5 * SECOND).wait(Wait::Forever);
+    let there = builder.wait(Wait::Forever);
     let there = there.build().unwrap();
     there.lock("b").await.unwrap().release().await.unwrap();
     let _lock = redlock(&fleet).lock("a").ttl(60 * SECOND).await.unwrap();
@@ -195,7 +194,7 @@ async fn masters_that_wake_nobody_are_asked_from_time_to_time() {
     for master in 0..3 {
         urls.push(mute(&fleet, master).await);
     }
-    let builder = support::builder().masters(urls).master_timeout(5 * SECOND);
+    let builder = support::builder().masters(urls);
     let (here, there) = (builder.clone().build().unwrap(), builder.build().unwrap());
     for _ in 0..3 {
         let lock = here.lock("a").await.unwrap();
@@ -220,7 +219,7 @@ async fn one_master_that_wakes_is_enough() {
                 *url = mute(&fleet, master).await;
             }
         }
-        let builder = support::builder().masters(urls).master_timeout(5 * SECOND);
+        let builder = support::builder().masters(urls);
         let there = builder.retry(never()).wait(Wait::Forever).build().unwrap();
         there.lock("b").await.unwrap().release().await.unwrap();
         for _ in 0..5 {

@@ -39,7 +39,7 @@ impl Host {
         let host = Self(tempfile::tempdir().unwrap());
         host.write(
             "config.toml",
-            format!("masters = {urls:?}\nrestart-quarantine = false\nmaster-timeout = '2s'\n"),
+            format!("masters = {urls:?}\nrestart-quarantine = false\n"),
         );
         host.write(
             "idle",

@@ -129,10 +129,7 @@ async fn a_refused_or_cancelled_run_leaves_no_key() {
 #[tokio::test]
 async fn a_long_minimum_hold_works_as_soon_as_status_is_healthy() {
     let (host, fleet) = Host::with_masters(3).await;
-    host.write(
-        "config.toml",
-        format!("masters = {:?}\nmaster-timeout = '2s'", fleet.urls()),
-    );
+    host.write("config.toml", format!("masters = {:?}", fleet.urls()));
     host.run("until redquorum status | grep '3 of 3'; do sleep 0.3; done")
         .await
         .gave(0, "");

@@ -20,8 +20,7 @@ use crate::support;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn builder(urls: &[String]) -> Builder {
-    let builder = support::builder().masters(urls).key_prefix("lock:");
-    builder.master_timeout(Duration::from_secs(5))
+    support::builder().masters(urls).key_prefix("lock:")
 }
 
 /// A client that is connected to all its masters.

@@ -70,7 +70,7 @@ async fn a_permit_is_handed_over_on_a_cluster_past_a_waiter() {
         let builder = support::builder()
             .cluster(shards.urls(), 3)
             .key_prefix("lock:");
-        builder.master_timeout(MINUTE).ttl(MINUTE).build().unwrap()
+        builder.ttl(MINUTE).build().unwrap()
     });
     let permit = web.lock("gpu").one_of(1).await.unwrap();
     let waiter = tokio::spawn(web.lock("gpu").one_of(1).into_future());

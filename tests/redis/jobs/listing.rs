@@ -17,9 +17,10 @@ const UUID: &str = "0f8fad5bd9cb469fa16570867728950e";
 
 async fn every_kind_is_listed_and_unlocked(builder: impl Fn() -> Builder) {
     let client = |owner: &str| {
-        let builder = builder().key_prefix("l[*]\\:").owner(owner).ttl(MINUTE);
-        builder
-            .master_timeout(PATIENCE)
+        builder()
+            .key_prefix("l[*]\\:")
+            .owner(owner)
+            .ttl(MINUTE)
             .wait(MINUTE)
             .build()
             .unwrap()

@@ -18,6 +18,5 @@ const PATIENCE: Duration = Duration::from_secs(20);
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn builder(urls: Vec<String>) -> Builder {
-    let builder = support::builder().masters(urls);
-    builder.master_timeout(Duration::from_secs(5))
+    support::builder().masters(urls)
 }
