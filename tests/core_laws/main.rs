@@ -15,6 +15,7 @@ mod lease;
 mod quorum;
 mod release;
 mod renewal;
+mod repair;
 mod round;
 mod tenure;
 mod ttl;
