@@ -47,6 +47,8 @@ pub(super) struct Line {
     /// The task that deals with the masters, or holds the lock.
     pub(super) head: Task,
     pub(super) is_held: bool,
+    /// The ticket of the last task that had the lock or took an offer.
+    pub(super) served: Option<u64>,
     /// What the head does when it finds that it is the head.
     pub(super) turn: Turn,
     /// The others, by ticket.
@@ -259,6 +261,7 @@ impl Line {
         Self {
             head,
             is_held: false,
+            served: None,
             turn: Turn::Kept,
             waiting: BTreeMap::new(),
             overdue_at: Instant::now() + LOOK,
@@ -286,8 +289,14 @@ impl Line {
 
     /// Gives the head a free permit. Returns whether it can use one with this number.
     pub(super) fn offer(&mut self, number: u16) -> bool {
-        let is_usable = matches!(self.head.access, Access::OneOf(permits) if number < permits);
-        if is_usable && !self.offers.contains(&number) {
+        let Access::OneOf(permits) = self.head.access else {
+            return false;
+        };
+        let is_usable = number < permits;
+        if !is_usable {
+            // Passing the offer on takes this process out of the queue, so the head joins again.
+            self.wake();
+        } else if !self.offers.contains(&number) {
             self.offers.push(number);
             self.wake();
         }

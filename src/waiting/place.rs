@@ -71,19 +71,24 @@ impl Place {
             process: masters.name,
             access,
         };
-        let is_first = match state.lines.entry(key.clone()) {
-            Entry::Occupied(line) => {
-                let line = line.into_mut();
+        let is_first = match state.lines.get_mut(key) {
+            Some(line) => {
                 line.waiting.insert(task.ticket, task.clone());
                 if task.ticket < line.head.ticket {
                     line.promote(&task);
                 }
                 false
             }
-            Entry::Vacant(none) => {
-                none.insert(Line::new(task.clone()));
+            None => {
                 // One request gives way to those processes. It finds out whether they are still there.
-                access == Access::Exclusive && !is_recent(state.others_waited(key).take())
+                let is_exclusive = access == Access::Exclusive;
+                let others_waited = state.others_waited(key).take_if(|_| is_exclusive);
+                let mut line = Line::new(task.clone());
+                // A single attempt enters only when it has won, and may have been notified before.
+                line.others_wait = is_recent(others_waited);
+                let is_first = is_exclusive && !line.others_wait;
+                state.lines.insert(key.clone(), line);
+                is_first
             }
         };
         let place = Self {
@@ -137,6 +142,7 @@ impl Place {
     pub(super) fn take_offer(&self, permits: u16) -> Option<u16> {
         self.with_line(|line| {
             let index = line.offers.iter().position(|number| *number < permits)?;
+            line.served = Some(self.task.ticket);
             Some(line.offers.swap_remove(index))
         })?
     }
@@ -164,6 +170,7 @@ impl Place {
 
     fn choose_next(&self) -> Next {
         let next = self.with_line(|line| {
+            line.served = Some(self.task.ticket);
             if !self.is_head(line) {
                 return Next::Elsewhere;
             }
@@ -226,7 +233,12 @@ impl Place {
             return None;
         }
         let Some((_, next)) = line.waiting.pop_first() else {
-            return Some(entry.remove());
+            let line = entry.remove();
+            if !line.is_held && line.served != Some(self.task.ticket) {
+                // It gave up, so others may wait. An immediate attempt of the next request would overtake them.
+                *state.others_waited(&self.key) = Some(Instant::now());
+            }
+            return Some(line);
         };
         if line.turn != Turn::Handed {
             line.turn = Turn::Queue;

@@ -5,14 +5,17 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod cancelling;
 mod contending;
 mod crowds;
 mod deleted;
 mod hung;
+mod idle;
 mod killed;
 mod leases;
 mod permits;
 mod replies;
+mod resizing;
 mod runtimes;
 mod several;
 mod shared;

@@ -204,16 +204,18 @@ async fn hear_pushes(link: &Link, session: &Session, pushes: &mut Pushes) {
                     continue;
                 }
                 let key = session.without_tag(key);
-                let concerns_somebody = match news {
+                let notify = || match news {
                     b"free" => link.caller.listener.woken(key),
                     b"wanted" => link.caller.listener.wanted(key),
                     // The question was only whether this process is there.
                     _ => true,
                 };
-                if !concerns_somebody {
+                if !notify() {
                     wake_next(link, key);
-                    // That leaves the queue, which a task may have joined just now.
-                    link.caller.listener.woken(key);
+                    // That leaves the queue, which a task on this connection may have joined just now.
+                    if notify() && news == b"wanted" {
+                        link.caller.listener.woken(key);
+                    }
                 }
             }
             _ => {}

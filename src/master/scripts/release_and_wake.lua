@@ -8,15 +8,5 @@ if token == ARGV[1] then
   redis.call('DEL', KEYS[1])
   return is_woken and 2 or 1
 end
--- A waiter gives up. Waking the first process in vain, or twice, could cost that process its place.
-local first, score = head(KEYS[2])
-if not first then
-  return 0
-elseif first ~= ARGV[2] then
-  local was_behind = redis.call('ZREM', KEYS[2], ARGV[2]) == 1
-  if score < 0 or was_behind and token then
-    return 0
-  end
-end
-wake(KEYS[1], KEYS[2], ARGV[2])
+leave(KEYS[1], KEYS[2], ARGV[2], token)
 return 0

@@ -15,3 +15,22 @@ local function wake(lock, queue, leaving, again)
     redis.call('ZREM', queue, first)
   end
 end
+
+-- Takes a process out of the queue when it has no lock to release: it gave up, or was notified too late.
+-- `token`: the lock's value; false if there is no key, nil if it is no string.
+local function leave(lock, queue, leaving, token)
+  local first, score = head(queue)
+  if not first then
+    return false
+  elseif first ~= leaving then
+    local was_behind = redis.call('ZREM', queue, leaving) == 1
+    -- While the lock is held, the first process is woken only so that it notifies a new holder. If the holder is this
+    -- process, the two would notify each other without end.
+    local is_holder = token and string.sub(token, -44, -33) == string.sub(leaving, -12)
+    -- Waking the first process twice would cost it its place.
+    if score < 0 or is_holder or was_behind and token ~= false then
+      return false
+    end
+  end
+  return wake(lock, queue, leaving)
+end

@@ -11,7 +11,7 @@ if head(queue) == false then
   return false
 end
 local now = micros()
-local arrival = now - ARGV[3] * 1000
+local arrival = score_of(now - ARGV[3] * 1000, permits - 1)
 
 local tokens = redis.pcall('MGET', unpack(KEYS, 2, permits + 1))
 if tokens.err then
@@ -47,7 +47,7 @@ if #free > 0 then
       reserved[scores[index]] = scores[index + 1] % 1024
     end
   end
-  local reply, spare, ahead, behind = {0}, {}, 0, 0
+  local reply, spare = {0}, {}
   for _, number in ipairs(free) do
     if not reserved[KEYS[number + 2]] then
       table.insert(spare, number)
@@ -55,28 +55,22 @@ if #free > 0 then
       table.insert(reply, number)
     end
   end
-  local entries = redis.call('ZRANGE', queue, '0', '-1', 'WITHSCORES')
-  for index = 1, #entries, 2 do
-    local score = tonumber(entries[index + 1])
-    if entries[index] == process then
-      redis.call('ZREM', queue, process)
-    elseif score <= arrival then
-      ahead = ahead + 1
-    elseif score < OFFERED then
-      behind = behind + 1
-    end
-  end
-  for index = 1, math.min(#spare, ahead + wanted + behind) do
-    local permit, has_room = KEYS[spare[index] + 2], #reply <= wanted
-    if (index > ahead and has_room or not offer(permit, queue, reservations)) and has_room then
+  redis.call('ZREM', queue, process)
+  -- Spare permits go to those ahead, then to this process, then to those behind that have no offer.
+  for _, number in ipairs(spare) do
+    local permit, has_room = KEYS[number + 2], #reply <= wanted
+    if not offer(permit, queue, reservations, has_room and arrival or OFFERED) then
+      if not has_room then
+        break
+      end
       reserve(permit, reservations, process, now)
-      table.insert(reply, spare[index])
+      table.insert(reply, number)
     end
   end
   if #reply > 1 then
     -- Its other waiters must not miss the permits that are released before it joins again.
     if #reply <= wanted and redis.call('ZRANGE', queue, '0', '0')[1] then
-      redis.call('ZADD', queue, string.format('%.0f', OFFERED + now), process)
+      redis.call('ZADD', queue, string.format('%.0f', score_of(OFFERED + now, permits - 1)), process)
     end
     return reply
   end

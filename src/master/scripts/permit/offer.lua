@@ -2,6 +2,13 @@
 -- That puts it behind all others until it joins again for its next waiter, or leaves.
 local OFFERED = 2 ^ 52
 
+-- Processes may disagree on the number of permits. So the last 10 bits of a score are the highest permit that the
+-- process can use: 3 for one_of(4). Earlier versions leave microseconds there, which rarely rule out a permit that they
+-- could use; they then get another one, or find it at their next poll.
+local function score_of(time, highest)
+  return time - time % 1024 + highest
+end
+
 local function micros()
   local time = redis.call('TIME')
   return time[1] * 1000000 + time[2]
@@ -34,16 +41,31 @@ local function reserve(permit, reservations, process, now)
   redis.call('PEXPIRE', reservations, RESERVED)
 end
 
--- Tells the first process in the queue that a permit is free. Returns whether one was told.
-local function offer(permit, queue, reservations)
+-- The first process in the queue that can use this permit, and its score.
+local function first_for(permit, queue)
+  local number = tonumber(string.match(permit, ':(%d+)$'))
+  local first, score = head(queue)
+  if not first or score % 1024 >= number then
+    return first, score
+  end
+  local entries = redis.call('ZRANGE', queue, '0', '-1', 'WITHSCORES')
+  for index = 1, #entries, 2 do
+    if entries[index + 1] % 1024 >= number then
+      return is_process(entries[index]) and entries[index], tonumber(entries[index + 1])
+    end
+  end
+end
+
+-- Tells that process that the permit is free, unless its score is above `latest`. Returns whether one was told.
+local function offer(permit, queue, reservations, latest)
   while true do
-    local first, score = head(queue)
-    if not first then
+    local first, score = first_for(permit, queue)
+    if not first or latest and score > latest then
       return false
     end
     local now = OFFERED + micros()
     -- If all have offers already, they take turns. One that has not reacted for a second is dropped.
-    score = score < OFFERED and now or score + 1000
+    score = score < OFFERED and score_of(now, score % 1024) or score + 1024
     if now - score < 1000000 and redis.call('PUBLISH', first, 'free:' .. permit) > 0 then
       redis.call('ZADD', queue, string.format('%.0f', score), first)
       reserve(permit, reservations, first, now - OFFERED)

@@ -6,8 +6,11 @@
 if ARGV[3] == '1' then
   call_typed('ZREM', KEYS[3], ARGV[2])
 end
-local is_woken = wake(KEYS[1], KEYS[2], ARGV[2])
 local token = call_typed('GET', KEYS[1])
+local is_woken = token == ARGV[1] and wake(KEYS[1], KEYS[2], ARGV[2])
+if token ~= ARGV[1] then
+  leave(KEYS[1], KEYS[2], ARGV[2], token)
+end
 if token ~= false and token ~= ARGV[1] then
   return 0
 end
