@@ -29,9 +29,8 @@ pub(crate) enum Phase {
     /// A round that began this long ago was granted, and a quorum must know its
     /// fencing token.
     Fencing { elapsed: u8 },
-    /// A round was won. `reseeding`: an extension was renewed, and masters that
-    /// lost the key may be given it back.
-    Held { left: u8, reseeding: bool },
+    /// A round was won.
+    Held { left: u8 },
     /// An extension began this long ago.
     Extending { left: u8, elapsed: u8 },
     /// The owner released a lock, and waits for the confirmation. Nothing relies
@@ -46,7 +45,7 @@ impl Client {
     /// How long it may rely on its lock.
     pub(crate) fn validity(&self) -> u8 {
         match self.phase {
-            Phase::Held { left, .. } | Phase::Extending { left, .. } => left,
+            Phase::Held { left } | Phase::Extending { left, .. } => left,
             _ => 0,
         }
     }
@@ -100,7 +99,7 @@ impl Client {
             Phase::Taking { elapsed } | Phase::Fencing { elapsed } => {
                 *elapsed = enough.min(*elapsed + 1);
             }
-            Phase::Held { left, .. } | Phase::Releasing { left } => {
+            Phase::Held { left } | Phase::Releasing { left } => {
                 *left = left.saturating_sub(1);
             }
             Phase::Extending { left, elapsed } => {

@@ -182,23 +182,6 @@ fn s04_s07_one_token_for_all_rounds_and_requests_out_of_order() {
     explore::<3>(setting).breaks(Promise::OneHolder, 13);
 }
 
-/// Found by this model: B is granted a master which then forgets it, and is given
-/// A's key back. If it counted for A at once, A could do with one master less,
-/// which B takes when A's key there has expired.
-#[test]
-#[ignore = "deep"]
-fn s09_s13_a_master_in_quarantine_has_a_vote_in_extensions() {
-    let setting = Setting {
-        extensions: [2, 0],
-        crashes: 1,
-        mutation: Some(Mutation::YoungExtends),
-        promises: &[Promise::OneHolder],
-        expects: &[],
-        ..Setting::new("S9, S13: extensions without quarantine")
-    };
-    explore::<3>(setting).breaks(Promise::OneHolder, 28);
-}
-
 #[test]
 #[ignore = "deep"]
 fn s09_s13_two_extensions() {

@@ -63,7 +63,8 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
     }
 
     /// Asks all masters to extend the key. The old lease stands meanwhile (S10).
-    pub(crate) fn extend(&mut self, client: usize) {
+    /// The master that it `repairs` is first asked to set the key (S9).
+    pub(crate) fn extend(&mut self, client: usize, repairs: Option<usize>) {
         let me = &mut self.world.clients[client];
         me.extension += 1;
         me.phase = Phase::Extending {
@@ -71,6 +72,9 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
             elapsed: 0,
         };
         let (round, extension) = (me.round, me.extension);
+        if let Some(master) = repairs {
+            self.send_seed(client, master);
+        }
         self.ask_all(client, Kind::Extend, round, extension);
     }
 
@@ -101,17 +105,6 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
         self.rest(client);
     }
 
-    /// Gives the key back to the masters that are known to have lost it (S9).
-    pub(crate) fn reseed(&mut self, client: usize) {
-        let me = self.world.clients[client];
-        for master in 0..N {
-            if self.link(client, master).has_counted(Voted::No) {
-                self.send_seed(client, master);
-            }
-        }
-        self.hold(client, me.validity(), false);
-    }
-
     fn send_seed(&mut self, client: usize, master: usize) {
         let request = Request {
             kind: Kind::Reseed,
@@ -140,13 +133,11 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
         me.reasks = 0;
     }
 
-    pub(crate) fn hold(&mut self, client: usize, left: u8, reseeding: bool) {
+    pub(crate) fn hold(&mut self, client: usize, left: u8) {
         let me = &mut self.world.clients[client];
-        me.phase = Phase::Held { left, reseeding };
+        me.phase = Phase::Held { left };
         me.reasks = 0;
-        if !reseeding {
-            self.world.forget_answers(client);
-        }
+        self.world.forget_answers(client);
     }
 
     /// Whether the client waits for the answer to this request.
@@ -162,13 +153,7 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
                 self.world.columns[master].links[client].answer,
                 Answer::Counted(_)
             ),
-            (Kind::Extend, Phase::Extending { .. })
-            | (
-                Kind::Extend,
-                Phase::Held {
-                    reseeding: true, ..
-                },
-            ) => request.extension == me.extension,
+            (Kind::Extend, Phase::Extending { .. }) => request.extension == me.extension,
             (Kind::Release, Phase::Releasing { .. }) => true,
             _ => false,
         }
@@ -202,14 +187,13 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
                 round.vote(seat, voted.into(), NOW);
                 self.conclude_extension(client, &round);
             }
-            Phase::Held { .. } => self.note_straggler(client, master, voted),
             Phase::Releasing { left } => {
                 let mut round = self.ballot.release(&self.world, client);
                 self.link(client, master).answer = Answer::Counted(voted);
                 round.vote(seat, voted.into(), NOW);
                 self.conclude_release(client, &round, left > 0);
             }
-            Phase::Idle => {}
+            Phase::Idle | Phase::Held { .. } => {}
         }
     }
 
@@ -262,7 +246,7 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
             AcquireVerdict::Won(lease) => {
                 self.shows(Event::GRANTED[client]);
                 self.check_quorum(client);
-                self.hold(client, ticks(lease.validity(NOW)), false);
+                self.hold(client, ticks(lease.validity(NOW)));
             }
             AcquireVerdict::Lost(refusal) => {
                 if refusal == Refusal::TooLate {
@@ -275,7 +259,7 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
         }
     }
 
-    /// A broken driver counts a master that it gives the key back.
+    /// A broken driver sends the key to a master, and counts it without a reply.
     fn vote_on_extension(&mut self, client: usize, master: usize, voted: Voted) -> Voted {
         if voted == Voted::No && self.setting.is(Mutation::ReseedCounts) {
             self.send_seed(client, master);
@@ -290,8 +274,7 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
             ExtendVerdict::Renewed(lease) => {
                 self.shows(Event::Renewed);
                 self.check_quorum(client);
-                let reseeding = self.setting.reseeds && self.may_have_lost_it(client);
-                self.hold(client, ticks(lease.validity(NOW)), reseeding);
+                self.hold(client, ticks(lease.validity(NOW)));
             }
             ExtendVerdict::Lost(loss) => {
                 self.shows(match loss {
@@ -302,29 +285,8 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
             }
             ExtendVerdict::Unknown => {
                 self.shows(Event::ExtensionUnknown);
-                self.hold(client, self.world.clients[client].validity(), false);
+                self.hold(client, self.world.clients[client].validity());
             }
-        }
-    }
-
-    /// Whether there are masters that said no to the extension, or still may.
-    fn may_have_lost_it(&self, client: usize) -> bool {
-        let mut answers = self
-            .world
-            .columns
-            .iter()
-            .map(|column| column.links[client].answer);
-        answers.any(|answer| match answer {
-            Answer::Counted(voted) | Answer::Sent(voted) => voted == Voted::No,
-            Answer::None => true,
-        })
-    }
-
-    /// An answer to an extension that was renewed.
-    fn note_straggler(&mut self, client: usize, master: usize, voted: Voted) {
-        self.link(client, master).answer = Answer::Counted(voted);
-        if !self.may_have_lost_it(client) {
-            self.hold(client, self.world.clients[client].validity(), false);
         }
     }
 

@@ -104,7 +104,7 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
     fn admit(&mut self, master: usize, request: Request, vote: Vote) -> Vote {
         let is_young = self.world.columns[master].master.young > 0;
         let agrees = request.kind == Kind::Extend && vote == Vote::Yes;
-        if is_young && agrees && !self.setting.is(Mutation::YoungExtends) {
+        if is_young && agrees {
             self.shows(Event::QuarantineRefused);
             return Vote::Absent;
         }

@@ -80,7 +80,7 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
         }
         self.shows(Event::GRANTED[client]);
         self.check_quorum(client);
-        self.hold(client, ticks(lease.validity(NOW)), false);
+        self.hold(client, ticks(lease.validity(NOW)));
     }
 
     /// What other promises are about than the order of the tokens.

@@ -18,7 +18,7 @@
 //! | `shared.rs` | the same for clients that share the lock |
 //! | `sound.rs` | the ways of saving states, held against doing without |
 //!
-//! `reclaim/`, `slots.rs`, `membership.rs` and `ticket.rs` are separate small models of one question each, built on
+//! `repair/`, `reclaim/`, `slots.rs`, `membership.rs` and `ticket.rs` are separate small models of one question each, built on
 //! `small.rs`. The rest of this page is about the main model.
 //!
 //! What is in the state, and what is not:
@@ -32,6 +32,8 @@
 //!   more than delay.
 //! - Time-outs have no length: a client stops waiting whenever it likes.
 //! - An answer that nobody waits for changes nothing, so it is not on its way.
+//! - Clients keep no grants: an extension may set the key on any one master, and a
+//!   yes in quarantine never counts. `repair/` and `reclaim/` have the exact rule.
 //! - Nothing follows a broken promise.
 
 mod ballot;
@@ -52,6 +54,7 @@ mod mutations;
 mod promise;
 mod protocol;
 mod reclaim;
+mod repair;
 mod request;
 mod setting;
 mod shared;

@@ -105,11 +105,11 @@ fn s07_a_release_that_is_lost_with_its_connection() {
 }
 
 #[test]
-fn s09_a_master_that_is_given_the_key_back_counts() {
+fn s09_a_repair_counts_without_a_reply() {
     let setting = Setting {
         extensions: [1, 0],
         mutation: Some(Mutation::ReseedCounts),
-        ..broken("S9: a re-seeded master counts", &[Promise::OneHolder])
+        ..broken("S9: a repair is not awaited", &[Promise::OneHolder])
     };
     explore::<3>(setting).breaks(Promise::OneHolder, 18);
 }

@@ -9,7 +9,7 @@ use super::ballot::Ballot;
 use super::client::Phase;
 use super::count::Count;
 use super::event::{Events, Seen};
-use super::link::{Answer, Voted};
+use super::link::Answer;
 use super::setting::Setting;
 use super::step::Step;
 use super::world::World;
@@ -49,9 +49,7 @@ pub(crate) enum Action {
     },
     Extend {
         client: usize,
-    },
-    Reseed {
-        client: usize,
+        repairs: Option<usize>,
     },
     Release {
         client: usize,
@@ -99,8 +97,7 @@ impl<const N: usize, const C: usize> Protocol<N, C> {
             Action::Hear { client, master } => step.hear(client, master),
             Action::TimeOut { client } => step.time_out(client),
             Action::AskAgain { client } => step.ask_again(client),
-            Action::Extend { client } => step.extend(client),
-            Action::Reseed { client } => step.reseed(client),
+            Action::Extend { client, repairs } => step.extend(client, repairs),
             Action::Release { client } => step.release(client),
             Action::Crash { master } => step.crash(master),
             Action::Replace { master } => step.replace(master),
@@ -145,15 +142,11 @@ impl<const N: usize, const C: usize> Protocol<N, C> {
                     actions.push(Action::AskAgain { client });
                 }
             }
-            Phase::Held { left, reseeding } => {
+            Phase::Held { left } => {
                 actions.push(Action::Release { client });
                 if left > 0 && me.extension < self.setting.extensions[client] {
-                    actions.push(Action::Extend { client });
-                }
-                let lost =
-                    |master: usize| world.columns[master].links[client].has_counted(Voted::No);
-                if left > 0 && reseeding && (0..N).any(lost) {
-                    actions.push(Action::Reseed { client });
+                    let choices = self.distinct_masters(world).map(Some).chain([None]);
+                    actions.extend(choices.map(|repairs| Action::Extend { client, repairs }));
                 }
             }
             Phase::Extending { .. } => {
@@ -306,8 +299,18 @@ impl fmt::Debug for Action {
             Action::AskAgain { client } => {
                 write!(f, "{} asks those that refused again", name(client))
             }
-            Action::Extend { client } => write!(f, "{} begins an extension", name(client)),
-            Action::Reseed { client } => write!(f, "{} gives the key back", name(client)),
+            Action::Extend {
+                client,
+                repairs: None,
+            } => write!(f, "{} begins an extension", name(client)),
+            Action::Extend {
+                client,
+                repairs: Some(master),
+            } => write!(
+                f,
+                "{} begins an extension that repairs m{master}",
+                name(client)
+            ),
             Action::Release { client } => write!(f, "{} releases", name(client)),
             Action::Crash { master } => write!(f, "m{master} restarts without its memory"),
             Action::Replace { master } => write!(f, "another server takes m{master}'s place"),

@@ -18,7 +18,7 @@ pub(crate) enum Kind {
     Take,
     /// Renew the key's TTL if its value is the token.
     Extend,
-    /// Set the key again if there is none, after an extension; no vote.
+    /// Set the key if there is none. The extension that follows has the vote.
     Reseed,
     /// Delete the key if its value is the token.
     Release,

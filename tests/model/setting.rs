@@ -44,8 +44,6 @@ pub(crate) struct Setting<const C: usize = 2> {
     pub(crate) kills: bool,
     /// Owners wait for the confirmation of their releases.
     pub(crate) confirms: bool,
-    /// Masters that lost the key are given it back after an extension.
-    pub(crate) reseeds: bool,
     /// Locks are fenced: masters count the grants, and the highest count is the
     /// token (S16).
     pub(crate) fenced: bool,
@@ -89,13 +87,10 @@ pub(crate) enum Mutation {
     ReleaseToGranted,
     /// Releases on their way when the connection breaks are not sent again.
     ReleaseForgotten,
-    /// A master that lost the key is sent it again, and counts as a vote.
+    /// A master that lost the key is sent it again, and counts without a reply.
     ReseedCounts,
     /// An extension gives the key its TTL, whatever the key has left.
     ExtensionShortens,
-    /// The quarantine is for acquisitions alone: a master that is given the key
-    /// back meanwhile has a vote in the next extension.
-    YoungExtends,
     /// A server that takes another's place is as old as it says.
     AgeBelieved,
     /// A fenced lock is held as soon as it is granted, whoever knows its token.
@@ -142,7 +137,6 @@ impl<const C: usize> Setting<C> {
             extends_apart: false,
             kills: true,
             confirms: false,
-            reseeds: true,
             fenced: false,
             counters: &[None],
             counter_life: 0,

@@ -113,12 +113,12 @@ fn s09_deep_an_extension() {
 
 #[test]
 #[ignore = "deep"]
-fn s09_deep_a_share_that_is_given_back_counts() {
+fn s09_deep_a_repair_counts_without_a_reply() {
     let setting = Setting {
         extensions: [1, 0],
         ttl: [2; 2],
         ..broken(
-            "S9: a share that is given back counts",
+            "S9: the repair of a share is not awaited",
             Mutation::ReseedCounts,
         )
     };
@@ -159,7 +159,7 @@ fn s10_deep_a_share_that_is_given_back_late_is_shortened() {
         mutation: Some(Mutation::GivenBackShortens),
         ..given_back_late("S10: a share that is given back is shortened")
     };
-    explore_among::<3, 2>(setting).breaks(Promise::OneHolder, 28);
+    explore_among::<3, 2>(setting).breaks(Promise::OneHolder, 14);
 }
 
 /// What follows is the same as when a master restarts without its memory.

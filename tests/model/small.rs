@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::time::Duration;
 
-use redquorum::core::{Drift, Lease, Moment, Terms, Ttl};
+use redquorum::core::{Age, Drift, ExtendStep, Grant, Lease, Moment, Takeover, Terms, Ttl};
 use stateright::{Checker, HasDiscoveries, Model};
 
 /// The present. States store distances from it, so time is unbounded and the state space finite.
@@ -30,6 +30,32 @@ pub(crate) fn count_down(ticks: &mut u8) {
 pub(crate) fn terms(ttl: u8, drift: u8) -> Terms {
     let drift = Drift::new(0.0, ticks(drift)).unwrap();
     Terms::new(Ttl::new(ticks(ttl)).unwrap(), drift, Duration::ZERO).unwrap()
+}
+
+/// The takeover by a server of this age. It is dated half a tick early, so that a grant of the same tick can follow it.
+pub(crate) fn takeover(age: u8, overlap: u8) -> Takeover {
+    let half = ticks(1) / 2;
+    Takeover::new(
+        Age::known(ticks(age) + half, NOW),
+        ticks(overlap) + half,
+        NOW,
+    )
+}
+
+/// A grant with so many ticks left. It arrived just after the takeover by a server of this age, unless it is older.
+pub(crate) fn grant(left: u8, is_older: bool, age: u8) -> Grant {
+    let mut grant = Grant::default();
+    if left > 0 {
+        let arrived = ago(if is_older { u8::MAX } else { age });
+        grant.record(Lease::until(NOW.after(ticks(left))), arrived);
+    }
+    grant
+}
+
+/// The ticks left of a grant.
+pub(crate) fn grant_left(grant: Grant) -> u8 {
+    let has_ended = |tick: &u8| grant.step(None, NOW.after(ticks(*tick))) != ExtendStep::Extend;
+    (0..u8::MAX).find(has_ended).unwrap()
 }
 
 /// Exhaustive breadth-first exploration.

@@ -1,11 +1,11 @@
 //! What can happen next. Clients decide by the core's `Grant`, `Takeover`, `Quarantine` and `Terms`.
 
-use redquorum::core::{Age, Grant, Lease, Quarantine, Takeover};
+use redquorum::core::{Age, ExtendReply, ExtendStep, Quarantine, Vote};
 use stateright::{Model, Property};
 
 use super::state::{CLIENTS, Command, Phase, Request, SERVERS, Server, Stage, State};
 use super::{Kind, Mistake, NO_KEY_LEFT, ONE_VOTE, Reclaim, TOKENS_INCREASE};
-use crate::small::{NOW, ago, terms, ticks};
+use crate::small::{NOW, ago, grant, grant_left, takeover, terms, ticks};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Action {
@@ -32,7 +32,7 @@ pub(super) enum Action {
         client: usize,
         slot: usize,
     },
-    /// A restore after a quorum elsewhere (S9), or any command that arrives after its timeout.
+    /// A repair that arrives after its timeout.
     Stray {
         client: usize,
         server: usize,
@@ -156,7 +156,7 @@ impl Model for Reclaim {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::<Self>::always(ONE_VOTE, |model, state| {
-                let has_vote = |client: usize| state.clients[client].grant > 0;
+                let has_vote = |client: usize| state.clients[client].vote > 0;
                 (0..CLIENTS).all(|a| !has_vote(a) || !model.rivals(a).any(has_vote))
             }),
             Property::<Self>::always(TOKENS_INCREASE, |_, state| !state.token_went_back),
@@ -181,23 +181,6 @@ fn take_over(state: &mut State, position: usize, server: Server) {
     }
 }
 
-fn takeover(age: u8, overlap: u8) -> Takeover {
-    Takeover::new(Age::known(ticks(age), NOW), ticks(overlap), NOW)
-}
-
-/// The core's grant for what the state stores. Of its arrival, only the order with the takeover matters.
-fn grant(state: &State, client: usize) -> Grant {
-    let me = state.clients[client];
-    let arrived = if me.grant_is_older {
-        ago(u8::MAX)
-    } else {
-        NOW.after(ticks(1) / 2)
-    };
-    let mut grant = Grant::default();
-    grant.record(Lease::until(NOW.after(ticks(me.grant))), arrived);
-    grant
-}
-
 impl Reclaim {
     fn makes(&self, mistake: Mistake) -> bool {
         self.mistake == Some(mistake)
@@ -215,14 +198,14 @@ impl Reclaim {
         let votes = quarantine
             .remaining(terms(ttl, 0).ttl(), Age::known(ticks(age), NOW), NOW)
             .is_zero();
-        let reclaims = grant(state, client).allows_reclaim(takeover(age, overlap), NOW);
         let me = &mut state.clients[client];
+        let step = grant(me.grant, me.grant_is_older, age).step(Some(takeover(age, overlap)), NOW);
         let command = match me.phase {
             Phase::Idle if votes => Command::Take,
             Phase::Releasing => return None,
             _ if self.lone && me.grant == 0 => return None,
-            _ if reclaims => Command::Restore,
             // An idle client has won the lock on the other masters.
+            _ if step == ExtendStep::SetAndExtend => Command::Restore,
             _ => Command::Extend,
         };
         let slots = &me.requests[..self.in_flight[client].max(1)];
@@ -300,35 +283,36 @@ impl Reclaim {
 
     /// A yes arrives. If it counts it moves the grant, whatever becomes of its round.
     fn count(&self, state: &mut State, client: usize, request: Request) {
-        let mut grant = grant(state, client);
-        let counts = request
-            .quarantined
-            .is_none_or(|(age, overlap)| match self.mistake {
-                Some(Mistake::AnyYesCounts) => true,
-                Some(Mistake::EndedGrantCounts) => {
-                    state.clients[client].had_grant
-                        || grant.counts_in_quarantine(takeover(age, overlap), NOW)
-                }
-                Some(Mistake::OverlapIgnored) => grant.counts_in_quarantine(takeover(age, 0), NOW),
-                _ => grant.counts_in_quarantine(takeover(age, overlap), NOW),
-            });
         let me = &mut state.clients[client];
-        if !counts || me.phase != Phase::Active {
-            return;
-        }
+        let skips_quarantine = self.makes(Mistake::AnyYesCounts) || me.had_grant;
+        let reply = match request.quarantined {
+            Some(_) if !skips_quarantine => ExtendReply::ExtendedInQuarantine,
+            _ => ExtendReply::Extended,
+        };
+        let (age, overlap) = request.quarantined.unwrap_or_default();
+        let overlap = if self.makes(Mistake::OverlapIgnored) {
+            0
+        } else {
+            overlap
+        };
         let ignores_drift = self.makes(Mistake::DriftIgnored) && request.quarantined.is_some();
         let drift = if ignores_drift { 0 } else { self.drift };
-        grant.record(terms(request.ttl, drift).lease(ago(request.elapsed)), NOW);
-        let lasts =
-            |tick: &u8| grant.counts_in_quarantine(Takeover::default(), NOW.after(ticks(*tick)));
-        me.grant = (0..u8::MAX).find(|tick| !lasts(tick)).unwrap();
+        let asked = ago(request.elapsed);
+        let lease = terms(request.ttl, drift).lease(asked);
+        let mut grant = grant(me.grant, me.grant_is_older, age);
+        let vote = grant.count(reply, Some(takeover(age, overlap)), lease, asked, NOW);
+        if vote != Vote::Yes || me.phase != Phase::Active {
+            return;
+        }
+        me.grant = grant_left(grant);
+        me.vote = me.vote.max(me.grant);
         me.grant_is_older = false;
         me.had_grant = self.makes(Mistake::EndedGrantCounts);
     }
 
     fn release(&self, state: &mut State, client: usize) {
         let me = &mut state.clients[client];
-        (me.grant, me.grant_is_older, me.had_grant) = (0, false, false);
+        (me.grant, me.vote, me.grant_is_older, me.had_grant) = (0, 0, false, false);
         let overtakes = |request: &Request| {
             self.makes(Mistake::ReleaseOvertakes)
                 && matches!(request.stage, Stage::Command(Command::Restore, _))

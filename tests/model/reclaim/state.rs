@@ -38,6 +38,8 @@ pub(super) struct Client {
     pub phase: Phase,
     /// The ticks left of its grant.
     pub grant: u8,
+    /// The ticks for which a lease may rest on this master. Unlike the grant, nothing shortens it.
+    pub vote: u8,
     /// Whether a takeover came after the grant.
     pub grant_is_older: bool,
     /// Whether it ever had a grant. Only the mistake that relies on this tracks it.
@@ -111,6 +113,7 @@ impl State {
         }
         for client in &mut self.clients[stalled..] {
             count_down(&mut client.grant);
+            count_down(&mut client.vote);
             client.grant_is_older &= client.grant > 0;
             for request in client.requests.iter_mut().flatten() {
                 request.elapsed = (request.elapsed + 1).min(request.ttl);
