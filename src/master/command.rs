@@ -61,8 +61,10 @@ pub(crate) enum Action {
     /// Give the key this time from now if its value is the token, and if it has less.
     Extend {
         ttl: Ttl,
-        /// For how long the lock was taken.
+        /// For how long the lock was taken, or the rest of its minimum hold.
         taken: Ttl,
+        /// The TTL that the quarantine goes by. A short round must not shorten it (S13).
+        voting_on: Ttl,
     },
     /// The same as taking, also in quarantine. Only the extension that follows it is a vote (S9).
     Restore(Ttl),

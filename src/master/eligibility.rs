@@ -39,8 +39,8 @@ impl Eligibility {
         age: Age,
         asked: Moment,
     ) -> Reply {
-        if let (Action::Extend { ttl, .. }, Ok(Answer::Yes)) = (action, &reply)
-            && let Some(Fault::Quarantined { remaining }) = self.quarantined(ttl, age, asked)
+        if let (Action::Extend { voting_on, .. }, Ok(Answer::Yes)) = (action, &reply)
+            && let Some(Fault::Quarantined { remaining }) = self.quarantined(voting_on, age, asked)
         {
             return Ok(Answer::InQuarantine(remaining));
         }

@@ -212,7 +212,11 @@ impl Claim {
             sets
         });
         let taken = sent.or_min_hold(self.ttl());
-        let command = self.command(Action::Extend { ttl, taken });
+        let command = self.command(Action::Extend {
+            ttl,
+            taken,
+            voting_on: ttl.max(self.ttl()),
+        });
         Some((sets, Replies::send(masters, &command)))
     }
 
@@ -238,7 +242,11 @@ impl Claim {
         sent.longest = ttl;
         Some(Replies::send(
             &self.masters,
-            &self.command(Action::Extend { ttl, taken: ttl }),
+            &self.command(Action::Extend {
+                ttl,
+                taken: ttl,
+                voting_on: ttl,
+            }),
         ))
     }
 

@@ -125,7 +125,11 @@ mod tests {
         let (backlog, ttl) = (Backlog::default(), Ttl::MAX);
         let actions = [
             Action::Take(ttl),
-            Action::Extend { ttl, taken: ttl },
+            Action::Extend {
+                ttl,
+                taken: ttl,
+                voting_on: ttl,
+            },
             Action::Release,
         ];
         let refused = || actions.map(|action| backlog.refusal(action).is_some());

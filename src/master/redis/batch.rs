@@ -166,7 +166,11 @@ mod tests {
     /// For each call, which of these actions and keys it has.
     fn arranged(given: &[(usize, u8)]) -> Vec<Vec<usize>> {
         let [taken, longer] = [1, 2].map(|seconds| Ttl::new(Duration::from_secs(seconds)).unwrap());
-        let extend = |ttl| Action::Extend { ttl, taken };
+        let extend = |ttl| Action::Extend {
+            ttl,
+            taken,
+            voting_on: ttl,
+        };
         let actions = [
             Action::Take(taken),
             Action::Release,

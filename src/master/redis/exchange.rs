@@ -159,19 +159,10 @@ impl Session {
             }
             return true;
         };
-        // All commands of a batch have one action and one TTL.
-        let yes = self.status.eligibility.mark_quarantine(
-            batch[0].command.action,
-            Ok(Answer::Yes),
-            self.status.age,
-            asked,
-        );
+        let (eligibility, age) = (&self.status.eligibility, self.status.age);
         for (queued, has_token) in batch.iter_mut().zip(results) {
-            let reply = if has_token {
-                yes.clone()
-            } else {
-                Ok(Answer::No)
-            };
+            let answer = if has_token { Answer::Yes } else { Answer::No };
+            let reply = eligibility.mark_quarantine(queued.command.action, Ok(answer), age, asked);
             queued.reply.answer(reply, answered);
         }
         true

@@ -154,7 +154,7 @@ impl Session {
             return Some(Fault::NoGeneration);
         }
         if !self.capabilities.takes_scripts
-            && let Action::Extend { ttl, taken } = action
+            && let Action::Extend { ttl, taken, .. } = action
             && ttl > taken
         {
             return Some(Fault::Rejected {
