@@ -5,10 +5,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 use crate::core::{Backoff, Drift, InvalidBackoff, InvalidTerms, InvalidTtl, Quorum, Terms, Ttl};
-use crate::timing;
-
-/// The TTL of a lock, and so the length of the quarantine, unless configured otherwise.
-pub(crate) const DEFAULT_TTL: Duration = Duration::from_secs(10);
+use crate::timing::{DEFAULT_MAX_HOLD, DEFAULT_TTL, DEFAULT_WAIT, SHORT_TIMEOUT};
 
 /// What all requests of one coordinator have in common.
 #[derive(Clone, Debug)]
@@ -39,9 +36,9 @@ impl Default for Settings {
             ttl: DEFAULT_TTL,
             restart_quarantine: true,
             max_ttl: None,
-            wait: Wait::For(Duration::from_secs(15)),
+            wait: Wait::For(DEFAULT_WAIT),
             retry: Retry::default(),
-            max_hold: Duration::from_secs(3600),
+            max_hold: DEFAULT_MAX_HOLD,
             master_timeout: None,
             key_prefix: Vec::new(),
             owner: None,
@@ -53,13 +50,13 @@ impl Default for Settings {
 impl Settings {
     /// After this time a round goes on without a slow master, if it can.
     pub(crate) fn short_timeout(&self) -> Duration {
-        self.master_timeout.unwrap_or(timing::SHORT_TIMEOUT)
+        self.master_timeout.unwrap_or(SHORT_TIMEOUT)
     }
 
     /// How long a round for a lock with this TTL waits for a master that its verdict needs.
     pub(crate) fn verdict_timeout(&self, ttl: Duration) -> Duration {
         self.master_timeout
-            .unwrap_or_else(|| timing::verdict_timeout(ttl))
+            .unwrap_or_else(|| crate::timing::verdict_timeout(ttl))
     }
 
     /// The terms of a lock with this TTL.

@@ -23,7 +23,40 @@ pub(crate) fn verdict_timeout(ttl: Duration) -> Duration {
     (ttl / 10).clamp(SHORT_TIMEOUT, LONGEST_TIMEOUT)
 }
 
+/// The TTL of a lock, and so the length of the quarantine, unless configured otherwise.
+pub(crate) const DEFAULT_TTL: Duration = secs(10);
+
+/// The least time-out for one command.
+pub(crate) const LEAST_TIMEOUT: Duration = ms(10);
+
+/// What a busy machine may add to any round trip.
+pub(crate) const SCHEDULING_DELAY: Duration = ms(10);
+
+/// The farthest server on earth answers in half a second. One that takes longer was measured while it was held up.
+pub(crate) const LONGEST_ROUND_TRIPS: Duration = secs(1);
+
+/// What a round allows for each command ahead of its own: several times what one takes on a loaded machine.
+pub(crate) const PER_COMMAND: Duration = Duration::from_micros(100);
+pub(crate) const LONGEST_ALLOWANCE: Duration = secs(2);
+
+/// The pause before masters are asked again in a tie for the second time, and each time after that.
+/// Most ties are over by then.
+pub(crate) const TIE_PAUSE: Duration = ms(1);
+
+/// The least time that stragglers have after the masters have decided, before
+/// they are settled in the background.
+pub(crate) const RELEASE_GRACE: Duration = ms(5);
+
+/// A swap can't be retried, so slow masters get more time than they do in an attempt to acquire.
+pub(crate) const SWAP_TIMEOUT: Duration = LONGEST_TIMEOUT.saturating_mul(2);
+
+/// The timeout for each command of an operator's query, which is far more work than a lock.
+pub(crate) const PAGE_TIMEOUT: Duration = LONGEST_TIMEOUT.saturating_mul(2);
+
 // Connections
+
+/// The default limit for each step of making a connection.
+pub(crate) const CONNECT_TIMEOUT: Duration = secs(1);
 
 /// After this long a silent connection is compared with a new one, or sooner if a round has less time.
 pub(crate) const REPLACE_AFTER: Duration = LONGEST_TIMEOUT.checked_div(2).unwrap();
@@ -31,7 +64,151 @@ pub(crate) const REPLACE_AFTER: Duration = LONGEST_TIMEOUT.checked_div(2).unwrap
 /// The longest pause before reconnecting to a master that a verdict needs.
 pub(crate) const NEEDED_RECONNECT: Duration = LONGEST_TIMEOUT.checked_div(10).unwrap();
 
+/// How often unconfirmed releases are repeated on a connection that stands: the server was slow, or
+/// rejected them.
+pub(crate) const RELEASE_REPEAT: Duration = ms(500);
+
+/// The bounds of the pause between two attempts to connect. The longest is
+/// short: a master that comes back should take part again within a second.
+pub(crate) const RECONNECT: Duration = ms(20);
+pub(crate) const LONGEST_RECONNECT: Duration = ms(500);
+
+/// A connection that stood for less than this counts as a failed attempt.
+pub(crate) const STABLE_CONNECTION: Duration = secs(1);
+
+/// How often a server is asked again what it is. A restart breaks the connection, but a
+/// promotion doesn't, nor does a restart behind a proxy of the protocol. `INFO` takes a
+/// server 41 µs, as much as seven locks: for a thousand clients it is 0.8 % of a core.
+pub(crate) const SERVER_CHECK: Duration = secs(5);
+
+/// Lookups of a master within this time share one answer.
+pub(crate) const DISCOVERY_SHARED_FOR: Duration = ms(200);
+
+/// A healthy cluster is not queried, so connections to all its nodes are not kept for ever.
+pub(crate) const DISCOVERY_IDLE: Duration = secs(30);
+
+/// How often a provider is asked again for credentials that don't expire.
+pub(crate) const LOGIN_REFRESH: Duration = secs(60);
+pub(crate) const LOGIN_REFRESH_FILE: Duration = secs(1);
+
+/// Keeps a provider that returns an expired token from being called in a tight loop.
+pub(crate) const LOGIN_MIN_REFRESH: Duration = ms(100);
+pub(crate) const LOGIN_MAX_RETRY: Duration = secs(1);
+
 // Held locks
+
+pub(crate) const DEFAULT_MAX_HOLD: Duration = secs(3600);
 
 /// The first pause between two early repairs of one lock. It doubles while the same masters lack the key.
 pub(crate) const REPAIR_PAUSE: Duration = ms(10);
+
+/// A loss is told this much before the deadline: what a timer of the runtime may be late by (S11).
+pub(crate) const LOSS_MARGIN: Duration = ms(5);
+
+/// A lock that is held for less than this is not watched: that would cost as
+/// much as taking it.
+pub(crate) const MONITOR_DELAY: Duration = ms(10);
+
+/// A long lease is monitored after this time. Most locks are released before, and so never cost a task or a command.
+pub(crate) const LONG_LEASE_DELAY: Duration = ms(250);
+
+/// The extensions of many locks that are due within this time are sent together, which makes them a batch.
+pub(crate) const EXTENSION_GRID: Duration = ms(50);
+
+/// A suspension is noticed within this time.
+pub(crate) const SUSPENSION_POLL: Duration = secs(1);
+
+/// The lease clock and the timers are not read at the same instant.
+pub(crate) const CLOCK_TOLERANCE: Duration = ms(20);
+
+// Failover
+
+/// How often a master that can move is confirmed: by the sentinels, or by the cluster node itself.
+pub(crate) const CONFIRM_INTERVAL: Duration = secs(1);
+
+/// How long a master that can move keeps its vote after it was last confirmed. The overlap of a failover relies on this.
+pub(crate) const CONFIRMED_FOR: Duration = secs(6);
+
+/// How long the previous server may grant locks after a Sentinel failover: 4 s until it misses its replicas
+/// (`min-replicas-max-lag 3`), and 6 s until every client's last confirmation has run out.
+pub(crate) const OVERLAP: Duration = secs(4).saturating_add(CONFIRMED_FOR);
+
+/// The same after a promotion in a cluster. A primary that is cut off pings its peers within half of
+/// `cluster-node-timeout`, and waits a whole timeout for their answers: 22.5 s by default. A forced failover can promote
+/// its replica at the very start of that.
+pub(crate) const PROMOTION_OVERLAP: Duration = secs(25);
+
+/// For how long a mark stays after nobody needs it any more. A server whose mark has
+/// expired waits for one more quarantine.
+pub(crate) const MARK_LIFE: Duration = secs(365 * 24 * 60 * 60);
+
+// Waiting
+
+pub(crate) const DEFAULT_WAIT: Duration = secs(15);
+
+/// A process that waits and is not woken polls this often: a holder may have died, an operator may
+/// have deleted the lock, the task at the head of the queue may not be polled.
+pub(crate) const POLL_INTERVAL: Duration = secs(1);
+
+/// For how long it counts that other processes waited. A request that tried at once within this time would overtake the
+/// process that was just woken.
+pub(crate) const CONTENDED_FOR: Duration = ms(100);
+
+/// How long a live process may take to react to a wake-up, beside the time for its round.
+pub(crate) const WAKE_REACTION: Duration = ms(200);
+
+/// How long a semaphore's waiter allows for a join, within the master timeout. Many releases at once delay the reply, and the next
+/// master would name the permits that this one has reserved for others.
+pub(crate) const PERMIT_JOIN_TIMEOUT: Duration = ms(100);
+
+/// For how long the tasks of a process hand a lock to one another before another process is woken: about ten hand-overs of
+/// a short section.
+pub(crate) const LONGEST_RUN: Duration = ms(10);
+
+/// Even a request that does not wait for its lock waits this long for room, so that a burst is served.
+pub(crate) const ADMISSION_WAIT: Duration = LONGEST_TIMEOUT;
+
+/// How often admission control measures the room while requests wait.
+pub(crate) const ADMISSION_TICK: Duration = ms(1);
+
+/// For how long `lock_all` keeps locks without progress at first. It grows to twice the longest wait, or long sections would starve the request.
+pub(crate) const PARTIAL_HOLD: Duration = ms(500);
+
+/// For how long it keeps a lock while it waits for an earlier one, which is against the order.
+pub(crate) const OUT_OF_ORDER_HOLD: Duration = ms(20);
+
+/// How often an observer asks the masters who leads.
+pub(crate) const LEADER_POLL: Duration = ms(250);
+
+// Jobs
+
+/// Cron starts jobs on whole minutes, so this puts the boundary as far from any start as it can be.
+pub(crate) const PERIOD_SKEW: Duration = secs(30);
+pub(crate) const SHORTEST_PERIOD: Duration = ms(100);
+pub(crate) const LONGEST_PERIOD: Duration = secs(366 * 24 * 60 * 60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_times_fit_together() {
+        // One round has time to replace a dead connection.
+        assert!(
+            2 * SHORT_TIMEOUT + REPLACE_AFTER + NEEDED_RECONNECT < verdict_timeout(DEFAULT_TTL)
+        );
+        assert!(RECONNECT < NEEDED_RECONNECT && NEEDED_RECONNECT < LONGEST_RECONNECT);
+        // A request outwaits a quarantine, to which a new client adds a second.
+        assert!(DEFAULT_TTL + secs(1) + LONGEST_TIMEOUT < DEFAULT_WAIT);
+        // One failed confirmation costs no vote.
+        assert!(2 * (CONFIRM_INTERVAL + CONNECT_TIMEOUT) < CONFIRMED_FOR);
+        assert!(OVERLAP < PROMOTION_OVERLAP);
+        assert!(OUT_OF_ORDER_HOLD < PARTIAL_HOLD / 2);
+    }
+
+    #[test]
+    fn the_scripts_know_the_poll_interval() {
+        let line = format!("local POLL_INTERVAL = {}\n", POLL_INTERVAL.as_millis());
+        assert!(include_str!("master/scripts/format/queue.lua").contains(&line));
+    }
+}

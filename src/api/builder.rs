@@ -17,9 +17,7 @@ use crate::master::{
     CredentialSources, Eligibility, InvalidUrl, Network, RedisClient, Route, Timeouts, TlsFiles,
 };
 use crate::settings::{InvalidRetry, InvalidTime, Retry, Settings, Wait};
-
-/// The least time-out for one command.
-const LEAST_TIMEOUT: Duration = Duration::from_millis(10);
+use crate::timing::{CONNECT_TIMEOUT, DEFAULT_TTL, LEAST_TIMEOUT};
 
 /// The most bytes of an owner's label: it is sent with each command.
 const LONGEST_OWNER: usize = 64;
@@ -66,7 +64,7 @@ impl Redlock {
             quorum: None,
             drift_factor: 0.01,
             drift_floor: Duration::from_millis(2),
-            connect_timeout: Duration::from_secs(1),
+            connect_timeout: CONNECT_TIMEOUT,
             credentials: CredentialSources::default(),
             tls: TlsFiles::default(),
             settings: Settings::default(),
@@ -295,8 +293,7 @@ impl Builder {
 
     /// The limit for each step of making a connection: TCP, TLS and login together; each of the two steps of the
     /// handshake; a query to a sentinel or cluster node.
-    /// Connections are made in the background: no attempt waits for longer
-    /// than the master time-out.
+    /// A round waits for a connection only within the [master timeout](Self::master_timeout).
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
@@ -367,7 +364,7 @@ impl Builder {
         };
         let timeouts = Timeouts {
             command: settings.short_timeout(),
-            verdict: settings.verdict_timeout(settings.ttl),
+            verdict: settings.verdict_timeout(DEFAULT_TTL),
             connect: self.connect_timeout,
         };
         let mut network = Network::new(timeouts, self.credentials, self.tls).map_err(|error| {

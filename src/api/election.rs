@@ -6,13 +6,11 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use crate::timing::LEADER_POLL;
 use crate::{
     Fenced, FencedGuard, Guard, HoldError, Holder, Inspection, LeaseHandle, LockError, Redlock,
     ReleaseError, Request, Wait,
 };
-
-/// How often an observer asks the masters who leads.
-const POLL: Duration = Duration::from_millis(250);
 
 impl Redlock {
     /// The election with this name. The leader is the holder of the [lock](Self::lock) of that name, and
@@ -157,7 +155,7 @@ impl LeaderWatch {
                 self.reported = token;
                 return leader;
             }
-            sleep(POLL).await;
+            sleep(LEADER_POLL).await;
         }
     }
 }

@@ -13,16 +13,11 @@ use crate::api::section::hold;
 use crate::core::Vote;
 use crate::format::key;
 use crate::format::value::{State, Value};
+use crate::timing::{LONGEST_PERIOD, PERIOD_SKEW, SHORTEST_PERIOD};
 use crate::{
     Fenced, Guard, HoldError, Inspection, InvalidRequest, Kind, LeaseHandle, LockError, Plain,
     Request,
 };
-
-/// Cron starts jobs on whole minutes, so this puts the boundary as far from any start as it can be.
-const SKEW: Duration = Duration::from_secs(30);
-
-const SHORTEST: Duration = Duration::from_millis(100);
-const LONGEST: Duration = Duration::from_secs(366 * 24 * 60 * 60);
 
 impl Request<Plain> {
     /// Grants the lock at most once per period, among all clients. The others get `None`.
@@ -83,7 +78,7 @@ impl<K: Kind> OncePer<K> {
         Self {
             request: request.auto_extend(),
             period: period - fraction,
-            skew: SKEW.min(period / 2),
+            skew: PERIOD_SKEW.min(period / 2),
         }
     }
 
@@ -117,7 +112,7 @@ impl<K: Kind> OncePer<K> {
 
     async fn acquire(self) -> Result<Option<Run<K::Guard>>, LockError> {
         let Self { period, skew, .. } = self;
-        if !(SHORTEST..=LONGEST).contains(&period) || skew >= period {
+        if !(SHORTEST_PERIOD..=LONGEST_PERIOD).contains(&period) || skew >= period {
             return Err(InvalidRequest::Period { period, skew }.into());
         }
         let requested = self.current();
@@ -187,7 +182,7 @@ impl<K: Kind> OncePer<K> {
     /// Lets a waiter leave as soon as another client starts the run, instead of when that run ends.
     async fn until_marked(&self, requested: Duration) {
         let longest = Duration::from_secs(1).min(self.period / 10);
-        let mut pause = SHORTEST / 10;
+        let mut pause = SHORTEST_PERIOD / 10;
         loop {
             sleep(pause).await;
             if self.is_marked(requested).await {

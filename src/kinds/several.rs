@@ -19,17 +19,12 @@ use crate::core::Refusal;
 use crate::error::LockError;
 use crate::lease::LeaseState;
 use crate::runtime::random;
+use crate::timing::{OUT_OF_ORDER_HOLD, PARTIAL_HOLD};
 use crate::waiting::limits::WaitLimits;
 use crate::waiting::{self, Contender, Undecided, admission};
 
 /// How many rounds run at a time. More would hold up other locks on the same connections.
 pub(crate) const BATCH: usize = 256;
-
-/// For how long locks are kept without progress at first. It grows to twice the longest wait, or long sections would starve the request.
-const PATIENCE: Duration = Duration::from_millis(500);
-
-/// For how long a lock is kept while an earlier one is waited for, which is against the order.
-const OUT_OF_ORDER: Duration = Duration::from_millis(20);
 
 /// Acquires all of at least one lock. The leases are in the order of the locks.
 pub(crate) async fn acquire(
@@ -41,7 +36,7 @@ pub(crate) async fn acquire(
     let mut progress = Progress {
         locks: order.iter().map(|index| &locks[*index]).collect(),
         held: order.iter().map(|_| None).collect(),
-        patience: PATIENCE,
+        patience: PARTIAL_HOLD,
         renewed: Instant::now(),
     };
     if let Err((index, error)) = progress.run(limits).await {
@@ -200,7 +195,7 @@ impl Progress<'_> {
         // The jitter keeps two requests from giving up together.
         let patience = self.patience - self.patience / 1024 * (random::number() % 256) as u32;
         let period = self.locks[index].target.terms.window() / 4;
-        sleep(OUT_OF_ORDER).await;
+        sleep(OUT_OF_ORDER_HOLD).await;
         self.release(index..self.locks.len());
         let renewing = async {
             loop {
@@ -208,7 +203,7 @@ impl Progress<'_> {
                 self.renew().await;
             }
         };
-        let _ = timeout(patience - OUT_OF_ORDER, renewing).await;
+        let _ = timeout(patience - OUT_OF_ORDER_HOLD, renewing).await;
         self.release(0..index);
     }
 

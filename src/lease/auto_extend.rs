@@ -8,10 +8,7 @@ use crate::coordinator::Masters;
 use crate::core::{Moment, Renewal, Terms};
 use crate::error::ExtendError;
 use crate::runtime::random;
-use crate::timing::REPAIR_PAUSE;
-
-/// The extensions of many locks that are due within this time are sent together, which makes them a batch.
-const GRID: Duration = Duration::from_millis(50);
+use crate::timing::{EXTENSION_GRID, REPAIR_PAUSE};
 
 pub(super) struct AutoExtend {
     terms: Terms,
@@ -20,7 +17,7 @@ pub(super) struct AutoExtend {
     until: Moment,
     /// When an extension that was undecided is tried again.
     retry: Option<Moment>,
-    /// Extensions are brought forward to a multiple of [`GRID`].
+    /// Extensions are brought forward to a multiple of [`EXTENSION_GRID`].
     is_aligned: bool,
 }
 
@@ -37,7 +34,7 @@ impl AutoExtend {
 
     /// Has the lock extended together with others, unless that would make its extensions much more frequent.
     pub(super) fn align(&mut self) {
-        self.is_aligned = self.renewal.period() >= 10 * GRID;
+        self.is_aligned = self.renewal.period() >= 10 * EXTENSION_GRID;
     }
 
     /// How long until the next extension is due. `None` if none may follow: what is left of the lease
@@ -50,7 +47,8 @@ impl AutoExtend {
         }
         let mut pause = self.renewal.pause(lease.lease().validity(now));
         if self.is_aligned {
-            let past_grid = now.after(pause).since(Moment::default()).as_nanos() % GRID.as_nanos();
+            let past_grid =
+                now.after(pause).since(Moment::default()).as_nanos() % EXTENSION_GRID.as_nanos();
             pause = pause.saturating_sub(Duration::from_nanos(past_grid as u64));
         }
         let retry = self.retry.map_or(Duration::ZERO, |retry| retry.since(now));

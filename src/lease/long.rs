@@ -9,10 +9,7 @@ use tokio::time::sleep;
 
 use super::LeaseState;
 use crate::runtime::mutex::lock;
-use crate::settings::DEFAULT_TTL;
-
-/// Most locks are released within this time, and so never cost a task or a command.
-const DELAY: Duration = Duration::from_millis(250);
+use crate::timing::{DEFAULT_TTL, LONG_LEASE_DELAY};
 
 /// The long leases that were granted lately, and get a monitor if they are still held after the delay.
 #[derive(Default)]
@@ -30,7 +27,7 @@ impl LeaseState {
         if leases.len() == 1 {
             let watches = watches.clone();
             self.spawn(async move {
-                sleep(DELAY).await;
+                sleep(LONG_LEASE_DELAY).await;
                 let leases = mem::take(&mut *lock(&watches.unmonitored.0));
                 leases
                     .iter()

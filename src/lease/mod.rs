@@ -34,9 +34,7 @@ use crate::error::{LeaseTooShort, as_text};
 use crate::round::claim::Claim;
 use crate::round::release::Release;
 use crate::runtime::mutex::lock;
-
-/// A loss is told this much before the deadline: what a timer of the runtime may be late by (S11).
-const EARLY: Duration = Duration::from_millis(5);
+use crate::timing::LOSS_MARGIN;
 
 /// The state of a lock that was taken.
 pub(crate) struct LeaseState {
@@ -136,7 +134,7 @@ impl LeaseState {
         masters
             .verdict_limit(self.claim.ttl().as_duration())
             .max(left / 4)
-            .min(left.saturating_sub(EARLY))
+            .min(left.saturating_sub(LOSS_MARGIN))
     }
 
     /// Has the monitor set the key on this master soon.
@@ -196,7 +194,7 @@ impl LeaseState {
             let state = self.state();
             match &state.loss {
                 Some(loss) => return Err(loss.clone()),
-                None => state.lease.validity(now).saturating_sub(EARLY),
+                None => state.lease.validity(now).saturating_sub(LOSS_MARGIN),
             }
         };
         match left.is_zero() {

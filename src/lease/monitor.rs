@@ -12,23 +12,20 @@ use super::{LeaseState, LossReason, suspension, upkeep};
 use crate::coordinator::Masters;
 use crate::core::MasterSet;
 use crate::round::replies::Replies;
-
-/// A lock that is held for less than this is not watched: that would cost as
-/// much as taking it.
-const SHORT: Duration = Duration::from_millis(10);
+use crate::timing::{MONITOR_DELAY, SUSPENSION_POLL};
 
 /// With this many locks to look after, it pays to extend them in batches.
 const MANY: usize = 64;
 
 pub(super) async fn run(lease: Arc<LeaseState>) {
     let mut auto_extend = lease.state().auto_extend.take();
-    rest(&lease, auto_extend.as_deref(), SHORT).await;
+    rest(&lease, auto_extend.as_deref(), MONITOR_DELAY).await;
     if lease.until_told().is_err() {
         return;
     }
     let masters = lease.claim.lasting_masters();
     let watch = masters.watches().begin(lease.claim.key(), masters.every());
-    let mut longest_rest = suspension::POLL;
+    let mut longest_rest = SUSPENSION_POLL;
     if let Some(auto_extend) = auto_extend.as_mut()
         && join_the_many(&masters)
     {

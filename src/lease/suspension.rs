@@ -1,28 +1,22 @@
 //! Timers stand still while the machine is suspended, but leases run on (S3). With many leases, one task notices that for all.
 
 use std::sync::Weak;
-use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
 use super::Watches;
 use crate::core::Moment;
-
-/// A suspension is noticed within this time.
-pub(super) const POLL: Duration = Duration::from_secs(1);
-
-/// The two clocks are not read at the same instant.
-const TOLERANCE: Duration = Duration::from_millis(20);
+use crate::timing::{CLOCK_TOLERANCE, SUSPENSION_POLL};
 
 /// Wakes all monitors whenever the lease clock has run ahead of the timers.
 pub(super) async fn wake_monitors(watches: Weak<Watches>, now: impl Fn() -> Moment) {
     let mut before = (Instant::now(), now());
     loop {
-        sleep(POLL).await;
+        sleep(SUSPENSION_POLL).await;
         let Some(watches) = watches.upgrade() else {
             return;
         };
-        if now().since(before.1) > before.0.elapsed() + TOLERANCE {
+        if now().since(before.1) > before.0.elapsed() + CLOCK_TOLERANCE {
             before = (Instant::now(), now());
             watches.all_changed(0);
         }
@@ -42,11 +36,16 @@ mod tests {
     async fn s03_monitors_are_woken_once_after_a_suspension() {
         let (watches, began) = (Arc::new(Watches::default()), Instant::now());
         let watch = watches.begin(&[0].into(), MasterSet::EMPTY);
-        let suspended = move || u32::from(began.elapsed() > 10 * POLL) * 60 * POLL;
+        let suspended =
+            move || u32::from(began.elapsed() > 10 * SUSPENSION_POLL) * 60 * SUSPENSION_POLL;
         let now = move || Moment::from_origin(began.elapsed() + suspended());
         tokio::spawn(wake_monitors(Arc::downgrade(&watches), now));
-        timeout(20 * POLL, watch.suspects()).await.unwrap();
-        assert_eq!(began.elapsed(), 11 * POLL);
-        timeout(20 * POLL, watch.suspects()).await.unwrap_err();
+        timeout(20 * SUSPENSION_POLL, watch.suspects())
+            .await
+            .unwrap();
+        assert_eq!(began.elapsed(), 11 * SUSPENSION_POLL);
+        timeout(20 * SUSPENSION_POLL, watch.suspects())
+            .await
+            .unwrap_err();
     }
 }

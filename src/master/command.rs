@@ -1,16 +1,11 @@
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use crate::core::Ttl;
 use crate::format::key;
 use crate::format::swap::Swap;
 use crate::format::token::{ProcessName, Token};
 use crate::master::queue::{Join, Score};
-
-/// A process that waits and is not woken looks this often: a holder may have died, an operator may
-/// have deleted the lock, the task at the head of the queue may not be polled.
-pub(crate) const LOOK: Duration = Duration::from_secs(1);
 
 /// One command: the same for all masters, as a rule.
 pub(crate) struct Command {

@@ -30,7 +30,7 @@ use crate::format::token::ProcessName;
 pub(crate) use self::eligibility::Eligibility;
 pub(crate) use self::redis::{CredentialSources, Network, RedisClient, Route, Timeouts, TlsFiles};
 pub use self::redis::{Credentials, CredentialsRequest, InvalidUrl};
-pub(crate) use command::{Action, Ask, Command, ForServer, LOOK};
+pub(crate) use command::{Action, Ask, Command, ForServer};
 pub use fault::Fault;
 pub(crate) use fault::in_millis;
 pub use health::{MasterState, MasterStates};

@@ -8,9 +8,6 @@ use futures::future::BoxFuture;
 use super::Fault;
 use crate::core::Ttl;
 
-/// The timeout for each command of an operator's query, which is far more work than a lock.
-pub(crate) const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// Which keys to read, and how.
 #[derive(Clone, Copy)]
 pub(crate) struct Query<'a> {

@@ -11,10 +11,7 @@ use crate::report::RoundReport;
 use crate::round::claim::Claim;
 use crate::round::replies::Replies;
 use crate::round::{AnyQuorum, run};
-
-/// The pause before masters are asked again in a tie for the second time, and each time after that.
-/// Most ties are over by then.
-const PAUSE: Duration = Duration::from_millis(1);
+use crate::timing::TIE_PAUSE;
 
 /// Waits until a quorum of masters has decided about a claim that was sent. On an error the caller drops the claim, which
 /// releases it on all masters (S6, S8). Slow masters get no more than the short timeout beyond `wait`.
@@ -46,7 +43,7 @@ async fn hear_all(claim: &mut Claim, terms: &Terms, wait: Duration) -> Result<Le
     while decided == Err(Refusal::Taken) && is_first_of_a_tie(claim, terms, &mut tied_since).await {
         // The others give up what they were granted as soon as they hear that it is no quorum.
         if mem::replace(&mut is_asked_again, true) {
-            sleep(PAUSE).await;
+            sleep(TIE_PAUSE).await;
         }
         claim.ask_again();
         round = round.again();

@@ -9,7 +9,8 @@ use crate::coordinator::Masters;
 use crate::core::Vote;
 use crate::error::LockError;
 use crate::format::value::Value;
-use crate::master::read::{PAGE_TIMEOUT, Query};
+use crate::master::read::Query;
+use crate::timing::PAGE_TIMEOUT;
 
 /// Turns `Taken` into `NotALock` if all `keys` hold an application's data: a lock has one key, a semaphore one for each permit.
 /// Otherwise it notes a foreign value, and the holder's label if that is wanted. If the masters can't be read, the error stays.

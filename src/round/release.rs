@@ -1,7 +1,6 @@
 //! A release under way. It is repeated on each master that has not confirmed it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
@@ -11,10 +10,7 @@ use crate::master::{Action, Command, Confirmations, UnconfirmedRelease};
 use crate::report::RoundReport;
 use crate::round::replies::Replies;
 use crate::round::{AnyQuorum, run};
-
-/// The least time that stragglers have after the masters have decided, before
-/// they are settled in the background.
-const LEAST_GRACE: Duration = Duration::from_millis(5);
+use crate::timing::RELEASE_GRACE;
 
 /// A release that was sent. If it is dropped before all masters have answered, it goes on in the
 /// background. What they have not confirmed by then stays owed to them (S5, S6).
@@ -119,7 +115,7 @@ impl Release {
         }
         let taken = started.elapsed();
         let grace = taken
-            .max(LEAST_GRACE)
+            .max(RELEASE_GRACE)
             .min(masters.time_limit().saturating_sub(taken));
         replies.hear(grace, |master| holders.contains(master)).await;
         verdict

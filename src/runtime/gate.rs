@@ -5,16 +5,13 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::mutex::lock;
-
-/// How often the room is measured while tasks wait.
-const TICK: Duration = Duration::from_millis(1);
+use crate::timing::ADMISSION_TICK;
 
 #[derive(Default)]
 pub(crate) struct Gate {
@@ -47,7 +44,7 @@ impl Gate {
             let gate = self.clone();
             runtime.spawn(async move {
                 while gate.admit(room()) > 0 {
-                    sleep(TICK).await;
+                    sleep(ADMISSION_TICK).await;
                 }
             });
         }

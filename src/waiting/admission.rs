@@ -8,6 +8,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::coordinator::Masters;
 use crate::error::LockError;
+use crate::timing::ADMISSION_WAIT;
 
 /// A master with this many unanswered commands has no room for new requests.
 const BACKLOG: usize = 1_024;
@@ -17,9 +18,6 @@ const UPKEEP: usize = 16_384;
 
 /// This many requests of one runtime may wait for room.
 const MOST_WAITING: usize = 65_536;
-
-/// Even a request that does not wait for its lock waits this long for room, so that a burst is served.
-const LEAST_WAIT: Duration = Duration::from_secs(1);
 
 /// Whether a new request may be sent at once.
 pub(crate) fn is_open(masters: &Masters) -> bool {
@@ -35,7 +33,7 @@ pub(crate) async fn enter(masters: &Arc<Masters>, wait: Duration) -> Result<(), 
         .gate
         .join(MOST_WAITING, &masters.runtime, move || room(&measured));
     if let Some(admitted) = admitted
-        && timeout(wait.max(LEAST_WAIT), admitted).await.is_ok()
+        && timeout(wait.max(ADMISSION_WAIT), admitted).await.is_ok()
     {
         return Ok(());
     }

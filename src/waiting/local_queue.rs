@@ -4,7 +4,6 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -15,12 +14,8 @@ use crate::coordinator::{Masters, Subscriber, Waiters};
 use crate::core::fold;
 use crate::format::permits;
 use crate::format::token::ProcessName;
-use crate::master::LOOK;
 use crate::runtime::mutex::lock;
-
-/// For how long it counts that other processes waited. A request that tried at once within this time would overtake the
-/// process that was just woken.
-const LATELY: Duration = Duration::from_millis(100);
+use crate::timing::{CONTENDED_FOR, POLL_INTERVAL};
 
 /// That is remembered by the hash of the key. A collision costs one more round trip.
 const REMEMBERED: usize = 256;
@@ -253,7 +248,7 @@ impl State {
 }
 
 pub(super) fn is_recent(time: Option<Instant>) -> bool {
-    time.is_some_and(|time| time.elapsed() <= LATELY)
+    time.is_some_and(|time| time.elapsed() <= CONTENDED_FOR)
 }
 
 impl Line {
@@ -264,7 +259,7 @@ impl Line {
             served: None,
             turn: Turn::Kept,
             waiting: BTreeMap::new(),
-            overdue_at: Instant::now() + LOOK,
+            overdue_at: Instant::now() + POLL_INTERVAL,
             source: Source::Undecided,
             others_wait: false,
             run: None,

@@ -3,7 +3,6 @@
 use std::collections::btree_map::Entry;
 use std::mem;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
@@ -13,12 +12,9 @@ use crate::coordinator::Masters;
 use crate::core::Lease;
 use crate::format::permits;
 use crate::format::token::Token;
-use crate::master::{Action, Command, LOOK};
+use crate::master::{Action, Command};
 use crate::round::claim::{Claim, Handover};
-
-/// For how long the tasks of a process hand a lock to one another before another process is woken: about ten hand-overs of
-/// a short section.
-const LONGEST_RUN: Duration = Duration::from_millis(10);
+use crate::timing::{LONGEST_RUN, POLL_INTERVAL};
 
 /// A place in a line. Dropping it lets the next task go ahead, or else the next process.
 pub(crate) struct Place {
@@ -113,7 +109,7 @@ impl Place {
                 if self.is_head(line) {
                     Ok(mem::take(&mut line.turn))
                 } else if line.overdue_at <= now {
-                    line.overdue_at = now + LOOK;
+                    line.overdue_at = now + POLL_INTERVAL;
                     Ok(Turn::Overdue)
                 } else {
                     Err(line.overdue_at)
@@ -157,7 +153,7 @@ impl Place {
             let now = Instant::now();
             line.run.get_or_insert(now);
             // The guard may outlive its lease.
-            line.overdue_at = now + validity.min(LOOK);
+            line.overdue_at = now + validity.min(POLL_INTERVAL);
         });
         claim.set_handover(Box::new(self));
     }
@@ -245,7 +241,7 @@ impl Place {
         }
         line.head = next;
         line.is_held = false;
-        line.overdue_at = Instant::now() + LOOK;
+        line.overdue_at = Instant::now() + POLL_INTERVAL;
         line.wake();
         None
     }

@@ -5,10 +5,9 @@
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crate::timing::POLL_INTERVAL;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
-
-use crate::master::LOOK;
 
 /// A master answers this many commands within a few milliseconds.
 const IN_FLIGHT: usize = 128;
@@ -34,7 +33,7 @@ impl Throttle {
         let mut slot = pin!(self.slots.acquire());
         loop {
             let before = self.admitted.load(Ordering::Relaxed);
-            if let Ok(slot) = timeout(LOOK, &mut slot).await {
+            if let Ok(slot) = timeout(POLL_INTERVAL, &mut slot).await {
                 self.admitted.fetch_add(1, Ordering::Relaxed);
                 return slot.ok();
             }
@@ -60,6 +59,6 @@ mod tests {
         }
         let began = Instant::now();
         assert!(throttle.admit().await.is_none());
-        assert_eq!(began.elapsed(), LOOK);
+        assert_eq!(began.elapsed(), POLL_INTERVAL);
     }
 }

@@ -18,20 +18,14 @@ use crate::format::permits;
 use crate::format::token::Token;
 use crate::master::queue::{Advice, FreePermits, Join, Score};
 use crate::master::read::{Content, Query};
-use crate::master::{Action, Command, LOOK};
+use crate::master::{Action, Command};
 use crate::round::replies::Replies;
-
-/// How long a live process may take to react to a wake-up, beside the time for its round.
-const REACTION: Duration = Duration::from_millis(200);
-
-/// How long a semaphore's waiter allows for a join, within the master timeout. Many releases at once delay the reply, and the next
-/// master would name the permits that this one has reserved for others.
-const BURST: Duration = Duration::from_millis(100);
+use crate::timing::{PERMIT_JOIN_TIMEOUT, POLL_INTERVAL, WAKE_REACTION};
 
 /// A process polls about this often a second at most. With more locks to wait for, it polls each less often.
 const POLL_RATE: u32 = 5_000;
 
-/// The longest poll interval, in units of [`LOOK`]. A queue expires after ten.
+/// The longest poll interval, in units of [`POLL_INTERVAL`]. A queue expires after ten.
 const LONGEST_POLL: u32 = 8;
 
 /// After this many attempts in a row that a master advised in vain, the waiter backs off.
@@ -115,7 +109,7 @@ impl<'a> Waiter<'a> {
             && matches!(refused, LockError::Taken { .. })
             && self.next_key_check <= Instant::now();
         if is_due {
-            self.next_key_check = Instant::now() + LOOK;
+            self.next_key_check = Instant::now() + POLL_INTERVAL;
         }
         is_due
     }
@@ -127,7 +121,9 @@ impl<'a> Waiter<'a> {
         loop {
             let turn = match limits.counts_attempts() {
                 // It must use up its attempts even if its turn never comes.
-                true => timeout(LOOK, place.turn()).await.unwrap_or(Turn::Overdue),
+                true => timeout(POLL_INTERVAL, place.turn())
+                    .await
+                    .unwrap_or(Turn::Overdue),
                 false => place.turn().await,
             };
             match turn {
@@ -194,7 +190,7 @@ impl<'a> Waiter<'a> {
                 true if matches!(self.access, Access::OneOf(_)) => self.tracker = None,
                 true => return Cue::Retry,
                 false if limits.counts_attempts() => return Cue::Retry,
-                false if sleep < LOOK => {}
+                false if sleep < POLL_INTERVAL => {}
                 false if self.may_be_free_elsewhere().await => return Cue::Unopposed,
                 // The first of all masters may have been away. New waiters queue there, and readers ask it who waits.
                 false => candidates = Some(MasterSet::first(self.masters.all.len())),
@@ -216,9 +212,9 @@ impl<'a> Waiter<'a> {
         let Some(mut reply) = self.late.take() else {
             return false;
         };
-        let has_answered = reply.hear(LOOK, |_| true).await && reply.advice().is_some();
+        let has_answered = reply.hear(POLL_INTERVAL, |_| true).await && reply.advice().is_some();
         if has_answered {
-            self.patience = (2 * reply.elapsed()).min(LOOK);
+            self.patience = (2 * reply.elapsed()).min(POLL_INTERVAL);
         }
         has_answered
     }
@@ -246,7 +242,7 @@ impl<'a> Waiter<'a> {
             .queue()
             .pollers
             .fetch_add(new, Ordering::Relaxed);
-        sleep.max((LOOK * pollers / POLL_RATE).min(LOOK * LONGEST_POLL))
+        sleep.max((POLL_INTERVAL * pollers / POLL_RATE).min(POLL_INTERVAL * LONGEST_POLL))
     }
 
     /// Returns the time until the first process counts as silent. A live one joins again at each poll, and reacts to a wake-up.
@@ -255,17 +251,17 @@ impl<'a> Waiter<'a> {
         let silent_at = match self.ahead {
             Some((before, silent_at)) if before == score => silent_at,
             _ => {
-                let reaction = REACTION + self.masters.time_limit().min(REACTION);
+                let reaction = WAKE_REACTION + self.masters.time_limit().min(WAKE_REACTION);
                 now + reaction
                     + if score.is_positive() {
-                        LOOK
+                        POLL_INTERVAL
                     } else {
                         Duration::ZERO
                     }
             }
         };
         self.ahead = Some((score, silent_at));
-        silent_at.saturating_duration_since(now).min(LOOK)
+        silent_at.saturating_duration_since(now).min(POLL_INTERVAL)
     }
 
     /// Returns how long to sleep behind a holder that will wake nobody. Polling alone rarely hits the gap that a busy client
@@ -279,7 +275,7 @@ impl<'a> Waiter<'a> {
             if self.tracked.replace(key).is_none() {
                 return Duration::ZERO;
             } else if is_only_key {
-                return LOOK;
+                return POLL_INTERVAL;
             }
             self.tracker = None;
         }
@@ -314,7 +310,7 @@ impl<'a> Waiter<'a> {
             let action = self.join_action(place);
             let mut reply = self.send(master, action, self.key);
             let least = match self.access {
-                Access::OneOf(_) => masters.time_limit().min(BURST),
+                Access::OneOf(_) => masters.time_limit().min(PERMIT_JOIN_TIMEOUT),
                 Access::Exclusive | Access::Shared => Duration::ZERO,
             };
             let limit = masters.all[master]
@@ -331,8 +327,8 @@ impl<'a> Waiter<'a> {
             among = among.without(MasterSet::only(master));
         }
         match missed {
-            Some(limit) if limit < LOOK => {
-                self.patience = (2 * limit).clamp(Duration::from_millis(1), LOOK);
+            Some(limit) if limit < POLL_INTERVAL => {
+                self.patience = (2 * limit).clamp(Duration::from_millis(1), POLL_INTERVAL);
                 Err(NotJoined::Late)
             }
             // Only an attempt finds out that masters are silent.
@@ -358,7 +354,7 @@ impl<'a> Waiter<'a> {
         };
         let others = place.with_line(|line| {
             // The head is alive, so the others need not search all permits themselves.
-            line.overdue_at = Instant::now() + LOOK + REACTION;
+            line.overdue_at = Instant::now() + POLL_INTERVAL + WAKE_REACTION;
             line.waiting.len()
         });
         let wanted = (1 + others.unwrap_or(0)).min(FreePermits::MOST) as u8;

@@ -14,10 +14,11 @@ use crate::core::{MasterSet, Vote, is_helper_key};
 use crate::format::token::ProcessName;
 use crate::format::value::{State, Value};
 use crate::format::{key, permits};
-use crate::master::read::{Content, PAGE_TIMEOUT, Query};
+use crate::master::read::{Content, Query};
 use crate::master::{Fault, Master};
 use crate::report::{MasterReport, RoundReport};
 use crate::round::read::{Copies, Reading, Verdict, View};
+use crate::timing::PAGE_TIMEOUT;
 
 /// Keys that are read at a time in the second pass.
 const BATCH: usize = 512;

@@ -10,9 +10,9 @@ use crate::api::redlock::Redlock;
 use crate::coordinator::Masters;
 use crate::error::as_text;
 use crate::format::token::{ProcessName, Token};
-use crate::master::read::PAGE_TIMEOUT;
 use crate::master::{Action, Command};
 use crate::round::replies::Replies;
+use crate::timing::PAGE_TIMEOUT;
 
 impl Redlock {
     /// Removes the holders that [`list`](Self::list) or [`find`](Self::find) showed, and wakes the next waiter.

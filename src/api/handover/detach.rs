@@ -5,11 +5,11 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::time::{sleep, timeout};
 
-use super::{Cleanup, TIMEOUT, Ticket, decide};
+use super::{Cleanup, Ticket, decide};
 use crate::format::swap::{Swap, TicketId};
 use crate::master::{Action, Command};
 use crate::round::replies::Replies;
-use crate::timing::REPAIR_PAUSE;
+use crate::timing::{REPAIR_PAUSE, SWAP_TIMEOUT};
 use crate::{FencedGuard, Guard, InvalidTime, LossReason, Permit, RoundReport};
 
 /// Why [`Guard::detach`] gave no ticket.
@@ -72,7 +72,7 @@ impl Guard {
                 sleep(REPAIR_PAUSE).await;
             }
         };
-        let _ = timeout(TIMEOUT, confirmed).await;
+        let _ = timeout(SWAP_TIMEOUT, confirmed).await;
         let old = lease.lease();
         // The lease ends first, because the swap may shorten the key.
         if !self.is_valid() || lease.lose(LossReason::Released) != LossReason::Released {

@@ -12,7 +12,6 @@ mod resume;
 mod ticket;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 pub use self::detach::DetachError;
 pub use self::resume::Resume;
@@ -24,9 +23,7 @@ use crate::format::token::Token;
 use crate::master::{Action, Command};
 use crate::round::release::Release;
 use crate::round::replies::Replies;
-
-/// A swap can't be retried, so slow masters get more time than they do in an attempt to acquire.
-const TIMEOUT: Duration = Duration::from_secs(2);
+use crate::timing::SWAP_TIMEOUT;
 
 /// Waits for the verdict on a swap. `count` turns each master's reply into its vote.
 async fn decide(
@@ -36,7 +33,7 @@ async fn decide(
 ) -> Result<Lease, Refusal> {
     let masters = swaps.masters();
     let mut round = AcquireRound::new(masters.settings.quorum, terms, swaps.started());
-    let limit = masters.time_limit().max(TIMEOUT).min(terms.window());
+    let limit = masters.time_limit().max(SWAP_TIMEOUT).min(terms.window());
     crate::round::run(&mut round, swaps, limit, &mut count)
         .await
         .outcome()

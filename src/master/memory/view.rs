@@ -14,10 +14,11 @@ use tokio::time::{Instant, timeout};
 use super::MemoryMaster;
 use super::server::Reach;
 use crate::core::{Age, Moment, Takeover, Ttl};
-use crate::master::read::{Content, PAGE_TIMEOUT, Page, Pending, Query};
+use crate::master::read::{Content, Page, Pending, Query};
 use crate::master::{
     Command, Eligibility, Fault, Master, MasterState, Need, Origin, ReplyTo, UnconfirmedRelease,
 };
+use crate::timing::PAGE_TIMEOUT;
 
 pub(crate) struct MemoryMasterView {
     master: MemoryMaster,

@@ -8,13 +8,10 @@ use tokio::time::Instant;
 
 use crate::master::{Action, Fault};
 use crate::runtime::mutex::lock;
+use crate::timing::{LONGEST_ALLOWANCE, PER_COMMAND};
 
 /// With more unanswered commands than this, a master that is late may just be busy.
 const BUSY: usize = 64;
-
-/// What a round allows for each command ahead of its own: several times what one takes on a loaded machine.
-const PER_COMMAND: Duration = Duration::from_micros(100);
-const LONGEST_ALLOWANCE: Duration = Duration::from_secs(2);
 
 /// A master that is this far behind is sent only what holders need: extensions, reclaims and releases.
 const MOST_FOR_REQUESTS: usize = 1 << 15;

@@ -7,7 +7,8 @@ use super::words::in_short;
 use crate::core::Ttl;
 use crate::format::{key, permits};
 use crate::master::queue::{Advice, Join};
-use crate::master::{Action, Answer, Command, Fault, LOOK, Reply};
+use crate::master::{Action, Answer, Command, Fault, Reply};
+use crate::timing::POLL_INTERVAL;
 
 /// The least count that is too high: above it, numbers of Lua and of JSON are not
 /// exact. The script gives none.
@@ -201,7 +202,7 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
 fn add_join(script: &mut Cmd, join: Join) {
     script
         .arg(join.process.channel())
-        .arg(LOOK.as_millis() as u64);
+        .arg(POLL_INTERVAL.as_millis() as u64);
     script.arg(join.waited_millis);
 }
 

@@ -13,7 +13,8 @@ use super::script::READ;
 use super::session::Session;
 use crate::format::value;
 use crate::master::Fault;
-use crate::master::read::{Content, PAGE_TIMEOUT, Page, Query, Share};
+use crate::master::read::{Content, Page, Query, Share};
+use crate::timing::PAGE_TIMEOUT;
 
 const KEYS_PER_SCAN: usize = 512;
 const KEYS_PER_CALL: usize = 128;

@@ -19,20 +19,7 @@ use crate::core::{Moment, Ttl};
 use crate::format::key;
 use crate::master::{Action, Command, Fault, ForServer, Reply, ReplyTo};
 use crate::runtime::mutex::lock;
-
-/// How often a server is asked again what it is. A restart breaks the connection, but a
-/// promotion doesn't, nor does a restart behind a proxy of the protocol. `INFO` takes a
-/// server 41 µs, as much as seven locks: for a thousand clients it is 0.8 % of a core.
-pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(5);
-
-/// How long a master that can move keeps its vote after it was last confirmed. The overlap of a failover relies on this.
-const CONFIRMED_FOR: Duration = Duration::from_secs(6);
-
-/// What a busy machine may add to any round trip.
-const BUSY: Duration = Duration::from_millis(10);
-
-/// The farthest server on earth answers in half a second. One that takes longer was measured while it was held up.
-const LONGEST_LIMIT: Duration = Duration::from_secs(1);
+use crate::timing::{CONFIRMED_FOR, LONGEST_ROUND_TRIPS, SCHEDULING_DELAY};
 
 /// A command that is to be sent, and where the reply goes.
 pub(super) struct Queued {
@@ -116,7 +103,7 @@ impl Session {
     /// How long an answer takes at the most, as a rule.
     pub(super) fn usual_limit(&self) -> Duration {
         let round_trip = Duration::from_micros(self.round_trip.load(Ordering::Relaxed));
-        (BUSY + 2 * round_trip).min(LONGEST_LIMIT)
+        (SCHEDULING_DELAY + 2 * round_trip).min(LONGEST_ROUND_TRIPS)
     }
 
     /// The key of a lock that has this key on the server.

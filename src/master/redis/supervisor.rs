@@ -22,26 +22,16 @@ use crate::core::Backoff;
 use crate::format::token::Token;
 use crate::master::{Action, Command, Fault, Inbox, Origin, ReplyTo};
 use crate::runtime::random;
-use crate::timing::NEEDED_RECONNECT;
-
-/// How often unconfirmed releases are repeated on a connection that stands: the server was slow, or
-/// rejected them.
-const REPEAT: Duration = Duration::from_millis(500);
+use crate::timing::{
+    LONGEST_RECONNECT, NEEDED_RECONNECT, RECONNECT, RELEASE_REPEAT, STABLE_CONNECTION,
+};
 
 /// So many releases are repeated at a time, so that the last of many has its time, too.
 const AT_ONCE: usize = 1_000;
 
-/// The bounds of the pause between two attempts to connect. The longest is
-/// short: a master that comes back should take part again within a second.
-const RECONNECT: Duration = Duration::from_millis(20);
-const LONGEST_RECONNECT: Duration = Duration::from_millis(500);
-
 /// After so many failed attempts in a row, some two seconds, the releases of a coordinator that is gone are
 /// left to the TTL.
 const LAST_FAILURES: u32 = 6;
-
-/// A connection that stood for less than this counts as a failed attempt.
-const STABLE: Duration = Duration::from_secs(1);
 
 /// Has the link looked after until nobody uses the master any more.
 pub(super) fn start(link: &Arc<Link>) -> AbortHandle {
@@ -75,7 +65,7 @@ async fn run(link: Arc<Link>) {
                 let began = Instant::now();
                 let cause = attend(&link, opened, &mut log).await;
                 // Nobody should wait for a server that hangs.
-                if began.elapsed() >= STABLE && cause != SILENT {
+                if began.elapsed() >= STABLE_CONNECTION && cause != SILENT {
                     attempts = 0;
                 }
                 Fault::unreachable(cause)
@@ -114,7 +104,7 @@ async fn needed(link: &Link) {
 async fn unused(link: &Link) {
     link.closed.cancelled().await;
     while !link.unconfirmed.are_expired() {
-        sleep(REPEAT).await;
+        sleep(RELEASE_REPEAT).await;
     }
 }
 
@@ -148,7 +138,7 @@ async fn attend(link: &Arc<Link>, opened: Opened, log: &mut VoteLog<'_>) -> &'st
     link.caller.listener.all_changed();
     let repeating = async {
         loop {
-            let _ = timeout(REPEAT, link.owed.notified()).await;
+            let _ = timeout(RELEASE_REPEAT, link.owed.notified()).await;
             repeat_releases(link, session).await;
         }
     };
@@ -182,7 +172,7 @@ async fn report_vote(link: &Link, session: &Session, log: &mut VoteLog<'_>) -> !
         }
         let fault = is_hung.then(|| state.fault());
         log.report(fault.or_else(|| session.default_vote_fault()).as_ref());
-        sleep(REPEAT).await;
+        sleep(RELEASE_REPEAT).await;
     }
 }
 

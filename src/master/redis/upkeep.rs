@@ -1,18 +1,15 @@
 //! Periodic work on an open connection: checks that it still leads to the master, and renews its login.
 
 use std::future::pending;
-use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
 use super::link::Link;
 use super::route::Login;
-use super::session::{LOOK_AGAIN, Session};
+use super::session::Session;
 use super::{health, probe, protocol, server_info};
 use crate::runtime::mutex::lock;
-
-/// How often a master that can move is confirmed: by the sentinels, or by the cluster node itself.
-const FOLLOW: Duration = Duration::from_secs(1);
+use crate::timing::{CONFIRM_INTERVAL, SERVER_CHECK};
 
 /// A new primary refuses its marker until a replica has attached. An ACL may refuse it for good.
 const MARK_RETRIES: u32 = 12;
@@ -37,7 +34,7 @@ async fn check_server(link: &Link, session: &Session) -> &'static str {
         0
     };
     loop {
-        sleep(LOOK_AGAIN).await;
+        sleep(SERVER_CHECK).await;
         if session.status.barred.is_some() {
             return "it is no master: asked again";
         }
@@ -75,7 +72,7 @@ async fn follow(link: &Link, session: &Session) -> &'static str {
     };
     let eligibility = &link.record.eligibility;
     loop {
-        sleep(FOLLOW).await;
+        sleep(CONFIRM_INTERVAL).await;
         let now = eligibility.clock.now();
         if session.is_outdated(now) {
             return "it has not been seen as the master lately";

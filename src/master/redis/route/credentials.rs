@@ -14,13 +14,7 @@ use super::files::{self, FileError, Reloadable};
 use crate::master::Fault;
 use crate::master::redis::words::in_short;
 use crate::runtime::mutex::lock;
-
-/// How often a provider is asked again for credentials that don't expire.
-const REFRESH: Duration = Duration::from_secs(60);
-const REFRESH_FILE: Duration = Duration::from_secs(1);
-/// Keeps a provider that returns an expired token from being called in a tight loop.
-const MIN_REFRESH: Duration = Duration::from_millis(100);
-const MAX_RETRY: Duration = Duration::from_secs(1);
+use crate::timing::{LOGIN_MAX_RETRY, LOGIN_MIN_REFRESH, LOGIN_REFRESH, LOGIN_REFRESH_FILE};
 
 /// A login for one server, returned by the provider of [`Builder::credentials`](crate::Builder::credentials).
 /// `Debug` shows neither the user name nor the password.
@@ -48,7 +42,7 @@ impl Credentials {
             username: None,
             password: None,
             lifetime: Duration::MAX,
-            refresh: REFRESH,
+            refresh: LOGIN_REFRESH,
         }
     }
 
@@ -62,7 +56,7 @@ impl Credentials {
     /// Without an expiry it is asked once a minute.
     pub fn expires_in(mut self, lifetime: Duration) -> Self {
         self.lifetime = lifetime;
-        self.refresh = (lifetime / 2).max(MIN_REFRESH);
+        self.refresh = (lifetime / 2).max(LOGIN_MIN_REFRESH);
         self
     }
 }
@@ -122,7 +116,7 @@ fn read_password(path: &Path) -> Result<Credentials, FileError> {
         return Err(FileError::new(path, "expected one line with the password"));
     }
     Ok(Credentials {
-        refresh: REFRESH_FILE,
+        refresh: LOGIN_REFRESH_FILE,
         ..Credentials::new(password)
     })
 }
@@ -154,7 +148,7 @@ impl Login {
 
     /// The pause after a failed renewal. It leaves room for several more attempts before the token expires.
     pub(crate) fn retry_in(&self) -> Duration {
-        (self.credentials.refresh / 4).clamp(MIN_REFRESH, MAX_RETRY)
+        (self.credentials.refresh / 4).clamp(LOGIN_MIN_REFRESH, LOGIN_MAX_RETRY)
     }
 
     pub(super) fn is_same(&self, other: &Self) -> bool {

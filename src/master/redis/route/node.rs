@@ -1,7 +1,6 @@
 //! One sentinel or cluster node, and the task that queries it over a reused connection.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use ::redis::{Cmd, RedisResult, Value, cmd};
 use tokio::runtime::Handle;
@@ -15,12 +14,7 @@ use crate::master::redis::protocol::{describe, is_answer};
 use crate::master::redis::refusal;
 use crate::runtime::background;
 use crate::runtime::clock::Clock;
-
-/// Lookups within this time share one answer.
-const SHARED_FOR: Duration = Duration::from_millis(200);
-
-/// A healthy cluster is not queried, so connections to all its nodes are not kept for ever.
-const IDLE: Duration = Duration::from_secs(30);
+use crate::timing::{DISCOVERY_IDLE, DISCOVERY_SHARED_FOR};
 
 /// What the nodes of one group are asked.
 #[derive(Clone)]
@@ -101,11 +95,11 @@ impl Worker {
     async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Respond>) {
         let mut last = None;
         loop {
-            match timeout(IDLE, requests.recv()).await {
+            match timeout(DISCOVERY_IDLE, requests.recv()).await {
                 Err(_) => self.connection = None,
                 Ok(None) => return,
                 Ok(Some(respond)) => {
-                    last.take_if(|(_, at)| Clock::System.now().since(*at) > SHARED_FOR);
+                    last.take_if(|(_, at)| Clock::System.now().since(*at) > DISCOVERY_SHARED_FOR);
                     let (response, _) = match &last {
                         Some(last) => last,
                         None => last.insert((self.ask().await, Clock::System.now())),

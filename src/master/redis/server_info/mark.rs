@@ -7,10 +7,7 @@ use ::redis::{RedisResult, Value, cmd};
 
 use crate::format::{key, value};
 use crate::master::redis::route::Connection;
-
-/// For how long a mark stays after nobody needs it any more. A server whose mark has
-/// expired waits for one more quarantine.
-const LIFE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+use crate::timing::MARK_LIFE;
 
 /// What marks are named after that stand for the data of a server which loses nothing
 /// by a restart.
@@ -27,7 +24,7 @@ pub(super) async fn leave(
     let key = key::mark(prefix, name);
     let mut set = cmd("SET");
     set.arg(&key).arg(time.as_micros() as u64).arg("NX");
-    set.arg("PX").arg(LIFE.as_millis() as u64);
+    set.arg("PX").arg(MARK_LIFE.as_millis() as u64);
     let (_, found) =
         tokio::try_join!(biased; connection.ask_optional(set), read(connection, &key))?;
     Ok(found)

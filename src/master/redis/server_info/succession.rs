@@ -3,15 +3,7 @@
 use std::time::Duration;
 
 use crate::core::{Age, Identity, Moment, Tenure};
-
-/// How long the previous server may grant locks after a Sentinel failover: 4 s until it misses its replicas
-/// (`min-replicas-max-lag 3`), and 6 s until every client's last confirmation has run out.
-const OVERLAP: Duration = Duration::from_secs(10);
-
-/// The same after a promotion in a cluster. A primary that is cut off pings its peers within half of
-/// `cluster-node-timeout`, and waits a whole timeout for their answers: 22.5 s by default. A forced failover can promote
-/// its replica at the very start of that.
-const PROMOTION_OVERLAP: Duration = Duration::from_secs(25);
+use crate::timing::{OVERLAP, PROMOTION_OVERLAP};
 
 /// How a server may have come to answer for a master.
 #[derive(Clone, Copy)]

@@ -1,3 +1,6 @@
+-- Waiters join again after this many milliseconds (src/timing.rs).
+local POLL_INTERVAL = 1000
+
 local function is_process(text)
   return #text == 22 and string.find(text, '^redquorum:%x+$')
 end

@@ -75,7 +75,7 @@ if #free > 0 then
     return reply
   end
   -- Those offers may go unanswered.
-  sleep = 300
+  sleep = RESERVED + 50
 end
 
 if redis.call('ZADD', queue, string.format('%.0f', arrival), process) == 1 then

@@ -5,9 +5,9 @@
 -- Others first: the one that waits may be taking the lock just now, and nobody is to come between.
 if KEYS[2] then
   local first = head(KEYS[2])
-  -- Each join gives the queue 10 s to live. If none has for 1.5 s, all who are in it are silent.
+  -- Each join gives the queue ten intervals to live. If none has for 1.5 of them, all who are in it are silent.
   local left = first and first ~= ARGV[3] and redis.call('PTTL', KEYS[2]) or 0
-  if left == -1 or left > 8500 then
+  if left == -1 or left > (10 - 1.5) * POLL_INTERVAL then
     return 2
   end
 end
