@@ -22,6 +22,7 @@ mod permits;
 mod quarantine;
 mod reclaiming;
 mod releasing;
+mod repairing;
 mod rounds;
 mod setup;
 mod several;

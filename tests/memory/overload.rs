@@ -105,3 +105,13 @@ async fn new_requests_wait_while_extensions_are_behind() {
     sleep(ms(4_000)).await;
     assert!(held.iter().all(|lock| lock.is_valid()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_master_does_not_count_as_the_fastest() {
+    let masters = masters::<3>();
+    let redlock = patient(&masters);
+    masters[0].kill();
+    masters[1].stall();
+    let _requests = parked(&redlock, 3_000);
+    assert_eq!(masters[2].executed(), 1_024);
+}
