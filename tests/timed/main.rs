@@ -14,6 +14,7 @@ mod idle;
 mod killed;
 mod leases;
 mod permits;
+mod progress;
 mod replies;
 mod resizing;
 mod runtimes;

@@ -5,6 +5,7 @@ mod foreign;
 mod input;
 mod locks;
 mod markers;
+mod progress;
 mod released;
 mod shell;
 mod supervision;

@@ -1,0 +1,85 @@
+//! Three clients call `try_once` at the same moment while one of three masters hangs.
+
+use futures::future::join_all;
+use redquorum::{LockError, Redlock};
+
+use super::{MS, assert_all_ok, new_client, old_client};
+use crate::support::fleet::Fleet;
+use crate::support::machine::quiet;
+use crate::support::proxy::Flow;
+
+/// How many ties run at a time, each for a lock of its own.
+const CONCURRENT: usize = 10;
+
+#[derive(Clone, Copy)]
+enum Clients {
+    /// Built for each tie.
+    New,
+    /// Connected since before the master hung.
+    Old,
+}
+
+async fn tie(clients: &[Redlock], name: &str) -> Result<(), String> {
+    let results = join_all(clients.iter().map(|client| client.lock(name).try_once())).await;
+    let won = results.iter().filter(|result| result.is_ok());
+    let refused = results
+        .iter()
+        .filter(|result| matches!(result, Err(LockError::Taken { .. })));
+    match (won.count(), refused.count()) {
+        (1, 2) => Ok(()),
+        (won, _) => Err(format!("{name} has {won} winners: {results:?}")),
+    }
+}
+
+async fn each_tie_has_one_winner(ties: usize, clients: Clients) {
+    let _quiet = quiet().await;
+    let mut fleet = Fleet::start(3).await;
+    let proxies = fleet.proxies().await;
+    for proxy in &proxies {
+        proxy.requests(Flow::Delay(2 * MS));
+    }
+    // Each client is closest to a different master, as in three zones, so votes are often split.
+    let zones = [0, 1, 2].map(|zone| {
+        let mut urls: Vec<_> = proxies.iter().map(|proxy| proxy.url()).collect();
+        urls[zone] = fleet[zone].url();
+        // A proxy would keep a socket open for every connection to the hung master.
+        urls[0] = fleet[0].url();
+        urls
+    });
+    let old = join_all(zones.iter().map(|urls| old_client(urls))).await;
+    fleet[0].stop();
+    let mut results = Vec::new();
+    for first in (0..ties).step_by(CONCURRENT) {
+        let batch = (first..first + CONCURRENT).map(async |number| {
+            let clients = match clients {
+                Clients::New => zones.iter().map(|urls| new_client(urls)).collect(),
+                Clients::Old => old.clone(),
+            };
+            tie(&clients, &format!("tie:{number}")).await
+        });
+        results.extend(join_all(batch).await);
+    }
+    assert_all_ok(results);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn p2_ties_of_new_clients_beside_a_hung_master_have_one_winner() {
+    each_tie_has_one_winner(50, Clients::New).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn p2_ties_of_old_clients_beside_a_hung_master_have_one_winner() {
+    each_tie_has_one_winner(50, Clients::Old).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "long: make test-long"]
+async fn long_p2_1000_ties_of_new_clients_have_one_winner_each() {
+    each_tie_has_one_winner(1000, Clients::New).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "long: make test-long"]
+async fn long_p2_1000_ties_of_old_clients_have_one_winner_each() {
+    each_tie_has_one_winner(1000, Clients::Old).await;
+}
