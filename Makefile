@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-long check-install interop tls model mutants simulate chaos test-compose test-servers lint docs features bench bench-core bench-instructions bench-life ci
+.PHONY: help demo test test-long check-install interop tls model mutants simulate chaos test-compose test-servers lint docs features bench bench-regression bench-core bench-instructions bench-life ci
 
 UNOPTIMISED = --config .cargo/unoptimised.toml
 
@@ -74,6 +74,11 @@ bench: ## Compare with the baseline and other libraries (20 minutes); OUT=dir fo
 	cargo bench -p redquorum-benches --bench contention -- $(if $(OUT),--out $(abspath $(OUT)))
 	cargo bench -p redquorum-benches --bench leases -- $(if $(OUT),--out $(abspath $(OUT)))
 	cargo bench -p redquorum-benches --bench listing -- $(if $(OUT),--out $(abspath $(OUT)))
+
+bench-regression: ## Compare with the last release (2 minutes); ARGS=--check fails if over 5 % slower
+	@scripts/need redis-server cc git
+	scripts/build-released --bench
+	cargo bench -p redquorum-benches --bench regression -- $(ARGS) $(if $(OUT),--out $(abspath $(OUT)))
 
 bench-core: ## Measure the decisions of the pure core
 	cargo bench -p redquorum-benches --bench core

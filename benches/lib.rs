@@ -1,16 +1,17 @@
 //! redquorum beside the baseline (the redis crate alone) and beside other libraries: a package of its
-//! own, so that neither its users nor `cargo test` compile these. `make bench` runs all of it.
+//! own, so that neither its users nor `cargo test` compile these. `make help` lists the targets.
 //!
 //! | program | what it measures |
 //! |---|---|
 //! | `compare/` | locks that nobody else wants, and masters that fail |
 //! | `contention/` | waiting for a busy lock, in several processes |
 //! | `leases.rs` | keeping many locks |
+//! | `regression/` | the working tree beside the last release |
 //! | `listing.rs` | listing locks beside an application's data |
 //! | `core.rs` | the decisions of the pure core, in nanoseconds |
 //! | `instructions.rs` | instructions and allocations of one lock |
 //!
-//! The first three measure *subjects* (`subject.rs`) in *turns* (`turns.rs`). A turn gives
+//! The first four measure *subjects* (`subject.rs`) in *turns* (`turns.rs`). A turn gives
 //! *readings*, and those of all turns come to *figures* (`figure.rs`).
 
 mod baseline;

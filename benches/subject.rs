@@ -30,6 +30,8 @@ pub enum Subject {
     Shared,
     /// redquorum on five masters in its own memory, whatever the URLs are.
     Memory,
+    /// The last release of redquorum, in a process of its own.
+    Released,
     Rslock,
     DistributedLockRedis,
 }
@@ -39,7 +41,7 @@ pub enum Subject {
 pub enum Masters {
     /// They share the cores with the load: a late answer is no failure.
     Healthy,
-    /// Some fail: time-outs are as by default.
+    /// Some fail, so the baseline needs a timeout.
     Failing,
 }
 
@@ -70,15 +72,11 @@ impl fmt::Display for Subject {
 impl Subject {
     /// Waits for a busy lock like this, or as it does by default if it has no such option.
     pub async fn connect(self, urls: &[String], masters: Masters, wait: Wait) -> Client {
-        // The default of redquorum.
-        let usual = Duration::from_millis(50);
-        let (timeout, limit) = match masters {
-            Masters::Healthy => (Duration::from_secs(5), None),
-            Masters::Failing => (usual, Some(usual)),
-        };
+        // The baseline goes on without a master after the same time as redquorum.
+        let limit = (masters == Masters::Failing).then_some(Duration::from_millis(50));
         let redlock = || {
             let builder = support::builder().masters(urls).wait(wait);
-            builder.master_timeout(timeout).build().expect("masters")
+            builder.build().expect("masters")
         };
         let library = match self {
             Subject::Baseline => Library::Baseline(Baseline::connect(urls, limit).await),
@@ -90,6 +88,7 @@ impl Subject {
                 let builder = support::builder().memory_masters(&masters);
                 Library::Redquorum(builder.build().expect("five masters"))
             }
+            Subject::Released => panic!("only the regression benchmark runs the last release"),
             Subject::Rslock => {
                 let mut manager = LockManager::new(urls.to_vec());
                 if wait == Wait::Forever {

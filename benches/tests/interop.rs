@@ -11,11 +11,7 @@ use rslock::LockManager;
 const TTL: Duration = Duration::from_secs(10);
 
 fn ours(urls: &[String]) -> Redlock {
-    support::builder()
-        .masters(urls)
-        .master_timeout(Duration::from_secs(5))
-        .build()
-        .unwrap()
+    support::builder().masters(urls).build().unwrap()
 }
 
 #[tokio::test]

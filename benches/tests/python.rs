@@ -22,7 +22,6 @@ async fn does(theirs: &mut Process, order: &str) -> bool {
 async fn exclude_each_other(library: &str, prefix: &str) {
     let urls = shared().await.urls();
     let builder = support::builder().masters(&urls).key_prefix(prefix);
-    let builder = builder.master_timeout(Duration::from_secs(5));
     let ours: Redlock = builder.build().unwrap();
     let resource = unique("interop");
     let args = [PROGRAM, library, &resource];

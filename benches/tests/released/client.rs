@@ -14,8 +14,12 @@ async fn main() {
     let resource = arguments.next().unwrap();
     let builder = Redlock::builder().masters(arguments).ttl(LONG).wait(LONG);
     let builder = builder
-        .restart_quarantine(false)
-        .master_timeout(Duration::from_secs(5));
+        .restart_quarantine(false);
+    // By default, released versions fail when a busy machine stalls for 50 ms.
+    let builder = match env!("CARGO_PKG_NAME") {
+        "client-current" => builder,
+        _ => builder.master_timeout(Duration::from_secs(5)),
+    };
     let redlock = builder.build().unwrap();
     let mut plain: Option<Guard> = None;
     let mut fenced: Option<FencedGuard> = None;

@@ -122,10 +122,7 @@ async fn on_a_busy_lock_tokens_increase_and_no_version_starves() {
 
 fn current(fleet: &Fleet) -> Redlock {
     let builder = support::builder().masters(fleet.urls());
-    builder
-        .master_timeout(Duration::from_secs(5))
-        .build()
-        .unwrap()
+    builder.build().unwrap()
 }
 
 #[tokio::test]
