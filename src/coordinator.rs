@@ -18,6 +18,7 @@ use crate::runtime::background;
 use crate::runtime::clock::Clock;
 use crate::runtime::gate::Gate;
 use crate::runtime::mutex::lock;
+use crate::runtime::recent::Recent;
 use crate::settings::Settings;
 
 /// A layer above this one that keeps state beside the connections, and hears what the masters push. That layer gets its own
@@ -94,6 +95,8 @@ pub(crate) struct Masters {
     upkeep: Arc<watch::Sender<()>>,
     /// Where new requests wait under overload.
     pub(crate) gate: Arc<Gate>,
+    /// The keys that were lately found to be locks, and no other data.
+    pub(crate) known_locks: Recent,
     process: u32,
 }
 
@@ -186,6 +189,7 @@ impl Coordinator {
             unsettled: process.unsettled.clone(),
             upkeep: process.upkeep.clone(),
             gate: Arc::default(),
+            known_locks: Recent::default(),
             process: process.id,
         }
     }

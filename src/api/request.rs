@@ -275,7 +275,7 @@ impl<K: Kind> Request<K> {
     /// Each round waits for masters within the [master timeout](crate::Builder::master_timeout). If nobody wins a split vote, or a
     /// connection breaks, it tries again for one such timeout. A permit takes two more round trips
     /// for each one that turns out to be taken. Several resources take a few more if only some of them are free.
-    /// A refusal takes one more, to find out whether the key is a lock.
+    /// A refusal takes one more, to find out whether the key is a lock; that is remembered for a second.
     ///
     /// # Errors
     ///

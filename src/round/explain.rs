@@ -6,11 +6,11 @@ use tokio::time::{Instant, timeout_at};
 
 use super::read::{Reading, Verdict, View};
 use crate::coordinator::Masters;
-use crate::core::Vote;
+use crate::core::{Vote, fold};
 use crate::error::LockError;
 use crate::format::value::Value;
 use crate::master::read::Query;
-use crate::timing::PAGE_TIMEOUT;
+use crate::timing::{PAGE_TIMEOUT, POLL_INTERVAL};
 
 /// Turns `Taken` into `NotALock` if all `keys` hold an application's data: a lock has one key, a semaphore one for each permit.
 /// Otherwise it notes a foreign value, and the holder's label if that is wanted. If the masters can't be read, the error stays.
@@ -29,7 +29,9 @@ pub(crate) async fn explain(
     else {
         return error;
     };
-    if report.is_outdated {
+    // To read after every refusal of a busy lock would cost two thirds of the rate of `try_once`.
+    let hash = fold(&keys[0]);
+    if report.is_outdated || !wants_label && masters.known_locks.contains(hash, POLL_INTERVAL) {
         return error;
     }
     let query = Query {
@@ -52,6 +54,9 @@ pub(crate) async fn explain(
         );
         let _ = timeout_at(deadline, sample.until(|_| false)).await;
         if sample.views().all(|view| foreign(&view) == 0) {
+            if sample.views().all(|view| view.answers > 0) {
+                masters.known_locks.insert(hash);
+            }
             return error;
         }
     }

@@ -6,6 +6,7 @@ pub(crate) mod clock;
 pub(crate) mod gate;
 pub(crate) mod mutex;
 pub(crate) mod random;
+pub(crate) mod recent;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub mod simulation;
