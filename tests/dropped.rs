@@ -97,8 +97,7 @@ async fn s17_ten_thousand_drops_leave_no_key_on_masters_that_were_stopped() {
 async fn s17_drops_leave_no_key_when_the_coordinator_is_dropped_too() {
     let mut fleet = Fleet::start(5).await;
     for turn in 0..20 {
-        let builder = support::builder().masters(fleet.urls());
-        let redlock = builder.build().unwrap();
+        let redlock = support::builder().masters(fleet.urls()).build().unwrap();
         let _ = redlock.lock("warm-up").await.unwrap().release().await;
         if turn % 2 == 1 {
             fleet[2].stop();

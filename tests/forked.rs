@@ -42,8 +42,7 @@ fn multi_threaded() -> Runtime {
 }
 
 fn s04_forked_workers_share_no_token(name: &str, runtime: fn() -> Runtime, fleet: &Fleet) {
-    let builder = support::builder().masters(fleet.urls());
-    let redlock = builder.build().unwrap();
+    let redlock = support::builder().masters(fleet.urls()).build().unwrap();
     let (first_end, second_end) = UnixStream::pair().unwrap();
     for end in [&first_end, &second_end] {
         end.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -74,8 +73,7 @@ fn s04_forked_workers_share_no_token(name: &str, runtime: fn() -> Runtime, fleet
 }
 
 fn s17_a_worker_that_drops_its_copies_leaves_the_lock_of_its_parent(fleet: &Fleet) {
-    let builder = support::builder().masters(fleet.urls());
-    let redlock = builder.build().unwrap();
+    let redlock = support::builder().masters(fleet.urls()).build().unwrap();
     let runtime = single_threaded();
     let request = redlock.lock("parent").ttl(2 * PATIENCE).into_future();
     let mut copied = Some((runtime.block_on(request).unwrap(), runtime));

@@ -18,8 +18,6 @@ use crate::protocol::{Job, Report};
 use crate::rule::Rule;
 use crate::support::inspect;
 
-/// More than the default: masters and workers share the cores.
-const MASTER_TIMEOUT: Duration = Duration::from_millis(100);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub async fn run() {
@@ -91,7 +89,6 @@ fn redlock(job: &Job) -> Redlock {
         .masters(&job.masters)
         .max_ttl(job.max_ttl)
         .ttl(job.max_ttl)
-        .master_timeout(MASTER_TIMEOUT)
         .connect_timeout(CONNECT_TIMEOUT);
     match job.broken {
         Some(Rule::Quarantine) => builder = builder.restart_quarantine(false),

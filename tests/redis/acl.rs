@@ -38,11 +38,6 @@ fn redlock(address: impl std::fmt::Display) -> Redlock {
     builder(address).build().unwrap()
 }
 
-fn patient(server: &Server) -> Redlock {
-    let builder = builder(server.addr());
-    builder.build().unwrap()
-}
-
 /// How many commands the server has refused for want of permission.
 async fn denied(server: &Server) -> usize {
     let entries: Vec<redis::Value> =
@@ -61,30 +56,29 @@ async fn the_documented_line_is_enough_for_everything() {
     set_user(&server, &documented()).await;
     let proxy = Proxy::in_front_of(server.addr()).await;
     let redlock = redlock(proxy.addr());
-    for turn in 0..2 {
+    // Redis 6 does not count subcommands.
+    let kills =
+        async || server.commandstats("client|kill").await + server.commandstats("client").await;
+    for _ in 0..2 {
         let _: () = inspect::ask(&server.url(), redis::cmd("SCRIPT").arg("FLUSH")).await;
         let lock = redlock.lock("a").await.unwrap();
-        eventually("it is extended", 5 * SECOND, async || {
-            lock.extend(20 * SECOND).await.is_ok()
-        })
-        .await;
-        // One that comes late is repeated.
-        let _ = lock.release().await;
-        // A silent connection is pinged, given up and killed.
-        proxy.hold_requests();
-        let _ = redlock.lock("b").try_once().await.unwrap_err();
-        eventually("there is another connection", 5 * SECOND, async || {
-            proxy.connections() > turn + 1
-        })
-        .await;
+        lock.extend(20 * SECOND).await.unwrap();
+        lock.release().await.unwrap();
+        // A silent connection is pinged, compared with a new one, and killed.
+        let before = kills().await;
+        proxy.hold_requests_with("NX");
+        redlock
+            .lock("b")
+            .retry(support::single_round())
+            .await
+            .unwrap_err();
+        eventually("it is killed", 5 * SECOND, async || kills().await > before).await;
         proxy.release_held();
         eventually("the lock can be had again", 5 * SECOND, async || {
             redlock.lock("c").try_once().await.is_ok()
         })
         .await;
     }
-    // Redis 6 does not count subcommands.
-    assert!(server.commandstats("client|kill").await + server.commandstats("client").await >= 2);
     assert_eq!(denied(&server).await, 0);
 }
 
@@ -96,7 +90,7 @@ async fn hand_on(redlock: &Redlock, server: &Server) {
     let _: () = inspect::ask(&server.url(), redis::cmd("SCRIPT").arg("FLUSH")).await;
     let _ = lock.extend(20 * SECOND).await;
     redlock.inspect("a").await;
-    let other = patient(server);
+    let other = self::redlock(server.addr());
     let mut waiting = tokio::spawn(other.lock("a").into_future());
     eventually("it waits", 5 * SECOND, async || {
         server.keys().await.len() > 1 || denied(server).await > 0
@@ -150,7 +144,7 @@ async fn who_may_neither_queue_nor_load_scripts_releases_locks() {
     let mut rules = documented();
     rules.retain(|word| !withheld.contains(word));
     set_user(&server, &rules).await;
-    let redlock = patient(&server);
+    let redlock = redlock(server.addr());
     for _ in 0..2 {
         let _: () = inspect::ask(&server.url(), redis::cmd("SCRIPT").arg("FLUSH")).await;
         let lock = redlock.lock("a").await.unwrap();
@@ -168,7 +162,11 @@ async fn what_is_not_allowed_is_said_in_the_servers_words() {
         &["redquorum", "on", ">password", "~other:*", "+@all"],
     )
     .await;
-    let refused = patient(&server).lock("a").try_once().await.unwrap_err();
+    let refused = redlock(server.addr())
+        .lock("a")
+        .try_once()
+        .await
+        .unwrap_err();
     let LockError::NoQuorum { report, .. } = &refused else {
         panic!("{refused}");
     };
@@ -204,7 +202,7 @@ async fn each_word_of_the_third_line_is_needed_for_fenced_locks_and_they_are_eno
         let mut rules = vec!["redquorum"];
         rules.extend(given.map(|(_, word)| word));
         set_user(&server, &rules).await;
-        let redlock = patient(&server);
+        let redlock = redlock(server.addr());
         let mut served = 0;
         for _ in 0..2 {
             if let Ok(lock) = redlock.lock("a").fenced().try_once().await {
@@ -241,7 +239,7 @@ async fn each_word_of_the_fourth_line_is_needed_for_shared_locks_and_they_are_en
         let rules = std::iter::once("redquorum").chain(given.map(|(_, word)| *word));
         set_user(&server, &rules.collect::<Vec<_>>()).await;
         assert_eq!(
-            share(&patient(&server)).await,
+            share(&redlock(server.addr())).await,
             without.is_none(),
             "without {without:?}"
         );
@@ -255,7 +253,7 @@ async fn s16_without_info_there_are_plain_locks_and_no_fenced_ones() {
     set_user(&server, &documented()).await;
     let allowed = &documented_beside(2)[1..];
     set_user(&server, &[&["redquorum", "-info"], allowed].concat()).await;
-    let redlock = patient(&server);
+    let redlock = redlock(server.addr());
     let plain = redlock.lock("a").try_once().await.unwrap();
     plain.release().await.unwrap();
     let refused = redlock.lock("a").fenced().try_once().await.unwrap_err();
@@ -274,9 +272,7 @@ async fn s13_the_second_line_is_what_exempts_a_master_that_syncs_always() {
     server.mark_data("lock:").await;
     set_user(&server, &documented()).await;
     for exempt in [false, true] {
-        // It answers when its file is on the disk.
-        let builder = Redlock::builder();
-        let builder = builder.key_prefix("lock:").ttl(600 * SECOND);
+        let builder = Redlock::builder().key_prefix("lock:").ttl(600 * SECOND);
         let url = format!("redis://redquorum:password@{}", server.addr());
         let redlock = builder.masters([url]).build().unwrap();
         let locked = redlock.lock("a").try_once().await;
@@ -313,7 +309,7 @@ async fn delex_replaces_scripts() {
     server
         .run("ACL SETUSER redquorum on >password ~lock:* +set +get +delex")
         .await;
-    let redlock = patient(&server);
+    let redlock = redlock(server.addr());
     let lock = redlock.lock("a").await.unwrap();
     lock.extend(5 * SECOND).await.unwrap();
     assert_eq!(lock.release().await.unwrap().removed, 1);

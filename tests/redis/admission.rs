@@ -36,9 +36,10 @@ fn newest_log(server: &Server) -> PathBuf {
 }
 
 /// Three masters. Two of them have granted the lock, and the second of these
-/// forgets it; the third has not granted it, and doesn't hold it.
+/// forgets it; the third has not granted it, and doesn't hold it. The holder is cut off, so it can't repair its lock.
 struct Forgotten {
     fleet: Fleet,
+    _holder_proxies: Vec<Proxy>,
     holder: Guard,
     second: Redlock,
 }
@@ -50,7 +51,8 @@ async fn forget(how: Amnesia, second: fn(Vec<String>) -> Builder) -> Forgotten {
     };
     let mut fleet = Fleet::start_with(3, args).await;
     grow_up(&fleet.urls()).await;
-    let first = admitted(builder(fleet.urls())).await;
+    let proxies = fleet.proxies().await;
+    let first = admitted(builder(proxies.iter().map(Proxy::url))).await;
     let second = admitted(second(fleet.urls())).await;
     let set = |key: &str, millis: u64| {
         let mut set = redis::cmd("SET");
@@ -64,6 +66,7 @@ async fn forget(how: Amnesia, second: fn(Vec<String>) -> Builder) -> Forgotten {
     };
     let _: () = inspect::ask(&fleet[2].url(), &set(RESOURCE, 60_000)).await;
     let holder = first.lock(RESOURCE).try_once().await.unwrap();
+    proxies.iter().for_each(Proxy::hold_requests);
 
     fleet[1].kill();
     if let Amnesia::LostTail = how {
@@ -72,12 +75,12 @@ async fn forget(how: Amnesia, second: fn(Vec<String>) -> Builder) -> Forgotten {
     }
     fleet[1].restart().await;
     assert_eq!(fleet[1].get(RESOURCE).await, None, "it has forgotten");
-    // By now the holder has asked again where the lock was refused, so that it stays on one master.
     let _: () = inspect::ask(&fleet[2].url(), redis::cmd("DEL").arg(RESOURCE)).await;
     let older = fleet[1].get("older").await.is_some();
     assert_eq!(older, matches!(how, Amnesia::LostTail));
     Forgotten {
         fleet,
+        _holder_proxies: proxies,
         holder,
         second,
     }
@@ -165,7 +168,7 @@ async fn s13_a_lock_that_is_free_in_quarantine_wakes_nobody() {
     let set = set.arg(RESOURCE).arg("other").arg("PX").arg(60_000);
     let _: () = inspect::ask(&taken.url(), set).await;
     let urls = [taken.url(), free.url(), young.url()];
-    let redlock = builder(urls).ttl(600 * SECOND).build().unwrap();
+    let redlock = long_quarantine(urls).build().unwrap();
     assert_eq!(redlock.masters().await.voting(), 2);
     let refused = redlock.lock(RESOURCE).wait(SECOND).await.unwrap_err();
     let LockError::WaitedTooLong { last, attempts, .. } = refused else {
@@ -241,9 +244,7 @@ async fn s13_masters_that_sync_always_are_exempt_from_the_quarantine() {
     for master in fleet.iter() {
         master.mark_data("").await;
     }
-    // They answer when their files are on the disk.
-    let patient = builder(fleet.urls());
-    let redlock = admitted(patient.ttl(600 * SECOND).quorum(3)).await;
+    let redlock = admitted(long_quarantine(fleet.urls()).quorum(3)).await;
     let lock = redlock.lock(RESOURCE).try_once().await.unwrap();
     fleet[1].restart().await;
     assert_eq!(fleet[1].get(RESOURCE).await, Some(lock.token().into()));
@@ -267,11 +268,11 @@ async fn s13_a_master_that_syncs_always_is_in_quarantine_once_and_not_after_a_re
     let url = server.url();
     // So long that it votes again before it is as old, however busy the machine is.
     let ttl = 6 * SECOND;
-    let patient = || builder([&url]).ttl(ttl);
-    let redlock = patient().build().unwrap();
+    let client = || builder([&url]).ttl(ttl).build().unwrap();
+    let redlock = client();
     assert!(is_quarantined(state(&redlock, 0).await.fault.as_ref()));
     drop(redlock.lock(RESOURCE).wait(10 * SECOND).await.unwrap());
-    let newcomer_votes = async || state(&patient().build().unwrap(), 0).await.votes();
+    let newcomer_votes = async || state(&client(), 0).await.votes();
     eventually("newcomers vote", 5 * SECOND, newcomer_votes).await;
     server.restart().await;
     assert!(newcomer_votes().await);
@@ -291,7 +292,7 @@ async fn s13_a_master_that_does_not_sync_always_is_not_exempt() {
     for args in [EVERYSEC, &["--appendfsync", "always"], &rewrites] {
         let server = Server::start_with(args).await;
         server.mark_data("").await;
-        let redlock = builder([server.url()]).ttl(600 * SECOND).build().unwrap();
+        let redlock = long_quarantine([server.url()]).build().unwrap();
         let fault = state(&redlock, 0).await.fault;
         assert!(is_quarantined(fault.as_ref()), "{args:?}: {fault:?}");
     }
@@ -312,7 +313,7 @@ async fn s13_a_master_that_may_not_say_how_it_syncs_is_not_exempt() {
     server.mark_data("").await;
     let url = user_without(&server, "-config|get").await;
     for (url, exempt) in [(url, false), (server.url(), true)] {
-        let redlock = builder([url]).ttl(600 * SECOND).build().unwrap();
+        let redlock = long_quarantine([url]).build().unwrap();
         let state = state(&redlock, 0).await;
         assert_eq!(state.votes(), exempt, "{state:?}");
     }
@@ -341,7 +342,7 @@ async fn s13_where_info_is_forbidden_the_age_counts_from_the_connection() {
 async fn s13_a_new_connection_to_the_same_process_does_not_begin_anew() {
     let server = Server::start().await;
     let proxy = Proxy::in_front_of(server.addr()).await;
-    let redlock = builder([proxy.url()]).ttl(600 * SECOND).build().unwrap();
+    let redlock = long_quarantine([proxy.url()]).build().unwrap();
     eventually("it has an age", 5 * SECOND, async || {
         state(&redlock, 0).await.age > Some(SECOND / 2)
     })

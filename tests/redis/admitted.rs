@@ -6,20 +6,25 @@ use std::time::Duration;
 
 use redquorum::{Builder, Fault, MasterState, MasterStates, Redlock, RoundReport};
 
-use crate::support::inspect;
 use crate::support::wait::{eventually, until};
+use crate::support::{self, inspect};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const TTL: Duration = Duration::from_secs(2);
 pub(crate) const RESOURCE: &str = "orders:42";
 
-/// The quarantine is on.
+/// The quarantine is on, and short enough to wait for.
 pub(crate) fn builder<U: AsRef<str>>(urls: impl IntoIterator<Item = U>) -> Builder {
-    Redlock::builder().masters(urls).ttl(TTL)
+    support::pin_timeout(Redlock::builder().masters(urls).ttl(TTL))
+}
+
+/// The quarantine outlasts the test.
+pub(crate) fn long_quarantine<U: AsRef<str>>(urls: impl IntoIterator<Item = U>) -> Builder {
+    Redlock::builder().masters(urls).ttl(600 * SECOND)
 }
 
 pub(crate) fn without_quarantine<U: AsRef<str>>(urls: impl IntoIterator<Item = U>) -> Builder {
-    builder(urls).restart_quarantine(false)
+    support::builder().masters(urls)
 }
 
 /// Waits until all masters have been up for so long that whoever connects to

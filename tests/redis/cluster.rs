@@ -18,8 +18,10 @@ use tokio::time::timeout;
 const SECOND: Duration = Duration::from_secs(1);
 
 fn redlock(shards: &Shards) -> Redlock {
-    let builder = support::builder().cluster(shards.urls(), 3);
-    builder.build().unwrap()
+    support::builder()
+        .cluster(shards.urls(), 3)
+        .build()
+        .unwrap()
 }
 
 /// The node on which this key is.
@@ -226,7 +228,8 @@ async fn move_slot(from: &Server, to: &Server, slot: usize) {
 #[tokio::test]
 async fn a_lock_is_kept_while_its_slots_move() {
     let shards = Shards::start(5, 0).await;
-    let (here, there) = (redlock(&shards), redlock(&shards));
+    let pinned = support::pin_timeout(support::builder().cluster(shards.urls(), 3));
+    let (here, there) = (pinned.build().unwrap(), redlock(&shards));
     let lock = here.lock("a").ttl(SECOND).auto_extend().await.unwrap();
     let holders = three_nodes_of(&shards, "a").await;
     let free = shards

@@ -21,7 +21,6 @@ async fn one_is_slow(fleet: &Fleet) -> (support::proxy::Proxy, Redlock) {
     let urls = [fleet[0].url(), fleet[1].url(), slow.url()];
     let redlock = support::builder()
         .masters(urls)
-        .master_timeout(2 * SECOND)
         .connect_timeout(5 * SECOND)
         .build()
         .unwrap();

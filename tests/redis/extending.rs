@@ -34,9 +34,9 @@ async fn s10_an_extension_that_comes_late_shortens_no_lock() {
     }
     let held_up = lock.extend(2 * SECOND).await.unwrap_err();
     assert!(matches!(held_up, ExtendError::Unknown { .. }), "{held_up}");
-    // What is asked before would wait behind it, and make up for it.
+    // What is asked before would wait behind it, and make up for it. The second connection is only a probe.
     eventually("the masters are connected anew", 5 * SECOND, async || {
-        proxies.iter().all(|proxy| proxy.connections() > 1)
+        proxies.iter().all(|proxy| proxy.connections() > 2)
     })
     .await;
     eventually("a longer one is confirmed", 5 * SECOND, async || {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use redquorum::core::helper_key;
-use redquorum::{Builder, Fault, FencedGuard, LockError, MemoryMaster, Redlock, Wait};
+use redquorum::{Fault, FencedGuard, LockError, MemoryMaster, Redlock, Wait};
 use support::fleet::Fleet;
 use support::inspect;
 use support::server::Server;
@@ -20,12 +20,8 @@ const SAVES: &[&str] = &["--save", "3600 1"];
 
 /// With the quarantine, as a service has it.
 fn redlock(urls: Vec<String>) -> Redlock {
-    let builder = Redlock::builder().masters(urls).ttl(SECOND);
+    let builder = support::pin_timeout(Redlock::builder().masters(urls).ttl(SECOND));
     builder.wait(Wait::Forever).build().unwrap()
-}
-
-fn patient() -> Builder {
-    support::builder()
 }
 
 async fn take(redlock: &Redlock) -> u64 {
@@ -163,7 +159,7 @@ fn counter_fault(refused: &LockError) -> &Fault {
 #[tokio::test]
 async fn a_counter_that_is_too_high_hurts_nothing_but_its_lock() {
     let server = Server::start().await;
-    let redlock = patient().masters([server.url()]).build().unwrap();
+    let redlock = support::builder().masters([server.url()]).build().unwrap();
     let too_high = fields("you=9007199254740992");
     set_counter(&server, "a", &too_high).await;
     let other = redlock.lock("b").fenced().await.unwrap();
@@ -198,7 +194,7 @@ async fn fault_of(server: &Server, redlock: &Redlock, make: &mut redis::Cmd) -> 
 #[tokio::test]
 async fn a_counter_that_is_none_is_told_as_such_and_breaks_no_connection() {
     let server = Server::start().await;
-    let redlock = patient().masters([server.url()]).build().unwrap();
+    let redlock = support::builder().masters([server.url()]).build().unwrap();
     let own = inspect::info(&server.url(), "replication", "master_replid").await;
     let own = own.unwrap();
     let other = redlock.lock("b").try_once().await.unwrap();
@@ -250,8 +246,7 @@ async fn counted(redlock: &Redlock, from: u64) -> Counted {
 #[tokio::test]
 async fn in_process_masters_count_as_real_ones_do() {
     let server = Server::start().await;
-    let builder = patient;
-    let real = builder().masters([server.url()]).build().unwrap();
+    let real = support::builder().masters([server.url()]).build().unwrap();
     let own = inspect::info(&server.url(), "replication", "master_replid").await;
     let own = own.unwrap();
     for (before, expected) in [
@@ -298,7 +293,10 @@ async fn in_process_masters_count_as_real_ones_do() {
         ("you=1.5", Counted::NotAtAll),
     ] {
         let memory = MemoryMaster::new("memory");
-        let in_process = builder().memory_masters([&memory]).build().unwrap();
+        let in_process = support::builder()
+            .memory_masters([&memory])
+            .build()
+            .unwrap();
         let from = micros();
         let key = helper_key(b"a", "fence");
         set_counter(&server, "a", &fields(&before.replace("ME", &own))).await;
@@ -323,7 +321,10 @@ async fn in_process_masters_count_as_real_ones_do() {
         in_process.settled().await;
     }
     let memory = MemoryMaster::new("memory");
-    let in_process = builder().memory_masters([&memory]).build().unwrap();
+    let in_process = support::builder()
+        .memory_masters([&memory])
+        .build()
+        .unwrap();
     memory.set(helper_key(b"a", "fence"), "5", None);
     assert_eq!(counted(&in_process, micros()).await, Counted::NotAtAll);
 }

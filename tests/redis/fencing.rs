@@ -18,7 +18,7 @@ fn redlock(fleet: &Fleet) -> Redlock {
 }
 
 fn with_the_quarantine(fleet: &Fleet) -> Redlock {
-    let builder = Redlock::builder().masters(fleet.urls()).ttl(SECOND);
+    let builder = support::pin_timeout(Redlock::builder().masters(fleet.urls()).ttl(SECOND));
     builder.wait(Wait::Forever).build().unwrap()
 }
 

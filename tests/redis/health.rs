@@ -74,8 +74,7 @@ async fn sentinels_and_cluster_nodes_are_no_independent_masters() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_connection_that_extends_locks_is_checked_too() {
     let server = Server::start_with(&["--requirepass", "old"]).await;
-    let builder = without_quarantine([server.url()]);
-    let redlock = builder.build().unwrap();
+    let redlock = without_quarantine([server.url()]).build().unwrap();
     redlock.lock("a").await.unwrap().release().await.unwrap();
     server.run("CONFIG SET requirepass new").await;
     until_unhealthy(&redlock, &["WRONGPASS"]).await;

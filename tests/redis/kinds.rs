@@ -256,7 +256,12 @@ async fn a_hung_minority_does_not_refuse_a_new_client(kind: Kind) {
     let mut scene = Scene::new(kind, 3).await;
     scene.fleet[0].stop();
     let builder = support::builder().masters(scene.fleet.urls());
-    let new = builder.connect_timeout(TTL).build().unwrap();
+    // Waiting for either timeout fails the test.
+    let new = builder
+        .master_timeout(LONG)
+        .connect_timeout(TTL)
+        .build()
+        .unwrap();
     for _ in 0..5 {
         let attempt = timeout(LONG, kind.acquire(&new, Wait::No)).await;
         drop(

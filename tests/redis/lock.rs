@@ -11,15 +11,16 @@ use support::server::Server;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A time-out that no healthy master exceeds, however busy the machine: these
-/// tests are not about time.
-const PATIENT: Duration = Duration::from_secs(5);
-
 async fn redlock() -> Redlock {
     support::builder()
         .masters(shared().await.urls())
         .build()
         .expect("five masters are a valid configuration")
+}
+
+async fn with_pinned_timeout() -> Redlock {
+    let builder = support::builder().masters(shared().await.urls());
+    support::pin_timeout(builder).build().unwrap()
 }
 
 /// How many masters have this value at the resource's own key.
@@ -54,7 +55,7 @@ async fn s02_its_validity_is_less_than_the_ttl_by_the_drift_at_least() {
 #[tokio::test]
 async fn nobody_else_gets_it() {
     let resource = unique("lock");
-    let (here, there) = (redlock().await, redlock().await);
+    let (here, there) = (with_pinned_timeout().await, redlock().await);
     let lock = here.lock(&resource).await.unwrap();
 
     let refused = there.lock(&resource).try_once().await.unwrap_err();
@@ -88,7 +89,7 @@ async fn a_waiter_gets_it_when_it_is_released() {
 #[tokio::test]
 async fn a_waiter_gets_it_when_it_expires() {
     let resource = unique("lock");
-    let redlock = redlock().await;
+    let redlock = with_pinned_timeout().await;
     let first = redlock.lock(&resource).ttl(SECOND / 5).await.unwrap();
     let second = redlock.lock(&resource).await.unwrap();
     assert!(!first.is_valid());
@@ -102,7 +103,7 @@ async fn a_waiter_gets_it_when_it_expires() {
 #[tokio::test]
 async fn s09_s10_an_extension_outlives_the_first_ttl() {
     let resource = unique("lock");
-    let lock = redlock()
+    let lock = with_pinned_timeout()
         .await
         .lock(&resource)
         .ttl(SECOND / 2)
@@ -199,8 +200,7 @@ async fn scripts_that_a_master_has_lost_are_sent_again() {
 #[tokio::test]
 async fn a_master_that_has_lost_its_scripts_is_given_all_of_them_with_the_next_release() {
     let server = Server::start().await;
-    let builder = support::builder().masters([server.url()]);
-    let redlock = builder.build().unwrap();
+    let redlock = support::builder().masters([server.url()]).build().unwrap();
     let unknown = async || {
         let errors = inspect::info(&server.url(), "errorstats", "errorstat_NOSCRIPT").await;
         errors.unwrap_or_default()

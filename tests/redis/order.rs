@@ -59,7 +59,12 @@ async fn s07_a_delayed_set_of_a_broken_connection_is_killed_before_the_release()
     // The SET is under way when the client gives the connection up, and it is
     // still under way when the release has been executed on the next one.
     proxy.hold_requests_with("SET");
-    let refused = redlock.lock("a").ttl(TTL).try_once().await.unwrap_err();
+    let refused = redlock
+        .lock("a")
+        .ttl(TTL)
+        .retry(support::single_round())
+        .await
+        .unwrap_err();
     assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
     let kill = async || server.commandstats("client|kill").await > kills;
     eventually("the old connection is killed", 5 * SECOND, kill).await;
@@ -73,7 +78,7 @@ async fn s07_a_delayed_set_of_a_broken_connection_is_killed_before_the_release()
 }
 
 #[tokio::test]
-async fn s07_where_it_may_not_be_killed_the_release_is_repeated_until_the_ttl_has_passed() {
+async fn s07_where_it_may_not_be_killed_the_release_behind_a_delayed_set_removes_the_key() {
     let server = Server::start().await;
     let admin = &server.url();
     let _: () = support::inspect::ask(
@@ -101,25 +106,24 @@ async fn s07_where_it_may_not_be_killed_the_release_is_repeated_until_the_ttl_ha
         .unwrap();
 
     proxy.hold_requests_with("SET");
-    let refused = redlock.lock("a").ttl(TTL).try_once().await.unwrap_err();
-    assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
-    eventually("there is a new connection", 5 * SECOND, async || {
-        proxy.connections() >= 2
-    })
-    .await;
+    let sets = server.commandstats("set").await;
+    let releases = server.commandstats("evalsha").await;
+    proxy
+        .cancel_when_held(redlock.lock("a").ttl(TTL).try_once())
+        .await;
     eventually(
-        "the owed release is executed on it",
+        "the owed release is executed on a new connection",
         5 * SECOND,
-        async || server.commandstats("evalsha").await >= 2,
+        async || server.commandstats("evalsha").await > releases,
     )
     .await;
 
-    // Only now the SET of the old connection comes: after its release.
+    // Only now the SET of the old connection comes, and the first release behind it.
     proxy.release_held();
-    let repeated = until(8 * SECOND, async || {
-        server.commandstats("set").await >= 2 && server.keys().await.is_empty()
+    let removed = until(8 * SECOND, async || {
+        server.commandstats("set").await > sets && server.keys().await.is_empty()
     });
-    assert!(repeated.await, "left: {:?}", server.keys().await);
+    assert!(removed.await, "left: {:?}", server.keys().await);
 }
 
 #[tokio::test]
@@ -170,7 +174,12 @@ async fn s07_garbage_is_a_broken_connection_and_no_vote() {
     ];
     for garbage in garbage {
         proxy.replace_reply_to("SET", garbage);
-        let refused = redlock.lock("a").ttl(TTL).try_once().await.unwrap_err();
+        let refused = redlock
+            .lock("a")
+            .ttl(TTL)
+            .retry(support::single_round())
+            .await
+            .unwrap_err();
         assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
         comes_back(&redlock, &server).await;
     }
@@ -184,8 +193,7 @@ fn use_up_the_budget(context: &mut Context<'_>) {
 #[tokio::test]
 async fn s06_s07_a_release_is_sent_before_the_next_set_by_a_task_without_budget_too() {
     let server = Server::start().await;
-    let builder = support::builder().masters([server.url()]);
-    let redlock = builder.master_timeout(5 * SECOND).build().unwrap();
+    let redlock = support::builder().masters([server.url()]).build().unwrap();
     for _ in 0..20 {
         let mut guard = Some(redlock.lock("a").ttl(TTL).try_once().await.unwrap());
         poll_fn(|context| {

@@ -22,13 +22,20 @@ const NEXT_LOOK: Duration = Duration::from_secs(15);
 struct Stage {
     fleet: Fleet,
     proxy: Proxy,
+    /// The first holder's own ways to the servers.
+    holder_proxies: Vec<Proxy>,
 }
 
 impl Stage {
     async fn set_up(args: &[&str]) -> Self {
         let fleet = Fleet::start_with(4, args).await;
         let proxy = Proxy::in_front_of(fleet[1].addr()).await;
-        Self { fleet, proxy }
+        let holder_proxies = fleet.proxies().await;
+        Self {
+            fleet,
+            proxy,
+            holder_proxies,
+        }
     }
 
     fn urls(&self) -> [String; 3] {
@@ -37,6 +44,11 @@ impl Stage {
 
     fn builder(&self) -> redquorum::Builder {
         builder(self.urls())
+    }
+
+    /// The client for [`Self::lock_and_replace`].
+    async fn first_client(&self) -> Redlock {
+        admitted(builder(self.holder_proxies[..3].iter().map(Proxy::url))).await
     }
 
     /// The fourth server follows the second master, from now on.
@@ -58,12 +70,13 @@ impl Stage {
     }
 
     /// A lock on the first and the second master alone, whose place the fourth server then
-    /// takes.
+    /// takes. The holder is cut off, so it can't repair its lock.
     async fn lock_and_replace(&self, redlock: &Redlock) -> Guard {
         let mut set = redis::cmd("SET");
         set.arg(RESOURCE).arg("other").arg("PX").arg(60_000);
         let _: () = inspect::ask(&self.fleet[2].url(), &set).await;
         let holder = redlock.lock(RESOURCE).try_once().await.unwrap();
+        self.holder_proxies.iter().for_each(Proxy::hold_requests);
         self.proxy.move_to(self.fleet[3].addr());
         assert_eq!(self.fleet[3].get(RESOURCE).await, None, "it lacks the lock");
         holder
@@ -74,7 +87,7 @@ impl Stage {
 /// the first still had it.
 async fn are_there_two(stage: &Stage, holder: &Guard, second: &Redlock) -> bool {
     let asking = until_some(10 * SECOND, async || {
-        // The holder gives its key to the third master as soon as that is free.
+        // The holder's last command may still be on its way to the third master.
         let forget = redis::cmd("DEL").arg(RESOURCE).to_owned();
         let _: () = inspect::ask(&stage.fleet[2].url(), &forget).await;
         second.lock(RESOURCE).try_once().await.ok()
@@ -88,7 +101,7 @@ async fn with_another_server(args: &[&str], quarantine: bool) -> bool {
     let stage = Stage::set_up(args).await;
     grow_up(&stage.fleet.urls()).await;
     let builder = stage.builder().restart_quarantine(quarantine);
-    let (first, second) = (admitted(builder.clone()).await, admitted(builder).await);
+    let (first, second) = (stage.first_client().await, admitted(builder).await);
     let holder = stage.lock_and_replace(&first).await;
     are_there_two(&stage, &holder, &second).await
 }
@@ -114,7 +127,7 @@ async fn with_a_promoted_replica(args: &[&str]) -> (Stage, bool) {
     let stage = Stage::set_up(args).await;
     stage.follow().await;
     grow_up(&stage.fleet.urls()).await;
-    let first = admitted(stage.builder()).await;
+    let first = stage.first_client().await;
     stage.promote().await;
     let holder = stage.lock_and_replace(&first).await;
     let second = stage.builder().build().unwrap();
@@ -164,10 +177,7 @@ async fn s13_a_promoted_replica_that_takes_no_mark_counts_from_the_connection() 
 async fn s13_a_replica_that_restarts_as_a_master_is_not_taken_for_its_master() {
     let mut stage = Stage::set_up(DURABLE).await;
     grow_up(&stage.fleet.urls()).await;
-    let (first, second) = (
-        admitted(stage.builder()).await,
-        admitted(stage.builder()).await,
-    );
+    let (first, second) = (stage.first_client().await, admitted(stage.builder()).await);
     stage.follow().await;
     eventually("the replica has no mark", NEXT_LOOK, async || {
         stage.fleet[3].keys().await.is_empty()

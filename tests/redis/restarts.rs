@@ -8,6 +8,7 @@ use redquorum::{Builder, Guard, LockError, LossReason, Redlock};
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
+use crate::admitted;
 use crate::support::fleet::Fleet;
 use crate::support::sentinels::{GROUP, Group};
 use crate::support::shards::Shards;
@@ -190,7 +191,7 @@ async fn until_reclaimed(fleet: &Fleet, lock: &Guard) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s20_a_long_lock_keeps_out_a_client_with_a_shorter_quarantine_until_it_is_deleted() {
     let mut fleet = Fleet::start(3).await;
-    let builder = Redlock::builder().masters(fleet.urls()).ttl(2 * SECOND);
+    let builder = admitted::builder(fleet.urls());
     let lock = ready(&builder).await.lock("a").await.unwrap();
     lock.extend(60 * SECOND).await.unwrap();
     for master in fleet.iter_mut().take(2) {
@@ -213,7 +214,7 @@ async fn s20_a_long_lock_keeps_out_a_client_with_a_shorter_quarantine_until_it_i
 async fn s20_a_late_reclaim_does_not_outlive_the_release() {
     let mut fleet = Fleet::start(1).await;
     let proxy = fleet.proxies().await.remove(0);
-    let builder = Redlock::builder().masters([proxy.url()]).ttl(2 * SECOND);
+    let builder = admitted::builder([proxy.url()]);
     let redlock = ready(&builder).await;
     let lock = redlock.lock("a").await.unwrap();
     lock.extend(600 * SECOND).await.unwrap();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use redquorum::{Redlock, Wait};
+use redquorum::{Builder, Redlock, Wait};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
@@ -24,7 +24,11 @@ pub async fn connected(fleet: &Fleet) -> Redlock {
 
 /// The same for so many masters at these URLs.
 pub async fn connected_to(urls: Vec<String>, masters: usize) -> Redlock {
-    let builder = super::builder().masters(urls);
+    connected_with(super::builder().masters(urls), masters).await
+}
+
+/// The same with other settings.
+pub async fn connected_with(builder: Builder, masters: usize) -> Redlock {
     let redlock = builder.wait(Wait::Forever).build().unwrap();
     eventually("all masters grant", LONG, async || {
         let lock = redlock.lock("connected").await.unwrap();

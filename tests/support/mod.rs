@@ -21,9 +21,24 @@ pub mod server;
 pub mod shards;
 pub mod wait;
 
+use std::time::Duration;
+
+use redquorum::{Builder, Redlock, Retry};
+
 /// A builder for masters that have only just been started, as those of tests are, and on which
 /// nobody held a lock before: without the quarantine, they vote at once. (`tests/redis/admission.rs`
 /// has it on.)
-pub fn builder() -> redquorum::Builder {
-    redquorum::Redlock::builder().restart_quarantine(false)
+pub fn builder() -> Builder {
+    Redlock::builder().restart_quarantine(false)
+}
+
+/// Pins the master timeout to the second that the default TTL has. This is only for tests that shorten a TTL or a wait to be
+/// quick, and need a single round to succeed: they would get 50 to 200 ms, which a busy machine exceeds.
+pub fn pin_timeout(builder: Builder) -> Builder {
+    builder.master_timeout(Duration::from_secs(1))
+}
+
+/// Limits a request that may wait to exactly one round. `try_once` repeats a round that decided nothing.
+pub fn single_round() -> Retry {
+    Retry::default().attempts(1)
 }

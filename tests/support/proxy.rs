@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::resp;
 use super::server::free_port;
+use super::wait::eventually;
 
 /// A proxy in front of one master. It closes all connections when it is dropped.
 pub struct Proxy {
@@ -108,6 +109,15 @@ impl Proxy {
     /// How many requests are in the proxy: held back, or not due yet.
     pub fn requests_waiting(&self) -> usize {
         Arc::strong_count(&self.state.waiting) - 1
+    }
+
+    /// Runs `request` until the proxy holds something back, and cancels it then.
+    pub async fn cancel_when_held(&self, request: impl Future) {
+        let is_held = async || self.requests_waiting() > 0;
+        tokio::select! {
+            _ = request => panic!("the request was not held back"),
+            () = eventually("a request is held back", Duration::from_secs(5), is_held) => {}
+        }
     }
 
     /// Loses the `n`-th reply from now on (1 is the next), counted over all connections, and what

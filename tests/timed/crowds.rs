@@ -11,7 +11,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use futures::stream::{FuturesUnordered, StreamExt};
-use support::crowd::{LONG, busy, connected, connected_to, sets};
+use support::crowd::{LONG, busy, connected, connected_to, connected_with, sets};
 use support::fleet::Fleet;
 use support::machine::Watch;
 use support::proxy::Flow;
@@ -120,10 +120,13 @@ async fn a_distant_process_has_its_turn_beside_a_busy_one() {
 async fn requests_and_releases_that_move_between_tasks_miss_no_reply() {
     let _peace = crate::support::machine::busy().await;
     let fleet = Fleet::start(3).await;
-    let majority = connected(&fleet).await;
+    // With the default, the short timeout would wake a round that has missed a reply.
+    let builder = support::builder()
+        .masters(fleet.urls())
+        .master_timeout(LONG);
+    let majority = connected_with(builder.clone(), 3).await;
     // It has to hear of all, and would wait for the reply that it misses.
-    let builder = support::builder().masters(fleet.urls()).quorum(3);
-    let all = builder.build().unwrap();
+    let all = builder.quorum(3).build().unwrap();
     for round in 0..300 {
         let (redlock, quorum) = if round % 8 < 4 {
             (&all, 3)
@@ -372,10 +375,10 @@ async fn a_lock_of_this_process_is_waited_for_without_asking_all() {
 async fn of_the_tasks_of_a_process_one_asks_all_masters_at_a_time() {
     let fleet = Fleet::start(5).await;
     let proxies = fleet.proxies().await;
-    let urls = proxies.iter().map(|proxy| proxy.url()).collect();
-    let redlock = connected_to(urls, 5).await;
+    let builder = support::builder().masters(proxies.iter().map(|proxy| proxy.url()));
+    // Whoever has asked waits for an answer until long after the test.
+    let redlock = connected_with(builder.master_timeout(LONG), 5).await;
     for proxy in &proxies {
-        // Whoever has asked waits for an answer until long after the test.
         proxy.replies(Flow::BlackHole);
     }
     let before = sets(&fleet).await;

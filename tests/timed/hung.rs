@@ -10,12 +10,13 @@ use support::machine::Watch;
 use support::wait::eventually;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The default master time-out.
-const TIMEOUT: Duration = Duration::from_millis(50);
+/// After this time a round goes on without a master, if it can.
+const SHORT_TIMEOUT: Duration = Duration::from_millis(50);
+/// How long a round waits for a master that it needs, with the default TTL.
+const TIMEOUT: Duration = SECOND;
 
 fn redlock(fleet: &Fleet) -> Redlock {
-    let builder = Redlock::builder().restart_quarantine(false);
-    builder.masters(fleet.urls()).build().unwrap()
+    support::builder().masters(fleet.urls()).build().unwrap()
 }
 
 /// Waits until all connections stand.
@@ -30,7 +31,6 @@ async fn warm_up(redlock: &Redlock) {
 
 #[tokio::test]
 async fn with_three_hung_a_try_ends_within_the_timeout_and_leaves_nothing() {
-    // The time-out follows the round trips, from the first on.
     let machine = Watch::begin();
     let mut fleet = Fleet::start(5).await;
     let redlock = redlock(&fleet);
@@ -60,8 +60,10 @@ async fn with_three_hung_a_try_ends_within_the_timeout_and_leaves_nothing() {
 
     let started = Instant::now();
     let refused = redlock.lock("a").try_once().await.unwrap_err();
-    // They are known to be silent.
-    machine.assert_within(TIMEOUT / 2, started.elapsed());
+    // They are known to be silent, but there is no verdict without them.
+    let took = started.elapsed();
+    assert!(took >= TIMEOUT, "{took:?}");
+    machine.assert_within(TIMEOUT + Duration::from_millis(10), took);
     assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
 
     for master in 2..5 {
@@ -85,7 +87,7 @@ async fn masters_that_hang_from_the_start_cost_one_timeout_and_no_caller_waits_f
     for refused in futures::future::join_all(callers).await {
         assert!(matches!(refused, Err(LockError::NoQuorum { .. })));
     }
-    machine.assert_within(2 * TIMEOUT, started.elapsed());
+    machine.assert_within(TIMEOUT + SHORT_TIMEOUT, started.elapsed());
     for master in 2..5 {
         fleet[master].cont();
     }
@@ -124,6 +126,7 @@ async fn s05_an_extension_survives_a_stall_that_is_shorter_than_the_lease() {
 async fn s02_no_lock_comes_out_of_a_stall_that_is_longer_than_its_ttl() {
     let mut fleet = Fleet::start(3).await;
     let builder = support::builder().masters(fleet.urls());
+    // The timeout must not end the round before the validity does.
     let redlock = builder.master_timeout(2 * SECOND).build().unwrap();
     redlock
         .lock("warm-up")
@@ -163,7 +166,7 @@ async fn a_release_that_a_hung_master_does_not_confirm_goes_on() {
     let released = lock.release().await.unwrap();
     // It returns soon after the third.
     assert!([3, 4].contains(&released.removed), "{released:?}");
-    machine.assert_within(TIMEOUT, started.elapsed());
+    machine.assert_within(SHORT_TIMEOUT, started.elapsed());
     fleet[0].cont();
     fleet.assert_no_keys(SECOND).await;
 }
@@ -173,19 +176,26 @@ async fn the_report_tells_who_was_asked_and_who_was_not() {
     let mut fleet = Fleet::start(3).await;
     let redlock = redlock(&fleet);
     warm_up(&redlock).await;
+    let _held = redlock.lock("taken").await.unwrap();
     fleet[0].stop();
+    eventually("the hung master is skipped", 5 * SECOND, async || {
+        let refused = redlock.lock("taken").try_once().await.unwrap_err();
+        let hung = &refused.report().unwrap().masters()[0];
+        matches!(hung.fault, Some(Fault::Silent { .. })) && hung.latency.is_none()
+    })
+    .await;
+
+    // Now the verdict needs it.
     fleet[1].stop();
-    let first = redlock.lock("a").try_once().await.unwrap_err();
-    let timed_out = &first.report().unwrap().masters()[0];
-    assert!(timed_out.latency.is_some_and(|latency| latency >= TIMEOUT));
-    let silent = support::wait::until(SECOND, async || {
-        let second = redlock.lock("a").try_once().await.unwrap_err();
-        let report = second.report().unwrap();
-        // The third one may be late, too, on a busy machine.
-        assert!(report.count(Vote::Absent) >= 2, "{second}");
-        matches!(report.masters()[1].fault, Some(Fault::Silent { .. }))
-    });
-    assert!(silent.await);
+    let refused = redlock.lock("a").try_once().await.unwrap_err();
+    for hung in &refused.report().unwrap().masters()[..2] {
+        assert_eq!(hung.vote, Some(Vote::Absent), "{refused}");
+        assert!(
+            matches!(hung.fault, Some(Fault::TimedOut { .. })),
+            "{refused}"
+        );
+        assert!(hung.latency >= Some(TIMEOUT), "{refused}");
+    }
     fleet[0].cont();
     fleet[1].cont();
 }
@@ -202,7 +212,7 @@ async fn nobody_waits_for_a_connection_to_a_master_that_hangs() {
     tokio::time::sleep(SECOND).await;
     fleet[4].stop();
     let (began, mut slow) = (Instant::now(), 0);
-    // The silent connection is given up after a second, and another is tried for one more.
+    // Beside the silent connection new ones are tried, each for a second.
     while began.elapsed() < 5 * SECOND / 2 {
         let asked = Instant::now();
         redlock.lock("a").try_once().await.unwrap_err();

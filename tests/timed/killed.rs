@@ -10,13 +10,11 @@ use support::machine::Watch;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// How soon it is known that masters refuse.
-const AT_ONCE: Duration = Duration::from_millis(10);
+/// How soon it is known that masters refuse. Those that the verdict needs are dialed once more, within 100 ms.
+const AT_ONCE: Duration = Duration::from_millis(110);
 
-/// Patient, because a master that is gone refuses at once.
 fn redlock(fleet: &Fleet) -> Redlock {
-    let builder = support::builder().masters(fleet.urls());
-    builder.build().unwrap()
+    support::builder().masters(fleet.urls()).build().unwrap()
 }
 
 /// How many masters remove a lock: as many as take part.

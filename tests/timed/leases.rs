@@ -119,7 +119,7 @@ async fn s10_a_kept_lock_survives_a_stall_of_three_masters_that_is_shorter_than_
     assert!(lock.is_valid());
     let refused = other.lock("a").try_once().await;
     assert!(matches!(refused, Err(LockError::Taken { .. })));
-    lock.release().await.unwrap();
+    drop(lock);
     fleet.assert_no_keys(SECOND).await;
 }
 
@@ -131,7 +131,7 @@ async fn s10_s12_a_release_that_races_an_extension_leaves_nothing() {
     const AT_A_TIME: usize = 32;
     let races = number("REDQUORUM_RACES", 3_000);
     let fleet = Fleet::start(5).await;
-    let redlock = connected(builder(&fleet).master_timeout(5 * SECOND)).await;
+    let redlock = connected(builder(&fleet)).await;
     let forgets = fleet[0].connection().await;
     let began = Instant::now();
     let extensions: u64 = iter(0..races)

@@ -9,7 +9,7 @@ use std::time::Duration;
 use redquorum::{ExtendError, LockError, Redlock, ReleaseError};
 use support::fleet::Fleet;
 use support::machine::{self, Alone};
-use support::proxy::Proxy;
+use support::proxy::{Flow, Proxy};
 use support::server::Server;
 use support::wait::eventually;
 
@@ -64,7 +64,7 @@ async fn s05_a_lost_reply_to_an_acquisition() {
         .redlock
         .lock("a")
         .ttl(TTL)
-        .try_once()
+        .retry(support::single_round())
         .await
         .unwrap_err();
     assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
@@ -109,8 +109,9 @@ async fn s05_a_lost_reply_to_a_release() {
     let masters = masters(3, 3).await;
     let proxy = &masters.proxies[1];
     let lock = masters.redlock.lock("a").ttl(TTL).await.unwrap();
-    proxy.lose_reply_to("EVALSHA");
+    proxy.replies(Flow::BlackHole);
     let unconfirmed = lock.release().await.unwrap_err();
+    proxy.replies(Flow::Pass);
     let told = matches!(unconfirmed, ReleaseError::Unconfirmed { .. });
     assert!(told, "all must be free for the next owner: {unconfirmed}");
     masters.fleet.assert_no_keys(5 * SECOND).await;
@@ -121,13 +122,27 @@ async fn s05_a_lost_reply_to_a_release() {
 async fn s05_s06_lost_replies_of_a_majority_to_a_release() {
     let masters = masters(3, 2).await;
     let lock = masters.redlock.lock("a").ttl(TTL).await.unwrap();
-    masters.proxies[0].lose_reply_to("EVALSHA");
-    masters.proxies[1].lose_reply_to("EVALSHA");
+    let majority = &masters.proxies[..2];
+    majority
+        .iter()
+        .for_each(|proxy| proxy.replies(Flow::BlackHole));
     let unconfirmed = lock.release().await.unwrap_err();
+    majority.iter().for_each(|proxy| proxy.replies(Flow::Pass));
     let told = matches!(unconfirmed, ReleaseError::Unconfirmed { .. });
     assert!(told, "{unconfirmed}");
     masters.fleet.assert_no_keys(5 * SECOND).await;
     masters.all_take_part().await;
+}
+
+/// The repeated release finds no key, which is no sign that the lock was lost.
+#[tokio::test]
+async fn s05_s06_a_release_whose_replies_are_lost_once_is_confirmed_on_new_connections() {
+    let masters = masters(3, 2).await;
+    let lock = masters.redlock.lock("a").ttl(TTL).await.unwrap();
+    masters.proxies[0].lose_reply_to("EVALSHA");
+    masters.proxies[1].lose_reply_to("EVALSHA");
+    assert_eq!(lock.release().await.unwrap().removed, 1);
+    masters.fleet.assert_no_keys(5 * SECOND).await;
 }
 
 #[tokio::test]

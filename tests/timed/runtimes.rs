@@ -34,7 +34,7 @@ impl Master {
             (server, proxy)
         });
         let builder = support::builder().masters([proxy.url()]).ttl(TTL);
-        let redlock = builder.master_timeout(SECOND).build().unwrap();
+        let redlock = builder.build().unwrap();
         Self {
             server,
             proxy,
@@ -144,7 +144,8 @@ fn s07_the_connection_of_a_runtime_that_ended_is_closed_before_its_releases_are_
         let lock = master.redlock.lock("other").await.unwrap();
         lock.release().await.unwrap();
         master.proxy.hold_requests_with("SET");
-        let _ = master.redlock.lock("a").try_once().await.unwrap_err();
+        let attempt = master.redlock.lock("a").try_once();
+        master.proxy.cancel_when_held(attempt).await;
     });
     drop(ending);
 
@@ -193,13 +194,9 @@ fn try_once_works_again_after_an_outage_in_a_runtime_that_is_entered_for_it_alon
             master.lasting.block_on(master.proxy.refuse());
         }
         master.proxy.reset();
-        let _ = attempt().unwrap_err();
+        assert_eq!(attempt().is_err(), is_refused);
         master.lasting.block_on(master.proxy.accept());
-        let works = (0..10).any(|_| {
-            thread::sleep(SECOND / 10);
-            attempt().is_ok()
-        });
-        assert!(works, "refused: {is_refused}");
+        drop(attempt().unwrap());
     }
 }
 

@@ -40,8 +40,13 @@ fn masters() -> (Runtime, Fleet) {
 }
 
 fn redlock(fleet: &Fleet) -> Redlock {
-    let builder = support::builder().masters(fleet.urls());
-    builder.ttl(SECOND).build().unwrap()
+    support::builder().masters(fleet.urls()).build().unwrap()
+}
+
+/// Its locks must be extended several times during a test.
+fn with_short_ttl(fleet: &Fleet) -> Redlock {
+    let builder = support::builder().masters(fleet.urls()).ttl(SECOND);
+    support::pin_timeout(builder).build().unwrap()
 }
 
 #[test]
@@ -49,7 +54,7 @@ fn a_section_that_blocks_its_thread_keeps_its_lock() {
     let (lasting, fleet) = masters();
     let _peace = lasting.block_on(machine::quiet());
     let holds = |name: &'static str, runtime: Runtime| {
-        let redlock = redlock(&fleet);
+        let redlock = with_short_ttl(&fleet);
         thread::spawn(move || {
             let value = runtime.block_on(redlock.lock(name).hold(|lease| async move {
                 thread::sleep(3 * SECOND);
@@ -93,7 +98,7 @@ fn s09_a_master_is_given_the_key_back_while_the_section_blocks_its_thread() {
     let (lasting, fleet) = masters();
     let _peace = lasting.block_on(machine::quiet());
     let (taken, is_taken) = mpsc::channel();
-    let redlock = redlock(&fleet);
+    let redlock = with_short_ttl(&fleet);
     let blocks = thread::spawn(move || {
         current_thread().block_on(async {
             let lock = redlock.lock("a").auto_extend().await.unwrap();
@@ -159,8 +164,7 @@ fn s17_a_guard_that_is_dropped_at_the_end_of_block_on_frees_the_lock_at_once() {
 #[test]
 fn a_runtime_that_is_idle_stops_no_other() {
     let (_lasting, fleet) = masters();
-    let builder = support::builder().masters(fleet.urls());
-    let redlock = builder.build().unwrap();
+    let redlock = redlock(&fleet);
     let idle = current_thread();
     let held = idle.block_on(redlock.lock("a").into_future()).unwrap();
     for _ in 0..3 {
@@ -231,7 +235,7 @@ fn s11_a_loss_is_heard_in_a_loop_with_frequent_events() {
 fn a_job_without_a_runtime_keeps_its_lock() {
     let (lasting, fleet) = masters();
     let _peace = lasting.block_on(machine::quiet());
-    let redlock = redlock(&fleet);
+    let redlock = with_short_ttl(&fleet);
     let lock = block_on(redlock.lock("a").auto_extend()).unwrap();
     thread::sleep(3 * SECOND);
     lock.ensure(SECOND / 10).unwrap();

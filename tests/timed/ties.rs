@@ -20,8 +20,9 @@ fn meetings() -> usize {
 async fn one_of_ten_has_it(masters: usize) {
     let fleet = Fleet::start(masters).await;
     for meeting in 0..meetings() {
-        let builder = support::builder().masters(fleet.urls());
-        let builder = builder.connect_timeout(5 * SECOND);
+        let builder = support::builder()
+            .masters(fleet.urls())
+            .connect_timeout(5 * SECOND);
         let processes: Vec<Redlock> = (0..10).map(|_| builder.clone().build().unwrap()).collect();
         let asking = processes.iter().map(|process| process.lock("a").try_once());
         let answers = join_all(asking).await;

@@ -61,8 +61,7 @@ async fn one_that_waits_does_not_ask_again_and_again_while_masters_are_slow() {
     let fleet = Fleet::start(3).await;
     let proxies = fleet.proxies().await;
     let builder = support::builder().masters(proxies.iter().map(Proxy::url));
-    let there = builder.wait(Wait::Forever);
-    let there = there.build().unwrap();
+    let there = builder.wait(Wait::Forever).build().unwrap();
     there.lock("b").await.unwrap().release().await.unwrap();
     let _lock = redlock(&fleet).lock("a").ttl(60 * SECOND).await.unwrap();
 

@@ -42,7 +42,7 @@ fn is_in_7c263dc(operation: Operation) -> bool {
     )
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_under_the_first_line_of_7c263dc() {
     run_under(&[PLAIN_7C263DC], |kind, operation| {
         kind == Kind::Plain && is_in_7c263dc(operation)
@@ -50,7 +50,7 @@ async fn s21_under_the_first_line_of_7c263dc() {
     .await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_under_all_lines_of_7c263dc() {
     run_under(&[PLAIN_7C263DC, FENCED_7C263DC], |kind, operation| {
         matches!(kind, Kind::Plain | Kind::Fenced) && is_in_7c263dc(operation)
@@ -58,7 +58,7 @@ async fn s21_under_all_lines_of_7c263dc() {
     .await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_under_the_first_line_of_9b23a16_and_ca9a13c() {
     run_under(&[PLAIN], |kind, operation| {
         !matches!(kind, Kind::Fenced | Kind::Election | Kind::Shared)
@@ -67,7 +67,7 @@ async fn s21_under_the_first_line_of_9b23a16_and_ca9a13c() {
     .await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_under_all_lines_of_9b23a16() {
     run_under(&[PLAIN, FENCED, SHARED], |_, operation| {
         operation != Operation::List
@@ -75,7 +75,7 @@ async fn s21_under_all_lines_of_9b23a16() {
     .await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_under_all_lines_of_ca9a13c() {
     run_under(&[PLAIN, FENCED, SHARED, LISTING], |_, _| true).await;
 }

@@ -10,8 +10,6 @@ use redquorum::{Inspection, LockError, Redlock, Wait};
 use super::data::{Data, Snapshot, assert_error, assert_hidden};
 use super::kind::{Key, Kind};
 
-/// The wait of a request that is expected to time out.
-const BRIEFLY: Duration = Duration::from_millis(100);
 const TTL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -122,17 +120,15 @@ impl Case<'_> {
     /// Acquires, and checks the outcome. Wherever possible there is no time limit, so an error can't be a timeout.
     fn acquire(&self, key: Key) -> impl Future<Output = ()> + use<> {
         let (redlock, name) = (self.clients[0].clone(), self.name.clone());
-        let (kind, wait) = match (self.looks_taken(key), self.kind) {
-            (true, Kind::Election) => (Kind::Fenced, BRIEFLY.into()),
-            (true, kind) => (kind, BRIEFLY.into()),
-            (false, kind) => (kind, Wait::Forever),
-        };
+        let (looks_taken, kind) = (self.looks_taken(key), self.kind);
         let expected = self.expected_error(key);
         async move {
-            match (
-                Box::pin(kind.acquire(&redlock, &name, wait)).await,
-                expected,
-            ) {
+            let result = match (looks_taken, kind) {
+                (true, Kind::Election) => Kind::Fenced.acquire_taken(&redlock, &name).await,
+                (true, _) => kind.acquire_taken(&redlock, &name).await,
+                (false, _) => Box::pin(kind.acquire(&redlock, &name, Wait::Forever)).await,
+            };
+            match (result, expected) {
                 (Ok(held), None) => {
                     held.guard().extend(TTL).await.unwrap();
                     held.release().await.unwrap();
@@ -176,7 +172,7 @@ impl Case<'_> {
         let waiter = self.acquire(key);
         let others = async {
             let error = rival
-                .acquire(impatient, &self.name, BRIEFLY)
+                .acquire_taken(impatient, &self.name)
                 .await
                 .unwrap_err();
             assert_error(
@@ -259,7 +255,7 @@ impl Case<'_> {
             let id = value.strip_suffix("-ticket").unwrap();
             self.write(&format!("lock:redquorum:resume:{id}")).await;
             if self.looks_taken(Key::Lock) {
-                wait = BRIEFLY.into();
+                wait = Wait::No;
             }
         } else {
             self.occupy(Key::Lock).await;

@@ -28,7 +28,7 @@ async fn acquire_repeatedly(redlock: &Redlock, kind: Kind, name: String) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s7_no_free_lock_is_refused() {
     let shards = Shards::start(1, 0).await;
     // The helper keys of a name with a lone brace are in another slot than its lock.
@@ -43,7 +43,7 @@ async fn s7_no_free_lock_is_refused() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn locks_are_inspected_listed_and_unlocked() {
     let shards = Shards::start(1, 0).await;
     let redlock = connect(builder(&shards.urls())).await;

@@ -4,6 +4,9 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use redquorum::{Guard, Guards, Leadership, LockError, Redlock, ReleaseError, Wait};
 
+use super::data::assert_error;
+
+const BRIEFLY: Duration = Duration::from_millis(100);
 const PERIOD: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -72,6 +75,13 @@ impl Kind {
             }
             Self::Election => Held::Leader(redlock.election(name).campaign().await?),
         })
+    }
+
+    /// Waits briefly in vain, and then tries once. The cause of the first error depends on how fast the masters are.
+    pub async fn acquire_taken(self, redlock: &Redlock, name: &str) -> Result<Held, LockError> {
+        let waited = Box::pin(self.acquire(redlock, name, BRIEFLY)).await;
+        assert_error(&waited.unwrap_err(), "", &[]);
+        Box::pin(self.acquire(redlock, name, Wait::No)).await
     }
 
     /// A kind whose holder makes this one wait.

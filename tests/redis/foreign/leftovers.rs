@@ -3,7 +3,7 @@
 use super::{builder, connect};
 use crate::support::fleet::Fleet;
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn two_leftovers_that_block_a_lock_are_listed_and_removable() {
     let fleet = Fleet::start(3).await;
     let tokens =

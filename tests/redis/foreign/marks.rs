@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::{StreamExt, stream};
 use redquorum::Builder;
 
 use super::data::{Data, assert_hidden};
@@ -17,7 +17,7 @@ const PROBES: &[&str] = &["{none}:since", "{none0}:since", "{none1}:since"];
 /// Each type of data has a client and a key prefix of its own. `tag` is what precedes the prefix on the server.
 async fn lock_beside(server: &Server, tag: &str, keys: &[&str], builder: impl Fn() -> Builder) {
     let connection = server.connection().await;
-    join_all(Data::all().enumerate().map(async |(number, data)| {
+    let check = async |(number, data): (usize, Data)| {
         let mut snapshots = Vec::new();
         for key in keys {
             snapshots.push(
@@ -34,13 +34,15 @@ async fn lock_beside(server: &Server, tag: &str, keys: &[&str], builder: impl Fn
         for snapshot in snapshots {
             snapshot.assert_unchanged().await;
         }
-    }))
-    .await;
+    };
+    stream::iter(Data::all().enumerate())
+        .for_each_concurrent(8, check)
+        .await;
 }
 
 fn quarantined(server: &Server) -> Builder {
     let ttl = Duration::from_secs(1);
-    builder(&[server.url()])
+    support::pin_timeout(builder(&[server.url()]))
         .restart_quarantine(true)
         .ttl(ttl)
         .max_ttl(ttl)
@@ -70,13 +72,13 @@ async fn key_ending(server: &Server, builder: Builder, suffix: &str) -> String {
     key
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_probes_leave_data_alone() {
     let server = Server::start().await;
     lock_beside(&server, "", PROBES, || builder(&[server.url()])).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_probes_leave_data_alone_on_a_cluster() {
     let shards = Shards::start(1, 0).await;
     let node = &shards.nodes[0];
@@ -89,21 +91,21 @@ async fn s21_probes_leave_data_alone_on_a_cluster() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_the_mark_of_a_durable_master_does_not_replace_data() {
     let server = Server::start_with(DURABLE).await;
     lock_beside(&server, "", &["{data}:since"], || quarantined(&server)).await;
 }
 
 /// Clients remove the mark of a durable master that has replicas.
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_data_is_not_removed_as_a_mark() {
     let server = Server::start_with(DURABLE).await;
     let _replica = replica_of(&server).await;
     lock_beside(&server, "", &["{data}:since"], || quarantined(&server)).await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_the_mark_of_a_promoted_replica_does_not_replace_data() {
     let server = replica_of(&Server::start().await).await;
     server.run("REPLICAOF NO ONE").await;
@@ -112,7 +114,7 @@ async fn s21_the_mark_of_a_promoted_replica_does_not_replace_data() {
 }
 
 /// Read as a time, a small number would say that the master has had its data since 1970.
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s13_data_at_a_mark_does_not_end_the_quarantine() {
     let server = Server::start_with(DURABLE).await;
     let connection = server.connection().await;

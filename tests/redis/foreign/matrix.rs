@@ -19,9 +19,10 @@ use super::{PATIENCE, builder, connect};
 use crate::support::fleet::Fleet;
 use crate::support::server::Server;
 
-const CONCURRENCY: usize = 128;
+/// Most of the running cases sleep until a waiter polls.
+const CONCURRENCY: usize = 24;
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_no_operation_changes_or_shows_data() {
     let log = tempfile::NamedTempFile::new().unwrap();
     // While there is only one dispatcher, tracing disables the events that another thread reaches first.

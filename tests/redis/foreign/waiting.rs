@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use futures::{StreamExt, stream};
 use redquorum::Wait;
 use tokio::time::timeout;
 
@@ -40,17 +41,19 @@ async fn assert_no_spinning(kind: Kind, key: Key) {
     );
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_waiters_do_not_spin() {
     let kinds = [Kind::Plain, Kind::Shared, Kind::Permit, Kind::Several];
     let cases = kinds
         .into_iter()
         .flat_map(|kind| [(kind, Key::Lock), (kind, Key::Queue)]);
     let cases = cases.chain([(Kind::Permit, Key::Reservations)]);
-    join_all(cases.map(|(kind, key)| assert_no_spinning(kind, key))).await;
+    stream::iter(cases)
+        .for_each_concurrent(3, |(kind, key)| assert_no_spinning(kind, key))
+        .await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_a_semaphore_works_with_its_other_permits() {
     let server = Server::start().await;
     let (connection, urls) = (server.connection().await, [server.url()]);
@@ -67,12 +70,9 @@ async fn s21_a_semaphore_works_with_its_other_permits() {
 
         let request = || waiter.lock(&name).one_of(3).wait(Wait::Forever);
         let (next, ()) = tokio::join!(request().into_future(), async {
-            let error = holder
-                .lock(&name)
-                .one_of(3)
-                .wait(SECOND / 4)
-                .await
-                .unwrap_err();
+            let another = || holder.lock(&name).one_of(3);
+            assert_error(&another().wait(SECOND / 4).await.unwrap_err(), "", &[]);
+            let error = another().try_once().await.unwrap_err();
             assert_error(error.cause(), "Taken", &[]);
             permit.release().await.unwrap();
         });
@@ -91,7 +91,7 @@ async fn s21_a_semaphore_works_with_its_other_permits() {
         .expect("no request hangs");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_lock_of_another_library_is_waited_for() {
     let server = Server::start().await;
     let redlock = connect(builder(&[server.url()])).await;

@@ -8,6 +8,7 @@ use rustix::process::Signal;
 
 use super::process::{self, Process};
 use super::{PATIENCE, builder};
+use crate::support;
 use crate::support::fleet::Fleet;
 use crate::support::proxy::{Flow, Proxy};
 use crate::support::wait::until_some;
@@ -21,7 +22,11 @@ async fn candidate() {
     let Some(urls) = process::masters() else {
         return;
     };
-    let election = builder(urls).build().unwrap().election("leader").ttl(TTL);
+    let election = support::pin_timeout(builder(urls))
+        .build()
+        .unwrap()
+        .election("leader")
+        .ttl(TTL);
     let office: Arc<Mutex<Option<Leadership>>> = Arc::default();
     let won = office.clone();
     tokio::spawn(async move {
