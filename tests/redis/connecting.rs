@@ -5,8 +5,8 @@ use crate::support;
 use std::sync::Arc;
 use std::time::Duration;
 
-use redquorum::Redlock;
 use redquorum::simulation::{Connecting, Connector};
+use redquorum::{Builder, Redlock};
 use support::fleet::Fleet;
 use support::proxy::Flow;
 use support::wait::{eventually, until};
@@ -15,11 +15,11 @@ const SECOND: Duration = Duration::from_secs(1);
 const TTL: Duration = Duration::from_secs(600);
 
 /// Three masters, the connection to the last of which takes a while.
-async fn one_is_slow(fleet: &Fleet) -> (support::proxy::Proxy, Redlock) {
+async fn one_is_slow(fleet: &Fleet, builder: Builder) -> (support::proxy::Proxy, Redlock) {
     let slow = support::proxy::Proxy::in_front_of(fleet[2].addr()).await;
     slow.replies(Flow::Delay(SECOND / 5));
     let urls = [fleet[0].url(), fleet[1].url(), slow.url()];
-    let redlock = support::builder()
+    let redlock = builder
         .masters(urls)
         .connect_timeout(5 * SECOND)
         .build()
@@ -30,7 +30,7 @@ async fn one_is_slow(fleet: &Fleet) -> (support::proxy::Proxy, Redlock) {
 #[tokio::test]
 async fn s08_the_first_lock_reaches_a_slow_master_though_nobody_polls_for_it() {
     let fleet = Fleet::start(3).await;
-    let (_slow, redlock) = one_is_slow(&fleet).await;
+    let (_slow, redlock) = one_is_slow(&fleet, support::builder()).await;
     let lock = redlock.lock("a").ttl(TTL).try_once().await.unwrap();
     assert_eq!(lock.granted(), 2, "the third is not connected yet");
     eventually("the third has it too", 5 * SECOND, async || {
@@ -48,7 +48,7 @@ async fn s08_the_first_lock_reaches_a_slow_master_though_nobody_polls_for_it() {
 #[tokio::test]
 async fn s17_a_lock_that_is_dropped_before_a_master_is_connected_never_gets_there() {
     let fleet = Fleet::start(3).await;
-    let (slow, redlock) = one_is_slow(&fleet).await;
+    let (slow, redlock) = one_is_slow(&fleet, support::builder()).await;
     drop(redlock.lock("a").ttl(TTL).try_once().await.unwrap());
     let taken = redlock.lock("b").ttl(TTL).try_once().await.unwrap();
     eventually("the third is connected", 5 * SECOND, async || {
@@ -116,7 +116,9 @@ async fn a_task_that_panics_is_named_as_the_cause() {
 #[tokio::test]
 async fn the_marker_of_a_period_reaches_a_master_that_was_still_connecting() {
     let fleet = Fleet::start(3).await;
-    let (_slow, redlock) = one_is_slow(&fleet).await;
+    // A master that the verdict does not need has the short timeout, which this sets.
+    let builder = support::builder().master_timeout(2 * SECOND);
+    let (_slow, redlock) = one_is_slow(&fleet, builder).await;
     let run = redlock.lock("a").ttl(TTL).once_per(86_400 * SECOND).await;
     let marker = run.unwrap().unwrap().marker;
     eventually("the third has it too", 5 * SECOND, async || {

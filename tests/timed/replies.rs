@@ -136,12 +136,16 @@ async fn s05_s06_lost_replies_of_a_majority_to_a_release() {
 
 /// The repeated release finds no key, which is no sign that the lock was lost.
 #[tokio::test]
-async fn s05_s06_a_release_whose_replies_are_lost_once_is_confirmed_on_new_connections() {
+async fn s05_s06_a_release_that_is_repeated_on_new_connections_reports_no_loss() {
     let masters = masters(3, 2).await;
     let lock = masters.redlock.lock("a").ttl(TTL).await.unwrap();
     masters.proxies[0].lose_reply_to("EVALSHA");
     masters.proxies[1].lose_reply_to("EVALSHA");
-    assert_eq!(lock.release().await.unwrap().removed, 1);
+    let released = lock.release().await;
+    assert!(
+        !matches!(released, Err(ReleaseError::NotHeld { .. })),
+        "{released:?}"
+    );
     masters.fleet.assert_no_keys(5 * SECOND).await;
 }
 

@@ -8,7 +8,7 @@ use redis::aio::MultiplexedConnection;
 use redquorum::{Inspection, LockError, Redlock, Wait};
 
 use super::data::{Data, Snapshot, assert_error, assert_hidden};
-use super::kind::{Key, Kind};
+use super::kind::{Held, Key, Kind};
 
 const TTL: Duration = Duration::from_secs(10);
 
@@ -73,6 +73,8 @@ pub struct Case<'a> {
     pub data: Data,
     /// The client under test, and two that compete with it.
     pub clients: &'a [Redlock; 3],
+    /// All masters of the clients.
+    pub masters: &'a [MultiplexedConnection],
     /// The masters that get the data.
     pub occupied: &'a [MultiplexedConnection],
     pub blocks_quorum: bool,
@@ -221,12 +223,24 @@ impl Case<'_> {
         assert_eq!(self.clients[0].find(&self.name).await.unwrap(), []);
     }
 
-    async fn overwrite_held(&mut self, operation: Operation) {
+    /// An acquisition skips a master that is slow. On a bare quorum, data on one master would end the lock.
+    async fn hold_everywhere(&self, redlock: &Redlock) -> Held {
         let held = self
             .kind
-            .acquire(&self.clients[0], &self.name, Wait::Forever)
+            .acquire(redlock, &self.name, Wait::Forever)
             .await
             .unwrap();
+        let key = &self.kind.keys(Key::Lock, &self.name)[0];
+        for master in self.masters {
+            while !master.clone().exists::<_, bool>(key).await.unwrap() {
+                held.guard().extend(TTL).await.unwrap();
+            }
+        }
+        held
+    }
+
+    async fn overwrite_held(&mut self, operation: Operation) {
+        let held = self.hold_everywhere(&self.clients[0]).await;
         self.occupy(Key::Lock).await;
         match operation {
             Operation::Extend => self.assert_fails_if_blocked(held.guard().extend(TTL).await),
@@ -242,11 +256,7 @@ impl Case<'_> {
 
     async fn resume(&mut self, operation: Operation) {
         let redlock = &self.clients[0];
-        let held = self
-            .kind
-            .acquire(redlock, &self.name, Wait::Forever)
-            .await
-            .unwrap();
+        let held = self.hold_everywhere(redlock).await;
         let ticket = held.into_guard().detach(TTL).await.unwrap();
         let mut wait = Wait::Forever;
         if operation == Operation::ResumeInTurn {
@@ -271,11 +281,7 @@ impl Case<'_> {
     /// The listing is older than the data.
     async fn unlock(&mut self) {
         let [redlock, holder, _] = self.clients;
-        let _held = self
-            .kind
-            .acquire(holder, &self.name, Wait::Forever)
-            .await
-            .unwrap();
+        let _held = self.hold_everywhere(holder).await;
         self.occupy(Key::Queue).await;
         let [lock] = &redlock.find(&self.name).await.unwrap().try_into().unwrap();
         assert_eq!(lock.waiters, 0);

@@ -86,6 +86,7 @@ pub async fn run(
             kind,
             data,
             clients,
+            masters: &masters[..clients[0].addresses().count()],
             occupied,
             blocks_quorum,
             can_classify,
