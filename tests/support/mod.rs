@@ -32,8 +32,8 @@ pub fn builder() -> Builder {
     Redlock::builder().restart_quarantine(false)
 }
 
-/// Pins the master timeout to the second that the default TTL has. This is only for tests that shorten a TTL or a wait to be
-/// quick, and need a single round to succeed: they would get 50 to 200 ms, which a busy machine exceeds.
+/// Pins the master timeout to the second that the default TTL has. This is only for tests that would otherwise need a reply
+/// within 50 to 200 ms, which a busy machine exceeds: as a rule, because they shorten a TTL or a wait to be quick.
 pub fn pin_timeout(builder: Builder) -> Builder {
     builder.master_timeout(Duration::from_secs(1))
 }

@@ -7,7 +7,7 @@ use std::panic::AssertUnwindSafe;
 
 use futures::future::join_all;
 use futures::{FutureExt, StreamExt, stream};
-use redquorum::Redlock;
+use redquorum::{Builder, Redlock};
 use tokio::time::timeout;
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::{NoSubscriber, set_default};
@@ -16,6 +16,7 @@ use super::case::{Case, Operation};
 use super::data::{Data, assert_hidden};
 use super::kind::Kind;
 use super::{PATIENCE, builder, connect};
+use crate::support;
 use crate::support::fleet::Fleet;
 use crate::support::server::Server;
 
@@ -70,7 +71,9 @@ pub async fn run(
     cases: Vec<(Kind, Operation, Data)>,
 ) {
     let masters = join_all(fleet.iter().map(Server::connection)).await;
-    let (of_one, of_three) = (clients(&urls[..1]).await, clients(urls).await);
+    let of_one = clients(builder(&urls[..1])).await;
+    // Where the masters differ, a read needs all three, and by default the last has only the short timeout.
+    let of_three = clients(support::pin_timeout(builder(urls))).await;
     let run_case = async |(number, (kind, operation, data))| {
         let (layout, clients, occupied, blocks_quorum) = match random(number) % 9 {
             master @ 0..3 => ("1 of 3", &of_three, &masters[master..=master], false),
@@ -118,11 +121,11 @@ pub async fn run(
 }
 
 /// A client with an owner label also looks up who holds a lock that is taken.
-async fn clients(urls: &[String]) -> [Redlock; 3] {
+async fn clients(builder: Builder) -> [Redlock; 3] {
     [
-        connect(builder(urls)).await,
-        connect(builder(urls).owner("holder")).await,
-        connect(builder(urls).owner("impatient")).await,
+        connect(builder.clone()).await,
+        connect(builder.clone().owner("holder")).await,
+        connect(builder.owner("impatient")).await,
     ]
 }
 
