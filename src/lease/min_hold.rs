@@ -17,6 +17,7 @@ impl LeaseState {
             return Ok(());
         };
         let masters = self.masters();
+        let is_connecting = masters.select(|master| masters.all[master].is_connecting());
         let mut round = AcquireRound::new(masters.settings.quorum, terms, replies.started());
         // A master that is younger than the hold has lengthened the key all the same.
         let mut count = |replies: &Replies, master| match replies.agreed().contains(master) {
@@ -26,7 +27,12 @@ impl LeaseState {
         let verdict =
             round::run(&mut round, &mut replies, self.patience(masters), &mut count).await;
         if verdict.outcome().is_ok() {
-            // Nobody repairs a hold after the release, so it should reach more than a bare quorum.
+            // Nobody repairs a hold after the release, so it should reach more than a bare quorum. A connection takes several round trips.
+            let connecting = masters.verdict_limit(terms.ttl().as_duration()) / 2;
+            let connecting = connecting.min(self.remaining() / 20);
+            replies
+                .hear(connecting, |master| is_connecting.contains(master))
+                .await;
             replies
                 .hear(masters.time_limit().min(self.remaining() / 10), |_| true)
                 .await;

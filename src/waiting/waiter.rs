@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::limits::WaitLimits;
 use super::local_queue::{Source, Turn};
@@ -18,7 +18,7 @@ use crate::format::permits;
 use crate::format::token::Token;
 use crate::master::queue::{Advice, FreePermits, Join, Score};
 use crate::master::read::{Content, Query};
-use crate::master::{Action, Command};
+use crate::master::{Action, Command, Fault};
 use crate::round::replies::Replies;
 use crate::timing::{PERMIT_JOIN_TIMEOUT, POLL_INTERVAL, WAKE_REACTION};
 
@@ -290,6 +290,12 @@ impl<'a> Waiter<'a> {
         mut among: MasterSet,
     ) -> Result<(usize, Advice), NotJoined> {
         let masters = self.masters;
+        // A master that answered late stays silent until its probe is answered too.
+        let is_silent =
+            |master: usize| matches!(masters.all[master].outage(), Some(Fault::Silent { .. }));
+        if among.iter().all(is_silent) {
+            sleep(self.patience.min(POLL_INTERVAL)).await;
+        }
         let _slot = masters.queue().joins.admit().await;
         let mut missed = None;
         self.late = None;

@@ -28,6 +28,7 @@ mod setup;
 mod several;
 mod shared;
 mod shutdown;
+mod silent;
 mod tasks;
 mod validity;
 mod waiting;

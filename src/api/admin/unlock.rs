@@ -56,6 +56,7 @@ async fn remove(
     // A release takes its sender out of the queue. Under a fresh name, a waiter in this process keeps its place.
     let action = Action::ReleaseAndWake(ProcessName::fresh());
     let mut replies = Replies::send(masters, &Command::new(action, holder.key.clone(), token));
+    replies.ask_skipped(replies.skipped());
     replies.settle_within(PAGE_TIMEOUT).await;
     let was_held = !replies.agreed().is_empty();
     if was_held {

@@ -94,6 +94,7 @@ impl Guard {
             &masters,
             &Command::new(swap, claim.key().clone(), claim.token().clone()),
         );
+        swaps.ask_skipped(swaps.silent());
         let decided = decide(&mut swaps, terms, Replies::vote).await;
         // After the old deadline, another client may have held the lock in between.
         if decided.is_err() || !old.is_valid(swaps.now()) {

@@ -134,7 +134,7 @@ async fn attend(link: &Arc<Link>, opened: Opened, log: &mut VoteLog<'_>) -> &'st
     let _ = timeout(link.patience(), repeat_releases(link, session)).await;
     link.come_up(session);
     let sender = sender::run(link.clone(), session.clone());
-    let sender = AbortOnDropHandle::new(tokio::spawn(sender));
+    let mut sender = AbortOnDropHandle::new(tokio::spawn(sender));
     link.caller.listener.all_changed();
     let repeating = async {
         loop {
@@ -146,7 +146,8 @@ async fn attend(link: &Arc<Link>, opened: Opened, log: &mut VoteLog<'_>) -> &'st
         biased;
         () = hear_pushes(link, session, &mut pushes) => "the server closed the connection",
         () = session.broken.notified() => "the connection broke",
-        _ = sender => "the task that sends has ended",
+        // Borrowed, because the flush below needs it.
+        _ = &mut sender => "the task that sends has ended",
         () = unused(link) => {
             flush(link).await;
             "nobody uses it any more"
