@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
+use super::progress::RULES;
 use super::run::{self, Outcome};
 use super::setting::Planted;
 use super::sightings::Sightings;
@@ -26,19 +27,6 @@ pub(crate) struct Campaign {
 }
 
 impl Campaign {
-    /// Runs these seeds, up to the first in which something is broken.
-    pub(crate) fn run(seeds: impl Iterator<Item = u64>, planted: Planted) -> Self {
-        run::hear_of_panics();
-        let mut campaign = Self::default();
-        for seed in seeds {
-            campaign.take_on(seed, planted);
-            if !campaign.broken.is_empty() {
-                break;
-            }
-        }
-        campaign
-    }
-
     /// Runs so many seeds on all cores.
     pub(crate) fn on_all_cores(first: u64, count: u64) -> Self {
         run::hear_of_panics();
@@ -50,7 +38,7 @@ impl Campaign {
                 if seed >= first + count {
                     return campaign;
                 }
-                campaign.take_on(seed, Planted::Nothing);
+                campaign.take_on(seed);
             }
         };
         let cores = thread::available_parallelism().map_or(1, usize::from);
@@ -64,9 +52,9 @@ impl Campaign {
         })
     }
 
-    fn take_on(&mut self, seed: u64, planted: Planted) {
+    fn take_on(&mut self, seed: u64) {
         let began = busy();
-        let outcome = run::run(seed, planted, false);
+        let outcome = run::run(seed, Planted::Nothing, false);
         self.worked += busy() - began;
         self.runs += 1;
         self.simulated += outcome.simulated;
@@ -89,9 +77,14 @@ impl Campaign {
         if self.broken.is_empty() {
             return;
         }
-        let mut report = String::new();
-        for outcome in &self.broken {
-            write!(report, "{}", told(outcome)).expect("a string takes it");
+        let mut report = told(self.broken[0].seed);
+        for Outcome { seed, broken, .. } in &self.broken {
+            writeln!(
+                report,
+                "seed {seed}: {}",
+                broken.as_deref().unwrap_or_default()
+            )
+            .expect("a string takes it");
         }
         let seeds: Vec<u64> = self.broken.iter().map(|outcome| outcome.seed).collect();
         panic!(
@@ -99,6 +92,17 @@ impl Campaign {
             seeds.len(),
             self.runs
         );
+    }
+
+    /// A rule that never applies can't fail. Each must have applied, during a fault, in a fifth of the seeds.
+    pub(crate) fn assert_rules_applied(&self) {
+        for rule in RULES {
+            let (count, runs) = (self.sightings.count(rule), self.runs);
+            assert!(
+                count * 5 >= runs,
+                "{rule} applied in {count} of {runs} seeds"
+            );
+        }
     }
 
     /// What was seen, and how fast it was.
@@ -115,15 +119,13 @@ impl Campaign {
 }
 
 /// One run in which something is broken: its end, and how to see it again.
-fn told(outcome: &Outcome) -> String {
+fn told(seed: u64) -> String {
+    let outcome = run::run(seed, Planted::Nothing, true);
     let (setting, events) = outcome.log.split_first().expect("there is a setting");
     let last = events.len().saturating_sub(SHOWN);
     format!(
-        "{setting}\n{}\nseed {}: {}\nrepeat it: make simulate SEED={}\n\n",
-        events[last..].join("\n"),
-        outcome.seed,
-        outcome.broken.as_deref().unwrap_or("nothing"),
-        outcome.seed,
+        "{setting}\n{}\nrepeat it: make simulate SEED={seed}\n\n",
+        events[last..].join("\n")
     )
 }
 

@@ -41,6 +41,11 @@ impl Dice {
         self.below(100) < percent
     }
 
+    /// Whole milliseconds, from none to `most`.
+    pub(crate) fn up_to(&mut self, most: Duration) -> Duration {
+        Duration::from_millis(self.below(most.as_millis() as u64 + 1))
+    }
+
     pub(crate) fn millis(&mut self, from: u64, to: u64) -> Duration {
         Duration::from_micros(from * 1000 + self.below((to - from).max(1) * 1000))
     }

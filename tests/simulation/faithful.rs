@@ -168,6 +168,13 @@ fn plain() -> impl Strategy<Value = Vec<String>> {
         key().prop_map(|key| words(&["PTTL", key])),
         key().prop_map(|key| words(&["TYPE", key])),
         Just(words(&["PING"])),
+        (1..9_u8).prop_map(|step| words(&["HINCRBY", "counter", "field", &step.to_string()])),
+        Just(words(&[
+            "EVAL",
+            "return redis.call('HGETALL', KEYS[1])",
+            "1",
+            "counter"
+        ])),
         Just(words(&["CLIENT", "KILL", "ID", "999999"])),
         Just(words(&["CLIENT", "CACHING", "YES"])),
     ]

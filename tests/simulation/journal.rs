@@ -1,87 +1,52 @@
-//! What happened in a run, in order.
+//! What happened in a run, in order. Since a seed replays exactly, it is written only when somebody will read it.
 
-use std::collections::VecDeque;
 use std::fmt;
-use std::hash::{DefaultHasher, Hash, Hasher};
-use std::time::Duration;
 
-/// How many of the last events are kept.
-const KEPT: usize = 400;
+use super::clock::now;
+use super::frame::Reply;
+use super::tie;
 
-/// All events as one number, and the last of them.
-#[derive(Default)]
-pub(crate) struct Journal {
-    last: VecDeque<Event>,
-    hasher: DefaultHasher,
-    count: u64,
-    /// Whether all of them are kept.
-    whole: bool,
-}
-
-struct Event {
-    at: Duration,
-    what: What,
-}
-
-#[derive(Hash)]
-pub(crate) enum What {
-    Told(String),
-    Executed {
-        master: usize,
-        client: i64,
-        words: Vec<Vec<u8>>,
-        reply: Vec<u8>,
-    },
-}
+pub(crate) struct Journal(Option<Vec<String>>);
 
 impl Journal {
-    pub(crate) fn new(whole: bool) -> Self {
-        Self {
-            whole,
-            ..Self::default()
+    pub(crate) fn new(is_written: bool) -> Self {
+        Self(is_written.then(Vec::new))
+    }
+
+    pub(crate) fn add(&mut self, text: fmt::Arguments<'_>) {
+        if let Some(lines) = &mut self.0 {
+            lines.push(format!("{:>6} ms  {text}", now().as_millis()));
         }
     }
 
-    pub(crate) fn add(&mut self, at: Duration, what: What) {
-        at.hash(&mut self.hasher);
-        what.hash(&mut self.hasher);
-        self.count += 1;
-        if !self.whole && self.last.len() == KEPT {
-            self.last.pop_front();
-        }
-        self.last.push_back(Event { at, what });
-    }
-
-    /// A number for all that happened.
-    pub(crate) fn fingerprint(&self) -> (u64, u64) {
-        (self.count, self.hasher.finish())
-    }
-
-    pub(crate) fn lines(&self) -> impl Iterator<Item = String> {
-        self.last.iter().map(ToString::to_string)
+    pub(crate) fn take(&mut self) -> Vec<String> {
+        self.0.take().unwrap_or_default()
     }
 }
 
-impl fmt::Display for Event {
+/// A command and its reply, in one line.
+pub(crate) struct Exchange<'a>(pub(crate) &'a [Vec<u8>], pub(crate) &'a Reply);
+
+impl fmt::Display for Exchange<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:>10.3} ms  ", self.at.as_secs_f64() * 1e3)?;
-        match &self.what {
-            What::Told(text) => f.write_str(text),
-            What::Executed {
-                master,
-                client,
-                words,
-                reply,
-            } => {
-                write!(f, "m{master} #{client}:")?;
-                for word in words {
-                    let line = word.split(|byte| *byte == b'\n').next().unwrap_or_default();
-                    write!(f, " {}", String::from_utf8_lossy(line))?;
-                }
-                let reply = String::from_utf8_lossy(reply);
-                let reply: Vec<&str> = reply.lines().take(2).collect();
-                write!(f, " -> {}", reply.join(" "))
+        let Self(words, reply) = self;
+        // The life of a period's marker goes by the wall clock, and would differ in a replay.
+        let is_of_marker = words.iter().any(|word| tie::is_marker(word));
+        for word in *words {
+            if word.contains(&b'\n') {
+                f.write_str("… ")?;
+            } else if !(is_of_marker && word.iter().all(u8::is_ascii_digit)) {
+                write!(f, "{} ", String::from_utf8_lossy(word))?;
             }
+        }
+        match reply {
+            Reply::Text(_) | Reply::Map(_) => Ok(()),
+            Reply::Array(_) if is_of_marker => Ok(()),
+            _ => write!(
+                f,
+                "-> {}",
+                String::from_utf8_lossy(&reply.encode(false)).replace("\r\n", " ")
+            ),
         }
     }
 }

@@ -1,20 +1,26 @@
 //! Who holds what, and the promises.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::time::Duration;
 
-use redquorum::LeaseHandle;
+use redquorum::{LeaseHandle, LossReason};
 
+use super::clock::{TICK, ms, now};
+use super::nemesis::Event;
+use super::progress::holding;
+use super::progress::results::Released;
 use super::wish::{Kind, Wish};
+use super::world::World;
 
 /// All leases that are relied on, of all clients, and what was broken first.
 #[derive(Default)]
 pub(crate) struct Ledger {
-    holdings: BTreeMap<u64, Holding>,
-    next: u64,
-    tokens: BTreeSet<String>,
+    holdings: Vec<Holding>,
+    /// When each token was granted.
+    tokens: HashMap<Vec<u8>, Duration>,
+    /// The latest fencing token of each resource.
+    fences: HashMap<String, u64>,
     /// Until when nobody is to get a lock, by its minimum hold.
     stay: BTreeMap<String, Duration>,
     /// On which masters each token was released, since when they can't have it any more, and
@@ -25,122 +31,241 @@ pub(crate) struct Ledger {
 }
 
 struct Holding {
-    client: usize,
-    resource: String,
+    handle: LeaseHandle,
+    /// As the client saw it last.
+    lease: Lease,
     is_shared: bool,
-    lease: LeaseHandle,
-    /// As the client saw it last, in the time of the simulation.
-    until: Duration,
+    /// Until it is lost.
+    auto_extends: bool,
+}
+
+/// One lease of a lock, from a grant or extension to its deadline, in the time of the simulation.
+#[derive(Clone)]
+pub(crate) struct Lease {
+    pub(crate) client: usize,
+    pub(crate) key: String,
+    pub(crate) token: String,
+    pub(crate) ttl: Duration,
+    /// When the holder learned of it.
+    pub(crate) since: Duration,
+    pub(crate) until: Duration,
+}
+
+impl Lease {
+    /// When its round began, given the default drift.
+    pub(crate) fn start(&self) -> Duration {
+        (self.until + self.ttl / 100 + ms(2)).saturating_sub(self.ttl)
+    }
 }
 
 impl Holding {
-    fn told(&self, now: Duration) -> String {
-        let (client, token) = (self.client, self.lease.token());
+    fn told(&self) -> String {
+        let Lease {
+            client,
+            token,
+            until,
+            ..
+        } = &self.lease;
         let share = if self.is_shared { " a share" } else { "" };
-        let left = self.until - now;
-        format!("client {client} with{share} {token} for {left:?}")
+        format!("client {client} with{share} {token} until {until:?}")
     }
 }
 
 /// A lease that is relied on, until this is dropped.
 pub(crate) struct Relied {
-    ledger: Rc<RefCell<Ledger>>,
-    number: u64,
-}
-
-/// The time of the simulation, as the present host has it.
-pub(crate) fn now() -> Duration {
-    turmoil::sim_elapsed().expect("a host runs")
+    world: Rc<World>,
+    token: String,
 }
 
 impl Relied {
     /// A client was granted a lock, and relies on it from now on.
-    pub(crate) fn on(
-        ledger: &Rc<RefCell<Ledger>>,
-        client: usize,
-        wish: &Wish,
-        lease: LeaseHandle,
-    ) -> Self {
-        let mut all = ledger.borrow_mut();
-        let number = all.next;
-        all.next += 1;
-        all.grant(number, client, wish, lease);
-        drop(all);
+    pub(crate) fn on(world: &Rc<World>, client: usize, wish: &Wish, handle: LeaseHandle) -> Self {
+        let lease = Lease {
+            client,
+            key: text(handle.resource()),
+            token: handle.token().to_owned(),
+            ttl: wish.ttl,
+            since: now(),
+            until: now() + handle.remaining(),
+        };
+        if wish.kind == Kind::Fenced {
+            check_fence(
+                world,
+                &lease.key,
+                handle.fencing_token().expect("it is fenced"),
+            );
+        }
+        world.ledger.borrow_mut().grant(wish, lease.clone(), handle);
+        check_deadline(world, &lease);
+        world.event(Event::Grant, client);
         Self {
-            ledger: ledger.clone(),
-            number,
+            world: world.clone(),
+            token: lease.token,
         }
     }
 }
 
 impl Drop for Relied {
     fn drop(&mut self) {
-        self.ledger.borrow_mut().holdings.remove(&self.number);
+        let holding = {
+            let holdings = &mut self.world.ledger.borrow_mut().holdings;
+            let index = holdings
+                .iter()
+                .position(|holding| holding.lease.token == self.token);
+            holdings.remove(index.expect("it was granted"))
+        };
+        // The clock of a process that is being killed can't be read.
+        if holding.auto_extends
+            && tokio::runtime::Handle::try_current().is_ok()
+            && let Some(reason) = holding.handle.loss()
+        {
+            holding::lost(&self.world, &holding.lease, &reason);
+        }
+        let Lease {
+            client, key, token, ..
+        } = holding.lease;
+        self.world.given_up[client].borrow_mut().push(Released {
+            key,
+            token,
+            at: now(),
+        });
+    }
+}
+
+/// Sees how the leases of a client are: by its clock, so in its runtime.
+pub(crate) fn look(world: &World, client: usize) {
+    let count = world.ledger.borrow().holdings.len();
+    for index in 0..count {
+        let mut ledger = world.ledger.borrow_mut();
+        let holding = &mut ledger.holdings[index];
+        if holding.lease.client != client || holding.lease.until.is_zero() {
+            continue;
+        }
+        let remaining = holding.handle.remaining();
+        if now() + remaining == holding.lease.until {
+            continue;
+        }
+        let (before, auto_extends) = (holding.lease.clone(), holding.auto_extends);
+        if remaining.is_zero() {
+            let reason = holding.handle.loss().unwrap_or(LossReason::Expired);
+            (holding.lease.until, holding.auto_extends) = (Duration::ZERO, false);
+            drop(ledger);
+            if auto_extends {
+                holding::lost(world, &before, &reason);
+            }
+        } else {
+            (holding.lease.since, holding.lease.until) = (now(), now() + remaining);
+            let lease = holding.lease.clone();
+            ledger.check_exclusion();
+            drop(ledger);
+            check_deadline(world, &lease);
+            world.event(Event::Extension, client);
+            if auto_extends {
+                holding::extended(world, before);
+            }
+        }
+    }
+}
+
+/// S2: the keys of a quorum last as long as the lease, unless their masters have lost them.
+fn check_deadline(world: &World, lease: &Lease) {
+    let Lease {
+        key, token, until, ..
+    } = lease;
+    let asked = now().saturating_sub(world.setting.longest_ttl());
+    let end = until.saturating_sub(TICK);
+    if world
+        .quorum(|master| {
+            master.lost_data_at.get() >= Some(asked) || master.holds(key, token, end, end)
+        })
+        .is_none()
+        && end > now()
+    {
+        world.breaks(format!(
+            "S2: the lease of {key} ({token}) outlasts its keys"
+        ));
+    }
+}
+
+/// S16: fencing tokens increase. After a loss of data, that needs clocks that differ by less than the quarantine.
+fn check_fence(world: &World, key: &str, fence: u64) {
+    let clocks = || world.setting.skews.iter().map(|skew| skew.read(now()));
+    let spread = ms(clocks().max().unwrap() - clocks().min().unwrap());
+    let applies = spread < world.setting.longest_ttl() * 9 / 10
+        || world
+            .masters
+            .iter()
+            .all(|master| master.lost_data_at.get().is_none());
+    let before = world
+        .ledger
+        .borrow_mut()
+        .fences
+        .insert(key.to_owned(), fence);
+    if let Some(before) = before.filter(|_| applies) {
+        world.saw("fencing tokens were compared");
+        if fence <= before {
+            world.breaks(format!(
+                "S16: the fencing token of {key} went from {before} to {fence}"
+            ));
+        }
     }
 }
 
 impl Ledger {
-    fn grant(&mut self, number: u64, client: usize, wish: &Wish, lease: LeaseHandle) {
-        let resource = String::from_utf8_lossy(lease.resource()).into_owned();
-        if !self.tokens.insert(lease.token().to_owned()) {
-            self.breaks(format!("S4: the token {} was used twice", lease.token()));
+    fn grant(&mut self, wish: &Wish, lease: Lease, handle: LeaseHandle) {
+        let Lease { key, token, .. } = &lease;
+        if self
+            .tokens
+            .insert(token.clone().into_bytes(), now())
+            .is_some()
+        {
+            self.breaks(format!("S4: the token {token} was used twice"));
         }
         if let Kind::OneOf(permits) = wish.kind
-            && lease.permit().is_none_or(|number| number >= permits)
+            && handle.permit().is_none_or(|number| number >= permits)
         {
-            self.breaks(format!("S18: {resource} is none of {permits} permits"));
+            self.breaks(format!("S18: {key} is none of {permits} permits"));
         }
-        let until = now() + lease.remaining();
-        if self.stay.get(&resource).is_some_and(|until| now() < *until) {
-            self.breaks(format!("{resource} was given away before its minimum hold"));
+        if self.stay.get(key).is_some_and(|until| now() < *until) {
+            self.breaks(format!("{key} was given away before its minimum hold"));
         }
         if !wish.min_hold.is_zero() {
             // It counts from when the lock was asked for.
-            let stays = (until + wish.min_hold).saturating_sub(wish.ttl);
-            self.stay.insert(resource.clone(), stays);
+            let stays = (lease.until + wish.min_hold).saturating_sub(wish.ttl);
+            self.stay.insert(key.clone(), stays);
         }
-        let holding = Holding {
-            client,
-            resource,
-            is_shared: wish.kind == Kind::Shared,
-            until,
+        self.holdings.push(Holding {
+            handle,
             lease,
-        };
-        self.holdings.insert(number, holding);
-        self.check(now());
+            is_shared: wish.kind == Kind::Shared,
+            auto_extends: wish.auto_extend,
+        });
+        self.check_exclusion();
     }
 
-    /// Sees how the leases of a client are: by its clock, so on its host.
-    pub(crate) fn look(&mut self, client: usize) {
-        let now = now();
-        for holding in self.holdings.values_mut() {
-            if holding.client == client {
-                holding.until = now + holding.lease.remaining();
-            }
-        }
-        self.check(now);
+    pub(crate) fn was_granted_before(&self, token: &[u8], time: Duration) -> bool {
+        self.tokens
+            .get(token)
+            .is_some_and(|granted| *granted < time)
     }
 
     /// No two valid leases of one resource, unless they share it.
-    fn check(&mut self, now: Duration) {
+    fn check_exclusion(&mut self) {
         let mut valid: BTreeMap<&str, &Holding> = BTreeMap::new();
-        let mut two = None;
-        for holding in self.holdings.values() {
-            if holding.until <= now {
-                continue;
-            }
-            let other = valid.insert(&holding.resource, holding);
+        for holding in self
+            .holdings
+            .iter()
+            .filter(|holding| holding.lease.until > now())
+        {
+            let key = &holding.lease.key;
+            let other = valid.insert(key, holding);
             if let Some(other) = other.filter(|other| !(other.is_shared && holding.is_shared)) {
-                two = Some(format!(
-                    "two holders of {}: {}, {}",
-                    holding.resource,
-                    other.told(now),
-                    holding.told(now),
+                return self.breaks(format!(
+                    "two holders of {key}: {}, {}",
+                    other.told(),
+                    holding.told()
                 ));
             }
-        }
-        if let Some(two) = two {
-            self.breaks(two);
         }
     }
 

@@ -9,12 +9,13 @@ use redquorum::{LockError, Redlock, Wait};
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
+use super::client;
+use super::clock::now;
 use super::dice::Dice;
-use super::ledger::now;
 use super::master::Master;
 use super::setting::{Planted, Setting};
+use super::sim::Sim;
 use super::world::World;
-use super::{client, run};
 
 /// A few dozen messages, and far less than the poll that makes up for a lost wake-up.
 const LONGEST_IDLE: Duration = Duration::from_millis(200);
@@ -81,9 +82,8 @@ fn simulate<F: Future<Output = ()> + 'static>(
     until: Duration,
     latency: Duration,
     task: impl Fn(Redlock, usize) -> F + Clone + 'static,
-    mut check: impl FnMut(Duration, &[Rc<Master>]),
+    mut check: impl FnMut(Duration, &[Master]),
 ) {
-    redquorum::simulation::seed(Some(seed));
     let clients = [5, 2, 1, 3][seed as usize % 4];
     let setting = Setting {
         clients,
@@ -91,29 +91,33 @@ fn simulate<F: Future<Output = ()> + 'static>(
         latency: (Duration::from_millis(1), latency),
         faults: Vec::new(),
         old: false,
-        master_timeout: Duration::from_millis(100),
+        master_timeout: None,
         ..Setting::of(seed, Planted::NoQuarantine)
     };
     let world = World::new(setting, false);
-    let (mut sim, masters) = run::with_masters(&world);
+    let mut sim = Sim::new(&world);
     for index in 0..clients {
         let (world, task) = (world.clone(), task.clone());
-        sim.client(client::name(index), async move {
+        sim.start(index, async move {
             let redlock = client::redlock(&world, index);
             redlock.masters().await;
-            sleep(START - now()).await;
+            sleep(START.saturating_sub(now())).await;
             let own = (index..tasks).step_by(clients);
             futures::future::try_join_all(
                 own.map(|number| spawn_local(task(redlock.clone(), number))),
             )
-            .await?;
+            .await
+            .unwrap();
             std::future::pending().await
         });
     }
-    while sim.elapsed() < until {
-        sim.step()
-            .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-        check(sim.elapsed(), &masters);
+    while now() < until {
+        sim.step();
+        assert!(
+            !(0..clients).any(|client| sim.has_exited(client)),
+            "seed {seed}: a task panicked"
+        );
+        check(now(), &world.masters);
     }
 }
 
@@ -232,7 +236,7 @@ fn simultaneous_single_attempts_fill_the_room() {
     }
 }
 
-/// In seed 0 a join is answered late. In seed 15 an offer overtakes the release to the other masters.
+/// Jitter lets a join be answered late, and an offer overtake the release to the other masters.
 #[test]
 fn a_semaphore_keeps_one_queue_under_jitter() {
     let task = async |redlock: Redlock, _| loop {
@@ -244,11 +248,11 @@ fn a_semaphore_keeps_one_queue_under_jitter() {
             .unwrap();
         sleep(Duration::from_millis(50)).await;
     };
-    for seed in [0, 15] {
+    for seed in 0..8 {
         let mut queues = BTreeSet::new();
-        simulate(seed, 12, END / 2, 7 * LATENCY, task, |now, masters| {
+        simulate(seed, 12, END / 2, 7 * LATENCY, task, |_, masters| {
             for master in masters {
-                if master.has_queue(now) {
+                if master.has_queue() {
                     queues.insert(master.index);
                 }
             }

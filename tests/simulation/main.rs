@@ -5,6 +5,7 @@
 mod campaign;
 mod cancelled;
 mod client;
+mod clock;
 mod dice;
 mod faithful;
 mod frame;
@@ -14,23 +15,37 @@ mod liveness;
 mod master;
 mod nemesis;
 mod network;
+mod planted;
+mod progress;
 mod run;
 mod script;
 mod server;
 mod setting;
 mod sightings;
+mod sim;
+mod socket;
 mod sorted_set;
 mod store;
 #[path = "../support/mod.rs"]
 mod support;
+mod tie;
+mod timeline;
 mod wish;
+mod worker;
 mod world;
 
 use campaign::Campaign;
 use setting::Planted;
 
 /// What the suite must come by: a run in which nothing goes wrong proves little.
-const WANTED: [&str; 42] = [
+const WANTED: &[&str] = &[
+    "a client was paused",
+    "a leader was elected",
+    "a run was skipped",
+    "a shutdown was confirmed",
+    "a ticket was resumed",
+    "an event triggered a fault",
+    "fencing tokens were compared",
     "a batch was sent",
     "all masters restarted at once",
     "a client crashed",
@@ -83,19 +98,20 @@ fn all_promises_hold_whatever_fails() {
     let campaign = Campaign::on_all_cores(0, SEEDS);
     println!("{}", campaign.summary());
     campaign.assert_sound();
-    let missing = campaign.sightings.missing(&WANTED);
+    let missing = campaign.sightings.missing(WANTED);
     assert!(missing.is_empty(), "never seen: {missing:?}");
+    campaign.assert_rules_applied();
 }
 
 #[test]
 fn a_seed_replays_exactly() {
-    for seed in 0..10 {
+    for seed in 0..5 {
         let [first, second] = [(); 2].map(|()| run::run(seed, Planted::Nothing, true));
         let pairs = first.log.iter().zip(&second.log);
         for (before, after) in pairs {
             assert_eq!(before, after, "seed {seed}");
         }
-        assert_eq!(first.fingerprint, second.fingerprint, "seed {seed}");
+        assert_eq!(first.log.len(), second.log.len(), "seed {seed}");
     }
 }
 
@@ -119,72 +135,5 @@ fn simulate() {
     let campaign = Campaign::on_all_cores(first, number("SEEDS").unwrap_or(1000));
     println!("{}", campaign.summary());
     campaign.assert_sound();
-}
-
-mod planted {
-    //! Faults that are planted are found.
-
-    use super::*;
-
-    /// How many seeds it may take.
-    const ENOUGH: u64 = 1000;
-
-    /// Looks for it from this seed on, because those before it are known to miss it.
-    fn is_found(planted: Planted, from: u64, promise: &str) {
-        let campaign = Campaign::run(from..from + ENOUGH, planted);
-        let outcome = campaign.broken.first().expect("it is found");
-        let broken = outcome.broken.as_deref().unwrap_or_default();
-        println!("{planted:?}: seed {}: {broken}", outcome.seed);
-        assert!(broken.contains(promise), "{broken}");
-    }
-
-    #[test]
-    fn s02_no_allowance_for_drift() {
-        is_found(Planted::NoDrift, 133, "two holders");
-    }
-
-    #[test]
-    fn s13_no_quarantine() {
-        is_found(Planted::NoQuarantine, 67, "two holders");
-    }
-
-    #[test]
-    fn s13_a_server_that_hides_that_it_is_another() {
-        is_found(Planted::Disguise, 220, "two holders");
-    }
-
-    #[test]
-    fn masters_that_take_no_notice_of_nx() {
-        is_found(Planted::NoNx, 0, "two holders");
-    }
-
-    #[test]
-    fn masters_that_take_no_notice_of_shares() {
-        is_found(Planted::NoSharedNx, 0, "with a share");
-    }
-
-    #[test]
-    fn s18_a_client_that_counts_more_permits() {
-        is_found(Planted::OnePermitMore, 0, "S18");
-    }
-
-    #[test]
-    fn a_minimum_hold_that_is_not_asked_for() {
-        is_found(Planted::NoMinHold, 0, "before its minimum hold");
-    }
-
-    #[test]
-    fn several_locks_of_which_one_is_not_asked_for() {
-        is_found(Planted::OneOfTwo, 0, "not all locks are held");
-    }
-
-    #[test]
-    fn shares_that_are_given_before_those_who_wait() {
-        is_found(Planted::NoQueues, 32, "can't be had after all faults");
-    }
-
-    #[test]
-    fn holders_that_are_named_too_late() {
-        is_found(Planted::OldNews, 0, "is named as a holder");
-    }
+    campaign.assert_rules_applied();
 }

@@ -1,28 +1,24 @@
-//! A simulated master: a server on a host of its own, with a clock of its own,
-//! and with connections that fail in the ways that real ones do.
+//! A simulated master: a server with a clock of its own, on the network.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
-use std::rc::Rc;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use redquorum::core::is_helper_key;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
-use turmoil::net::tcp::OwnedWriteHalf;
-use turmoil::net::{TcpListener, TcpStream};
 
-use super::dice::Dice;
-use super::frame;
-use super::ledger::now;
-use super::server::{Call, DAY, Next, Options, Server};
+use super::clock::{ms, now};
+use super::frame::{self, Reply};
+use super::network::{Flaw, Health, Packet, Payload};
+use super::server::{Call, DAY, Next, Server};
+use super::setting::{Planted, Setting};
+use super::tie;
 use super::world::World;
 
-pub(crate) const PORT: u16 = 6379;
+/// How often a server looks for keys that have expired, in milliseconds.
+const CYCLE: u32 = 100;
 
-/// How often a server looks for keys that have expired.
-const CYCLE: Duration = Duration::from_millis(100);
+/// By how much a client may underestimate an uptime, which is in whole seconds of a skewed clock.
+const UPTIME_ERROR: Duration = ms(2200);
 
 /// How a master's clock differs from the others'.
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +30,7 @@ pub(crate) struct Skew {
 
 impl Skew {
     /// The clock's time, in milliseconds.
-    fn read(self, time: Duration) -> u64 {
+    pub(crate) fn read(self, time: Duration) -> u64 {
         let micros = time.as_micros() as i64;
         let gained = micros * self.parts_per_million / 1_000_000;
         (self.offset.as_micros() as i64 + micros + gained) as u64 / 1000
@@ -44,40 +40,21 @@ impl Skew {
 pub(crate) struct Master {
     pub(crate) index: usize,
     skew: Skew,
-    world: Rc<World>,
     server: RefCell<Server>,
-    up: Cell<bool>,
-    stalled: Cell<bool>,
-    /// Changes with each process.
-    generation: Cell<u64>,
-    wires: RefCell<BTreeMap<i64, Rc<Wire>>>,
-    changed: Notify,
+    /// When it last came up without some of its data.
+    pub(crate) lost_data_at: Cell<Option<Duration>>,
+    /// By connection.
+    sessions: RefCell<BTreeMap<usize, Session>>,
 }
 
-/// How a connection fails.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Flaw {
-    /// Requests are lost.
-    pub(crate) deaf: bool,
-    /// Replies are lost.
-    pub(crate) mute: bool,
-    pub(crate) delay: Duration,
-}
-
-/// The server's end of one connection.
-struct Wire {
-    client: i64,
-    flaw: Cell<Flaw>,
-    closed: Cell<bool>,
-    ended: Cell<bool>,
-    unread: RefCell<Vec<u8>>,
-    requests: RefCell<VecDeque<(Instant, Vec<Vec<u8>>)>>,
-    replies: RefCell<VecDeque<(Instant, Vec<u8>)>>,
-    wake: Notify,
+struct Session {
+    /// As `CLIENT ID` tells it.
+    id: i64,
+    unread: Vec<u8>,
 }
 
 /// What a server that comes up again has kept.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Kept {
     Nothing,
     /// All but what is younger than this.
@@ -86,359 +63,232 @@ pub(crate) enum Kept {
 }
 
 impl Master {
-    pub(crate) fn new(index: usize, skew: Skew, options: Options, world: &Rc<World>) -> Rc<Self> {
-        let run_id = format!("run-{index}-0");
-        // It has been up for a day.
-        let started = skew.read(Duration::ZERO).saturating_sub(DAY);
-        Rc::new(Self {
+    pub(crate) fn new(index: usize, setting: &Setting) -> Self {
+        let skew = setting.skews[index];
+        let started = skew.read(Duration::ZERO) - DAY;
+        let server = Server::new(
+            setting.options(index),
+            run_id(index, Duration::ZERO),
+            started,
+        );
+        Self {
             index,
             skew,
-            world: world.clone(),
-            server: RefCell::new(Server::new(options, run_id, started)),
-            up: Cell::new(true),
-            stalled: Cell::new(false),
-            generation: Cell::new(0),
-            wires: RefCell::default(),
-            changed: Notify::new(),
-        })
-    }
-
-    pub(crate) fn name(index: usize) -> String {
-        format!("m{index}")
-    }
-
-    /// Runs on the master's host, for ever.
-    pub(crate) async fn run(self: Rc<Self>) -> turmoil::Result {
-        loop {
-            while !self.up.get() {
-                self.changed.notified().await;
-            }
-            let listener = TcpListener::bind(("0.0.0.0", PORT)).await?;
-            self.listen(&listener).await?;
+            server: RefCell::new(server),
+            lost_data_at: Cell::new(None),
+            sessions: RefCell::default(),
         }
     }
 
-    async fn listen(self: &Rc<Self>, listener: &TcpListener) -> turmoil::Result {
-        let mut cycle = Instant::now() + CYCLE;
-        while self.up.get() {
-            tokio::select! {
-                biased;
-                () = self.changed.notified() => {}
-                accepted = listener.accept() => {
-                    let (stream, _) = accepted?;
-                    let wire = self.connect();
-                    tokio::task::spawn_local(self.clone().serve(wire, stream));
-                }
-                () = sleep_until(cycle) => {
-                    cycle += CYCLE;
-                    self.expire();
-                }
+    pub(crate) fn tick(&self, world: &World) {
+        let next = || world.network().next_request(self.index);
+        while let Some((connection, packet)) = next() {
+            match &packet.payload {
+                Payload::Open => self.accept(world, connection),
+                Payload::Data(bytes) => self.execute(world, connection, &packet, bytes),
+                Payload::Close => self.disconnect(connection),
             }
         }
-        Ok(())
-    }
-
-    fn expire(&self) {
-        if !self.stalled.get() {
-            let time = self.skew.read(now());
-            self.server.borrow_mut().expire(time);
-            self.deliver_pushes();
-        }
-    }
-
-    fn connect(&self) -> Rc<Wire> {
-        let client = self.server.borrow_mut().connect();
-        let wire = Rc::new(Wire::new(client));
-        self.wires.borrow_mut().insert(client, wire.clone());
-        wire
-    }
-
-    async fn serve(self: Rc<Self>, wire: Rc<Wire>, stream: TcpStream) {
-        let generation = self.generation.get();
-        self.talk(&wire, stream).await;
-        if self.generation.get() == generation {
-            self.server.borrow_mut().disconnect(wire.client);
-            self.wires.borrow_mut().remove(&wire.client);
-        }
-    }
-
-    async fn talk(&self, wire: &Wire, stream: TcpStream) {
-        let (mut read, mut write) = stream.into_split();
-        let mut buffer = [0; 4096];
-        loop {
-            self.work(wire);
-            if wire.write_due(&mut write).await.is_err() || wire.is_over() {
-                return;
-            }
-            let due = wire.next_due(self.stalled.get());
-            tokio::select! {
-                biased;
-                () = wire.wake.notified() => {}
-                count = read.read(&mut buffer), if !wire.ended.get() => match count {
-                    Ok(count @ 1..) => wire.receive(&buffer[..count]),
-                    _ => wire.ended.set(true),
-                },
-                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
-            }
-        }
-    }
-
-    /// Executes what has arrived.
-    fn work(&self, wire: &Wire) {
-        while !self.stalled.get()
-            && !wire.closed.get()
-            && let Some(words) = wire.take_due()
+        if now().subsec_millis().is_multiple_of(CYCLE)
+            && world.network().master(self.index) == Health::Up
         {
+            self.server.borrow_mut().expire(self.skew.read(now()));
+            self.notify(world);
+        }
+    }
+
+    fn accept(&self, world: &World, connection: usize) {
+        let mut network = world.network();
+        if network.master(self.index) == Health::Down {
+            return network.reset(connection);
+        }
+        let (id, unread) = (self.server.borrow_mut().connect(), Vec::new());
+        self.sessions
+            .borrow_mut()
+            .insert(connection, Session { id, unread });
+        network.reply(connection, Payload::Open);
+    }
+
+    fn disconnect(&self, connection: usize) {
+        if let Some(session) = self.sessions.borrow_mut().remove(&connection) {
+            self.server.borrow_mut().disconnect(session.id);
+        }
+    }
+
+    fn execute(&self, world: &World, connection: usize, packet: &Packet, bytes: &[u8]) {
+        if let Some(session) = self.sessions.borrow_mut().get_mut(&connection) {
+            session.unread.extend_from_slice(bytes);
             let call = Call {
-                client: wire.client,
+                client: session.id,
                 now: self.skew.read(now()),
             };
-            let reply = self.server.borrow_mut().execute(call, &words);
-            let resp3 = self.server.borrow().speaks_resp3(wire.client);
-            wire.send(reply.encode(resp3));
-            let words = self.server.borrow().in_full(words);
-            self.world.executed(self.index, wire.client, words, &reply);
-            self.kill_the_killed();
-            self.deliver_pushes();
-        }
-    }
-
-    fn kill_the_killed(&self) {
-        let killed = std::mem::take(&mut self.server.borrow_mut().killed);
-        for client in killed {
-            if let Some(wire) = self.wires.borrow().get(&client) {
-                wire.close();
+            let mut server = self.server.borrow_mut();
+            let mut replies = Vec::new();
+            while let Some(words) = frame::take_request(&mut session.unread) {
+                let reply = match world.setting.planted {
+                    Planted::NoRepair
+                        if words[0] == b"SET"
+                            && world
+                                .ledger
+                                .borrow()
+                                .was_granted_before(&words[2], packet.sent) =>
+                    {
+                        Reply::Nil
+                    }
+                    _ => server.execute(call, &words),
+                };
+                replies.extend(reply.encode(server.speaks_resp3(session.id)));
+                world.executed(
+                    self.index,
+                    session.id,
+                    packet,
+                    server.in_full(words),
+                    &reply,
+                );
+            }
+            if !replies.is_empty() {
+                world.network().reply(connection, Payload::Data(replies));
             }
         }
+        self.notify(world);
     }
 
-    fn deliver_pushes(&self) {
-        let pushes = std::mem::take(&mut self.server.borrow_mut().pushes);
-        for (client, push) in pushes {
-            if let Some(wire) = self.wires.borrow().get(&client) {
-                wire.send(push);
-                wire.wake.notify_one();
-                self.world.told(self.index, client);
+    /// Closes the connections that were killed, and sends pushes.
+    fn notify(&self, world: &World) {
+        let connection = |id| {
+            let sessions = self.sessions.borrow();
+            sessions
+                .iter()
+                .find_map(|(connection, session)| (session.id == id).then_some(*connection))
+        };
+        let killed = std::mem::take(&mut self.server.borrow_mut().killed);
+        for connection in killed.into_iter().filter_map(connection) {
+            self.disconnect(connection);
+            world.network().reply(connection, Payload::Close);
+        }
+        for (id, push) in self.server.borrow_mut().pushes.drain(..) {
+            if let Some(connection) = connection(id) {
+                world.network().reply(connection, Payload::Data(push));
+                world.told(self.index, id);
             }
         }
     }
 }
 
-/// What a nemesis can do, between the ticks.
+/// Faults.
 impl Master {
-    pub(crate) fn is_up(&self) -> bool {
-        self.up.get()
+    pub(crate) fn connections(&self) -> Vec<usize> {
+        self.sessions.borrow().keys().copied().collect()
     }
 
-    pub(crate) fn is_durable(&self) -> bool {
-        self.server.borrow().options.durable
+    pub(crate) fn reset(&self, world: &World, connection: usize) {
+        self.disconnect(connection);
+        world.network().reset(connection);
     }
 
-    /// Ends the process: its connections end with it.
-    pub(crate) fn kill(&self) {
-        self.up.set(false);
-        self.stalled.set(false);
-        self.generation.set(self.generation.get() + 1);
-        for wire in std::mem::take(&mut *self.wires.borrow_mut()).values() {
-            wire.close();
+    /// Ends the process. If that is `silent`, its clients get no FIN or RST.
+    pub(crate) fn kill(&self, world: &World, silent: bool) {
+        world.network().set_master(self.index, Health::Down);
+        for connection in self.connections() {
+            world.network().spoil(
+                connection,
+                Flaw {
+                    mute: silent,
+                    ..Flaw::default()
+                },
+            );
+            self.reset(world, connection);
         }
-        self.changed.notify_one();
     }
 
     /// Has the next process answer.
-    pub(crate) fn go_on(&self, time: Duration, next: Next, kept: Kept) {
-        let now = self.skew.read(time);
+    pub(crate) fn go_on(&self, world: &World, next: Next, kept: Kept) {
+        let time = self.skew.read(now());
         let mut server = self.server.borrow_mut();
-        let run_id = format!("run-{}-{}", self.index, self.generation.get());
-        server.go_on(next, run_id, now);
+        server.go_on(next, run_id(self.index, now()), time);
+        let started = self.lost_data_at.get().unwrap_or_default();
         match kept {
             Kept::Nothing => server.store.clear(),
             Kept::AllBut(tail) => server
                 .store
-                .go_back_to(self.skew.read(time.saturating_sub(tail))),
+                .go_back_to(now().saturating_sub(tail).max(started)),
             Kept::All => {}
         }
-        self.up.set(true);
-        self.changed.notify_one();
-    }
-
-    pub(crate) fn stall(&self) {
-        self.stalled.set(true);
-    }
-
-    /// It goes on, with one connection or another first.
-    pub(crate) fn resume(&self, dice: &mut Dice) {
-        self.stalled.set(false);
-        let wires = self.wires.borrow();
-        let mut wires: Vec<_> = wires.values().map(|wire| (dice.number(), wire)).collect();
-        wires.sort_by_key(|(first, _)| *first);
-        for (_, wire) in wires {
-            wire.wake.notify_one();
+        if kept != Kept::All {
+            self.lost_data_at.set(Some(now()));
+        }
+        let mut network = world.network();
+        network.set_master(self.index, Health::Up);
+        let has_marker = server
+            .store
+            .living(time)
+            .any(|(key, _)| key == b"{data}:since");
+        if kept != Kept::All || !has_marker {
+            let mature_at = match next {
+                Next::Restarted => now() + world.setting.longest_ttl() + UPTIME_ERROR,
+                Next::Another | Next::Promoted => Duration::MAX,
+            };
+            network.quarantine(self.index, mature_at);
         }
     }
 
     pub(crate) fn flush_scripts(&self) {
         self.server.borrow_mut().flush_scripts();
     }
+}
 
-    /// Breaks some of the connections; says how many.
-    pub(crate) fn spoil(&self, flaw: Flaw, mut which: impl FnMut() -> bool) -> usize {
-        self.some_wires(|wire| {
-            let chosen = which();
-            if chosen {
-                let before = wire.flaw.get();
-                wire.flaw.set(Flaw {
-                    // What TCP has lost once is missing for ever: nothing comes after it.
-                    deaf: flaw.deaf || before.deaf,
-                    mute: flaw.mute || before.mute,
-                    ..flaw
-                });
-            }
-            chosen
-        })
+/// What the checks ask.
+impl Master {
+    /// Whether the tokens in a key pass the test at all times between these two. The future is what expiry makes of the present.
+    pub(crate) fn always(
+        &self,
+        key: &str,
+        from: Duration,
+        to: Duration,
+        test: impl Fn(&[&[u8]]) -> bool,
+    ) -> bool {
+        let server = self.server.borrow();
+        let Some(history) = server.store.history(key.as_bytes()) else {
+            return test(&[]);
+        };
+        history
+            .during(from, to)
+            .all(|(start, end, entry)| match entry {
+                None => test(&[]),
+                Some(entry) => [start, end]
+                    .iter()
+                    .all(|time| test(&entry.tokens(self.skew.read(*time)))),
+            })
     }
 
-    /// No connection is slow any more.
-    pub(crate) fn speed_up(&self) {
-        for wire in self.wires.borrow().values() {
-            let flaw = wire.flaw.get();
-            let delay = Duration::ZERO;
-            wire.flaw.set(Flaw { delay, ..flaw });
-        }
-    }
-
-    /// Closes some of the connections; says how many.
-    pub(crate) fn reset(&self, mut which: impl FnMut() -> bool) -> usize {
-        self.some_wires(|wire| {
-            let chosen = which();
-            if chosen {
-                wire.close();
-            }
-            chosen
-        })
-    }
-
-    fn some_wires(&self, act: impl FnMut(&Wire) -> bool) -> usize {
-        let wires = self.wires.borrow();
-        let mut act = act;
-        wires.values().filter(|wire| act(wire)).count()
+    pub(crate) fn holds(&self, key: &str, token: &str, from: Duration, to: Duration) -> bool {
+        self.always(key, from, to, |tokens| tokens.contains(&token.as_bytes()))
     }
 
     /// The keys of locks that live, with their values.
-    pub(crate) fn keys(&self, time: Duration) -> Vec<String> {
-        let now = self.skew.read(time);
+    pub(crate) fn keys(&self) -> Vec<String> {
+        let now = self.skew.read(now());
         let server = self.server.borrow();
         let living = server.store.living(now);
-        let living = living.filter(|(key, _)| !is_helper_key(key));
+        let living = living.filter(|(key, _)| !is_helper_key(key) && !tie::is_marker(key));
         living
             .map(|(key, entry)| {
                 let left = entry.expires.map(|expires| expires - now);
                 let key = String::from_utf8_lossy(key);
-                format!("{key}={} for {left:?} ms", entry.value)
+                format!("m{}: {key}={} for {left:?} ms", self.index, entry.value)
             })
             .collect()
     }
 
-    pub(crate) fn has_queue(&self, time: Duration) -> bool {
+    pub(crate) fn has_queue(&self) -> bool {
         let server = self.server.borrow();
         server
             .store
-            .living(self.skew.read(time))
+            .living(self.skew.read(now()))
             .any(|(key, _)| key.ends_with(b":queue"))
     }
 }
 
-impl Wire {
-    fn new(client: i64) -> Self {
-        Self {
-            client,
-            flaw: Cell::default(),
-            closed: Cell::new(false),
-            ended: Cell::new(false),
-            unread: RefCell::default(),
-            requests: RefCell::default(),
-            replies: RefCell::default(),
-            wake: Notify::new(),
-        }
-    }
-
-    fn close(&self) {
-        self.closed.set(true);
-        self.wake.notify_one();
-    }
-
-    /// Whether it was closed, or the client has ended it and nothing of it is left.
-    fn is_over(&self) -> bool {
-        self.closed.get() || (self.ended.get() && self.requests.borrow().is_empty())
-    }
-
-    fn receive(&self, bytes: &[u8]) {
-        if self.flaw.get().deaf {
-            return;
-        }
-        let mut unread = self.unread.borrow_mut();
-        unread.extend_from_slice(bytes);
-        let mut requests = self.requests.borrow_mut();
-        while let Some(words) = frame::take_request(&mut unread) {
-            let due = self.due_after(requests.back());
-            requests.push_back((due, words));
-        }
-    }
-
-    fn send(&self, bytes: Vec<u8>) {
-        if !self.flaw.get().mute {
-            let mut replies = self.replies.borrow_mut();
-            let due = self.due_after(replies.back());
-            replies.push_back((due, bytes));
-        }
-    }
-
-    /// Later than what came before.
-    fn due_after<T>(&self, last: Option<&(Instant, T)>) -> Instant {
-        let due = Instant::now() + self.flaw.get().delay;
-        last.map_or(due, |(before, _)| due.max(*before))
-    }
-
-    fn take_due(&self) -> Option<Vec<Vec<u8>>> {
-        let mut requests = self.requests.borrow_mut();
-        let due = requests
-            .front()
-            .is_some_and(|(due, _)| *due <= Instant::now());
-        due.then(|| requests.pop_front().map(|(_, words)| words))?
-    }
-
-    fn next_due(&self, stalled: bool) -> Option<Instant> {
-        let requests = self.requests.borrow();
-        let request = requests.front().filter(|_| !stalled).map(|(due, _)| *due);
-        let reply = self.replies.borrow().front().map(|(due, _)| *due);
-        request.into_iter().chain(reply).min()
-    }
-
-    fn take_due_replies(&self) -> Vec<u8> {
-        let mut replies = self.replies.borrow_mut();
-        let now = Instant::now();
-        let mut bytes = Vec::new();
-        while replies.front().is_some_and(|(due, _)| *due <= now) {
-            bytes.extend(replies.pop_front().into_iter().flat_map(|(_, reply)| reply));
-        }
-        bytes
-    }
-
-    async fn write_due(&self, write: &mut OwnedWriteHalf) -> std::io::Result<()> {
-        let bytes = self.take_due_replies();
-        if bytes.is_empty() || self.closed.get() {
-            return Ok(());
-        }
-        tokio::select! {
-            biased;
-            written = write.write_all(&bytes) => written,
-            () = self.until_closed() => Ok(()),
-        }
-    }
-
-    async fn until_closed(&self) {
-        while !self.closed.get() {
-            self.wake.notified().await;
-        }
-    }
+fn run_id(master: usize, started: Duration) -> String {
+    format!("a{master}{:038}", started.as_millis())
 }

@@ -1,16 +1,18 @@
-//! Makes faults, as the seed has it, and ends them.
+//! Starts and ends faults, at random times and on events.
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use turmoil::Sim;
-
 use super::client;
+use super::clock::{ms, now};
 use super::dice::Dice;
-use super::master::{Flaw, Kept, Master};
+use super::master::{Kept, Master};
+use super::network::{Flaw, Health};
 use super::server::Next;
+use super::sim::Sim;
 use super::world::World;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,187 +23,296 @@ pub(crate) enum Kind {
     Replace,
     /// A replica takes its master's place.
     Promote,
-    /// Of a client's process.
-    Crash,
     Stall,
+    FlushScripts,
+    /// Of a client's process, like the next two.
+    Crash,
+    Shutdown,
+    Pause,
+    /// Of the paths between clients and masters, like the next two.
     Partition,
     Hold,
+    Slow,
+    /// Of the connections that exist, like the rest.
     LoseRequests,
     LoseReplies,
     HalfOpen,
     Delay,
     Reset,
-    FlushScripts,
 }
 
-const ALL: [Kind; 13] = [
-    Kind::Kill,
-    Kind::Replace,
-    Kind::Promote,
-    Kind::Crash,
-    Kind::Stall,
-    Kind::Partition,
-    Kind::Hold,
-    Kind::LoseRequests,
-    Kind::LoseReplies,
-    Kind::HalfOpen,
-    Kind::Delay,
-    Kind::Reset,
-    Kind::FlushScripts,
-];
-
 impl Kind {
-    /// Some of them: a few faults at a time find more than all at once.
+    /// Some of them: a few faults at a time find more than all at once. Those of a master's process are listed twice.
     pub(crate) fn some(dice: &mut Dice) -> Vec<Self> {
-        let share = *dice.pick(&[20, 50, 80]);
-        ALL.into_iter().filter(|_| dice.chance(share)).collect()
+        use Kind::*;
+        let share = *dice.pick(&[15, 30, 70]);
+        let of_masters = [Kill, Replace, Promote, Stall];
+        let others = [FlushScripts, Crash, Shutdown, Pause, Partition, Hold, Slow];
+        let of_connections = [LoseRequests, LoseReplies, HalfOpen, Delay, Reset];
+        let mut all = [&of_masters[..], &of_masters, &others, &of_connections].concat();
+        all.retain(|_| dice.chance(share));
+        all
     }
+}
+
+/// What a fault can wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Event {
+    Request,
+    Grant,
+    Extension,
+    /// Also a detach or a shutdown.
+    Release,
+    /// The end of a fault or of a quarantine.
+    Recovery,
 }
 
 pub(crate) struct Nemesis {
     world: Rc<World>,
-    masters: Vec<Rc<Master>>,
     dice: Dice,
+    /// The next fault starts then, or at its trigger if that comes first.
     next: Duration,
+    trigger: Option<Event>,
+    /// The client that it hits.
+    victim: usize,
     /// What ends faults, and when.
     ends: Vec<(Duration, End)>,
-    /// Clients and masters that can't reach each other.
+    /// The paths that have a flaw.
     cut: BTreeSet<(usize, usize)>,
-    stalled: BTreeSet<usize>,
-    crashed: BTreeSet<usize>,
     /// Memory was lost, of a master or a client: keys may stay that nobody holds.
     pub(crate) memory_was_lost: bool,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 enum End {
-    GoOn(usize, Next, Kept),
-    Resume(usize),
-    Repair(usize, usize),
-    Release(usize, usize),
-    Begin(usize),
+    StartMaster(usize, Next, Kept),
+    ResumeMaster(usize),
+    RepairPath(usize, usize),
+    StartClient(usize),
+    ResumeClient(usize),
 }
 
 impl Nemesis {
-    pub(crate) fn new(world: &Rc<World>, masters: &[Rc<Master>]) -> Self {
+    pub(crate) fn new(world: &Rc<World>) -> Self {
         let mut dice = Dice::of(world.setting.seed ^ 0x6e65_6d65_7369_7300);
+        let starts = (0..world.setting.clients).map(|client| (now(), End::StartClient(client)));
         Self {
-            next: dice.millis(0, world.setting.peace),
+            next: dice.up_to(world.setting.peace),
+            trigger: None,
+            victim: 0,
             world: world.clone(),
-            masters: masters.to_vec(),
             dice,
-            ends: Vec::new(),
+            ends: starts.collect(),
             cut: BTreeSet::new(),
-            stalled: BTreeSet::new(),
-            crashed: BTreeSet::new(),
             memory_was_lost: false,
         }
     }
 
-    /// Does what is due by now, until the time of faults is over.
-    pub(crate) fn act(&mut self, sim: &mut Sim<'_>) {
-        let now = sim.elapsed();
-        self.end_those(now, sim, |due| due <= now);
-        if now < self.next || self.world.setting.faults.is_empty() || !self.is_awaited() {
-            return;
-        }
-        self.next = now + self.dice.millis(1, self.world.setting.peace);
-        let kind = *self.dice.pick(&self.world.setting.faults);
-        self.begin(kind, now, sim);
-    }
-
-    /// Ends all faults. Connections that lose what is sent stay so: clients have
-    /// to notice, and to connect again.
-    pub(crate) fn end_all(&mut self, sim: &mut Sim<'_>) {
-        for master in &self.masters {
-            master.speed_up();
-        }
-        self.end_those(sim.elapsed(), sim, |_| true);
-        self.tell(sim.elapsed(), format_args!("all faults have ended"));
-    }
-
-    fn begin(&mut self, kind: Kind, now: Duration, sim: &mut Sim<'_>) {
-        let index = self.dice.index(self.masters.len());
-        let master = self.masters[index].clone();
-        if !master.is_up() {
-            return;
-        }
-        match kind {
-            Kind::Kill if self.dice.chance(10) => {
-                for master in self.masters.clone().iter().filter(|master| master.is_up()) {
-                    self.kill(master, Next::Restarted, now);
-                }
-                self.world.saw("all masters restarted at once");
+    /// Does what is due at this tick. Connections that lose packets stay so after the faults: clients have to notice.
+    pub(crate) fn act(&mut self, sim: &mut Sim) {
+        let world = self.world.clone();
+        let setting = &world.setting;
+        for client in 0..setting.clients {
+            if sim.has_exited(client) {
+                self.restart(client, Duration::ZERO, sim);
             }
-            Kind::Kill => self.kill(&master, Next::Restarted, now),
-            Kind::Replace => self.kill(&master, Next::Another, now),
-            Kind::Promote => self.kill(&master, Next::Promoted, now),
-            Kind::Crash => self.crash(now, sim),
-            Kind::Stall => self.stall(&master, now),
-            Kind::Partition | Kind::Hold => self.cut(kind, index, now, sim),
+        }
+        while let Some(index) = self
+            .ends
+            .iter()
+            .position(|(due, _)| setting.chaos.min(*due) <= now())
+        {
+            let (_, end) = self.ends.remove(index);
+            self.end(end, sim);
+        }
+        if now() == setting.chaos {
+            world.network().end_delays();
+            self.tell(format_args!("all faults have ended"));
+        }
+        if world.network().a_quarantine_ends() {
+            world.event(Event::Recovery, self.victim);
+        }
+        for (event, client) in world.events.take() {
+            if self.trigger.take_if(|trigger| *trigger == event).is_some() {
+                let latest = *self
+                    .dice
+                    .pick(&[ms(0), setting.latency.1 * 2, setting.ttls[0] / 5]);
+                (self.next, self.victim) = (now() + self.dice.up_to(latest), client);
+                world.saw("an event triggered a fault");
+            }
+        }
+        if (self.next..setting.chaos).contains(&now()) && self.may_begin() {
+            let kind = *self.dice.pick(&setting.faults);
+            self.begin(kind, sim);
+            self.schedule();
+        }
+    }
+
+    fn schedule(&mut self) {
+        use Event::*;
+        let setting = &self.world.setting;
+        let event = *self
+            .dice
+            .pick(&[Request, Grant, Extension, Release, Recovery, Recovery]);
+        self.trigger = match setting.rolling {
+            true => Some(Recovery),
+            false => self.dice.chance(50).then_some(event),
+        };
+        self.victim = self.dice.index(setting.clients);
+        self.next = now() + self.dice.up_to(setting.peace);
+        if self.trigger.is_some() {
+            self.next += setting.time_scale();
+        }
+    }
+
+    /// All clients must have been connected before a server is replaced.
+    fn may_begin(&self) -> bool {
+        let setting = &self.world.setting;
+        !setting.faults.is_empty()
+            && (!setting.faults.contains(&Kind::Replace)
+                || self.world.ready.get() == setting.clients)
+    }
+
+    fn begin(&mut self, kind: Kind, sim: &mut Sim) {
+        let world = self.world.clone();
+        let scale = world.setting.time_scale();
+        let length = match self.dice.below(4) {
+            0 => self.dice.up_to(scale / 10),
+            1 => self.dice.millis(0, 1500),
+            _ => scale / 2 + self.dice.up_to(scale / 2),
+        };
+        let length = length.max(ms(1));
+        if matches!(kind, Kind::Crash | Kind::Shutdown | Kind::Pause) {
+            return self.hit_client(kind, length, sim);
+        }
+        let clients = match self.dice.chance(30) {
+            true => 0..world.setting.clients,
+            false => self.victim..self.victim + 1,
+        };
+        // Short outages of all masters are common: it is the client's own network or host.
+        let hits_all = self.dice.chance(if length <= scale / 10 { 50 } else { 8 });
+        if hits_all && kind == Kind::Kill {
+            world.saw("all masters restarted at once");
+        }
+        let chosen = self.dice.index(world.masters.len());
+        for master in &world.masters {
+            if (hits_all || master.index == chosen)
+                && world.network().master(master.index) != Health::Down
+            {
+                self.hit_master(kind, master, clients.clone(), length);
+            }
+        }
+    }
+
+    fn hit_client(&mut self, kind: Kind, length: Duration, sim: &mut Sim) {
+        let client = self.victim;
+        if !sim.is_running(client) || self.world.network().is_paused(client) {
+            return;
+        }
+        self.tell(format_args!("{kind:?} of c{client} for {length:?}"));
+        match kind {
+            Kind::Crash => {
+                self.restart(client, length, sim);
+                self.world.saw("a client crashed");
+            }
+            Kind::Shutdown => self.world.terminate[client].notify_waiters(),
+            _ => {
+                self.world.network().set_client(client, Health::Stalled);
+                self.ends.push((now() + length, End::ResumeClient(client)));
+                self.world.saw("a client was paused");
+            }
+        }
+    }
+
+    fn restart(&mut self, client: usize, after: Duration, sim: &mut Sim) {
+        sim.kill(client);
+        self.world.exited(client);
+        self.memory_was_lost = true;
+        self.ends.push((now() + after, End::StartClient(client)));
+    }
+
+    fn hit_master(&mut self, kind: Kind, master: &Master, clients: Range<usize>, length: Duration) {
+        let (index, flaw) = (master.index, self.flaw(kind));
+        match kind {
+            Kind::Kill => self.kill(master, Next::Restarted, length),
+            Kind::Replace => self.kill(master, Next::Another, length),
+            Kind::Promote => self.kill(master, Next::Promoted, length),
+            Kind::Stall => {
+                self.world.network().set_master(index, Health::Stalled);
+                self.ends.push((now() + length, End::ResumeMaster(index)));
+                self.tell(format_args!("m{index} stalls for {length:?}"));
+            }
             Kind::FlushScripts => {
                 master.flush_scripts();
-                self.tell(now, format_args!("m{index} loses its scripts"));
+                self.tell(format_args!("m{index} loses its scripts"));
             }
-            Kind::Reset => {
-                let share = self.share();
-                let dice = &mut self.dice;
-                let count = master.reset(|| dice.chance(share));
-                self.tell(now, format_args!("m{index} closes {count} connections"));
+            Kind::Partition | Kind::Hold | Kind::Slow => {
+                for client in clients {
+                    if self.cut.insert((client, index)) {
+                        self.world.network().set_path(client, index, flaw);
+                        self.ends
+                            .push((now() + length, End::RepairPath(client, index)));
+                        self.tell(format_args!(
+                            "c{client} to m{index} for {length:?}: {flaw:?}"
+                        ));
+                    }
+                }
             }
-            Kind::LoseRequests | Kind::LoseReplies | Kind::HalfOpen | Kind::Delay => {
-                let flaw = self.flaw(kind);
-                let share = self.share();
-                let dice = &mut self.dice;
-                let count = master.spoil(flaw, || dice.chance(share));
-                self.tell(
-                    now,
-                    format_args!("m{index} has {count} connections: {flaw:?}"),
-                );
+            _ => {
+                let share = *self.dice.pick(&[30, 60, 100]);
+                let mut connections = master.connections();
+                connections.retain(|_| self.dice.chance(share));
+                let count = connections.len();
+                self.tell(format_args!(
+                    "{kind:?} on {count} connections of m{index}: {flaw:?}"
+                ));
+                for connection in connections {
+                    match kind {
+                        Kind::Reset => master.reset(&self.world, connection),
+                        _ => self.world.network().spoil(connection, flaw),
+                    }
+                }
             }
         }
-    }
-
-    /// Whether all that must have been connected before a server is replaced are.
-    fn is_awaited(&self) -> bool {
-        let setting = &self.world.setting;
-        !setting.faults.contains(&Kind::Replace) || self.world.ready.get() == setting.clients
-    }
-
-    fn share(&mut self) -> u64 {
-        *self.dice.pick(&[30, 60, 100])
     }
 
     fn flaw(&mut self, kind: Kind) -> Flaw {
+        use Kind::*;
+        let kind = match kind {
+            Partition => *self.dice.pick(&[LoseRequests, LoseReplies, HalfOpen]),
+            other => other,
+        };
+        let longest_delay = match kind {
+            Delay => ms(*self.dice.pick(&[50, 50, 1000, 5000])),
+            Slow => self.world.setting.time_scale() / 20,
+            _ => Duration::ZERO,
+        };
         Flaw {
-            deaf: matches!(kind, Kind::LoseRequests | Kind::HalfOpen),
-            mute: matches!(kind, Kind::LoseReplies | Kind::HalfOpen),
-            delay: match kind {
-                Kind::Delay => {
-                    let longest = *self.dice.pick(&[50, 50, 1000, 5000]);
-                    self.dice.millis(1, longest)
-                }
-                _ => Duration::ZERO,
-            },
+            deaf: matches!(kind, LoseRequests | HalfOpen),
+            mute: matches!(kind, LoseReplies | HalfOpen),
+            held: kind == Hold,
+            delay: self.dice.up_to(longest_delay),
         }
     }
 
-    fn kill(&mut self, master: &Master, next: Next, now: Duration) {
-        master.kill();
-        let tail = self.dice.millis(0, 1000);
-        let kept = match (next, master.is_durable(), self.dice.chance(50)) {
+    fn kill(&mut self, master: &Master, next: Next, length: Duration) {
+        let (index, silent) = (master.index, self.dice.chance(25));
+        master.kill(&self.world, silent);
+        let tail = length + self.dice.millis(0, 1000);
+        let kept = match (
+            next,
+            self.world.setting.durable[index],
+            self.dice.chance(50),
+        ) {
             (Next::Restarted, true, _) => Kept::All,
             (Next::Restarted, false, true) | (Next::Another, ..) => Kept::Nothing,
             (Next::Restarted, false, false) | (Next::Promoted, ..) => Kept::AllBut(tail),
         };
-        self.memory_was_lost |= !matches!(kept, Kept::All);
-        let down = self.dice.millis(0, 1000);
-        let end = End::GoOn(master.index, next, kept);
-        self.ends.push((now + down, end));
-        self.tell(
-            now,
-            format_args!("m{} ends; in {down:?}: {next:?}, {kept:?}", master.index),
-        );
+        self.memory_was_lost |= kept != Kept::All;
+        self.ends
+            .push((now() + length, End::StartMaster(index, next, kept)));
+        let how = if silent { "vanishes" } else { "exits" };
+        self.tell(format_args!("m{index} {how} for {length:?}"));
         self.world.saw(match next {
             Next::Restarted => "a master restarted",
             Next::Another => "another server took a master's place",
@@ -214,94 +325,30 @@ impl Nemesis {
         });
     }
 
-    fn crash(&mut self, now: Duration, sim: &mut Sim<'_>) {
-        let client = self.dice.index(self.world.setting.clients);
-        if self.crashed.insert(client) {
-            self.world.crashes(client);
-            sim.crash(&*client::name(client));
-            self.memory_was_lost = true;
-            let down = self.dice.millis(1, 1000);
-            self.ends.push((now + down, End::Begin(client)));
-            self.tell(now, format_args!("c{client} crashes, for {down:?}"));
-            self.world.saw("a client crashed");
-        }
-    }
-
-    fn stall(&mut self, master: &Master, now: Duration) {
-        if self.stalled.insert(master.index) {
-            master.stall();
-            let pause = self.dice.millis(1, 1500);
-            self.ends.push((now + pause, End::Resume(master.index)));
-            self.tell(now, format_args!("m{} stops for {pause:?}", master.index));
-        }
-    }
-
-    fn cut(&mut self, kind: Kind, master: usize, now: Duration, sim: &mut Sim<'_>) {
-        let client = self.dice.index(self.world.setting.clients);
-        if !self.cut.insert((client, master)) {
-            return;
-        }
-        let (from, to) = (client::name(client), Master::name(master));
-        let pause = self.dice.millis(1, 1500);
-        let end = if kind == Kind::Hold {
-            sim.hold(&*from, &*to);
-            End::Release(client, master)
-        } else {
-            match self.dice.below(3) {
-                0 => sim.partition(&*from, &*to),
-                1 => sim.partition_oneway(&*from, &*to),
-                _ => sim.partition_oneway(&*to, &*from),
-            }
-            End::Repair(client, master)
-        };
-        self.ends.push((now + pause, end));
-        self.tell(
-            now,
-            format_args!("{kind:?} of {from} and {to} for {pause:?}"),
-        );
-    }
-
-    fn end_those(&mut self, now: Duration, sim: &mut Sim<'_>, which: impl Fn(Duration) -> bool) {
-        let (over, going_on) = self.ends.drain(..).partition(|(due, _)| which(*due));
-        self.ends = going_on;
-        for (_, end) in over {
-            self.end(end, now, sim);
-        }
-    }
-
-    fn end(&mut self, end: End, now: Duration, sim: &mut Sim<'_>) {
+    fn end(&mut self, end: End, sim: &mut Sim) {
+        let world = &self.world;
         match end {
-            End::GoOn(master, next, kept) => {
-                self.masters[master].go_on(now, next, kept);
-                self.tell(now, format_args!("m{master} comes up"));
-            }
-            End::Resume(master) => {
-                self.stalled.remove(&master);
-                self.masters[master].resume(&mut self.dice);
-                self.tell(now, format_args!("m{master} goes on"));
-            }
-            End::Repair(client, master) => {
+            End::StartMaster(master, next, kept) => world.masters[master].go_on(world, next, kept),
+            End::ResumeMaster(master) if world.network().master(master) == Health::Down => return,
+            End::ResumeMaster(master) => world.network().set_master(master, Health::Up),
+            End::RepairPath(client, master) => {
                 self.cut.remove(&(client, master));
-                sim.repair(&*client::name(client), &*Master::name(master));
-                self.tell(now, format_args!("c{client} reaches m{master} again"));
+                world.network().set_path(client, master, Flaw::default());
             }
-            End::Begin(client) => {
-                self.crashed.remove(&client);
-                sim.bounce(&*client::name(client));
-                self.tell(now, format_args!("c{client} begins anew"));
-            }
-            End::Release(client, master) => {
-                self.cut.remove(&(client, master));
-                sim.release(&*client::name(client), &*Master::name(master));
-                self.tell(
-                    now,
-                    format_args!("what was held of c{client} and m{master} arrives"),
-                );
-            }
+            End::StartClient(client) => sim.start(client, client::run(world.clone(), client)),
+            End::ResumeClient(client) => world.network().set_client(client, Health::Up),
         }
+        match end {
+            // A rolling restart waits for the end of the quarantine.
+            End::StartMaster(.., kept) if world.setting.rolling && kept != Kept::All => {
+                self.next = now() + world.setting.longest_ttl() * 2;
+            }
+            _ => world.event(Event::Recovery, self.victim),
+        }
+        self.tell(format_args!("{end:?}"));
     }
 
-    fn tell(&self, now: Duration, text: fmt::Arguments<'_>) {
-        self.world.tell(now, format_args!("--- {text}"));
+    fn tell(&self, text: fmt::Arguments<'_>) {
+        self.world.tell(format_args!("--- {text}"));
     }
 }

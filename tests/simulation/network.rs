@@ -1,93 +1,419 @@
-//! The connections of a client over the simulated network.
+//! TCP connections between clients and masters, their faults, and a record of which master worked for which client.
 
-use std::io::{self, ErrorKind};
-use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
-use std::task::{Context, Poll};
+use std::collections::VecDeque;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
-use redquorum::simulation::{Connecting, Connector, Stream};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use turmoil::net::TcpStream;
+use super::clock::{ms, now};
+use super::dice::Dice;
+use super::setting::Setting;
+use super::timeline::Timeline;
 
-type Shared = Mutex<Option<TcpStream>>;
+/// The most round trips that a connection needs before its first command: TCP, `HELLO`, `INFO`, `CONFIG`, the marker, and
+/// releases that are owed.
+pub(crate) const HANDSHAKE_TRIPS: u32 = 6;
 
-/// Makes the connections of one client, and can end all of them at once.
-#[derive(Clone, Default)]
 pub(crate) struct Network {
-    sockets: Arc<Mutex<Vec<Weak<Shared>>>>,
+    dice: Dice,
+    latency: (Duration, Duration),
+    quarantine: Duration,
+    /// By client and master.
+    paths: Vec<Vec<Path>>,
+    connections: Vec<Connection>,
+    clients: Vec<Health>,
+    masters: Vec<Health>,
+    /// From when a new client can see that each master's quarantine is over.
+    mature_at: Vec<Duration>,
+    /// The connections with packets on their way, by the master or client that receives them.
+    to_master: Vec<Vec<usize>>,
+    to_client: Vec<Vec<usize>>,
+    /// When a status may change next.
+    stale_at: Duration,
+}
+
+/// Of a process, or of the path between two.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Health {
+    Up,
+    /// Nothing is lost, and nothing moves.
+    Stalled,
+    #[default]
+    Down,
+}
+
+/// How one master works for one client.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Status {
+    pub(crate) health: Health,
+    /// At most.
+    pub(crate) round_trip: Duration,
+    /// The client has a sound connection that has had the time for its handshake.
+    pub(crate) is_connected: bool,
+    /// The client has a connection that will never answer again.
+    pub(crate) is_half_open: bool,
+    /// How often faults have broken a connection, or refused one.
+    pub(crate) breaks: u32,
+    /// The master's quarantine is over, as far as the client can know.
+    pub(crate) votes: bool,
+}
+
+/// How a connection or a path fails.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Flaw {
+    /// Requests are lost.
+    pub(crate) deaf: bool,
+    /// Replies are lost.
+    pub(crate) mute: bool,
+    /// Packets wait until the flaw ends.
+    pub(crate) held: bool,
+    /// In each direction.
+    pub(crate) delay: Duration,
+}
+
+impl Flaw {
+    fn loses(self) -> bool {
+        self.deaf || self.mute
+    }
+}
+
+#[derive(Default)]
+struct Path {
+    flaw: Flaw,
+    /// The connections that the client has not closed.
+    open: Vec<usize>,
+    breaks: u32,
+    /// `None` until the client has met the present server.
+    votes_from: Option<Duration>,
+    history: Timeline<Status>,
+}
+
+#[derive(Default)]
+struct Connection {
+    client: usize,
+    master: usize,
+    flaw: Flaw,
+    requests: VecDeque<Packet>,
+    replies: VecDeque<Packet>,
+    reader: Option<Waker>,
+    closed_by_master: bool,
+    /// When its handshake is over, if the path stays as it is.
+    ready_at: Option<Duration>,
+}
+
+pub(crate) struct Packet {
+    pub(crate) client: usize,
+    pub(crate) sent: Duration,
+    pub(crate) payload: Payload,
+    /// Without the delay of flaws.
+    arrives: Duration,
+}
+
+#[derive(PartialEq)]
+pub(crate) enum Payload {
+    Open,
+    Data(Vec<u8>),
+    Close,
 }
 
 impl Network {
-    /// Ends all connections without a word, as when the client's machine ends. A
-    /// runtime would drop them in an order that no seed decides.
-    pub(crate) fn vanish(&self) {
-        for socket in lock(&self.sockets).drain(..) {
-            if let Some(socket) = socket.upgrade() {
-                drop(lock(&socket).take());
-            }
+    pub(crate) fn new(setting: &Setting) -> Self {
+        let paths = |_| (0..setting.masters).map(|_| Path::default()).collect();
+        Self {
+            dice: Dice::of(setting.seed ^ 0x006e_6574_776f_726b),
+            latency: setting.latency,
+            quarantine: setting.longest_ttl(),
+            paths: (0..setting.clients).map(paths).collect(),
+            connections: Vec::new(),
+            clients: vec![Health::Down; setting.clients],
+            masters: vec![Health::Up; setting.masters],
+            mature_at: vec![Duration::ZERO; setting.masters],
+            to_master: vec![Vec::new(); setting.masters],
+            to_client: vec![Vec::new(); setting.clients],
+            stale_at: Duration::ZERO,
         }
     }
-}
 
-impl Connector for Network {
-    fn connect(&self, address: &str) -> Connecting {
-        let (address, sockets) = (address.to_owned(), self.sockets.clone());
-        Box::pin(async move {
-            // A client that is gone has its last releases repeated by the library's own thread, which
-            // is outside of the simulation.
-            if !turmoil::in_simulation() {
-                return Err(ErrorKind::NetworkDown.into());
-            }
-            let stream = TcpStream::connect(address).await?;
-            let socket = Arc::new(Mutex::new(Some(stream)));
-            lock(&sockets).push(Arc::downgrade(&socket));
-            Ok(Box::new(Socket(socket)) as Box<dyn Stream>)
+    pub(crate) fn dial(&mut self, client: usize, master: usize) -> usize {
+        let id = self.connections.len();
+        self.connections.push(Connection {
+            client,
+            master,
+            ..Connection::default()
+        });
+        let path = &mut self.paths[client][master];
+        path.open.push(id);
+        self.stale_at = now();
+        match path.flaw.loses() {
+            true => self.reset(id),
+            false => self.request(id, Payload::Open),
+        }
+        id
+    }
+
+    pub(crate) fn request(&mut self, id: usize, payload: Payload) {
+        let Connection { client, master, .. } = self.connections[id];
+        let path = &mut self.paths[client][master];
+        if !path.open.contains(&id) {
+            return;
+        }
+        if payload == Payload::Close {
+            path.open.retain(|open| *open != id);
+            self.connections[id].replies.clear();
+            self.stale_at = now();
+        }
+        if path.flaw.deaf {
+            self.spoil(
+                id,
+                Flaw {
+                    deaf: true,
+                    ..Flaw::default()
+                },
+            );
+        }
+        if !self.connections[id].flaw.deaf {
+            let packet = self.packet(client, payload);
+            self.connections[id].requests.push_back(packet);
+            insert(&mut self.to_master[master], id);
+        }
+    }
+
+    pub(crate) fn reply(&mut self, id: usize, payload: Payload) {
+        let Connection { client, master, .. } = self.connections[id];
+        if payload == Payload::Close {
+            self.connections[id].closed_by_master = true;
+            self.stale_at = now();
+        } else if self.paths[client][master].flaw.mute {
+            self.spoil(
+                id,
+                Flaw {
+                    mute: true,
+                    ..Flaw::default()
+                },
+            );
+        }
+        if !self.connections[id].flaw.mute && self.paths[client][master].open.contains(&id) {
+            let packet = self.packet(client, payload);
+            self.connections[id].replies.push_back(packet);
+            insert(&mut self.to_client[client], id);
+        }
+    }
+
+    /// Most packets are fast.
+    fn packet(&mut self, client: usize, payload: Payload) -> Packet {
+        let spread = (self.latency.1 - self.latency.0).as_millis() as u64 + 1;
+        let jitter = self.dice.below(spread).min(self.dice.below(spread));
+        Packet {
+            client,
+            sent: now(),
+            arrives: now() + self.latency.0 + ms(jitter),
+            payload,
+        }
+    }
+
+    fn has_arrived(&self, connection: &Connection, packets: &VecDeque<Packet>) -> bool {
+        let path = &self.paths[connection.client][connection.master].flaw;
+        let is_due = |packet: &Packet| packet.arrives + path.delay + connection.flaw.delay <= now();
+        !path.held && packets.front().is_some_and(is_due)
+    }
+
+    /// The next packet for a master, from any connection. The kernel of a stalled master still accepts connections.
+    pub(crate) fn next_request(&mut self, master: usize) -> Option<(usize, Packet)> {
+        let ids = &self.to_master[master];
+        if ids.is_empty() {
+            return None;
+        }
+        let (before, after) = ids.split_at(self.dice.index(ids.len()));
+        let id = after.iter().chain(before).copied().find(|id| {
+            let connection = &self.connections[*id];
+            (self.masters[master] != Health::Stalled
+                || connection.requests[0].payload == Payload::Open)
+                && self.has_arrived(connection, &connection.requests)
+        })?;
+        let requests = &mut self.connections[id].requests;
+        if requests.len() == 1 {
+            self.to_master[master].retain(|other| *other != id);
+        }
+        Some((id, requests.pop_front()?))
+    }
+
+    pub(crate) fn poll_reply(&mut self, id: usize, context: &Context<'_>) -> Poll<Payload> {
+        let has_arrived = self.has_arrived(&self.connections[id], &self.connections[id].replies);
+        let connection = &mut self.connections[id];
+        if !has_arrived {
+            connection.reader = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(match connection.replies[0].payload {
+            Payload::Close => Payload::Close,
+            _ => connection.replies.pop_front().unwrap().payload,
         })
     }
-}
 
-struct Socket(Arc<Shared>);
-
-impl Socket {
-    fn with<T>(
-        &self,
-        act: impl FnOnce(Pin<&mut TcpStream>) -> Poll<io::Result<T>>,
-    ) -> Poll<io::Result<T>> {
-        match &mut *lock(&self.0) {
-            Some(stream) => act(Pin::new(stream)),
-            None => Poll::Ready(Err(ErrorKind::ConnectionReset.into())),
+    /// Wakes the tasks of a client that have something to read.
+    pub(crate) fn wake(&mut self, client: usize) {
+        if self.to_client[client].is_empty() {
+            return;
+        }
+        self.to_client[client].retain(|id| !self.connections[*id].replies.is_empty());
+        for id in &self.to_client[client] {
+            let connection = &self.connections[*id];
+            if self.has_arrived(connection, &connection.replies) {
+                connection.reader.iter().for_each(Waker::wake_by_ref);
+            }
         }
     }
 }
 
-impl AsyncRead for Socket {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        self.with(|stream| stream.poll_read(context, buffer))
+/// Faults.
+impl Network {
+    pub(crate) fn start_client(&mut self, client: usize) {
+        self.set_client(client, Health::Up);
+        for (path, mature_at) in self.paths[client].iter_mut().zip(&self.mature_at) {
+            path.votes_from = (*mature_at <= now()).then_some(now());
+            path.breaks = 0;
+        }
+    }
+
+    pub(crate) fn stop_client(&mut self, client: usize) {
+        self.set_client(client, Health::Down);
+        for master in 0..self.masters.len() {
+            for id in self.paths[client][master].open.clone() {
+                self.request(id, Payload::Close);
+            }
+        }
+    }
+
+    pub(crate) fn set_client(&mut self, client: usize, health: Health) {
+        self.clients[client] = health;
+        self.stale_at = now();
+    }
+
+    pub(crate) fn is_paused(&self, client: usize) -> bool {
+        self.clients[client] == Health::Stalled
+    }
+
+    pub(crate) fn set_master(&mut self, master: usize, health: Health) {
+        self.masters[master] = health;
+        self.stale_at = now();
+    }
+
+    pub(crate) fn master(&self, master: usize) -> Health {
+        self.masters[master]
+    }
+
+    /// Each client counts a quarantine from when it meets the new server. One that starts after `mature_at` has none.
+    pub(crate) fn quarantine(&mut self, master: usize, mature_at: Duration) {
+        self.mature_at[master] = mature_at;
+        for paths in &mut self.paths {
+            paths[master].votes_from = None;
+        }
+    }
+
+    pub(crate) fn set_path(&mut self, client: usize, master: usize, flaw: Flaw) {
+        self.paths[client][master].flaw = flaw;
+        self.stale_at = now();
+    }
+
+    /// Adds a flaw to a connection. After a lost packet, TCP delivers nothing more.
+    pub(crate) fn spoil(&mut self, id: usize, flaw: Flaw) {
+        let connection = &mut self.connections[id];
+        let breaks = flaw.loses() && !connection.flaw.loses();
+        self.paths[connection.client][connection.master].breaks += u32::from(breaks);
+        connection.flaw.deaf |= flaw.deaf;
+        connection.flaw.mute |= flaw.mute;
+        connection.flaw.delay = connection.flaw.delay.max(flaw.delay);
+        self.stale_at = now();
+    }
+
+    pub(crate) fn reset(&mut self, id: usize) {
+        let Connection { client, master, .. } = self.connections[id];
+        self.paths[client][master].breaks += 1;
+        self.reply(id, Payload::Close);
+    }
+
+    pub(crate) fn end_delays(&mut self) {
+        for connection in &mut self.connections {
+            connection.flaw.delay = Duration::ZERO;
+        }
+        self.stale_at = now();
     }
 }
 
-impl AsyncWrite for Socket {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        self.with(|stream| stream.poll_write(context, bytes))
+/// The record.
+impl Network {
+    pub(crate) fn history(&self, client: usize, master: usize) -> &Timeline<Status> {
+        &self.paths[client][master].history
     }
 
-    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.with(|stream| stream.poll_flush(context))
+    pub(crate) fn a_quarantine_ends(&self) -> bool {
+        now() == self.stale_at
+            && self
+                .paths
+                .iter()
+                .flatten()
+                .any(|path| path.votes_from == Some(now()))
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.with(|stream| stream.poll_shutdown(context))
+    pub(crate) fn record_status(&mut self) {
+        if now() < self.stale_at {
+            return;
+        }
+        self.stale_at = Duration::MAX;
+        for client in 0..self.clients.len() {
+            for master in 0..self.masters.len() {
+                self.record(client, master);
+            }
+        }
+    }
+
+    fn record(&mut self, client: usize, master: usize) {
+        let path = &mut self.paths[client][master];
+        let health = match path.flaw {
+            flaw if flaw.loses() => Health::Down,
+            flaw if flaw.held => Health::Stalled,
+            _ => Health::Up,
+        };
+        let delays = path.open.iter().map(|id| self.connections[*id].flaw.delay);
+        let mut status = Status {
+            health: health.max(self.clients[client]).max(self.masters[master]),
+            round_trip: 2 * (self.latency.1 + path.flaw.delay + delays.max().unwrap_or_default()),
+            breaks: path.breaks,
+            ..Status::default()
+        };
+        let mut has_come = |time: Option<Duration>| {
+            self.stale_at = time
+                .filter(|time| *time > now())
+                .map_or(self.stale_at, |time| time.min(self.stale_at));
+            time.is_some_and(|time| time <= now())
+        };
+        let is_steady = status.round_trip == path.history.at(now()).round_trip;
+        for id in &path.open {
+            let connection = &mut self.connections[*id];
+            let is_sound = !connection.flaw.loses() && !connection.closed_by_master;
+            if connection.ready_at.is_none_or(|time| time > now()) {
+                let ready_at = connection.ready_at.filter(|_| is_steady);
+                let ready_at = ready_at.unwrap_or(now() + HANDSHAKE_TRIPS * status.round_trip);
+                connection.ready_at = (is_sound && status.health == Health::Up).then_some(ready_at);
+            }
+            let is_ready = has_come(connection.ready_at);
+            status.is_connected |= is_ready && is_sound;
+            status.is_half_open |= connection.flaw.loses();
+            if !is_ready && connection.flaw.loses() {
+                // Until the connect timeout, a client can't tell this from a slow handshake.
+                status.health = Health::Down;
+            }
+        }
+        status.is_connected &= !status.is_half_open;
+        if status.is_connected {
+            path.votes_from.get_or_insert(now() + self.quarantine);
+        }
+        status.votes = has_come(path.votes_from);
+        path.history.set(status);
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("nobody panics with it")
+fn insert(ids: &mut Vec<usize>, id: usize) {
+    if !ids.contains(&id) {
+        ids.push(id);
+    }
 }

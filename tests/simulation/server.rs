@@ -49,6 +49,8 @@ pub(crate) struct Options {
     pub(crate) overwrites_sets: bool,
     /// A planted fault: what takes its place says that it is the same.
     pub(crate) disguised: bool,
+    /// A planted fault: it confirms that a counter was raised, and leaves it.
+    pub(crate) ignores_raises: bool,
 }
 
 /// What there is at the address after a process has ended.
@@ -270,10 +272,12 @@ impl Server {
             Some(count) => count as usize,
             None => return not_a_number(),
         };
-        if let Err(broken) = script::check(source) {
-            return broken;
+        if !self.scripts.values().any(|known| known == source) {
+            if let Err(broken) = script::check(source) {
+                return broken;
+            }
+            self.scripts.insert(script::hash(source), source.to_owned());
         }
-        self.scripts.insert(script::hash(source), source.to_owned());
         script::run(self, call, source, &rest[..keys], &rest[keys..])
     }
 
@@ -407,5 +411,9 @@ fn number(word: &[u8]) -> Option<i64> {
 }
 
 fn text(word: &[u8]) -> String {
-    String::from_utf8_lossy(word).into_owned()
+    // The lossy conversion is much slower.
+    str::from_utf8(word).map_or_else(
+        |_| String::from_utf8_lossy(word).into_owned(),
+        str::to_owned,
+    )
 }

@@ -3,9 +3,14 @@
 
 use std::time::Duration;
 
+use super::clock::ms;
 use super::dice::Dice;
 use super::master::Skew;
 use super::nemesis::Kind;
+use super::server::Options;
+
+const DEFAULT_TTL: Duration = ms(10_000);
+const DEFAULT_CONNECT_TIMEOUT: Duration = ms(1000);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Setting {
@@ -21,13 +26,15 @@ pub(crate) struct Setting {
     /// What locks are asked for with; all clients know the longest.
     pub(crate) ttls: Vec<Duration>,
     pub(crate) latency: (Duration, Duration),
-    pub(crate) master_timeout: Duration,
+    pub(crate) master_timeout: Option<Duration>,
     pub(crate) connect_timeout: Duration,
     /// For how long there are faults.
     pub(crate) chaos: Duration,
     pub(crate) faults: Vec<Kind>,
-    /// The most that passes between two faults, in milliseconds.
-    pub(crate) peace: u64,
+    /// The most that passes between two faults, unless the second waits for an event.
+    pub(crate) peace: Duration,
+    /// Each fault follows the recovery from the one before.
+    pub(crate) rolling: bool,
     pub(crate) no_kill: bool,
     pub(crate) old: bool,
     pub(crate) durable: Vec<bool>,
@@ -58,25 +65,56 @@ pub(crate) enum Planted {
     NoQueues,
     /// What takes a master's place says that it is the same process.
     Disguise,
+    /// Masters don't raise their fencing counters.
+    NoRaise,
+    /// Masters don't let a holder set its key again.
+    NoRepair,
+    /// Clients give up on a master after 50 ms.
+    ShortTimeout,
+    /// Waiters that nobody wakes pause for seconds.
+    RarePolls,
+    /// Waiters that nobody wakes don't pause.
+    BusyPolls,
+    /// A release that was not confirmed is reported as a success.
+    HastyRelease,
+    /// So is a shutdown that timed out.
+    HastyShutdown,
 }
 
 impl Setting {
     pub(crate) fn of(seed: u64, planted: Planted) -> Self {
         let mut dice = Dice::of(seed);
-        let masters = *dice.pick(&[3, 3, 3, 4, 5, 5]);
+        let masters = *dice.pick(&[1, 1, 3, 3, 3, 3, 3, 4, 5, 5]);
         let ttls = ttls(&mut dice);
-        let is_long = ttls.iter().max() > Some(&Duration::from_secs(5));
+        let is_long = ttls[0] > DEFAULT_TTL;
         let mut faults = Kind::some(&mut dice);
         if is_long {
             // Otherwise most of the run is quarantine, or waiting for keys to expire.
-            let lasts = [Kind::Kill, Kind::Replace, Kind::Promote, Kind::Crash];
+            let lasts = [
+                Kind::Kill,
+                Kind::Replace,
+                Kind::Promote,
+                Kind::Crash,
+                Kind::Shutdown,
+            ];
             faults.retain(|kind| !lasts.contains(kind));
         }
-        if faults.contains(&Kind::Crash) {
+        if faults.contains(&Kind::Crash) || faults.contains(&Kind::Shutdown) {
             // A client that has never been there can't know that another was before.
             faults.retain(|kind| *kind != Kind::Replace);
         }
-        let slowest = *dice.pick(&[1, 2, 5, 15]);
+        let (fastest, slowest) = match ttls[0] >= ms(4000) && dice.chance(30) {
+            true => (20, 30),
+            false => (1, *dice.pick(&[2, 3, 6, 16])),
+        };
+        let (master_timeout, connect_timeout) = match dice.below(10) {
+            0 => (Some(ms(50).max(ms(3 * slowest))), ms(200)),
+            1 => (Some(ms(100)), DEFAULT_CONNECT_TIMEOUT),
+            2 | 3 => (Some(ms(500)), DEFAULT_CONNECT_TIMEOUT),
+            _ => (None, DEFAULT_CONNECT_TIMEOUT),
+        };
+        let scale = time_scale(ttls[0]);
+        let clock_spread = *dice.pick(&[50, 2000]);
         Self {
             seed,
             planted,
@@ -86,16 +124,48 @@ impl Setting {
             resources: 1 + dice.index(3),
             permits: 1 + dice.index(3),
             ttls,
-            latency: (Duration::from_millis(1), Duration::from_millis(1 + slowest)),
-            master_timeout: *dice.pick(&[50, 50, 100].map(Duration::from_millis)),
-            connect_timeout: *dice.pick(&[200, 1000].map(Duration::from_millis)),
-            chaos: dice.millis(2000, 6000),
+            latency: (ms(fastest), ms(slowest)),
+            master_timeout,
+            connect_timeout,
+            chaos: ms(2000) + dice.up_to(ms(3000)) + scale * 3 / 2,
             faults,
-            peace: *dice.pick(&[150, 500, 1500]),
+            peace: ms(*dice.pick(&[150, 500, 1500])).max(scale / 5),
+            rolling: dice.chance(30),
             no_kill: dice.chance(10),
             old: dice.chance(10) || planted == Planted::NoQueues,
             durable: (0..masters).map(|_| dice.chance(10)).collect(),
-            skews: (0..masters).map(|_| skew(&mut dice, planted)).collect(),
+            skews: (0..masters)
+                .map(|_| skew(&mut dice, clock_spread, planted))
+                .collect(),
+        }
+    }
+
+    /// Whether clients need no settings, apart from a master timeout.
+    pub(crate) fn is_default(&self) -> bool {
+        self.ttls == [DEFAULT_TTL] && self.connect_timeout == DEFAULT_CONNECT_TIMEOUT
+    }
+
+    /// What the lengths of faults and sections go by: the TTL, unless that outlasts the run.
+    pub(crate) fn time_scale(&self) -> Duration {
+        time_scale(self.ttls[0])
+    }
+
+    /// How long a round waits for a master that its verdict needs.
+    pub(crate) fn timeout(&self, ttl: Duration) -> Duration {
+        self.master_timeout
+            .unwrap_or((ttl / 10).clamp(ms(50), ms(1000)))
+    }
+
+    pub(crate) fn options(&self, master: usize) -> Options {
+        Options {
+            durable: self.durable[master],
+            old: self.old,
+            no_kill: self.no_kill,
+            followed: self.faults.contains(&Kind::Promote),
+            ignores_nx: self.planted == Planted::NoNx,
+            overwrites_sets: self.planted == Planted::NoSharedNx,
+            disguised: self.planted == Planted::Disguise,
+            ignores_raises: self.planted == Planted::NoRaise,
         }
     }
 
@@ -127,8 +197,14 @@ impl Setting {
     }
 }
 
+fn time_scale(ttl: Duration) -> Duration {
+    if ttl > DEFAULT_TTL { ms(1500) } else { ttl }
+}
+
 fn ttls(dice: &mut Dice) -> Vec<Duration> {
-    let longest = *dice.pick(&[150, 300, 700, 700, 1500, 1500, 4000, 30_000]);
+    let longest = *dice.pick(&[
+        150, 300, 700, 700, 1500, 1500, 1500, 2500, 4000, 4000, 10_000, 30_000,
+    ]);
     let shorter = longest / 2;
     let ttls = match dice.chance(30) {
         true => vec![longest, shorter],
@@ -138,13 +214,13 @@ fn ttls(dice: &mut Dice) -> Vec<Duration> {
 }
 
 /// Within a drift of one per cent.
-fn skew(dice: &mut Dice, planted: Planted) -> Skew {
+fn skew(dice: &mut Dice, spread: u64, planted: Planted) -> Skew {
     let parts_per_million = match planted {
         Planted::NoDrift => 9_000,
         _ => dice.below(17_001) as i64 - 8_500,
     };
     Skew {
-        offset: Duration::from_secs(1_800_000_000) + dice.millis(0, 2000),
+        offset: Duration::from_secs(1_800_000_000) + dice.millis(0, spread),
         parts_per_million,
     }
 }

@@ -11,6 +11,15 @@ impl Sightings {
         *self.0.entry(what).or_default() += 1;
     }
 
+    /// For what is counted in seeds.
+    pub(crate) fn saw_once(&mut self, what: &'static str) {
+        self.0.insert(what, 1);
+    }
+
+    pub(crate) fn count(&self, what: &str) -> u64 {
+        self.0.get(what).copied().unwrap_or_default()
+    }
+
     pub(crate) fn add(&mut self, others: &Sightings) {
         for (what, count) in &others.0 {
             *self.0.entry(what).or_default() += count;

@@ -1,12 +1,11 @@
 //! The keys of a server, which live until a time on its own clock.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use super::sorted_set::SortedSet;
-
-/// How many changes of a server's past are kept, for restarts that lose the last of it.
-const PAST: usize = 1000;
+use super::timeline::Timeline;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Entry {
@@ -19,12 +18,31 @@ pub(crate) struct Entry {
 pub(crate) enum Value {
     Text(Vec<u8>),
     Set(SortedSet),
+    Hash(BTreeMap<Vec<u8>, i64>),
+}
+
+impl Entry {
+    /// The tokens that hold this lock at a time. The score of a share is its expiry.
+    pub(crate) fn tokens(&self, now: u64) -> Vec<&[u8]> {
+        match &self.value {
+            _ if self.expires.is_some_and(|expires| expires < now) => Vec::new(),
+            Value::Text(token) => vec![token],
+            Value::Set(set) => set
+                .in_order()
+                .into_iter()
+                .filter(|(_, expires)| *expires >= now as i64)
+                .map(|(token, _)| token)
+                .collect(),
+            Value::Hash(_) => Vec::new(),
+        }
+    }
 }
 
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Text(text) => f.write_str(&String::from_utf8_lossy(text)),
+            Self::Hash(fields) => f.debug_set().entries(fields.values()).finish(),
             Self::Set(set) => {
                 let members = set.in_order().into_iter();
                 let names = members.map(|(member, _)| String::from_utf8_lossy(member));
@@ -34,17 +52,10 @@ impl fmt::Display for Value {
     }
 }
 
-/// What a key was before it changed, if there was one, and when it changed.
-struct Change {
-    at: u64,
-    key: Vec<u8>,
-    before: Option<Entry>,
-}
-
 #[derive(Default)]
 pub(crate) struct Store {
     keys: BTreeMap<Vec<u8>, Entry>,
-    past: VecDeque<Change>,
+    past: BTreeMap<Vec<u8>, Timeline<Option<Entry>>>,
 }
 
 impl Store {
@@ -58,18 +69,14 @@ impl Store {
             .then_some(entry)
     }
 
-    pub(crate) fn set(&mut self, key: &[u8], entry: Entry, now: u64) {
-        let before = self.keys.insert(key.to_vec(), entry);
-        self.remember(key, before, now);
+    pub(crate) fn set(&mut self, key: &[u8], entry: Entry) {
+        self.keys.insert(key.to_vec(), entry.clone());
+        self.past.entry(key.to_vec()).or_default().set(Some(entry));
     }
 
-    pub(crate) fn remove(&mut self, key: &[u8], now: u64) -> bool {
-        let before = self.keys.remove(key);
-        let was_there = before.is_some();
-        if was_there {
-            self.remember(key, before, now);
-        }
-        was_there
+    pub(crate) fn remove(&mut self, key: &[u8]) -> bool {
+        self.past.entry(key.to_vec()).or_default().set(None);
+        self.keys.remove(key).is_some()
     }
 
     /// Removes a key if its time is over; says whether it did.
@@ -80,10 +87,13 @@ impl Store {
 
     /// Removes all keys whose time is over.
     pub(crate) fn expire_all(&mut self, now: u64) -> Vec<Vec<u8>> {
-        let all: Vec<Vec<u8>> = self.keys.keys().cloned().collect();
-        all.into_iter()
-            .filter(|key| self.expire(key, now))
-            .collect()
+        let expired = self
+            .keys
+            .iter()
+            .filter(|(_, entry)| entry.expires.is_some_and(|expires| expires < now));
+        let mut expired: Vec<_> = expired.map(|(key, _)| key.clone()).collect();
+        expired.retain(|key| self.expire(key, now));
+        expired
     }
 
     pub(crate) fn living(&self, now: u64) -> impl Iterator<Item = (&Vec<u8>, &Entry)> {
@@ -92,33 +102,21 @@ impl Store {
             .filter(move |(key, _)| self.get(key, now).is_some())
     }
 
+    pub(crate) fn history(&self, key: &[u8]) -> Option<&Timeline<Option<Entry>>> {
+        self.past.get(key)
+    }
+
     pub(crate) fn clear(&mut self) {
+        self.go_back_to(Duration::ZERO);
+    }
+
+    /// Goes back to what there was at this time of the simulation: the tail is lost.
+    pub(crate) fn go_back_to(&mut self, then: Duration) {
         self.keys.clear();
-        self.past.clear();
-    }
-
-    /// Goes back to what there was at this time: the tail is lost.
-    pub(crate) fn go_back_to(&mut self, then: u64) {
-        while let Some(change) = self.past.pop_back() {
-            if change.at < then {
-                break;
-            }
-            match change.before {
-                Some(entry) => self.keys.insert(change.key, entry),
-                None => self.keys.remove(&change.key),
-            };
+        for (key, history) in &mut self.past {
+            let entry = history.at(then).clone();
+            history.set(entry.clone());
+            self.keys.extend(entry.map(|entry| (key.clone(), entry)));
         }
-        self.past.clear();
-    }
-
-    fn remember(&mut self, key: &[u8], before: Option<Entry>, now: u64) {
-        if self.past.len() == PAST {
-            self.past.pop_front();
-        }
-        self.past.push_back(Change {
-            at: now,
-            key: key.to_vec(),
-            before,
-        });
     }
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use redquorum::{Guard, LockError, Request};
+
 use super::dice::Dice;
 use super::setting::Setting;
 
@@ -12,14 +14,35 @@ pub(crate) struct Wish {
     pub(crate) ttl: Duration,
     /// For how long nobody else gets the lock, even if it is released before.
     pub(crate) min_hold: Duration,
+    pub(crate) auto_extend: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Alone,
+    Fenced,
     Shared,
     /// One of so many permits.
     OneOf(usize),
+}
+
+impl Kind {
+    pub(crate) async fn acquire(self, request: Request) -> Result<Guard, LockError> {
+        match self {
+            Self::Alone => request.await,
+            Self::Fenced => request.fenced().await.map(Guard::from),
+            Self::Shared => request.shared().await,
+            Self::OneOf(permits) => request.one_of(permits).await.map(Guard::from),
+        }
+    }
+
+    /// The round trips of an attempt at a free lock.
+    pub(crate) fn trips(self) -> u32 {
+        match self {
+            Self::Alone | Self::Shared => 1,
+            Self::Fenced | Self::OneOf(_) => 2,
+        }
+    }
 }
 
 impl Wish {
@@ -27,7 +50,13 @@ impl Wish {
         let resource = format!("r{}", dice.index(setting.resources));
         let ttl = *dice.pick(&setting.ttls);
         let permits = Kind::OneOf(setting.permits);
-        let kind = *dice.pick(&[Kind::Alone, Kind::Alone, Kind::Shared, permits]);
+        let kind = *dice.pick(&[
+            Kind::Alone,
+            Kind::Alone,
+            Kind::Fenced,
+            Kind::Shared,
+            permits,
+        ]);
         let mut wish = Self::of(resource, kind, ttl);
         if kind != Kind::Shared && dice.chance(10) {
             wish.min_hold = dice.millis(0, ttl.as_millis().min(1000) as u64);
@@ -41,6 +70,7 @@ impl Wish {
             kind,
             ttl,
             min_hold: Duration::ZERO,
+            auto_extend: false,
         }
     }
 }

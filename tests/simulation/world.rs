@@ -4,16 +4,25 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use redquorum::core::is_helper_key;
+use tokio::sync::{Notify, broadcast};
 
+use super::clock::now;
 use super::frame::Reply;
-use super::journal::{Journal, What};
-use super::ledger::{Ledger, now};
-use super::network::Network;
+use super::journal::{Exchange, Journal};
+use super::ledger::Ledger;
+use super::master::Master;
+use super::nemesis::Event;
+use super::network::{Network, Packet};
+use super::progress::View;
+use super::progress::results::Released;
+use super::progress::waiting::Waiters;
 use super::setting::Setting;
 use super::sightings::Sightings;
+use super::tie::Tie;
 
 /// What the names of processes in queues begin with.
 const PROCESS: &[u8] = b"redquorum:";
@@ -24,12 +33,25 @@ const KEPT: &[u8] = b"-kept";
 /// Whoever was told of a change, and asks within this time, was woken by it.
 const WOKEN: Duration = Duration::from_millis(20);
 
+type Check = Box<dyn FnOnce(&World)>;
+
 pub(crate) struct World {
-    /// Of each client.
-    pub(crate) networks: Vec<Network>,
+    pub(crate) network: Arc<Mutex<Network>>,
+    pub(crate) masters: Vec<Master>,
     pub(crate) setting: Setting,
     pub(crate) journal: RefCell<Journal>,
-    pub(crate) ledger: Rc<RefCell<Ledger>>,
+    pub(crate) ledger: RefCell<Ledger>,
+    pub(crate) waiters: RefCell<Waiters>,
+    pub(crate) ties: broadcast::Sender<Rc<Tie>>,
+    /// What has happened to which client in this tick, for the nemesis.
+    pub(crate) events: RefCell<Vec<(Event, usize)>>,
+    /// When each client's latest pause ended.
+    pub(crate) resumed_at: Vec<Cell<Duration>>,
+    /// Tells each client to shut down.
+    pub(crate) terminate: Vec<Notify>,
+    /// The locks that each client's present process has given up.
+    pub(crate) given_up: Vec<RefCell<Vec<Released>>>,
+    deferred: RefCell<BTreeMap<Duration, Vec<Check>>>,
     pub(crate) sightings: RefCell<Sightings>,
     /// Clients that have been connected to all masters.
     pub(crate) ready: Cell<usize>,
@@ -37,12 +59,8 @@ pub(crate) struct World {
     pub(crate) served: Cell<usize>,
     /// Clients that have done everything.
     pub(crate) done: Cell<usize>,
-    /// The run is over.
-    pub(crate) over: Cell<bool>,
     /// What the clients are at, to tell of what does not end.
     pub(crate) under_way: RefCell<BTreeMap<(usize, usize), String>>,
-    /// How often each client has begun.
-    begun: RefCell<BTreeMap<usize, u64>>,
     traffic: RefCell<Traffic>,
 }
 
@@ -68,19 +86,29 @@ enum Kind {
 }
 
 impl World {
-    pub(crate) fn new(setting: Setting, whole: bool) -> Rc<Self> {
+    pub(crate) fn new(setting: Setting, logs: bool) -> Rc<Self> {
         Rc::new(Self {
-            networks: (0..setting.clients).map(|_| Network::default()).collect(),
+            network: Arc::new(Mutex::new(Network::new(&setting))),
+            masters: (0..setting.masters)
+                .map(|index| Master::new(index, &setting))
+                .collect(),
+            waiters: RefCell::default(),
+            ties: broadcast::Sender::new(256),
+            events: RefCell::default(),
+            resumed_at: vec![Cell::default(); setting.clients],
+            terminate: (0..setting.clients).map(|_| Notify::new()).collect(),
+            given_up: (0..setting.clients).map(|_| RefCell::default()).collect(),
+            deferred: RefCell::default(),
             setting,
-            journal: RefCell::new(Journal::new(whole)),
-            ledger: Rc::default(),
+            journal: RefCell::new(Journal::new(logs)),
+            ledger: RefCell::default(),
             sightings: RefCell::default(),
             ready: Cell::new(0),
             served: Cell::new(0),
             done: Cell::new(0),
-            over: Cell::new(false),
+
             under_way: RefCell::default(),
-            begun: RefCell::default(),
+
             traffic: RefCell::new(Traffic {
                 extended: BTreeSet::new(),
                 last: BTreeMap::new(),
@@ -89,25 +117,62 @@ impl World {
         })
     }
 
-    /// A client begins; says how often it had begun before.
-    pub(crate) fn begins(&self, client: usize) -> u64 {
-        let mut begun = self.begun.borrow_mut();
-        let begun = begun.entry(client).or_default();
-        *begun += 1;
-        *begun - 1
+    pub(crate) fn network(&self) -> MutexGuard<'_, Network> {
+        self.network.lock().unwrap()
     }
 
-    /// A client's process ends.
-    pub(crate) fn crashes(&self, client: usize) {
-        self.networks[client].vanish();
+    pub(crate) fn view(&self, client: usize, ttl: Duration) -> View<'_> {
+        View {
+            world: self,
+            client,
+            ttl,
+        }
+    }
+
+    /// The masters that pass the test, if they are a quorum.
+    pub(crate) fn quorum(&self, test: impl Fn(&Master) -> bool) -> Option<Vec<usize>> {
+        let passed = self.masters.iter().filter(|master| test(master));
+        let passed: Vec<_> = passed.map(|master| master.index).collect();
+        (passed.len() > self.masters.len() / 2).then_some(passed)
+    }
+
+    pub(crate) fn event(&self, event: Event, client: usize) {
+        self.events.borrow_mut().push((event, client));
+    }
+
+    pub(crate) fn breaks(&self, promise: String) {
+        self.ledger.borrow_mut().breaks(promise);
+    }
+
+    /// Defers a check until after this time.
+    pub(crate) fn at(&self, time: Duration, check: impl FnOnce(&World) + 'static) {
+        self.deferred
+            .borrow_mut()
+            .entry(time)
+            .or_default()
+            .push(Box::new(check));
+    }
+
+    /// Runs the checks that are due, ten times a second.
+    pub(crate) fn check(&self) {
+        if now().subsec_millis().is_multiple_of(100) {
+            let later = self.deferred.borrow_mut().split_off(&now());
+            for check in self.deferred.replace(later).into_values().flatten() {
+                check(self);
+            }
+            self.waiters.borrow().check(self);
+        }
+    }
+
+    /// A client's process has ended.
+    pub(crate) fn exited(&self, client: usize) {
+        self.given_up[client].take();
         let mut under_way = self.under_way.borrow_mut();
         under_way.retain(|(of, _), _| *of != client);
     }
 
-    /// Tells of something at a time.
-    pub(crate) fn tell(&self, at: Duration, text: fmt::Arguments<'_>) {
-        let what = What::Told(text.to_string());
-        self.journal.borrow_mut().add(at, what);
+    pub(crate) fn tell(&self, text: fmt::Arguments<'_>) {
+        self.journal.borrow_mut().add(text);
     }
 
     pub(crate) fn saw(&self, what: &'static str) {
@@ -121,7 +186,17 @@ impl World {
     }
 
     /// A master has executed a command.
-    pub(crate) fn executed(&self, master: usize, client: i64, words: Vec<Vec<u8>>, reply: &Reply) {
+    pub(crate) fn executed(
+        &self,
+        master: usize,
+        client: i64,
+        packet: &Packet,
+        words: Vec<Vec<u8>>,
+        reply: &Reply,
+    ) {
+        if let Some(key) = key(&words) {
+            self.waiters.borrow_mut().sent(self, master, packet, key);
+        }
         if !is_a_wish(&words) && !words.get(1).is_some_and(|key| is_helper_key(key)) {
             let kind = self.observe(master, client, &words, reply);
             let key = key(&words).unwrap_or_default().to_vec();
@@ -133,17 +208,8 @@ impl World {
             let mut traffic = self.traffic.borrow_mut();
             traffic.last.insert((master, client), last);
         }
-        let reply = match reply {
-            Reply::Text(_) | Reply::Map(_) => Vec::new(),
-            other => other.encode(false),
-        };
-        let what = What::Executed {
-            master,
-            client,
-            words,
-            reply,
-        };
-        self.journal.borrow_mut().add(now(), what);
+        let (sender, exchange) = (packet.client, Exchange(&words, reply));
+        self.tell(format_args!("c{sender} to m{master} #{client}: {exchange}"));
     }
 
     fn observe(&self, master: usize, client: i64, words: &[Vec<u8>], reply: &Reply) -> Kind {
@@ -180,6 +246,8 @@ impl World {
                     self.saw("a share was refused because others waited");
                 }
             }
+            // A fenced acquisition, or the raise of its counter.
+            [b"EVAL", _, b"2", key, _, token, _, _, _] => self.renewed(master, key, token),
             [b"EVALSHA", ..] => self.saw("a script was not known"),
             [b"EVAL", _, b"2", _, _, token, _] | [b"EVAL", _, b"4", _, _, _, _, token, _, _]
                 if !token.starts_with(PROCESS) =>
@@ -198,6 +266,8 @@ impl World {
                 let ledger = &mut self.ledger.borrow_mut();
                 ledger.released(master, token, Duration::MAX);
             }
+            // A detach or a resume.
+            [b"EVAL", _, b"1", key, _, value, _] => self.renewed(master, key, value),
             [b"EVAL", _, b"1", key, token, _] => {
                 self.renewed(master, key, token);
                 let extended = &mut self.traffic.borrow_mut().extended;

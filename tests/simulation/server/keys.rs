@@ -1,5 +1,6 @@
 //! The commands that read and change keys: those that scripts can call, too.
 
+use std::collections::BTreeMap;
 use std::iter;
 use std::ops::RangeInclusive;
 
@@ -56,6 +57,7 @@ impl Server {
                 None => "none",
                 Some(Value::Text(_)) => "string",
                 Some(Value::Set(_)) => "zset",
+                Some(Value::Hash(_)) => "hash",
             }),
             ("TIME", []) => {
                 let (seconds, micros) = (call.now / 1000, call.now % 1000 * 1000);
@@ -65,6 +67,20 @@ impl Server {
             ("ZADD" | "ZREM" | "ZSCORE" | "ZRANGE" | "ZRANGEBYSCORE" | "ZREMRANGEBYSCORE", _) => {
                 self.of_set(call, words).unwrap_or_else(|error| error)
             }
+            ("HGETALL", [key]) => match self.read(call, key) {
+                None => Reply::Array(Vec::new()),
+                Some(Value::Hash(fields)) => {
+                    let pair = |(field, count): (_, i64)| {
+                        [Reply::Bulk(field), Reply::bulk(&count.to_string())]
+                    };
+                    Reply::Array(fields.into_iter().flat_map(pair).collect())
+                }
+                Some(_) => wrong_type(),
+            },
+            ("HINCRBY", [key, field, step]) => match number(step) {
+                Some(step) => self.increment(call, key, field, step),
+                None => not_a_number(),
+            },
             ("PUBLISH", [channel, text]) => self.publish(channel, text),
             ("GET" | "SET" | "DEL" | "PEXPIRE" | "PTTL" | "EVAL" | "EVALSHA", _) => {
                 let name = text(name).to_ascii_lowercase();
@@ -79,7 +95,7 @@ impl Server {
     fn get(&mut self, call: Call, key: &[u8]) -> Reply {
         match self.read(call, key) {
             Some(Value::Text(text)) => Reply::Bulk(text),
-            Some(Value::Set(_)) => wrong_type(),
+            Some(_) => wrong_type(),
             None => Reply::Nil,
         }
     }
@@ -90,6 +106,27 @@ impl Server {
         self.is_read(key, call);
         let entry = self.store.get(key, call.now);
         entry.map(|entry| entry.value.clone())
+    }
+
+    fn increment(&mut self, call: Call, key: &[u8], field: &[u8], step: i64) -> Reply {
+        self.expire_key(key, call);
+        let (mut fields, expires) = match self.store.get(key, call.now).cloned() {
+            None => (BTreeMap::new(), None),
+            Some(Entry {
+                value: Value::Hash(fields),
+                expires,
+            }) => (fields, expires),
+            Some(_) => return wrong_type(),
+        };
+        let count = match fields.get(field) {
+            Some(count) if self.options.ignores_raises && step != 1 => *count,
+            count => count.unwrap_or(&0) + step,
+        };
+        fields.insert(field.to_vec(), count);
+        let value = Value::Hash(fields);
+        self.store.set(key, Entry { value, expires });
+        self.changed(key, Some(call.client));
+        Reply::Int(count)
     }
 
     fn of_set(&mut self, call: Call, words: &[Vec<u8>]) -> Result<Reply, Reply> {
@@ -136,7 +173,7 @@ impl Server {
     fn read_set(&mut self, call: Call, key: &[u8]) -> Result<SortedSet, Reply> {
         match self.read(call, key) {
             Some(Value::Set(set)) => Ok(set),
-            Some(Value::Text(_)) => Err(wrong_type()),
+            Some(_) => Err(wrong_type()),
             None => Ok(SortedSet::default()),
         }
     }
@@ -162,11 +199,11 @@ impl Server {
         if set != before {
             match set.is_empty() {
                 true => {
-                    self.store.remove(key, call.now);
+                    self.store.remove(key);
                 }
                 false => {
                     let value = Value::Set(set);
-                    self.store.set(key, Entry { value, expires }, call.now);
+                    self.store.set(key, Entry { value, expires });
                 }
             }
             self.changed(key, Some(call.client));
@@ -183,7 +220,7 @@ impl Server {
         self.expire_key(key, call);
         let taken = self.store.get(key, call.now);
         let is_ignored = |entry: &Entry| match entry.value {
-            Value::Text(_) => self.options.ignores_nx,
+            Value::Text(_) | Value::Hash(_) => self.options.ignores_nx,
             Value::Set(_) => self.options.ignores_nx || self.options.overwrites_sets,
         };
         if options.if_present && taken.is_none() {
@@ -196,7 +233,7 @@ impl Server {
             value: Value::Text(value.to_vec()),
             expires: options.millis.map(|millis| call.now + millis),
         };
-        self.store.set(key, entry, call.now);
+        self.store.set(key, entry);
         self.changed(key, Some(call.client));
         Reply::Okay
     }
@@ -205,7 +242,7 @@ impl Server {
         let mut removed = 0;
         for key in keys {
             self.expire_key(key, call);
-            if self.store.remove(key, call.now) {
+            if self.store.remove(key) {
                 self.changed(key, Some(call.client));
                 removed += 1;
             }
@@ -219,10 +256,10 @@ impl Server {
             return Reply::Int(0);
         };
         if time <= call.now as i64 {
-            self.store.remove(key, call.now);
+            self.store.remove(key);
         } else {
             let expires = Some(time as u64);
-            self.store.set(key, Entry { expires, ..entry }, call.now);
+            self.store.set(key, Entry { expires, ..entry });
         }
         self.changed(key, Some(call.client));
         Reply::Int(1)

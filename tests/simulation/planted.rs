@@ -1,0 +1,106 @@
+//! Each planted fault is found within the first third of the suite's seeds.
+
+use super::setting::Planted;
+use super::{SEEDS, run};
+
+/// With `MARGIN` set, it also prints all seeds of the suite that find the fault.
+fn is_found(planted: Planted, promise: &str) {
+    let finds = |seed: &u64| {
+        run::run(*seed, planted, false)
+            .broken
+            .is_some_and(|broken| broken.contains(promise))
+    };
+    if std::env::var_os("MARGIN").is_some() {
+        let seeds: Vec<_> = (0..SEEDS).filter(finds).collect();
+        println!("{planted:?}: {} of {SEEDS}: {seeds:?}", seeds.len());
+    }
+    assert!(
+        (0..SEEDS / 3).any(|seed| finds(&seed)),
+        "{planted:?} escapes"
+    );
+}
+
+#[test]
+fn s02_no_allowance_for_drift() {
+    is_found(Planted::NoDrift, "S2:");
+}
+
+#[test]
+fn s13_no_quarantine() {
+    is_found(Planted::NoQuarantine, "two holders");
+}
+
+#[test]
+fn s13_a_server_that_hides_that_it_is_another() {
+    is_found(Planted::Disguise, "two holders");
+}
+
+#[test]
+fn masters_that_take_no_notice_of_nx() {
+    is_found(Planted::NoNx, "two holders");
+}
+
+#[test]
+fn masters_that_take_no_notice_of_shares() {
+    is_found(Planted::NoSharedNx, "with a share");
+}
+
+#[test]
+fn s16_counters_that_are_not_raised() {
+    is_found(Planted::NoRaise, "S16");
+}
+
+#[test]
+fn s18_a_client_that_counts_more_permits() {
+    is_found(Planted::OnePermitMore, "S18");
+}
+
+#[test]
+fn a_minimum_hold_that_is_not_asked_for() {
+    is_found(Planted::NoMinHold, "before its minimum hold");
+}
+
+#[test]
+fn several_locks_of_which_one_is_not_asked_for() {
+    is_found(Planted::OneOfTwo, "not all locks are held");
+}
+
+#[test]
+fn holders_that_are_named_too_late() {
+    is_found(Planted::OldNews, "is named as a holder");
+}
+
+#[test]
+fn p1_keys_that_are_not_repaired() {
+    is_found(Planted::NoRepair, "P1");
+}
+
+#[test]
+fn p2_a_timeout_that_is_too_short() {
+    is_found(Planted::ShortTimeout, "P2");
+}
+
+#[test]
+fn p3_shares_that_are_given_before_those_who_wait() {
+    is_found(Planted::NoQueues, "can't be had after all faults");
+}
+
+#[test]
+fn p3_waiters_that_poll_too_rarely() {
+    is_found(Planted::RarePolls, "has been free");
+}
+
+#[test]
+fn p3_waiters_that_poll_without_a_pause() {
+    is_found(Planted::BusyPolls, "commands");
+}
+
+#[test]
+fn p4_an_unconfirmed_release_that_succeeds() {
+    is_found(Planted::HastyRelease, "P4: release of");
+}
+
+#[test]
+fn p4_a_shutdown_that_does_not_wait() {
+    is_found(Planted::HastyShutdown, "P4: shutdown");
+}

@@ -1,0 +1,128 @@
+//! The progress rules P1 to P4, checked during the faults.
+//!
+//! A rule applies while a quorum works. The library's opinion on that does not count: [`View`] reads it from the network's record.
+
+pub(crate) mod holding;
+pub(crate) mod results;
+pub(crate) mod waiting;
+
+use std::time::Duration;
+
+use super::clock::{ms, now};
+use super::master::Master;
+use super::network::{HANDSHAKE_TRIPS, Health, Status};
+use super::world::World;
+
+pub(crate) const RULES: [&str; 4] = ["P1", "P2", "P3", "P4"];
+
+/// The longest pause before a client dials a master that it needs.
+const REDIAL: Duration = ms(100);
+
+/// For timers and packets that are rounded up to ticks.
+const ROUNDING: Duration = ms(5);
+
+/// The masters as they really were for one client, and a lock of one TTL.
+#[derive(Clone, Copy)]
+pub(crate) struct View<'a> {
+    pub(crate) world: &'a World,
+    pub(crate) client: usize,
+    pub(crate) ttl: Duration,
+}
+
+/// The worst of a master's statuses over some time.
+struct Span {
+    worst: Status,
+    stalled: Duration,
+    broke: bool,
+}
+
+impl Span {
+    /// The time that the client is allowed for connecting.
+    fn connecting(&self) -> Duration {
+        match self.worst {
+            Status {
+                is_connected: true, ..
+            } => Duration::ZERO,
+            Status {
+                breaks: 0,
+                round_trip,
+                ..
+            } => HANDSHAKE_TRIPS * round_trip,
+            Status { round_trip, .. } => REDIAL + (HANDSHAKE_TRIPS + 1) * round_trip,
+        }
+    }
+}
+
+impl View<'_> {
+    /// The time within which a working master answers.
+    pub(crate) fn timeout(self) -> Duration {
+        self.world.setting.timeout(self.ttl)
+    }
+
+    fn span(self, master: &Master, from: Duration, to: Duration) -> Span {
+        let network = self.world.network();
+        let history = network.history(self.client, master.index);
+        let (mut worst, mut stalled, mut broke) = (*history.at(from), Duration::ZERO, false);
+        for (start, end, status) in history.during(from, to) {
+            worst.health = worst.health.max(status.health);
+            worst.round_trip = worst.round_trip.max(status.round_trip);
+            worst.is_half_open |= status.is_half_open;
+            worst.votes &= status.votes;
+            broke |= status.breaks != worst.breaks;
+            if status.health == Health::Stalled {
+                stalled += end - start;
+            }
+        }
+        let connect_timeout = self.world.setting.connect_timeout;
+        broke |= !worst.is_connected && stalled + 2 * worst.round_trip >= connect_timeout;
+        Span {
+            worst,
+            stalled,
+            broke,
+        }
+    }
+
+    /// Whether the master votes, and its stalls, a handshake if one is needed, so many round trips and `extra` fit into one timeout.
+    pub(crate) fn serves(
+        self,
+        master: &Master,
+        from: Duration,
+        trips: u32,
+        extra: Duration,
+    ) -> bool {
+        let span = self.span(master, from, from + self.timeout());
+        let Status {
+            health,
+            round_trip,
+            is_half_open,
+            votes,
+            ..
+        } = span.worst;
+        let needed = span.stalled + span.connecting() + trips * round_trip + extra + ROUNDING;
+        let is_sound = health != Health::Down && !span.broke && !is_half_open;
+        votes && is_sound && needed <= self.timeout().min(self.ttl / 2)
+    }
+
+    /// The master's status, if it answers within the timeout all that time, on new connections at least.
+    fn answers(self, master: &Master, from: Duration, to: Duration) -> Option<Span> {
+        let span = self.span(master, from, to);
+        let slowest = span.stalled + span.worst.round_trip + ROUNDING;
+        let is_fast = slowest <= self.timeout().min(self.ttl / 10);
+        (span.worst.health != Health::Down && !span.broke && is_fast).then_some(span)
+    }
+
+    /// Counts this seed for a rule whose condition held, if a fault affected the client at that time.
+    pub(crate) fn applied(self, rule: &'static str, from: Duration, to: Duration) {
+        let is_faulty = |master| {
+            let Span { worst, broke, .. } = self.span(master, from, to.min(now()));
+            worst.health != Health::Up || worst.is_half_open || !worst.votes || broke
+        };
+        if self.world.masters.iter().any(is_faulty) {
+            self.world.sightings.borrow_mut().saw_once(rule);
+        }
+    }
+
+    fn is_counted(self, rule: &'static str) -> bool {
+        self.world.sightings.borrow().count(rule) > 0
+    }
+}

@@ -1,0 +1,43 @@
+//! P4: results are true. A success has happened on a quorum, and "no quorum" means that none worked.
+
+use std::time::Duration;
+
+use super::View;
+use crate::clock::now;
+
+/// A lock that its holder gave up.
+pub(crate) struct Released {
+    pub(crate) key: String,
+    pub(crate) token: String,
+    pub(crate) at: Duration,
+}
+
+/// `release` or `shutdown` has returned `Ok`. A master counts even if an old snapshot has brought the key back since.
+pub(crate) fn confirmed(view: View<'_>, call: &str, Released { key, token, at }: &Released) {
+    view.applied("P4", *at, now());
+    if view
+        .world
+        .quorum(|master| !master.holds(key, token, *at, now()))
+        .is_none()
+    {
+        let client = view.client;
+        view.world.breaks(format!(
+            "P4: {call} of c{client} returned Ok, but no quorum is free of {key} ({token})"
+        ));
+    }
+}
+
+/// A call that needs so many round trips has failed for want of answers. It may have given up early, so it is judged later.
+pub(crate) fn unanswered(view: View<'_>, began: Duration, trips: u32, failure: String) {
+    let View { client, ttl, .. } = view;
+    view.world.at(began + view.timeout(), move |world| {
+        let view = world.view(client, ttl);
+        if let Some(quorum) =
+            world.quorum(|master| view.serves(master, began, trips, Duration::ZERO))
+        {
+            world.breaks(format!(
+                "{failure}; but masters {quorum:?} worked for c{client} from {began:?}"
+            ));
+        }
+    });
+}
