@@ -9,6 +9,7 @@ use tokio::runtime::Handle;
 use crate::coordinator::{Coordinator, Masters};
 use crate::core::{MasterSet, Moment, Refusal, Terms, Ttl};
 use crate::error::{LockError, as_text};
+use crate::format::permits;
 use crate::format::token::Token;
 use crate::master::{Action, Command};
 use crate::report::RoundReport;
@@ -292,6 +293,8 @@ impl Claim {
         let wakes = || match &handover {
             // Nobody could tell this process that they wait over connections that have ended.
             Some(handover) => handover.prepare(is_refused) || !is_same_way,
+            // This process may still be in the semaphore's queue. It would offer the permit to itself, and fail again at once.
+            None if before == Phase::Refused(Refusal::NoQuorum) => permits::of(&self.key).is_none(),
             // After a refusal, the holder wakes the waiters. But a refused read lock may have been the last key on a master.
             None => before != Phase::Refused(Refusal::Taken) || self.token.is_shared(),
         };
