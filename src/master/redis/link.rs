@@ -1,3 +1,4 @@
+use std::collections::HashSet;
 use std::mem;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,7 +15,9 @@ use super::route::{Dialer, Discovery, Route};
 use super::server_info::ServerRecord;
 use super::session::{Queued, Session};
 use crate::core::{Age, Moment, Takeover};
-use crate::master::{Caller, Command, Fault, Need, Origin, ReplyTo, UnconfirmedReleases};
+use crate::master::{
+    Caller, Command, Fault, Need, Origin, ReplyTo, UnconfirmedRelease, UnconfirmedReleases,
+};
 use crate::runtime::mutex::lock;
 use crate::timing::LONGEST_TIMEOUT;
 
@@ -233,6 +236,25 @@ impl Link {
         {
             queue(&self.backlog, line, release, ReplyTo::nobody());
         }
+    }
+
+    /// Drops the queued commands that these releases are about to overtake, or one could set a key again (S12).
+    pub(super) fn drop_overtaken(&self, releases: &[UnconfirmedRelease]) {
+        if releases.is_empty() {
+            return;
+        }
+        let tokens: HashSet<&str> = releases.iter().map(|owed| owed.token.as_str()).collect();
+        let mut line = lock(&self.line);
+        let fault = line.state.fault();
+        line.queue.retain_mut(|Queued { command, reply }| {
+            let is_overtaken =
+                !command.action.is_release() && tokens.contains(command.token.as_str());
+            if is_overtaken {
+                reply.refuse(fault.clone());
+            }
+            !is_overtaken
+        });
+        self.backlog.set_queued(line.queue.len());
     }
 
     /// What is to be sent on this connection, unless it has ended. The sender is woken when there is more.

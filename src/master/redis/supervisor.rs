@@ -227,6 +227,7 @@ fn wake_next(link: &Link, key: &[u8]) {
 /// forgotten, too.
 async fn repeat_releases(link: &Link, session: &Session) {
     let unconfirmed = link.unconfirmed.all();
+    link.drop_overtaken(&unconfirmed);
     let asked_over = unconfirmed.iter();
     let asked_over: HashSet<&Origin> = asked_over
         .filter_map(|release| release.asked_over.as_ref())
