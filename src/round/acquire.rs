@@ -43,7 +43,9 @@ async fn hear_all(claim: &mut Claim, terms: &Terms, wait: Duration) -> Result<Le
     while decided == Err(Refusal::Taken) && is_first_of_a_tie(claim, terms, &mut tied_since).await {
         // The others give up what they were granted as soon as they hear that it is no quorum.
         if mem::replace(&mut is_asked_again, true) {
-            sleep(TIE_PAUSE).await;
+            // The longer it lasts, the likelier it is that the other key is a holder's.
+            let tied_for = tied_since.map_or(Duration::ZERO, |since| since.elapsed());
+            sleep(TIE_PAUSE.max(tied_for / 3)).await;
         }
         claim.ask_again();
         round = round.again();
