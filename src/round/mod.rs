@@ -55,7 +55,19 @@ pub(crate) async fn run<O: Operation + Copy, B: Ballot>(
     ballot: &mut B,
 ) -> O::Verdict {
     let short = replies.time_limit().min(limit);
-    let in_time = within(short, |context| {
+    let mut waited = Duration::ZERO;
+    if !replies.skipped().is_empty() && short > limit / 2 {
+        // After the short timeout, a skipped master would have no time left to answer.
+        waited = limit / 2;
+        let in_time = within(waited, |context| {
+            poll(round, replies, ballot, false, context)
+        })
+        .await;
+        if in_time.is_none() && !has_enough::<B>(round.tally(), 0) {
+            ballot.ask_skipped(replies);
+        }
+    }
+    let in_time = within(short - waited, |context| {
         poll(round, replies, ballot, false, context)
     })
     .await;
