@@ -94,7 +94,7 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
 
 async fn shut_down(world: &World, redlock: &Redlock, client: usize) {
     let result = match world.setting.planted {
-        Planted::HastyShutdown => redlock.shutdown(ms(20)).await.or(Ok(())),
+        Planted::HastyShutdown => redlock.shutdown(Duration::ZERO).await.or(Ok(())),
         _ => redlock.shutdown(ms(2000)).await,
     };
     world.tell(format_args!("c{client} shut down: {result:?}"));

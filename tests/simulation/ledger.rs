@@ -187,6 +187,23 @@ fn check_deadline(world: &World, lease: &Lease) {
     }
 }
 
+/// S13: a lock that was requested at `asked` is on a quorum even without the masters that have been in quarantine since.
+pub(crate) fn check_quarantine(world: &World, handle: &LeaseHandle, asked: Duration) {
+    let (key, token) = (text(handle.resource()), handle.token());
+    // A master's clock may run fast.
+    let quarantine = world.setting.longest_ttl() * 98 / 100;
+    let quorum = world.quorum(|master| match master.lost_data_at.get() {
+        Some(lost) if lost >= asked => true,
+        Some(lost) if now() < lost + quarantine => false,
+        _ => master.holds(&key, token, now(), now()),
+    });
+    if quorum.is_none() {
+        world.breaks(format!(
+            "S13: {key} ({token}) was granted by a master in quarantine"
+        ));
+    }
+}
+
 /// S16: fencing tokens increase. After a loss of data, that needs clocks that differ by less than the quarantine.
 fn check_fence(world: &World, key: &str, fence: u64) {
     let clocks = || world.setting.skews.iter().map(|skew| skew.read(now()));

@@ -75,6 +75,8 @@ pub(crate) struct Nemesis {
     trigger: Option<Event>,
     /// The client that it hits.
     victim: usize,
+    /// The master that a rolling fault hit last.
+    rolled: usize,
     /// What ends faults, and when.
     ends: Vec<(Duration, End)>,
     /// The paths that have a flaw.
@@ -100,6 +102,7 @@ impl Nemesis {
             next: dice.up_to(world.setting.peace),
             trigger: None,
             victim: 0,
+            rolled: 0,
             world: world.clone(),
             dice,
             ends: starts.collect(),
@@ -142,8 +145,13 @@ impl Nemesis {
             }
         }
         if (self.next..setting.chaos).contains(&now()) && self.may_begin() {
-            let kind = *self.dice.pick(&setting.faults);
-            self.begin(kind, sim);
+            if let Some(kind) = setting.rolling {
+                self.roll(kind);
+            }
+            if !setting.faults.is_empty() && (setting.rolling.is_none() || self.dice.chance(30)) {
+                let kind = *self.dice.pick(&setting.faults);
+                self.begin(kind, sim);
+            }
             self.schedule();
         }
     }
@@ -155,8 +163,8 @@ impl Nemesis {
             .dice
             .pick(&[Request, Grant, Extension, Release, Recovery, Recovery]);
         self.trigger = match setting.rolling {
-            true => Some(Recovery),
-            false => self.dice.chance(50).then_some(event),
+            Some(_) => Some(Recovery),
+            None => self.dice.chance(50).then_some(event),
         };
         self.victim = self.dice.index(setting.clients);
         self.next = now() + self.dice.up_to(setting.peace);
@@ -168,9 +176,24 @@ impl Nemesis {
     /// All clients must have been connected before a server is replaced.
     fn may_begin(&self) -> bool {
         let setting = &self.world.setting;
-        !setting.faults.is_empty()
-            && (!setting.faults.contains(&Kind::Replace)
-                || self.world.ready.get() == setting.clients)
+        !setting.faults.contains(&Kind::Replace) || self.world.ready.get() == setting.clients
+    }
+
+    fn roll(&mut self, kind: Kind) {
+        let world = self.world.clone();
+        let (count, scale) = (world.masters.len(), world.setting.time_scale());
+        let length = scale * 2 / 3 + self.dice.up_to(scale / 2);
+        for _ in 0..(count - 1) / 2 {
+            self.rolled = (self.rolled + 1) % count;
+            if world.network().master(self.rolled) == Health::Up {
+                self.hit_master(
+                    kind,
+                    &world.masters[self.rolled],
+                    0..world.setting.clients,
+                    length,
+                );
+            }
+        }
     }
 
     fn begin(&mut self, kind: Kind, sim: &mut Sim) {
@@ -340,7 +363,7 @@ impl Nemesis {
         }
         match end {
             // A rolling restart waits for the end of the quarantine.
-            End::StartMaster(.., kept) if world.setting.rolling && kept != Kept::All => {
+            End::StartMaster(.., kept) if world.setting.rolling.is_some() && kept != Kept::All => {
                 self.next = now() + world.setting.longest_ttl() * 2;
             }
             _ => world.event(Event::Recovery, self.victim),

@@ -27,12 +27,12 @@ fn s02_no_allowance_for_drift() {
 
 #[test]
 fn s13_no_quarantine() {
-    is_found(Planted::NoQuarantine, "two holders");
+    is_found(Planted::NoQuarantine, "S13");
 }
 
 #[test]
 fn s13_a_server_that_hides_that_it_is_another() {
-    is_found(Planted::Disguise, "two holders");
+    is_found(Planted::Disguise, "S13");
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn p2_a_timeout_that_is_too_short() {
 
 #[test]
 fn p3_shares_that_are_given_before_those_who_wait() {
-    is_found(Planted::NoQueues, "can't be had after all faults");
+    is_found(Planted::NoQueues, "overtaking");
 }
 
 #[test]

@@ -18,6 +18,9 @@ pub(crate) const RULES: [&str; 4] = ["P1", "P2", "P3", "P4"];
 /// The longest pause before a client dials a master that it needs.
 const REDIAL: Duration = ms(100);
 
+/// What it takes to tell a dead connection from a stalled server: a new one answers, and the old one still does not.
+const PROBE_TRIPS: u32 = 5;
+
 /// For timers and packets that are rounded up to ticks.
 const ROUNDING: Duration = ms(5);
 
@@ -33,6 +36,8 @@ pub(crate) struct View<'a> {
 struct Span {
     worst: Status,
     stalled: Duration,
+    /// From its start to the end of its last stall.
+    unsteady: Duration,
     broke: bool,
 }
 
@@ -43,6 +48,11 @@ impl Span {
             Status {
                 is_connected: true, ..
             } => Duration::ZERO,
+            Status {
+                is_half_open: true,
+                round_trip,
+                ..
+            } => REDIAL + (PROBE_TRIPS + HANDSHAKE_TRIPS) * round_trip,
             Status {
                 breaks: 0,
                 round_trip,
@@ -63,6 +73,7 @@ impl View<'_> {
         let network = self.world.network();
         let history = network.history(self.client, master.index);
         let (mut worst, mut stalled, mut broke) = (*history.at(from), Duration::ZERO, false);
+        let mut unsteady = Duration::ZERO;
         for (start, end, status) in history.during(from, to) {
             worst.health = worst.health.max(status.health);
             worst.round_trip = worst.round_trip.max(status.round_trip);
@@ -71,6 +82,7 @@ impl View<'_> {
             broke |= status.breaks != worst.breaks;
             if status.health == Health::Stalled {
                 stalled += end - start;
+                unsteady = end - from;
             }
         }
         let connect_timeout = self.world.setting.connect_timeout;
@@ -78,6 +90,7 @@ impl View<'_> {
         Span {
             worst,
             stalled,
+            unsteady,
             broke,
         }
     }
@@ -98,7 +111,27 @@ impl View<'_> {
             votes,
             ..
         } = span.worst;
-        let needed = span.stalled + span.connecting() + trips * round_trip + extra + ROUNDING;
+        // A master that has just been silent or unreachable is asked only when the others are late.
+        let before = self
+            .span(master, from.saturating_sub(self.timeout()), from)
+            .worst;
+        let was_skipped = before.health == Health::Stalled
+            || before.round_trip > round_trip
+            || before.breaks > 0 && !before.is_connected;
+        let short = self
+            .world
+            .setting
+            .master_timeout
+            .unwrap_or(ms(50).max(2 * round_trip + ms(10)));
+        let skipped = u32::from(was_skipped) * short.min(self.timeout() / 2);
+        // Each round needs the whole quorum, so the stalls of its masters must not alternate.
+        let stalled = if trips > 1 {
+            span.unsteady
+        } else {
+            span.stalled
+        };
+        let needed =
+            stalled.max(skipped) + span.connecting() + trips * round_trip + extra + ROUNDING;
         let is_sound = health != Health::Down && !span.broke && !is_half_open;
         votes && is_sound && needed <= self.timeout().min(self.ttl / 2)
     }

@@ -33,8 +33,8 @@ pub(crate) struct Setting {
     pub(crate) faults: Vec<Kind>,
     /// The most that passes between two faults, unless the second waits for an event.
     pub(crate) peace: Duration,
-    /// Each fault follows the recovery from the one before.
-    pub(crate) rolling: bool,
+    /// This fault hits one minority after another, each as soon as the one before has recovered.
+    pub(crate) rolling: Option<Kind>,
     pub(crate) no_kill: bool,
     pub(crate) old: bool,
     pub(crate) durable: Vec<bool>,
@@ -71,13 +71,13 @@ pub(crate) enum Planted {
     NoRepair,
     /// Clients give up on a master after 50 ms.
     ShortTimeout,
-    /// Waiters that nobody wakes pause for seconds.
+    /// Servers wake nobody, and waiters pause for seconds.
     RarePolls,
-    /// Waiters that nobody wakes don't pause.
+    /// Servers wake nobody, and waiters don't pause.
     BusyPolls,
     /// A release that was not confirmed is reported as a success.
     HastyRelease,
-    /// So is a shutdown that timed out.
+    /// So is a shutdown that did not wait.
     HastyShutdown,
 }
 
@@ -114,6 +114,7 @@ impl Setting {
             _ => (None, DEFAULT_CONNECT_TIMEOUT),
         };
         let scale = time_scale(ttls[0]);
+        let outage = *dice.pick(&[Kind::Kill, Kind::Stall, Kind::Hold, Kind::Partition]);
         let clock_spread = *dice.pick(&[50, 2000]);
         Self {
             seed,
@@ -130,9 +131,13 @@ impl Setting {
             chaos: ms(2000) + dice.up_to(ms(3000)) + scale * 3 / 2,
             faults,
             peace: ms(*dice.pick(&[150, 500, 1500])).max(scale / 5),
-            rolling: dice.chance(30),
+            rolling: (masters > 1 && !is_long && dice.chance(40)).then_some(outage),
             no_kill: dice.chance(10),
-            old: dice.chance(10) || planted == Planted::NoQueues,
+            old: dice.chance(10)
+                || matches!(
+                    planted,
+                    Planted::NoQueues | Planted::RarePolls | Planted::BusyPolls
+                ),
             durable: (0..masters).map(|_| dice.chance(10)).collect(),
             skews: (0..masters)
                 .map(|_| skew(&mut dice, clock_spread, planted))

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::clock::{ms, now};
 use super::dice::Dice;
-use super::ledger::Relied;
+use super::ledger::{self, Relied};
 use super::master::Master;
 use super::nemesis::Event;
 use super::wish::{Kind, Wish};
@@ -119,6 +119,7 @@ impl Tie {
         world.at(now() + timeout, move |world| tie.judge(world));
         if let Ok(Some(guard)) = result {
             let _relied = Relied::on(&world, client, &self.wish, guard.lease());
+            ledger::check_quarantine(&world, &guard.lease(), self.attempts.borrow()[index].began);
             sleep(timeout).await;
         }
     }
@@ -158,6 +159,8 @@ impl Tie {
         let trips = if self.is_once { 3 } else { kind.trips() };
         let (trips, extra) = match attempts.len() {
             1 => (trips, Duration::ZERO),
+            // An explicit timeout is also how long a tie waits for a silent master, and that is charged to the lease.
+            _ if timeout > *ttl / 3 => return,
             _ => (trips + TIE_TRIPS, TIE_BREAK),
         };
         let serves_all = |master: &Master| {

@@ -362,7 +362,8 @@ impl Worker {
     /// Who is said to have a lock has had it.
     async fn inspect(&mut self, wish: Wish) {
         let mut asked = now();
-        let limit = self.rounds(1);
+        // It waits for a connection that is being made.
+        let limit = self.world.setting.connect_timeout * 6 + self.rounds(2);
         let found = self.redlock.inspect(&wish.resource);
         let found = self.in_time("inspect", limit, found).await;
         if self.world.setting.planted == Planted::OldNews {
@@ -455,13 +456,14 @@ impl Worker {
             }
             (kind, _) => kind.acquire(request),
         };
-        let waiter = self.enter(wish);
+        let (waiter, asked) = (self.enter(wish), now());
         let taken = self.in_time("lock", limit, taking).await;
         let Wish { resource, kind, .. } = wish;
         match taken {
             Ok(guard) => {
                 self.tell(format_args!("has {resource}, {kind:?}: {}", guard.token()));
                 let relied = Relied::on(&self.world, self.client, wish, guard.lease());
+                ledger::check_quarantine(&self.world, &guard.lease(), asked);
                 self.world.waiters.borrow_mut().served(&self.world, &waiter);
                 self.world.saw(match kind {
                     Kind::Alone | Kind::Fenced => "a lock was taken",

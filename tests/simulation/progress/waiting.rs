@@ -118,7 +118,7 @@ impl Waiters {
             .or_default()
     }
 
-    /// No lock has been free for long on a quorum that works for a waiter. Failed attempts of the moment don't make it taken.
+    /// No lock has been free for long on a quorum that works for a waiter.
     pub(crate) fn check(&self, world: &World) {
         for waiter in self.all.iter().filter_map(Weak::upgrade) {
             let idle = LONGEST_IDLE + 2 * world.setting.timeout(waiter.wish.ttl);
@@ -148,7 +148,7 @@ impl Waiter {
         let span = world
             .view(self.client, self.wish.ttl)
             .answers(master, from, now());
-        span.is_some_and(|span| span.worst.votes)
+        span.is_some_and(|span| span.worst.votes && span.connecting() <= LONGEST_IDLE / 2)
     }
 
     fn keys(&self) -> Vec<String> {
