@@ -49,6 +49,8 @@ pub struct RoundReport {
     pub(crate) met_foreign_value: bool,
     /// The masters did not answer a later attempt before the wait ended.
     pub(crate) is_outdated: bool,
+    /// A hash of the token of a refused attempt.
+    pub(crate) attempt: u64,
 }
 
 impl RoundReport {
@@ -57,6 +59,7 @@ impl RoundReport {
             masters: masters.into(),
             met_foreign_value: false,
             is_outdated: false,
+            attempt: 0,
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use crate::coordinator::{Coordinator, Masters};
-use crate::core::{MasterSet, Moment, Refusal, Terms, Ttl};
+use crate::core::{MasterSet, Moment, Refusal, Terms, Ttl, fold};
 use crate::error::{LockError, as_text};
 use crate::format::permits;
 use crate::format::token::Token;
@@ -378,12 +378,13 @@ impl Claim {
     pub(crate) fn refused(
         &self,
         refusal: Refusal,
-        report: RoundReport,
+        mut report: RoundReport,
         resource: &[u8],
         terms: Terms,
     ) -> LockError {
         let mut sent = self.sent();
         sent.phase = Phase::Refused(refusal);
+        report.attempt = fold(self.token.as_str().as_bytes());
         let resource = as_text(resource);
         let needed = self.masters.settings.quorum.needed();
         let elapsed = sent.takes.elapsed();

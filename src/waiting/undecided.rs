@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Contender;
 use super::limits::WaitLimits;
-use crate::core::{Backoff, Vote};
+use crate::core::{Backoff, Vote, fold};
 use crate::error::LockError;
 use crate::master::Fault;
 use crate::master::read::Query;
@@ -43,7 +43,9 @@ impl Undecided {
             } => {
                 let is_split = (1..*needed).contains(&report.count(Vote::Yes));
                 (
-                    is_split && timeout(left(), is_held(contender, left())).await == Ok(false),
+                    is_split
+                        && timeout(left(), is_held(contender, report.attempt, left())).await
+                            == Ok(false),
                     *elapsed,
                 )
             }
@@ -65,7 +67,8 @@ impl Undecided {
     }
 }
 
-async fn is_held(contender: &impl Contender, limit: Duration) -> bool {
+/// The read may overtake the release of the refused attempt, whose token is no holder.
+async fn is_held(contender: &impl Contender, attempt: u64, limit: Duration) -> bool {
     let (masters, keys) = (
         contender.masters(),
         contender.access().keys(contender.key()),
@@ -78,7 +81,10 @@ async fn is_held(contender: &impl Contender, limit: Duration) -> bool {
     };
     let mut reading = Reading::new(masters, masters.every(), query);
     reading.decide(Reading::is_decided).await;
-    reading
-        .views()
-        .all(|view| matches!(view.verdict(), Verdict::Held | Verdict::Data))
+    reading.views().all(|view| {
+        view.verdict() == Verdict::Data
+            || view
+                .holders()
+                .any(|holder| fold(holder.token.as_bytes()) != attempt)
+    })
 }
