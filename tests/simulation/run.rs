@@ -70,7 +70,10 @@ impl Run {
         }
 
         let setting = &self.world.setting;
-        if !matches!(setting.planted, Planted::Nothing | Planted::NoQueues) {
+        if !matches!(
+            setting.planted,
+            Planted::Nothing | Planted::NoQueues | Planted::RarePolls
+        ) {
             // The others show during the faults, and the rest of a run takes time.
             return Ok(());
         }

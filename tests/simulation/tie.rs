@@ -116,7 +116,7 @@ impl Tie {
         ));
         self.attempts.borrow_mut()[index].outcome = outcome;
         let (tie, timeout) = (self.clone(), world.setting.timeout(self.wish.ttl));
-        world.at(now() + timeout, move |world| tie.judge(world));
+        world.at(now() + 2 * timeout, move |world| tie.judge(world));
         if let Ok(Some(guard)) = result {
             let _relied = Relied::on(&world, client, &self.wish, guard.lease());
             ledger::check_quarantine(&world, &guard.lease(), self.attempts.borrow()[index].began);
@@ -145,7 +145,7 @@ impl Tie {
             ..
         } = &self.wish;
         let (timeout, last) = (world.setting.timeout(*ttl), &attempts[attempts.len() - 1]);
-        if any(Outcome::Pending) || now() < last.began + timeout {
+        if any(Outcome::Pending) || now() < last.began + 2 * timeout {
             return;
         }
         if any(Outcome::AlreadyRan) {
@@ -158,16 +158,23 @@ impl Tie {
         }
         let trips = if self.is_once { 3 } else { kind.trips() };
         let (trips, extra) = match attempts.len() {
-            1 => (trips, Duration::ZERO),
-            // An explicit timeout is also how long a tie waits for a silent master, and that is charged to the lease.
+            1 if trips == 1 || timeout <= *ttl / 3 => (trips, Duration::ZERO),
+            // An explicit timeout is also how long a tie or a second round waits for a silent master, and that is charged to the lease.
             _ if timeout > *ttl / 3 => return,
             _ => (trips + TIE_TRIPS, TIE_BREAK),
         };
+        // A master that fails between two rounds costs a timeout, and then the request starts again.
+        let timeouts = if kind.trips() > 1 || self.is_once {
+            2
+        } else {
+            1
+        };
         let serves_all = |master: &Master| {
             attempts.iter().all(|attempt| {
-                world
-                    .view(attempt.client, *ttl)
-                    .serves(master, attempt.began, trips, extra)
+                let view = world.view(attempt.client, *ttl);
+                (0..timeouts).all(|passed| {
+                    view.serves(master, attempt.began + passed * timeout, trips, extra)
+                })
             })
         };
         if let Some(quorum) = world.quorum(serves_all) {
