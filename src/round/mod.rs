@@ -58,7 +58,8 @@ pub(crate) async fn run<O: Operation + Copy, B: Ballot>(
     let mut waited = Duration::ZERO;
     if !replies.skipped().is_empty() && short > limit / 2 {
         // After the short timeout, a skipped master would have no time left to answer.
-        waited = limit / 2;
+        // Timers round up to whole milliseconds, which must not add to the limit.
+        waited = Duration::from_millis((limit / 2).as_millis() as u64);
         let in_time = within(waited, |context| {
             poll(round, replies, ballot, false, context)
         })
