@@ -43,6 +43,9 @@ pub(crate) const LONGEST_ALLOWANCE: Duration = secs(2);
 /// Most ties are over by then.
 pub(crate) const TIE_PAUSE: Duration = ms(1);
 
+/// The losers of a tie have released their keys after this time, beside their round trips.
+pub(crate) const LONGEST_TIE: Duration = SHORT_TIMEOUT.saturating_mul(2);
+
 /// The least time that stragglers have after the masters have decided, before
 /// they are settled in the background.
 pub(crate) const RELEASE_GRACE: Duration = ms(5);
@@ -101,6 +104,7 @@ pub(crate) const DEFAULT_MAX_HOLD: Duration = secs(3600);
 
 /// The first pause between two early repairs of one lock. It doubles while the same masters lack the key.
 pub(crate) const REPAIR_PAUSE: Duration = ms(10);
+pub(crate) const LONGEST_REPAIR_PAUSE: Duration = DEFAULT_TTL.checked_div(4).unwrap();
 
 /// A loss is told this much before the deadline: what a timer of the runtime may be late by (S11).
 pub(crate) const LOSS_MARGIN: Duration = ms(5);

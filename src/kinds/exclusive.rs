@@ -1,10 +1,10 @@
 //! The plain lock: one holder at a time.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::Target;
 use crate::coordinator::Masters;
+use crate::core::Ttl;
 use crate::error::LockError;
 use crate::lease::LeaseState;
 use crate::master::Action;
@@ -60,8 +60,8 @@ impl Contender for Exclusive<'_> {
         &self.target.key
     }
 
-    fn ttl(&self) -> Duration {
-        self.target.terms.ttl().as_duration()
+    fn ttl(&self) -> Ttl {
+        self.target.terms.ttl()
     }
 
     fn access(&self) -> Access {

@@ -4,14 +4,13 @@
 //! each hold one on two of three masters.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::time::timeout;
 
 use super::Target;
 use super::exclusive::Exclusive;
 use crate::coordinator::Masters;
-use crate::core::MasterSet;
+use crate::core::{MasterSet, Ttl};
 use crate::error::LockError;
 use crate::format::permits;
 use crate::lease::LeaseState;
@@ -38,8 +37,8 @@ impl Contender for Semaphore<'_> {
         &self.target.key
     }
 
-    fn ttl(&self) -> Duration {
-        self.target.terms.ttl().as_duration()
+    fn ttl(&self) -> Ttl {
+        self.target.terms.ttl()
     }
 
     fn access(&self) -> Access {
@@ -135,7 +134,7 @@ impl Semaphore<'_> {
             all_members: false,
             voting_on: Some(terms.ttl()),
             timeout: masters
-                .verdict_limit(self.ttl())
+                .verdict_limit(self.ttl().as_duration())
                 .min(limits.for_masters())
                 .max(masters.time_limit())
                 .min(terms.window()),

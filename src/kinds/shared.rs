@@ -1,10 +1,10 @@
 //! The read lock: any number of holders, who give way to writers that came first.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::Target;
 use crate::coordinator::Masters;
+use crate::core::Ttl;
 use crate::error::LockError;
 use crate::format::token::ProcessName;
 use crate::lease::LeaseState;
@@ -26,8 +26,8 @@ impl Contender for Reader<'_> {
         &self.0.key
     }
 
-    fn ttl(&self) -> Duration {
-        self.0.terms.ttl().as_duration()
+    fn ttl(&self) -> Ttl {
+        self.0.terms.ttl()
     }
 
     fn access(&self) -> Access {

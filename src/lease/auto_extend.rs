@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::LeaseState;
+use super::watch::Watch;
 use crate::coordinator::Masters;
-use crate::core::{Moment, Renewal, Terms};
+use crate::core::{MasterSet, Moment, Renewal, Terms};
 use crate::error::ExtendError;
 use crate::runtime::random;
 use crate::timing::{EXTENSION_GRID, REPAIR_PAUSE};
@@ -75,11 +76,32 @@ impl AutoExtend {
             && self.terms.lease(lease.now()).deadline() >= lease.lease().deadline()
     }
 
-    pub(super) async fn extend(&mut self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) {
+    pub(super) async fn extend(
+        &mut self,
+        lease: &Arc<LeaseState>,
+        masters: &Arc<Masters>,
+        watch: &Watch,
+    ) {
         self.retry = None;
-        let extended = lease
-            .extend(masters, self.terms, lease.patience(masters))
-            .await;
+        // While the round waits for a hung master, another one may return or become free, perhaps only for a moment.
+        let mut heard = MasterSet::EMPTY;
+        let overtaking = async {
+            loop {
+                let news = watch.suspects().await;
+                heard = heard.union(news);
+                if !news.intersection(lease.repairable(masters)).is_empty()
+                    && Box::pin(lease.extend_quickly(masters, self.terms)).await
+                {
+                    return Ok(lease.remaining());
+                }
+            }
+        };
+        let extended = tokio::select! {
+            biased;
+            extended = lease.extend(masters, self.terms, lease.patience(masters)) => extended,
+            extended = overtaking => extended,
+        };
+        watch.put_back(heard);
         #[cfg(feature = "metrics")]
         crate::metrics::extended(ExtendError::label(&extended));
         // A loss has ended the lease, and is logged there.

@@ -14,12 +14,14 @@ use crate::report::RoundReport;
 use crate::round::replies::Replies;
 use crate::round::{self, Ballot};
 
-/// What a confirmed extension does to the holder's deadline.
+/// What a round is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Deadline {
-    Move,
+enum Purpose {
+    Extend,
+    /// The same, beside a round that already waits for the masters that are away.
+    Overtake,
     /// The round only puts the key back, for the rest of the lease.
-    Keep,
+    Repair,
 }
 
 /// Passes the replies to one extension to the core.
@@ -103,8 +105,19 @@ impl LeaseState {
         terms: Terms,
         limit: Duration,
     ) -> Result<Duration, ExtendError> {
-        self.extend_keys(masters, terms, limit, Deadline::Move)
+        self.extend_keys(masters, terms, limit, Purpose::Extend)
             .await
+    }
+
+    /// The same with the masters that answer at once. Returns whether the lease was renewed.
+    pub(super) async fn extend_quickly(
+        self: &Arc<Self>,
+        masters: &Arc<Masters>,
+        terms: Terms,
+    ) -> bool {
+        self.extend_keys(masters, terms, masters.time_limit(), Purpose::Overtake)
+            .await
+            .is_ok()
     }
 
     /// The same for the rest of the lease, which keeps its deadline. Returns whether a quorum has confirmed the lock.
@@ -116,7 +129,7 @@ impl LeaseState {
             return false;
         };
         let repaired = self
-            .extend_keys(masters, terms, self.patience(masters), Deadline::Keep)
+            .extend_keys(masters, terms, self.patience(masters), Purpose::Repair)
             .await;
         repaired
             .inspect_err(|error| tracing::debug!(%error, "no quorum has confirmed a repair"))
@@ -128,7 +141,7 @@ impl LeaseState {
         masters: &Arc<Masters>,
         terms: Terms,
         limit: Duration,
-        deadline: Deadline,
+        purpose: Purpose,
     ) -> Result<Duration, ExtendError> {
         let old = self.lease();
         let send = || {
@@ -138,6 +151,9 @@ impl LeaseState {
         let Some((sets, mut replies)) = old.is_valid(self.now()).then(send).flatten() else {
             return Err(self.found_expired(Duration::ZERO, RoundReport::default()));
         };
+        if purpose == Purpose::Overtake {
+            replies.leave_skipped();
+        }
         let started = replies.started();
         let mut round = ExtendRound::new(masters.settings.quorum, terms, started, old);
         let limit = limit.min(old.validity(started));
@@ -152,7 +168,7 @@ impl LeaseState {
         let elapsed = self.now().since(started);
         let result = match verdict {
             ExtendVerdict::Renewed(lease) => {
-                if deadline == Deadline::Move && !self.renew(old, lease) {
+                if purpose != Purpose::Repair && !self.renew(old, lease) {
                     return Err(self.found_expired(elapsed, replies.report()));
                 }
                 Ok(self.lease().validity(self.now()))

@@ -79,6 +79,12 @@ impl LeaseState {
         })
     }
 
+    /// Those of them that can be reached.
+    pub(super) fn repairable(&self, masters: &Masters) -> MasterSet {
+        let missing = self.missing(masters);
+        masters.select(|master| missing.contains(master) && masters.all[master].outage().is_none())
+    }
+
     /// Those of them that restarted or failed over, and whose vote the holder can still keep.
     pub(crate) fn reclaimable(&self, masters: &Masters) -> MasterSet {
         let now = self.now();

@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::auto_extend::AutoExtend;
 use super::repair::RepairSchedule;
+use super::watch::Watch;
 use super::{LeaseState, LossReason, suspension, upkeep};
 use crate::coordinator::Masters;
 use crate::core::MasterSet;
@@ -38,7 +39,7 @@ pub(super) async fn run(lease: Arc<LeaseState>) {
         if let Some(auto_extend) = auto_extend.as_mut().filter(|auto| auto.is_due(&lease)) {
             if let Some(_turn) = upkeep::turn(&lease, &masters).await {
                 // Boxed, to keep a lease that rests small.
-                Box::pin(auto_extend.extend(&lease, &masters)).await;
+                Box::pin(auto_extend.extend(&lease, &masters, &watch)).await;
             }
             continue;
         }
@@ -57,12 +58,12 @@ pub(super) async fn run(lease: Arc<LeaseState>) {
         }
         let news = suspects.union(lease.reclaimable(&masters));
         if !news.is_empty() || !repairs.is_idle() {
-            repairs.update(repairable(&lease, &masters), news);
+            repairs.update(lease.repairable(&masters), news);
         }
         if repairs.due_in(lease.now()) == Some(Duration::ZERO)
             && let Some(_turn) = upkeep::turn(&lease, &masters).await
         {
-            Box::pin(repair(&lease, &masters, auto_extend.as_deref_mut())).await;
+            Box::pin(repair(&lease, &masters, &watch, auto_extend.as_deref_mut())).await;
             repairs.record_repair(lease.now());
         }
         // A shared lock changes with each of its holders.
@@ -90,19 +91,14 @@ fn join_the_many(masters: &Masters) -> bool {
     true
 }
 
-/// The reachable masters without a standing grant.
-fn repairable(lease: &LeaseState, masters: &Masters) -> MasterSet {
-    let missing = lease.missing(masters);
-    masters.select(|master| missing.contains(master) && masters.all[master].outage().is_none())
-}
-
 async fn repair(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
+    watch: &Watch,
     auto_extend: Option<&mut AutoExtend>,
 ) {
     match auto_extend.filter(|auto_extend| auto_extend.may_extend_early(lease)) {
-        Some(auto_extend) => auto_extend.extend(lease, masters).await,
+        Some(auto_extend) => auto_extend.extend(lease, masters, watch).await,
         None => _ = lease.repair(masters).await,
     }
 }

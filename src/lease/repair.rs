@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::core::{MasterSet, Moment};
-use crate::timing::REPAIR_PAUSE;
+use crate::timing::{LONGEST_REPAIR_PAUSE, REPAIR_PAUSE};
 
 /// The first repair of a master is due at once. Further ones back off, because another value may stay at its key.
 #[derive(Default)]
@@ -25,7 +25,7 @@ impl RepairSchedule {
 
     pub(super) fn due_in(&self, now: Moment) -> Option<Duration> {
         let pause = match self.is_repeat() {
-            true => REPAIR_PAUSE * 2_u32.saturating_pow(self.repeats),
+            true => LONGEST_REPAIR_PAUSE.min(REPAIR_PAUSE * 2_u32.saturating_pow(self.repeats)),
             false => Duration::ZERO,
         };
         (!self.wanted.is_empty()).then(|| self.last.after(pause).since(now))

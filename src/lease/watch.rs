@@ -108,6 +108,13 @@ impl Suspects {
 }
 
 impl Watch {
+    /// Puts back suspects that have yet to be checked.
+    pub(super) fn put_back(&self, suspects: MasterSet) {
+        if !suspects.is_empty() {
+            self.suspects.add(suspects);
+        }
+    }
+
     /// Waits until there are suspects.
     pub(crate) async fn suspects(&self) -> MasterSet {
         loop {

@@ -21,7 +21,6 @@ mod undecided;
 mod waiter;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::time::timeout;
 
@@ -31,6 +30,7 @@ pub(crate) use self::place::Place;
 pub(crate) use self::undecided::Undecided;
 use self::waiter::Waiter;
 use crate::coordinator::Masters;
+use crate::core::Ttl;
 use crate::error::LockError;
 use crate::format::permits;
 use crate::round::explain::explain;
@@ -47,7 +47,7 @@ pub(crate) trait Contender: Sync {
 
     fn access(&self) -> Access;
 
-    fn ttl(&self) -> Duration;
+    fn ttl(&self) -> Ttl;
 
     /// Makes one attempt. It may take the request's place in the local queue, to keep it with the lock or to let the next
     /// task go ahead. If it fails after that, the request returns to its old position.

@@ -1,6 +1,7 @@
 //! A request that does not wait must still get a lock that is free (P2). So it repeats an attempt that decided nothing: its
 //! connection broke, or the votes were split and nobody has won.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
@@ -11,8 +12,10 @@ use crate::core::{Backoff, Vote, fold};
 use crate::error::LockError;
 use crate::master::Fault;
 use crate::master::read::Query;
-use crate::round::read::{Reading, Verdict};
+use crate::report::RoundReport;
+use crate::round::read::{Copies, Reading, Verdict, View};
 use crate::runtime::random;
+use crate::timing::{LONGEST_TIE, TIE_PAUSE};
 
 /// The undecided attempts of one request.
 #[derive(Default)]
@@ -30,7 +33,10 @@ impl Undecided {
         limits: &WaitLimits,
     ) -> bool {
         let since = *self.since.get_or_insert_with(Instant::now);
-        let limit = contender.masters().verdict_limit(contender.ttl());
+        let limit = contender
+            .masters()
+            .verdict_limit(contender.ttl().as_duration());
+        let limit = limit.min(contender.ttl().as_duration());
         let left = || limit.saturating_sub(since.elapsed());
         let (is_undecided, took) = match refused {
             _ if !limits.is_immediate() || left().is_zero() => return false,
@@ -42,10 +48,9 @@ impl Undecided {
                 ..
             } => {
                 let is_split = (1..*needed).contains(&report.count(Vote::Yes));
+                let is_open = is_open(contender, report, *elapsed, left());
                 (
-                    is_split
-                        && timeout(left(), is_held(contender, report.attempt, left())).await
-                            == Ok(false),
+                    is_split && timeout(left(), is_open).await == Ok(true),
                     *elapsed,
                 )
             }
@@ -67,24 +72,54 @@ impl Undecided {
     }
 }
 
-/// The read may overtake the release of the refused attempt, whose token is no holder.
-async fn is_held(contender: &impl Contender, attempt: u64, limit: Duration) -> bool {
-    let (masters, keys) = (
-        contender.masters(),
-        contender.access().keys(contender.key()),
-    );
+/// Whether another attempt may succeed. The rivals in a tie soon release their keys. A token that stays is a leftover, or that of
+/// a holder whose other masters are away, and further attempts would only be in the way of its repair.
+async fn is_open(
+    contender: &impl Contender,
+    report: &RoundReport,
+    took: Duration,
+    limit: Duration,
+) -> bool {
+    let (masters, began) = (contender.masters(), Instant::now());
+    let keys = contender.access().keys(contender.key());
     let query = Query {
         keys: &keys,
         all_members: true,
-        voting_on: None,
+        voting_on: Some(contender.ttl()),
         timeout: limit,
     };
-    let mut reading = Reading::new(masters, masters.every(), query);
-    reading.decide(Reading::is_decided).await;
-    reading.views().all(|view| {
-        view.verdict() == Verdict::Data
-            || view
-                .holders()
-                .any(|holder| fold(holder.token.as_bytes()) != attempt)
-    })
+    let mut staying: Option<BTreeSet<u64>> = None;
+    loop {
+        let reachable = masters.select(|master| masters.all[master].outage().is_none());
+        let mut reading = Reading::new(masters, reachable, query);
+        reading.decide(Reading::is_decided).await;
+        let Some(mut rivals) = rivals(&reading, report.attempt) else {
+            return false;
+        };
+        rivals.retain(|token| {
+            staying
+                .as_ref()
+                .is_none_or(|staying| staying.contains(token))
+        });
+        let is_free = reading.views().any(|view| view.verdict() == Verdict::Free);
+        if rivals.is_empty() || is_free {
+            return true;
+        } else if began.elapsed() >= LONGEST_TIE + 2 * took {
+            return false;
+        }
+        staying = Some(rivals);
+        sleep(began.elapsed().clamp(TIE_PAUSE, LONGEST_TIE / 4)).await;
+    }
+}
+
+/// The hashes of the tokens on keys that nobody holds; `None` if all keys are held. The read may overtake the release of the
+/// request's own attempt, which does not count.
+fn rivals(reading: &Reading<'_>, own: u64) -> Option<BTreeSet<u64>> {
+    let hash = |copies: &Copies<'_>| fold(copies.token.as_bytes());
+    let is_held = |view: &View<'_>| {
+        view.verdict() == Verdict::Data || view.holders().any(|holder| hash(holder) != own)
+    };
+    let open: Vec<View<'_>> = reading.views().filter(|view| !is_held(view)).collect();
+    let tokens = open.iter().flat_map(|view| &view.tokens).map(hash);
+    (!open.is_empty()).then(|| tokens.filter(|token| *token != own).collect())
 }

@@ -352,3 +352,13 @@ async fn a_silent_master_is_sent_no_releases_of_locks_that_it_was_not_asked_for(
     assert!(masters[0].executed() < 5, "{}", masters[0].executed());
     assert_no_keys(&masters);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_holder_whose_other_master_is_down_is_no_tie() {
+    let masters = masters::<3>();
+    take_elsewhere(&masters[..2], None);
+    masters[1].kill();
+    let refused = redlock(&masters).lock(KEY).try_once().await;
+    assert!(matches!(refused, Err(LockError::Taken { .. })));
+    assert_eq!(masters[2].executed(), 2, "one attempt, and its release");
+}

@@ -9,6 +9,7 @@ async fn a_waiter_keeps_its_turn_when_a_permit_beyond_its_number_is_released() {
     let holder = connected(&fleet).await;
     let low = holder.lock("a").one_of(1).await.unwrap();
     let high = holder.lock("a").one_of(2).await.unwrap();
+    #[expect(clippy::async_yields_async, reason = "the waiter is awaited later")]
     let queue = async |permits, position| {
         let request = connected(&fleet).await.lock("a").one_of(permits);
         let waiter = tokio::spawn(request.into_future());

@@ -12,7 +12,7 @@ use crate::error::as_text;
 use crate::format::token::{ProcessName, Token};
 use crate::master::{Action, Command};
 use crate::round::replies::Replies;
-use crate::timing::PAGE_TIMEOUT;
+use crate::timing::{PAGE_TIMEOUT, SHORT_TIMEOUT};
 
 impl Redlock {
     /// Removes the holders that [`list`](Self::list) or [`find`](Self::find) showed, and wakes the next waiter.
@@ -22,7 +22,7 @@ impl Redlock {
     /// **This breaks mutual exclusion if the holder is still working.** Its guard stays valid until it notices
     /// the [loss](crate::Guard::lost). Stop the holder first.
     ///
-    /// A master that can't be reached keeps its key until that expires.
+    /// A master that can't be reached keeps its key until that expires. A holder that still runs may then repair its lock.
     ///
     /// # Errors
     ///
@@ -56,8 +56,16 @@ async fn remove(
     // A release takes its sender out of the queue. Under a fresh name, a waiter in this process keeps its place.
     let action = Action::ReleaseAndWake(ProcessName::fresh());
     let mut replies = Replies::send(masters, &Command::new(action, holder.key.clone(), token));
-    replies.ask_skipped(replies.skipped());
-    replies.settle_within(PAGE_TIMEOUT).await;
+    let (skipped, quorum) = (replies.skipped(), masters.settings.quorum);
+    replies.ask_skipped(skipped);
+    // Masters that are known to be away get their full time only if a quorum needs them.
+    let are_needed = quorum.is_blocked_by(skipped.len());
+    replies
+        .hear(PAGE_TIMEOUT, |master| {
+            are_needed || !skipped.contains(master)
+        })
+        .await;
+    replies.settle_within(SHORT_TIMEOUT).await;
     let was_held = !replies.agreed().is_empty();
     if was_held {
         let resource = as_text(&lock.resource);

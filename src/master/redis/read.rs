@@ -14,7 +14,7 @@ use super::session::Session;
 use crate::format::value;
 use crate::master::Fault;
 use crate::master::read::{Content, Page, Query, Share};
-use crate::timing::PAGE_TIMEOUT;
+use crate::timing::{LONGEST_TIMEOUT, PAGE_TIMEOUT};
 
 const KEYS_PER_SCAN: usize = 512;
 const KEYS_PER_CALL: usize = 128;
@@ -142,6 +142,11 @@ async fn receive<T: FromRedisValue>(
 ) -> Result<T, Fault> {
     let reply = timeout(after, reply)
         .await
+        .inspect_err(|_| {
+            if after >= LONGEST_TIMEOUT {
+                session.silence.report(Duration::ZERO)
+            }
+        })
         .map_err(|_| Fault::TimedOut { after })?;
     session.note_sharding(&reply);
     let value = reply.map_err(|error| {

@@ -4,6 +4,7 @@ mod gauge;
 mod keeping;
 mod kind;
 mod outages;
+mod repairing;
 mod requests;
 mod stalls;
 mod ties;
