@@ -30,7 +30,7 @@ pub(crate) use self::place::Place;
 pub(crate) use self::undecided::Undecided;
 use self::waiter::Waiter;
 use crate::coordinator::Masters;
-use crate::core::Ttl;
+use crate::core::{Ttl, Vote};
 use crate::error::LockError;
 use crate::format::permits;
 use crate::round::explain::explain;
@@ -118,6 +118,13 @@ pub(crate) async fn acquire<C: Contender>(
             Ok(won) => return Ok(won),
             Err(error) => refused = Some(error),
         }
+    }
+    if let (Access::OneOf(_), Some(LockError::Taken { report, .. })) =
+        (contender.access(), &refused)
+        && report.count(Vote::Yes) > 0
+    {
+        // If the holder released the permit while this attempt had the key on the queue's master, nobody got an offer.
+        masters.waiters.released(key);
     }
     // Boxed, to keep the future of the uncontended path small.
     Box::pin(wait(contender, place, refused, limits)).await
