@@ -82,7 +82,8 @@ impl Redlock {
     }
 
     /// Who has the lock of a resource just now, and for how long at least: for people who look for the reason why
-    /// something waits. All masters are asked, and only what a quorum says counts.
+    /// something waits. All masters are asked, and only what a quorum says counts. Connections that are being made are awaited,
+    /// as by [`masters`](Self::masters).
     ///
     /// Nothing may be decided by it: by the time you read the answer, somebody else may have the lock.
     ///

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::limits::WaitLimits;
 use super::local_queue::{Source, Turn};
@@ -290,11 +290,12 @@ impl<'a> Waiter<'a> {
         mut among: MasterSet,
     ) -> Result<(usize, Advice), NotJoined> {
         let masters = self.masters;
-        // A master that answered late stays silent until its probe is answered too.
+        // A master that answered late stays silent until its probe is answered too, which wakes this task.
         let is_silent =
             |master: usize| matches!(masters.all[master].outage(), Some(Fault::Silent { .. }));
         if among.iter().all(is_silent) {
-            sleep(self.patience.min(POLL_INTERVAL)).await;
+            place.listen_to(Source::Backoff);
+            let _ = timeout(POLL_INTERVAL, place.woken()).await;
         }
         let _slot = masters.queue().joins.admit().await;
         let mut missed = None;
