@@ -1,0 +1,86 @@
+//! Checks the duration and the errors of each call.
+
+use std::fmt;
+use std::pin::Pin;
+use std::time::Duration;
+
+use redquorum::{Fault, LockError, RoundReport};
+use tokio::time::timeout;
+
+use super::{SLACK, Worker};
+use crate::clock::now;
+use crate::ledger;
+
+impl Worker {
+    /// The time limit for so many rounds.
+    pub(super) fn rounds(&self, count: u32) -> Duration {
+        let setting = &self.world.setting;
+        count * setting.timeout(setting.longest_ttl()) + SLACK
+    }
+
+    /// Everything ends within its time, unless the client is paused.
+    pub(super) async fn in_time<T>(
+        &self,
+        what: &str,
+        limit: Duration,
+        doing: impl Future<Output = T>,
+    ) -> T {
+        let mut doing: Pin<Box<_>> = Box::pin(doing);
+        let task = (self.client, self.number);
+        self.world
+            .under_way
+            .borrow_mut()
+            .insert(task, format!("{what} since {:?}", now()));
+        let done = loop {
+            let began = now();
+            match timeout(limit, &mut doing).await {
+                Ok(done) => break done,
+                Err(_) if self.world.resumed_at[self.client].get() > began => {}
+                Err(_) => self.breaks(format_args!("{what} took longer than {limit:?}")),
+            }
+        };
+        self.world.under_way.borrow_mut().remove(&task);
+        done
+    }
+
+    pub(super) fn see_refusal(&self, error: &LockError) {
+        if let Some(report) = error.report() {
+            self.see(report);
+        }
+        match error {
+            LockError::WaitedTooLong { .. } => self.world.saw("a wait was over"),
+            LockError::Taken { .. } => self.world.saw("a lock was refused"),
+            LockError::NoQuorum { .. } => self.world.saw("there was no quorum"),
+            LockError::ValidityUsedUp { .. } => self.world.saw("the validity was used up"),
+            LockError::Shutdown => {}
+            other => self.breaks(format_args!("lock: {other}")),
+        }
+    }
+
+    pub(super) fn see(&self, report: &RoundReport) {
+        for master in report.masters() {
+            self.world.saw(match &master.fault {
+                None => continue,
+                Some(Fault::TimedOut { .. }) => "a master did not answer in time",
+                Some(Fault::Silent { .. }) => "a silent master was not asked",
+                Some(Fault::Unreachable { .. }) => "a master was not reached",
+                Some(Fault::Broken { .. }) => "a connection broke under a command",
+                Some(Fault::Quarantined { .. }) => "the quarantine refused a vote",
+                Some(other) => {
+                    self.breaks(format_args!("a fault that can't be: {other}"));
+                    continue;
+                }
+            });
+        }
+    }
+
+    pub(super) fn look(&self) {
+        ledger::look(&self.world, self.client);
+    }
+
+    pub(super) fn breaks(&self, promise: fmt::Arguments<'_>) {
+        let (client, number) = (self.client, self.number);
+        let mut ledger = self.world.ledger.borrow_mut();
+        ledger.breaks(format!("client {client}, task {number}: {promise}"));
+    }
+}

@@ -1,0 +1,238 @@
+//! Acquires, extends, hands over and releases guards.
+
+use std::collections::BTreeSet;
+
+use redquorum::{ExtendError, Guard, ReleaseError, Wait};
+use tokio::time::{sleep, timeout};
+
+use super::{Worker, outcome};
+use crate::clock::{ms, now};
+use crate::ledger::{self, Relied};
+use crate::nemesis::Event;
+use crate::progress::results::{self, Released};
+use crate::setting::Planted;
+use crate::wish::{Kind, Wish};
+
+impl Worker {
+    pub(super) async fn lock(&mut self, wish: Wish) {
+        let wait = self.wait();
+        if let Some((relied, guard)) = self.take(&wish, Wait::For(wait)).await {
+            let rest = self
+                .dice
+                .millis(0, 2 * wish.ttl.as_millis().min(1000) as u64);
+            if self.dice.chance(50) {
+                // Gives it up when it is lost.
+                if timeout(rest, guard.lost()).await.is_ok() {
+                    self.world.saw("a loss was told");
+                }
+            } else {
+                sleep(rest).await;
+            }
+            self.give_back(relied, guard).await;
+        }
+    }
+
+    pub(super) async fn try_once(&mut self, wish: Wish) {
+        if let Some((relied, guard)) = self.take(&wish, Wait::No).await {
+            sleep(self.dice.millis(0, 50)).await;
+            self.give_back(relied, guard).await;
+        }
+    }
+
+    pub(super) async fn extend(&mut self, wish: Wish) {
+        let wait = self.wait();
+        let Some((relied, guard)) = self.take(&wish, Wait::For(wait)).await else {
+            return;
+        };
+        for _ in 0..self.dice.below(5) {
+            sleep(self.dice.millis(0, wish.ttl.as_millis().min(1000) as u64)).await;
+            let ttl = *self.dice.pick(&self.world.setting.ttls);
+            let limit = self.rounds(1);
+            let extended = self.in_time("extend", limit, guard.extend(ttl)).await;
+            self.tell(format_args!(
+                "extended {}: {}",
+                guard.token(),
+                outcome(&extended)
+            ));
+            self.look();
+            match extended {
+                Ok(_) => self.world.saw("an extension was renewed"),
+                Err(ExtendError::Lost { report, .. }) => {
+                    self.world.saw("an extension found the lease lost");
+                    self.see(&report);
+                    break;
+                }
+                Err(ExtendError::Unknown { report, .. }) => {
+                    self.world.saw("an extension was undecided");
+                    self.see(&report);
+                }
+                Err(other) => self.breaks(format_args!("extend: {other}")),
+            }
+        }
+        self.give_back(relied, guard).await;
+    }
+
+    /// Detaches a lock, and resumes it.
+    pub(super) async fn hand_over(&mut self, wish: Wish) {
+        let kind = if wish.kind == Kind::Shared {
+            Kind::Alone
+        } else {
+            wish.kind
+        };
+        let (mut wish, wait) = (Wish::of(wish.resource, kind, wish.ttl), self.wait());
+        let Some((relied, guard)) = self.take(&wish, Wait::For(wait)).await else {
+            return;
+        };
+        sleep(self.dice.millis(0, 100)).await;
+        drop(relied);
+        self.world.event(Event::Release, self.client);
+        let (began, ttl) = (now(), wish.ttl.min(ms(2000)));
+        let view = self.world.view(self.client, ttl);
+        let key = String::from_utf8_lossy(guard.resource());
+        let is_intact = guard.remaining() > 2 * view.timeout()
+            && self
+                .world
+                .masters
+                .iter()
+                .all(|master| master.holds(&key, guard.token(), began, began));
+        let ticket = match self
+            .in_time("detach", ms(4000) + self.rounds(1), guard.detach(ttl))
+            .await
+        {
+            Ok(ticket) => ticket,
+            Err(error) if is_intact => {
+                return results::unanswered(view, began, 2, format!("P4: detach: {error}"));
+            }
+            Err(_) => return,
+        };
+        sleep(self.dice.millis(0, 100)).await;
+        let resuming = self.redlock.resume(&ticket).ttl(wish.ttl).wait(ttl);
+        match resuming.await {
+            Ok(guard) => {
+                self.world.saw("a ticket was resumed");
+                self.tell(format_args!("resumed {}: {}", wish.resource, guard.token()));
+                // It has no new fencing token.
+                wish.kind = Kind::Alone;
+                let relied = Relied::on(&self.world, self.client, &wish, guard.lease());
+                sleep(self.dice.millis(0, 1000)).await;
+                self.give_back(relied, guard).await;
+            }
+            Err(error) => self.tell(format_args!("did not resume: {error}")),
+        }
+    }
+
+    /// Two locks at once, or one that is named twice.
+    pub(super) async fn lock_all(&mut self, wish: Wish) {
+        let wait = self.wait();
+        let all = self.world.setting.resources;
+        let other = format!("r{}", self.dice.index(all));
+        let limit = wait + self.rounds(6);
+        let request = match self.world.setting.planted {
+            Planted::OneOfTwo => self.redlock.lock_all([&other]),
+            _ => self.redlock.lock_all([&wish.resource, &other]),
+        };
+        let request = request.ttl(wish.ttl).wait(wait);
+        for resource in [&wish.resource, &other] {
+            self.world.waiters.borrow_mut().changed(resource);
+        }
+        let taken = self.in_time("lock_all", limit, request.into_future()).await;
+        let guards = match taken {
+            Ok(guards) => guards,
+            Err(error) => {
+                self.tell(format_args!(
+                    "has not {} and {other}: {error}",
+                    wish.resource
+                ));
+                return self.see_refusal(&error);
+            }
+        };
+        self.tell(format_args!(
+            "has {} and {other}: {guards:?}",
+            wish.resource
+        ));
+        let names = BTreeSet::from([wish.resource.as_bytes(), other.as_bytes()]);
+        let held = guards.iter().filter(|guard| guard.is_valid());
+        if held.map(|guard| guard.resource()).collect::<BTreeSet<_>>() != names {
+            self.breaks(format_args!("not all locks are held: {guards:?}"));
+        }
+        self.world.saw("several locks were taken");
+        let alone = Wish::of(wish.resource, Kind::Alone, wish.ttl);
+        let rely = |guard: &Guard| Relied::on(&self.world, self.client, &alone, guard.lease());
+        let relied: Vec<Relied> = guards.iter().map(rely).collect();
+        sleep(self.dice.millis(0, 300)).await;
+        drop(relied);
+    }
+
+    pub(super) async fn take(&mut self, wish: &Wish, wait: Wait) -> Option<(Relied, Guard)> {
+        let limit = self.rounds(4);
+        let limit = match wait {
+            Wait::For(wait) => wait + limit,
+            _ => limit,
+        };
+        let request = self.request(wish, wait);
+        let taking = match (wish.kind, self.world.setting.planted) {
+            (Kind::OneOf(permits), Planted::OnePermitMore) => {
+                Kind::OneOf(permits + 1).acquire(request)
+            }
+            (kind, _) => kind.acquire(request),
+        };
+        let (waiter, asked) = (self.enter(wish), now());
+        let taken = self.in_time("lock", limit, taking).await;
+        let Wish { resource, kind, .. } = wish;
+        match taken {
+            Ok(guard) => {
+                self.tell(format_args!("has {resource}, {kind:?}: {}", guard.token()));
+                let relied = Relied::on(&self.world, self.client, wish, guard.lease());
+                ledger::check_quarantine(&self.world, &guard.lease(), asked);
+                self.world.waiters.borrow_mut().served(&self.world, &waiter);
+                self.world.saw(match kind {
+                    Kind::Alone | Kind::Fenced => "a lock was taken",
+                    Kind::Shared => "a share was taken",
+                    Kind::OneOf(_) => "a permit was taken",
+                });
+                Some((relied, guard))
+            }
+            Err(error) => {
+                self.tell(format_args!("has not {resource}, {kind:?}: {error}"));
+                self.see_refusal(&error);
+                None
+            }
+        }
+    }
+
+    pub(super) async fn give_back(&mut self, relied: Relied, guard: Guard) {
+        drop(relied);
+        self.world.event(Event::Release, self.client);
+        if self.dice.chance(50) {
+            self.tell(format_args!("drops {}", guard.token()));
+            drop(guard);
+            return;
+        }
+        let limit = self.rounds(1);
+        let lock = Released {
+            key: String::from_utf8_lossy(guard.resource()).into_owned(),
+            token: guard.token().to_owned(),
+            at: now(),
+        };
+        let shortest_ttl = self.world.setting.ttls.iter().min().expect("there is one");
+        let view = self.world.view(self.client, *shortest_ttl);
+        let released = self.in_time("release", limit, guard.release()).await;
+        self.tell(format_args!("released: {}", outcome(&released)));
+        match released {
+            Ok(_) => {
+                self.world.saw("a release was confirmed");
+                results::confirmed(view, "release", &lock);
+            }
+            Err(_) if self.world.setting.planted == Planted::HastyRelease => {
+                results::confirmed(view, "release", &lock)
+            }
+            Err(ReleaseError::NotHeld { .. }) => self.world.saw("a release came too late"),
+            Err(error @ ReleaseError::Unconfirmed { .. }) => {
+                self.world.saw("a release was not confirmed");
+                // The second round trip is for a script that was flushed.
+                results::unanswered(view, lock.at, 2, format!("P4: release: {error}"));
+            }
+            Err(other) => self.breaks(format_args!("release: {other}")),
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! What must work again when the faults have ended.
+
+use redquorum::Wait;
+use tokio::time::sleep;
+
+use super::{SLACK, Worker, outcome};
+use crate::clock::now;
+use crate::wish::{Kind, Wish};
+
+impl Worker {
+    /// When there are no more faults: has each lock once, in each way.
+    pub(crate) async fn take_each(&mut self) {
+        let ttl = self.world.setting.ttls[0];
+        let patience = self.world.setting.patience(true);
+        let permits = Kind::OneOf(self.world.setting.permits);
+        for resource in 0..self.world.setting.resources {
+            for kind in [Kind::Alone, Kind::Shared, permits] {
+                let wish = Wish::of(format!("r{resource}"), kind, ttl);
+                match self.take(&wish, Wait::For(patience)).await {
+                    Some((relied, guard)) => {
+                        drop(relied);
+                        let released = guard.release().await;
+                        self.tell(format_args!("released it: {}", outcome(&released)));
+                    }
+                    None => self.breaks(format_args!("{wish:?} can't be had after all faults")),
+                }
+            }
+        }
+    }
+
+    /// Those who share a lock don't keep the others from it for ever.
+    pub(crate) async fn share_until_all_are_served(&mut self) {
+        let ttl = self.world.setting.ttls[0];
+        let wish = Wish::of("r0".to_owned(), Kind::Shared, ttl);
+        let setting = &self.world.setting;
+        let (clients, has_queues) = (setting.clients, setting.has_queues());
+        while has_queues && self.world.served.get() < clients {
+            if let Some((relied, guard)) = self.take(&wish, Wait::For(SLACK)).await {
+                sleep(ttl.min(SLACK) / 10).await;
+                self.give_back(relied, guard).await;
+            }
+        }
+    }
+
+    /// When there are no more faults: every master is connected, and votes.
+    pub(crate) async fn reach_all(&mut self) {
+        let end = now() + self.world.setting.patience(true);
+        loop {
+            let states = self.redlock.masters().await;
+            if states.voting() == self.world.setting.masters {
+                return;
+            }
+            if now() > end {
+                self.breaks(format_args!(
+                    "not all masters vote after all faults: {states}"
+                ));
+                return;
+            }
+            sleep(SLACK / 10).await;
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Runs sections under auto-extended locks.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use redquorum::{HoldError, LeaseHandle};
+use tokio::time::{sleep, timeout};
+
+use super::{Worker, outcome};
+use crate::clock::now;
+use crate::ledger::Relied;
+use crate::progress::waiting::Waiter;
+use crate::wish::{Kind, Wish};
+
+/// A section looks at its lease this often near the deadline.
+const STEP: Duration = Duration::from_millis(10);
+
+impl Worker {
+    pub(super) async fn hold(&mut self, wish: Wish) {
+        let wait = self.wait();
+        let length = self.section_length();
+        let most = self.dice.millis(1, 3000);
+        let mut request = self.request(&wish, wait);
+        if self.dice.chance(30) {
+            request = request.max_hold(most);
+        }
+        let kind = wish.kind;
+        let waiter = self.enter(&wish);
+        let section = |lease| self.section(wish, waiter, lease, length);
+        let limit = wait + length + self.rounds(6);
+        let holding = async {
+            match kind {
+                Kind::Alone => request.hold(section).await,
+                Kind::Fenced => request.fenced().hold(section).await,
+                Kind::Shared => request.shared().hold(section).await,
+                Kind::OneOf(permits) => request.one_of(permits).hold(section).await,
+            }
+        };
+        let held = self.in_time("hold", limit, holding).await;
+        self.see_end(held);
+    }
+
+    pub(super) async fn lead(&mut self, wish: Wish) {
+        let wish = Wish::of(wish.resource, Kind::Fenced, wish.ttl);
+        let election = self.redlock.election(&wish.resource).ttl(wish.ttl);
+        let (length, waiter) = (self.section_length(), self.enter(&wish));
+        let leading = election.lead(|lease| {
+            self.world.saw("a leader was elected");
+            self.section(wish, waiter, lease, length)
+        });
+        if let Ok(led) = timeout(self.time_left(), leading).await {
+            self.see_end(led);
+        }
+    }
+
+    /// What runs under a lock. It is stopped before the lock is lost (S11).
+    async fn section(
+        &self,
+        mut wish: Wish,
+        waiter: Rc<Waiter>,
+        lease: LeaseHandle,
+        length: Duration,
+    ) {
+        self.world.waiters.borrow_mut().served(&self.world, &waiter);
+        drop(waiter);
+        wish.auto_extend = true;
+        self.tell(format_args!("holds {wish:?}: {}", lease.token()));
+        let _relied = Relied::on(&self.world, self.client, &wish, lease.clone());
+        let end = now() + length.min(self.time_left());
+        while now() < end {
+            sleep(STEP.max(lease.remaining() / 2).min(end - now())).await;
+            if !lease.is_valid() {
+                self.breaks(format_args!(
+                    "S11: the section of {} goes on",
+                    lease.token()
+                ));
+            }
+        }
+    }
+
+    fn section_length(&mut self) -> Duration {
+        self.dice.up_to(3 * self.world.setting.time_scale())
+    }
+
+    fn see_end(&self, held: Result<(), HoldError<()>>) {
+        self.tell(format_args!("held it: {}", outcome(&held)));
+        match held {
+            Ok(()) => self.world.saw("a section ran to its end"),
+            Err(HoldError::Lock(error)) => self.see_refusal(&error),
+            Err(HoldError::Lost { .. }) => self.world.saw("a section was stopped"),
+            Err(HoldError::Shutdown) => {}
+            Err(other) => self.breaks(format_args!("hold: {other}")),
+        }
+    }
+}
