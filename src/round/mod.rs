@@ -55,31 +55,20 @@ pub(crate) async fn run<O: Operation + Copy, B: Ballot>(
     ballot: &mut B,
 ) -> O::Verdict {
     let short = replies.time_limit().min(limit);
-    let mut waited = Duration::ZERO;
-    if !replies.skipped().is_empty() && short > limit / 2 {
-        // After the short timeout, a skipped master would have no time left to answer.
-        // Timers round up to whole milliseconds, which must not add to the limit.
-        waited = Duration::from_millis((limit / 2).as_millis() as u64);
-        let in_time = within(waited, |context| {
-            poll(round, replies, ballot, false, context)
-        })
-        .await;
-        if in_time.is_none() && !has_enough::<B>(round.tally(), 0) {
+    let (mut early, late) = (short, limit - short);
+    if !replies.skipped().is_empty() && early > late {
+        // A skipped master gets at least half of the limit. Whole milliseconds, because timers round up.
+        let half = Duration::from_millis((limit / 2).as_millis() as u64);
+        if lacks_votes_after(half, round, replies, ballot).await {
             ballot.ask_skipped(replies);
         }
+        early -= half;
     }
-    let in_time = within(short - waited, |context| {
-        poll(round, replies, ballot, false, context)
-    })
-    .await;
-    if in_time.is_none() && !has_enough::<B>(round.tally(), 0) {
+    if lacks_votes_after(early, round, replies, ballot).await {
         // If a connection is dead, the second half is left for a new one.
         replies.report_silence(limit / 2);
-        if limit > short {
-            within(limit - short, |context| {
-                poll(round, replies, ballot, true, context)
-            })
-            .await;
+        if !late.is_zero() {
+            within(late, |context| poll(round, replies, ballot, true, context)).await;
         }
     }
     if !round.is_decided() {
@@ -88,6 +77,17 @@ pub(crate) async fn run<O: Operation + Copy, B: Ballot>(
     }
     replies.leave_skipped();
     round.verdict()
+}
+
+/// Counts replies for this time at most. Returns whether a verdict needs more of them.
+async fn lacks_votes_after<O: Operation + Copy, B: Ballot>(
+    time: Duration,
+    round: &mut Round<O>,
+    replies: &mut Replies,
+    ballot: &mut B,
+) -> bool {
+    let in_time = within(time, |context| poll(round, replies, ballot, false, context)).await;
+    in_time.is_none() && !has_enough::<B>(round.tally(), 0)
 }
 
 /// Ready when the round is decided, or may be closed.
