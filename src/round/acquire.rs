@@ -24,7 +24,7 @@ pub(crate) async fn decide(
     let mut decided = hear_all(claim, terms, wait).await;
     if decided.is_ok() && claim.token().is_shared() {
         // Boxed, to keep the future of the common path small.
-        decided = Box::pin(let_others_go_first(claim, terms)).await;
+        decided = Box::pin(let_others_go_first(claim, terms, wait)).await;
     }
     let decided = match (decided, claim.counter_life()) {
         // Boxed, to keep the future of the common path small.
@@ -40,7 +40,9 @@ async fn hear_all(claim: &mut Claim, terms: &Terms, wait: Duration) -> Result<Le
     let mut round = AcquireRound::new(claim.masters().settings.quorum, *terms, started);
     let mut decided = hear(claim.takes(), terms, wait, &mut round).await;
     let (mut tied_since, mut is_asked_again) = (None, false);
-    while decided == Err(Refusal::Taken) && is_first_of_a_tie(claim, terms, &mut tied_since).await {
+    while decided == Err(Refusal::Taken)
+        && is_first_of_a_tie(claim, terms, wait, &mut tied_since).await
+    {
         // The others give up what they were granted as soon as they hear that it is no quorum.
         if mem::replace(&mut is_asked_again, true) {
             // The longer it lasts, the likelier it is that the other key is a holder's.
@@ -71,6 +73,7 @@ async fn hear(
 async fn is_first_of_a_tie(
     claim: &mut Claim,
     terms: &Terms,
+    wait: Duration,
     tied_since: &mut Option<Instant>,
 ) -> bool {
     let (masters, key) = (claim.masters().clone(), claim.key().clone());
@@ -92,8 +95,9 @@ async fn is_first_of_a_tie(
     let tie = 2 * masters.all[first].usual_limit();
     let tie = tie.saturating_sub(tied_since.get_or_insert_with(Instant::now).elapsed());
     let left = terms.window().saturating_sub(takes.elapsed()).min(tie);
+    let limit = left.min(hint_limit(takes, terms, wait));
     !left.is_zero()
-        && takes.hear(left, |master| master == first).await
+        && takes.hear(limit, |master| master == first).await
         && takes.agreed().contains(first)
 }
 
@@ -101,11 +105,17 @@ async fn is_first_of_a_tie(
 /// this one gives up what it was granted if others wait. The first master knows, in the order that all clients
 /// share for the key, since they wait there. What other masters say doesn't count: processes that wait on two masters
 /// would give way to one another, and nobody would have the lock.
-async fn let_others_go_first(claim: &mut Claim, terms: &Terms) -> Result<Lease, Refusal> {
+async fn let_others_go_first(
+    claim: &mut Claim,
+    terms: &Terms,
+    wait: Duration,
+) -> Result<Lease, Refusal> {
     let (masters, key) = (claim.masters().clone(), claim.key().clone());
     let takes = claim.takes();
     if let Some(first) = masters.first_in_order(&key, takes.may_answer()) {
-        let limit = masters.all[first].usual_limit();
+        let limit = masters.all[first]
+            .usual_limit()
+            .min(hint_limit(takes, terms, wait));
         takes.hear(limit, |master| master == first).await;
         if takes.others_wait_at(first) {
             return Err(Refusal::Taken);
@@ -126,6 +136,16 @@ fn time_limit(takes: &Replies, terms: &Terms, wait: Duration) -> Duration {
         .min(wait.saturating_sub(elapsed))
         .max(takes.time_limit());
     limit.min(terms.window().saturating_sub(elapsed))
+}
+
+/// How long to wait for the first master after a verdict. Its reply is only a hint, so it gets no more than the rest of the
+/// round's time, and never the second half of the validity.
+fn hint_limit(takes: &Replies, terms: &Terms, wait: Duration) -> Duration {
+    let round = takes.masters().verdict_limit(terms.ttl().as_duration());
+    let round = round.min(wait).max(takes.time_limit());
+    round
+        .min(terms.window() / 2)
+        .saturating_sub(takes.elapsed())
 }
 
 /// Makes sure that a quorum knows the fencing token (S16): at once where the
