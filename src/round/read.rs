@@ -44,6 +44,11 @@ impl<'a> Reading<'a> {
         }
     }
 
+    /// Lowers the short timeout of [`decide`](Self::decide).
+    pub(crate) fn limit_short_timeout(&mut self, most: Duration) {
+        self.short_timeout = self.short_timeout.min(most);
+    }
+
     /// Waits until there are enough answers, or all masters have answered or failed.
     pub(crate) async fn until(&mut self, is_enough: impl Fn(&Self) -> bool) {
         while let Some((master, answer)) = self.pending.next().await {

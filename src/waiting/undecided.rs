@@ -15,7 +15,7 @@ use crate::master::read::Query;
 use crate::report::RoundReport;
 use crate::round::read::{Copies, Reading, Verdict, View};
 use crate::runtime::random;
-use crate::timing::{LONGEST_TIE, TIE_PAUSE};
+use crate::timing::{LONGEST_TIE, SHORT_TIMEOUT, TIE_PAUSE};
 
 /// The undecided attempts of one request.
 #[derive(Default)]
@@ -92,6 +92,8 @@ async fn is_open(
     loop {
         let reachable = masters.select(|master| masters.all[master].outage().is_none());
         let mut reading = Reading::new(masters, reachable, query);
+        // A silent master must not use up the time for the next read and attempt.
+        reading.limit_short_timeout(took.max(SHORT_TIMEOUT).min(limit / 4));
         reading.decide(Reading::is_decided).await;
         let Some(mut rivals) = rivals(&reading, report.attempt) else {
             return false;
