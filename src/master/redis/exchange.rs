@@ -23,19 +23,23 @@ struct Form {
 impl Session {
     /// Sends these commands, those for one key in order (S7), and delivers the replies.
     pub(super) async fn exchange(&self, commands: Vec<Queued>) {
+        let mut refused = self.send_first(commands).await;
+        while !refused.is_empty() {
+            refused = self.send_again(refused).await;
+        }
+    }
+
+    /// Sends commands in their cheapest form. Returns those that must be [sent again](Self::send_again).
+    pub(super) async fn send_first(&self, commands: Vec<Queued>) -> Vec<Queued> {
         let form = Form {
             in_full: !self.capabilities.knows_scripts,
             in_batches: self.capabilities.takes_scripts && !self.is_sharded(),
         };
-        let mut refused = self.send(commands, form).await;
-        while !refused.is_empty() {
-            // Boxed, to keep the future of the common path small.
-            refused = Box::pin(self.send_again(refused)).await;
-        }
+        self.send(commands, form).await
     }
 
     /// Sends refused commands singly, with their scripts in full. If the server has lost the scripts, they are loaded again.
-    async fn send_again(&self, refused: Vec<Queued>) -> Vec<Queued> {
+    pub(super) async fn send_again(&self, refused: Vec<Queued>) -> Vec<Queued> {
         let sent = self.send(
             refused,
             Form {

@@ -2,9 +2,9 @@
 //! take and release locks, this takes the client half the work of one command at a time.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
+use std::future::{poll_fn, ready};
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::{iter, mem};
 
 use futures::FutureExt;
@@ -20,16 +20,14 @@ const AT_ONCE: usize = 64;
 
 /// Sends what is queued, in order (S7), for as long as the connection stands.
 pub(super) async fn run(link: Arc<Link>, session: Arc<Session>) {
-    let mut under_way: VecDeque<BoxFuture<'_, ()>> = VecDeque::new();
+    let mut pipelines = Pipelines {
+        link: &link,
+        session: &session,
+        under_way: VecDeque::new(),
+    };
     let (mut is_busy, mut has_yielded) = (false, false);
     let sending = poll_fn(|context| {
-        // The answers come in the same order.
-        while under_way
-            .front_mut()
-            .is_some_and(|first| first.poll_unpin(context).is_ready())
-        {
-            under_way.pop_front();
-        }
+        pipelines.receive(context);
         // Tokio runs a task right after the one that woke it. Let the other ready tasks go first, or each gets a write
         // of its own, which costs 64 tasks a sixth of their rate.
         if is_busy && link.backlog.has_queued() && !mem::replace(&mut has_yielded, true) {
@@ -39,20 +37,57 @@ pub(super) async fn run(link: Arc<Link>, session: Arc<Session>) {
         has_yielded = false;
         for block in blocks(link.take_queued(&session, context.waker())) {
             is_busy = block.len() + link.backlog.len() > 2;
-            let (in_flight, session) = (link.backlog.send(block.len()), &session);
-            let mut exchange = Box::pin(async move {
-                session.exchange(block).await;
-                in_flight.record_answer();
-            });
-            // Polled once, the commands are on the connection.
-            if exchange.poll_unpin(context).is_pending() {
-                under_way.push_back(exchange);
-            }
+            pipelines.start(block.len(), session.send_first(block), context);
         }
         Poll::<()>::Pending
     });
     // Tokio could otherwise have a command come back later, and later commands overtake it.
     unconstrained(sending).await;
+}
+
+/// The pipelines on one connection, in the order in which they are answered.
+struct Pipelines<'a> {
+    link: &'a Link,
+    session: &'a Session,
+    under_way: VecDeque<BoxFuture<'a, Vec<Queued>>>,
+}
+
+impl<'a> Pipelines<'a> {
+    fn start(
+        &mut self,
+        size: usize,
+        sending: impl Future<Output = Vec<Queued>> + Send + 'a,
+        context: &mut Context<'_>,
+    ) {
+        let in_flight = self.link.backlog.send(size);
+        let mut pipeline = Box::pin(sending.map(move |refused| {
+            in_flight.record_answer();
+            refused
+        }));
+        // Polled once, the commands are on the connection.
+        match pipeline.poll_unpin(context) {
+            Poll::Pending => self.under_way.push_back(pipeline),
+            Poll::Ready(refused) if refused.is_empty() => {}
+            Poll::Ready(refused) => {
+                self.under_way.push_back(Box::pin(ready(refused)));
+                context.waker().wake_by_ref();
+            }
+        }
+    }
+
+    /// Delivers the replies that have come. Refused commands go into a new pipeline, so that they don't hold up later replies.
+    fn receive(&mut self, context: &mut Context<'_>) {
+        let mut refused = Vec::new();
+        while let Some(first) = self.under_way.front_mut()
+            && let Poll::Ready(more) = first.poll_unpin(context)
+        {
+            refused.extend(more);
+            self.under_way.pop_front();
+        }
+        for block in blocks(refused) {
+            self.start(block.len(), self.session.send_again(block), context);
+        }
+    }
 }
 
 /// Splits the queue into pipelines.
