@@ -218,12 +218,13 @@ impl Guard {
             && !was_over
             && !self.lease.is_gone(release.replies())
             && !release.leaves_min_hold();
-        if verdict == ReleaseVerdict::Released || is_only_forgotten {
+        if verdict == ReleaseVerdict::Released || is_only_forgotten && release.has_freed_quorum() {
             let (removed, masters) = release.removed();
             return Ok(Released { removed, masters });
         }
         let report = release.report();
-        let was_lost = verdict == ReleaseVerdict::NotHeld && release.proves_loss();
+        let was_lost =
+            verdict == ReleaseVerdict::NotHeld && !is_only_forgotten && release.proves_loss();
         if was_lost && !was_over {
             self.lease.log_loss(&LossReason::Gone {
                 report: report.clone(),

@@ -19,6 +19,9 @@ pub(crate) trait Ballot {
     /// Whether the answers of any quorum make a verdict, so that a split vote need not wait for slow masters.
     const ACCEPTS_SPLIT_VOTE: bool = false;
 
+    /// Sees the replies before they are counted.
+    fn review(&mut self, _: &mut Replies) {}
+
     /// Turns one master's reply into its vote.
     fn count(&mut self, replies: &Replies, master: usize) -> Vote {
         replies.vote(master)
@@ -30,7 +33,7 @@ pub(crate) trait Ballot {
     }
 }
 
-/// For attempts to acquire, and for releases.
+/// For attempts to acquire.
 pub(crate) struct AnyQuorum;
 
 impl Ballot for AnyQuorum {
@@ -100,6 +103,7 @@ fn poll<O: Operation + Copy, B: Ballot>(
 ) -> Poll<()> {
     loop {
         replies.read();
+        ballot.review(replies);
         // After the deciding reply was processed (S2).
         let (now, skipped) = (replies.now(), replies.skipped());
         for master in replies.replied().without(skipped).iter() {

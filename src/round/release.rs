@@ -9,7 +9,7 @@ use crate::core::{MasterSet, ReleaseRound, ReleaseVerdict, Ttl};
 use crate::master::{Action, Command, Confirmations, UnconfirmedRelease};
 use crate::report::RoundReport;
 use crate::round::replies::Replies;
-use crate::round::{AnyQuorum, run};
+use crate::round::{Ballot, run};
 use crate::timing::RELEASE_GRACE;
 
 /// A release that was sent. If it is dropped before all masters have answered, it goes on in the
@@ -27,9 +27,25 @@ pub(crate) struct Release {
     takes: (Arc<Masters>, MasterSet),
     /// The masters to which a reclaim may still be on its way, over the connections of the library's thread.
     reclaimed: MasterSet,
-    /// The masters that were asked again because their connection broke.
+    /// The masters that may have been asked again because their connection broke.
     repeated: MasterSet,
     is_in_background: bool,
+}
+
+/// Treats a master whose connection broke as skipped, once. To repeat a release is harmless (S7).
+struct RepeatBroken<'a> {
+    command: &'a Arc<Command>,
+    repeated: &'a mut MasterSet,
+}
+
+impl Ballot for RepeatBroken<'_> {
+    const ACCEPTS_SPLIT_VOTE: bool = true;
+
+    fn review(&mut self, replies: &mut Replies) {
+        let broken = replies.broken().without(*self.repeated);
+        replies.skip(broken, self.command);
+        *self.repeated = self.repeated.union(broken);
+    }
 }
 
 impl Release {
@@ -103,22 +119,32 @@ impl Release {
         let started = Instant::now();
         let limit = masters.verdict_limit(self.ttl.as_duration());
         let mut round = ReleaseRound::new(masters.settings.quorum);
-        let mut verdict = run(&mut round, replies, limit, &mut AnyQuorum).await;
-        let broken = replies.broken();
-        if verdict == ReleaseVerdict::Unconfirmed && !broken.is_empty() {
-            // To repeat a release is harmless (S7). It waits for the connection that is being made anew.
-            replies.ask_again(broken, &self.command);
-            self.repeated = broken;
-            let left = limit.saturating_sub(started.elapsed());
-            round = ReleaseRound::new(masters.settings.quorum);
-            verdict = run(&mut round, replies, left, &mut AnyQuorum).await;
+        let mut ballot = RepeatBroken {
+            command: &self.command,
+            repeated: &mut self.repeated,
+        };
+        let verdict = run(&mut round, replies, limit, &mut ballot).await;
+        // Half of an even number of masters make that verdict, but are no quorum.
+        while verdict == ReleaseVerdict::NotHeld
+            && !self.has_freed_quorum()
+            && !self.replies.is_complete()
+        {
+            self.replies.next_or_time_out(limit).await;
         }
         let taken = started.elapsed();
         let grace = taken
             .max(RELEASE_GRACE)
             .min(masters.time_limit().saturating_sub(taken));
-        replies.hear(grace, |master| holders.contains(master)).await;
+        self.replies
+            .hear(grace, |master| holders.contains(master))
+            .await;
         verdict
+    }
+
+    /// Whether a quorum is known to be free of the token (P4).
+    pub(crate) fn has_freed_quorum(&self) -> bool {
+        let owing = self.replies.unanswered().intersection(self.holders);
+        !self.masters.settings.quorum.is_blocked_by(owing.len())
     }
 
     /// Whether the missing keys show that the lock was lost. A repeated release also misses a key that the first one deleted.

@@ -61,8 +61,19 @@ impl Replies {
 
     fn ask(&mut self, some: MasterSet, command: &Arc<Command>, now: Moment) {
         self.queue(some, command, now, Need::Optional);
-        let skipped = self.select(Slot::is_outage).intersection(some);
-        self.skipped = (!skipped.is_empty()).then(|| (skipped, command.clone()));
+        self.skip(self.unasked().intersection(some), command);
+    }
+
+    /// These masters are sent the command only if a verdict needs them.
+    pub(crate) fn skip(&mut self, some: MasterSet, command: &Arc<Command>) {
+        if !some.is_empty() {
+            self.skipped = Some((self.skipped().union(some), command.clone()));
+        }
+    }
+
+    /// The masters that did not get the command because of an outage.
+    pub(crate) fn unasked(&self) -> MasterSet {
+        self.select(Slot::is_outage)
     }
 
     pub(crate) fn skipped(&self) -> MasterSet {
