@@ -6,26 +6,50 @@ use std::time::Duration;
 use super::LeaseState;
 use crate::core::{AcquireRound, Refusal, Terms, Vote};
 use crate::error::LockError;
-use crate::round;
+use crate::round::claim::Claim;
 use crate::round::replies::Replies;
+use crate::round::{self, Ballot};
+
+struct Lengthening<'a> {
+    claim: &'a Claim,
+    sets: &'a mut Replies,
+}
+
+impl Ballot for Lengthening<'_> {
+    /// A master that is younger than the hold has lengthened the key all the same.
+    fn count(&mut self, replies: &Replies, master: usize) -> Vote {
+        match replies.agreed().contains(master) {
+            true => Vote::Yes,
+            false => replies.vote(master),
+        }
+    }
+
+    fn ask_skipped(&mut self, replies: &mut Replies) {
+        self.claim.extend_on_skipped(Some(self.sets), replies);
+    }
+}
 
 impl LeaseState {
     /// Lengthens the key of a lock that was just won to the minimum hold, on a quorum. Until
     /// `Claim::keep_taken_for` is called, a release still deletes the key: a failed or cancelled request leaves no long key.
     pub(crate) async fn lengthen(&self, min_hold: Duration, terms: Terms) -> Result<(), LockError> {
-        let Some(mut replies) = self.claim.lengthen(min_hold) else {
+        let Some((mut sets, mut replies)) = self.claim.lengthen(min_hold) else {
             return Ok(());
         };
         let masters = self.masters();
         let is_connecting = masters.select(|master| masters.all[master].is_connecting());
         let mut round = AcquireRound::new(masters.settings.quorum, terms, replies.started());
-        // A master that is younger than the hold has lengthened the key all the same.
-        let mut count = |replies: &Replies, master| match replies.agreed().contains(master) {
-            true => Vote::Yes,
-            false => replies.vote(master),
+        let mut ballot = Lengthening {
+            claim: &self.claim,
+            sets: &mut sets,
         };
-        let verdict =
-            round::run(&mut round, &mut replies, self.patience(masters), &mut count).await;
+        let verdict = round::run(
+            &mut round,
+            &mut replies,
+            self.patience(masters),
+            &mut ballot,
+        )
+        .await;
         if verdict.outcome().is_ok() {
             // Nobody repairs a hold after the release, so it should reach more than a bare quorum. A connection takes several round trips.
             let connecting = masters.verdict_limit(terms.ttl().as_duration()) / 2;
@@ -42,7 +66,10 @@ impl LeaseState {
             Ok(_) if self.remaining() <= masters.settings.min_validity => Refusal::TooLate,
             Ok(_) => {
                 // A command is only sent while somebody awaits its reply.
-                self.spawn(async move { replies.settle().await });
+                self.spawn(async move {
+                    replies.settle().await;
+                    drop(sets);
+                });
                 return Ok(());
             }
         };

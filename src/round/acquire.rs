@@ -36,9 +36,7 @@ pub(crate) async fn decide(
 }
 
 async fn hear_all(claim: &mut Claim, terms: &Terms, wait: Duration) -> Result<Lease, Refusal> {
-    let started = claim.takes().started();
-    let mut round = AcquireRound::new(claim.masters().settings.quorum, *terms, started);
-    let mut decided = hear(claim.takes(), terms, wait, &mut round).await;
+    let mut decided = hear(claim.takes(), terms, wait).await;
     let (mut tied_since, mut is_asked_again) = (None, false);
     while decided == Err(Refusal::Taken)
         && is_first_of_a_tie(claim, terms, wait, &mut tied_since).await
@@ -50,21 +48,22 @@ async fn hear_all(claim: &mut Claim, terms: &Terms, wait: Duration) -> Result<Le
             sleep(TIE_PAUSE.max(tied_for / 3)).await;
         }
         claim.ask_again();
-        round = round.again();
-        decided = hear(claim.takes(), terms, wait, &mut round).await;
+        decided = hear(claim.takes(), terms, wait).await;
     }
     decided
 }
 
-async fn hear(
-    takes: &mut Replies,
-    terms: &Terms,
-    wait: Duration,
-    round: &mut AcquireRound,
-) -> Result<Lease, Refusal> {
-    run(round, takes, time_limit(takes, terms, wait), &mut AnyQuorum)
-        .await
-        .outcome()
+/// Counts the latest reply of each master. The lease starts with the first command (S2).
+async fn hear(takes: &mut Replies, terms: &Terms, wait: Duration) -> Result<Lease, Refusal> {
+    let mut round = AcquireRound::new(takes.masters().settings.quorum, *terms, takes.started());
+    run(
+        &mut round,
+        takes,
+        time_limit(takes, terms, wait),
+        &mut AnyQuorum,
+    )
+    .await
+    .outcome()
 }
 
 /// Whether this round has the vote of the first master, in the order that all clients share for

@@ -159,11 +159,11 @@ impl Claim {
         &mut sent.unwrap_or_else(|poisoned| poisoned.into_inner()).takes
     }
 
-    /// Asks the masters again that refused: the same round, with the same token.
+    /// Asks the masters again that refused or were skipped: the same round, with the same token.
     pub(crate) fn ask_again(&mut self) {
         let command = self.command(self.take);
         let takes = self.takes();
-        takes.ask_again(takes.refused(), &command);
+        takes.ask_again(takes.refused().union(takes.unasked()), &command);
     }
 
     /// Asks the masters that have the key to raise its count.
@@ -234,21 +234,27 @@ impl Claim {
         extensions.ask_skipped(extensions.skipped());
     }
 
-    /// Asks all masters to keep the key for this time from when it was asked for; `None` if that time is over.
-    pub(crate) fn lengthen(&self, min_hold: Duration) -> Option<Replies> {
+    /// Asks all masters to keep the key for this time from when it was asked for; `None` if that time is over. As in an extension, the
+    /// key is first set on those that missed the taking command. Returns the replies to both commands.
+    pub(crate) fn lengthen(&self, min_hold: Duration) -> Option<(Replies, Replies)> {
         let mut sent = self.sent();
         let ttl = Ttl::new(min_hold.saturating_sub(sent.takes.elapsed()))
             .ok()?
             .max(sent.longest);
         sent.longest = ttl;
-        Some(Replies::send(
-            &self.masters,
-            &self.command(Action::Extend {
-                ttl,
-                taken: ttl,
-                voting_on: ttl,
-            }),
-        ))
+        let missing = match sent.phase {
+            Phase::Asked => sent.takes.unasked().union(sent.takes.broken()),
+            _ => MasterSet::EMPTY,
+        };
+        let restore = self.command(Action::Restore(self.ttl()));
+        let sets = Replies::send_to(missing, &self.masters, &restore);
+        sent.record_sets(&sets);
+        let command = self.command(Action::Extend {
+            ttl,
+            taken: ttl,
+            voting_on: ttl,
+        });
+        Some((sets, Replies::send(&self.masters, &command)))
     }
 
     /// When this master's grant arrived, if it made one (S8).
