@@ -85,8 +85,15 @@ impl View<'_> {
                 unsteady = end - from;
             }
         }
-        let connect_timeout = self.world.setting.connect_timeout;
-        broke |= !worst.is_connected && stalled + 2 * worst.round_trip >= connect_timeout;
+        if !worst.is_connected {
+            // An attempt to connect that times out is a break. It may have begun earlier.
+            let connect_timeout = self.world.setting.connect_timeout;
+            let stalls = history
+                .during(from.saturating_sub(connect_timeout), to)
+                .filter(|(.., status)| status.health == Health::Stalled);
+            let stalled: Duration = stalls.map(|(start, end, _)| end - start).sum();
+            broke |= stalled + 2 * worst.round_trip >= connect_timeout;
+        }
         Span {
             worst,
             stalled,

@@ -119,7 +119,14 @@ impl Tie {
         world.at(now() + 2 * timeout, move |world| tie.judge(world));
         if let Ok(Some(guard)) = result {
             let _relied = Relied::on(&world, client, &self.wish, guard.lease());
-            ledger::check_quarantine(&world, &guard.lease(), self.attempts.borrow()[index].began);
+            // A job's lock can be lost while its marker is written.
+            if !self.is_once || guard.is_valid() {
+                ledger::check_quarantine(
+                    &world,
+                    &guard.lease(),
+                    self.attempts.borrow()[index].began,
+                );
+            }
             sleep(timeout).await;
         }
     }

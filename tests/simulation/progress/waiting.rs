@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::clock::{ms, now};
 use crate::master::Master;
-use crate::network::Packet;
+use crate::network::{Health, Packet};
 use crate::wish::{Kind, Wish};
 use crate::world::World;
 
@@ -105,7 +105,8 @@ impl Waiters {
         let traffic = self.traffic(packet.sent, &resource);
         let count = traffic.commands.entry((client, master)).or_default();
         *count += 1;
-        if *count > COMMANDS + COMMANDS_PER_CHANGE * traffic.changes {
+        let most = COMMANDS + COMMANDS_PER_CHANGE * traffic.changes;
+        if *count > most && *count > most + COMMANDS * seconds_of_outage(world, master, packet) {
             world.breaks(format!(
                 "P3: c{client} sent m{master} {count} commands about {resource} within a second"
             ));
@@ -141,6 +142,20 @@ impl Waiters {
             }
         }
     }
+}
+
+/// How many seconds in a row began without the master, before that of this packet. Their releases are sent when it returns (S6).
+fn seconds_of_outage(world: &World, master: usize, packet: &Packet) -> u32 {
+    let network = world.network();
+    let history = network.history(packet.client, master);
+    let was_away = |second: &u64| {
+        let status = history.at(Duration::from_secs(*second));
+        status.health != Health::Up || !status.is_connected
+    };
+    (1..packet.sent.as_secs())
+        .rev()
+        .take_while(was_away)
+        .count() as u32
 }
 
 impl Waiter {

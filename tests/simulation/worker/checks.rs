@@ -8,7 +8,7 @@ use redquorum::{Fault, LockError, RoundReport};
 use tokio::time::timeout;
 
 use super::{SLACK, Worker};
-use crate::clock::now;
+use crate::clock::{ms, now};
 use crate::ledger;
 
 impl Worker {
@@ -16,6 +16,22 @@ impl Worker {
     pub(super) fn rounds(&self, count: u32) -> Duration {
         let setting = &self.world.setting;
         count * setting.timeout(setting.longest_ttl()) + SLACK
+    }
+
+    /// How much longer than its timeout a round may take: it waits for two measured round trips and 10 ms, up to a second.
+    fn slow_path_allowance(&self) -> Duration {
+        let (network, setting) = (self.world.network(), &self.world.setting);
+        let slowest = (0..setting.masters)
+            .flat_map(|master| {
+                network
+                    .history(self.client, master)
+                    .during(Duration::ZERO, now())
+            })
+            .map(|(.., status)| status.round_trip)
+            .fold(Duration::ZERO, Duration::max);
+        (2 * slowest + ms(10))
+            .min(ms(1000))
+            .saturating_sub(setting.timeout(setting.longest_ttl()))
     }
 
     /// Everything ends within its time, unless the client is paused.
@@ -33,7 +49,12 @@ impl Worker {
             .insert(task, format!("{what} since {:?}", now()));
         let done = loop {
             let began = now();
-            match timeout(limit, &mut doing).await {
+            let mut result = timeout(limit, &mut doing).await;
+            if result.is_err() {
+                // An attempt that was under way, the last one, and the read that explains it.
+                result = timeout(3 * self.slow_path_allowance(), &mut doing).await;
+            }
+            match result {
                 Ok(done) => break done,
                 Err(_) if self.world.resumed_at[self.client].get() > began => {}
                 Err(_) => self.breaks(format_args!("{what} took longer than {limit:?}")),
