@@ -160,6 +160,11 @@ impl Link {
         self.changed.notify_waiters();
     }
 
+    pub(super) fn lower_usual_limit(&self, limit: Duration) {
+        self.usual_limit
+            .fetch_min(limit.as_micros() as u64, Ordering::Relaxed);
+    }
+
     /// How long answers take at the most, as a rule: no time without a connection that answers.
     pub(super) fn usual_limit(&self) -> Duration {
         match self.usual_limit.load(Ordering::Relaxed) {

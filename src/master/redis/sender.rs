@@ -10,6 +10,7 @@ use std::{iter, mem};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::task::unconstrained;
+use tokio::time::Instant;
 
 use super::link::Link;
 use super::session::{Queued, Session};
@@ -49,7 +50,8 @@ pub(super) async fn run(link: Arc<Link>, session: Arc<Session>) {
 struct Pipelines<'a> {
     link: &'a Link,
     session: &'a Session,
-    under_way: VecDeque<BoxFuture<'a, Vec<Queued>>>,
+    /// Each with the time at which it was written, unless it had no reply to wait for.
+    under_way: VecDeque<(BoxFuture<'a, Vec<Queued>>, Option<Instant>)>,
 }
 
 impl<'a> Pipelines<'a> {
@@ -59,17 +61,17 @@ impl<'a> Pipelines<'a> {
         sending: impl Future<Output = Vec<Queued>> + Send + 'a,
         context: &mut Context<'_>,
     ) {
-        let in_flight = self.link.backlog.send(size);
+        let (in_flight, began) = (self.link.backlog.send(size), Instant::now());
         let mut pipeline = Box::pin(sending.map(move |refused| {
             in_flight.record_answer();
             refused
         }));
         // Polled once, the commands are on the connection.
         match pipeline.poll_unpin(context) {
-            Poll::Pending => self.under_way.push_back(pipeline),
+            Poll::Pending => self.under_way.push_back((pipeline, Some(began))),
             Poll::Ready(refused) if refused.is_empty() => {}
             Poll::Ready(refused) => {
-                self.under_way.push_back(Box::pin(ready(refused)));
+                self.under_way.push_back((Box::pin(ready(refused)), None));
                 context.waker().wake_by_ref();
             }
         }
@@ -78,9 +80,12 @@ impl<'a> Pipelines<'a> {
     /// Delivers the replies that have come. Refused commands go into a new pipeline, so that they don't hold up later replies.
     fn receive(&mut self, context: &mut Context<'_>) {
         let mut refused = Vec::new();
-        while let Some(first) = self.under_way.front_mut()
+        while let Some((first, began)) = self.under_way.front_mut()
             && let Poll::Ready(more) = first.poll_unpin(context)
         {
+            if began.is_some_and(|began| self.session.correct_round_trip(began.elapsed())) {
+                self.link.lower_usual_limit(self.session.usual_limit());
+            }
             refused.extend(more);
             self.under_way.pop_front();
         }

@@ -19,7 +19,7 @@ use crate::core::{Moment, Ttl};
 use crate::format::key;
 use crate::master::{Action, Command, Fault, ForServer, Reply, ReplyTo};
 use crate::runtime::mutex::lock;
-use crate::timing::{CONFIRMED_FOR, LONGEST_ROUND_TRIPS, SCHEDULING_DELAY};
+use crate::timing::{CONFIRMED_FOR, LONGEST_ROUND_TRIPS, SCHEDULING_DELAY, SHORT_TIMEOUT};
 
 /// A command that is to be sent, and where the reply goes.
 pub(super) struct Queued {
@@ -98,6 +98,18 @@ impl Session {
         let micros = took.as_micros() as u64;
         self.round_trip.store(micros, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// A far quicker reply shows that the round trip was measured in a stall, or on a path that has recovered. Returns whether
+    /// it replaces the measurement.
+    pub(super) fn correct_round_trip(&self, took: Duration) -> bool {
+        let measured = Duration::from_micros(self.round_trip.load(Ordering::Relaxed));
+        let is_outdated = measured > SHORT_TIMEOUT.max(2 * took);
+        if is_outdated {
+            self.round_trip
+                .store(took.as_micros() as u64, Ordering::Relaxed);
+        }
+        is_outdated
     }
 
     /// How long an answer takes at the most, as a rule.

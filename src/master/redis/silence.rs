@@ -88,12 +88,14 @@ async fn until_dead(link: &Link, session: &Session) {
             .is_ok()
     {}
     loop {
+        let began = Instant::now();
         if !reacts_to_new_connection(link, session).await {
             sleep(NEEDED_RECONNECT).await;
             continue;
         }
-        // A stall may have ended just now.
-        let grace = SHORT_TIMEOUT.max(session.usual_limit()) + link.backlog.allowance();
+        // A stall may have ended just now. The new connection took several round trips of the path as it is now.
+        let usual = session.usual_limit().min(began.elapsed());
+        let grace = SHORT_TIMEOUT.max(usual) + link.backlog.allowance();
         sleep(grace).await;
         if !link.backlog.is_moving(grace) {
             return;
