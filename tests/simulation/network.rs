@@ -397,7 +397,8 @@ impl Network {
             }
             let is_ready = has_come(connection.ready_at);
             status.is_connected |= is_ready && is_sound;
-            status.is_half_open |= connection.flaw.loses();
+            let is_reset_held = connection.closed_by_master && path.flaw.held;
+            status.is_half_open |= connection.flaw.loses() || is_reset_held;
             if !is_ready && connection.flaw.loses() {
                 // Until the connect timeout, a client can't tell this from a slow handshake.
                 status.health = Health::Down;
