@@ -124,6 +124,7 @@ impl View<'_> {
             .worst;
         let was_skipped = before.health == Health::Stalled
             || before.round_trip > round_trip
+            || self.has_slowed_down(master, from)
             || before.breaks > 0 && !before.is_connected;
         let short = self
             .world
@@ -135,12 +136,22 @@ impl View<'_> {
         let stalled = if trips > 1 {
             span.unsteady
         } else {
-            span.stalled
+            skipped
+                + self
+                    .span(master, from + skipped, from + self.timeout())
+                    .stalled
         };
         let needed =
             stalled.max(skipped) + span.connecting() + trips * round_trip + extra + ROUNDING;
         let is_sound = health != Health::Down && !span.broke && !is_half_open;
         votes && is_sound && needed <= self.timeout().min(self.ttl / 2)
+    }
+
+    /// Whether a fault delays replies beyond the short timeout. The master is then silent until the client has measured it again.
+    fn has_slowed_down(self, master: &Master, time: Duration) -> bool {
+        let setting = &self.world.setting;
+        let short = setting.master_timeout.unwrap_or(ms(50));
+        self.span(master, time, time).worst.round_trip > short.max(2 * setting.latency.1)
     }
 
     /// The master's status, if it answers within the timeout all that time, on new connections at least.
