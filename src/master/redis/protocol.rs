@@ -303,7 +303,9 @@ fn fault(action: Action, error: &RedisError) -> Reply {
     let cause = in_short(&said).into();
     let is_wrong_type = WRONG_TYPE.iter().any(|sign| said.contains(sign));
     let is_no_count = NO_COUNTS.iter().any(|sign| said.contains(sign));
-    if action.counts() && (is_wrong_type || is_no_count || error.code() == Some(COUNTER)) {
+    // A raise reads the lock first, where it may meet a read lock.
+    let is_no_hash = is_wrong_type && !matches!(action, Action::Raise { .. });
+    if action.counts() && (is_no_hash || is_no_count || error.code() == Some(COUNTER)) {
         return Err(Fault::Counter { cause });
     }
     if is_wrong_type {
