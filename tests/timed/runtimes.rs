@@ -185,7 +185,8 @@ fn a_release_waits_for_the_connection_that_is_made_anew() {
 /// In such a runtime nobody connects anew while it is idle.
 #[test]
 fn try_once_works_again_after_an_outage_in_a_runtime_that_is_entered_for_it_alone() {
-    for is_refused in [false, true] {
+    // The break races with the attempt.
+    for is_refused in [false; 20].into_iter().chain([true]) {
         let master = Master::start();
         let runtime = rare();
         let attempt = || runtime.block_on(master.redlock.lock("a").try_once());
@@ -194,7 +195,8 @@ fn try_once_works_again_after_an_outage_in_a_runtime_that_is_entered_for_it_alon
             master.lasting.block_on(master.proxy.refuse());
         }
         master.proxy.reset();
-        assert_eq!(attempt().is_err(), is_refused);
+        let error = attempt().err();
+        assert_eq!(error.is_some(), is_refused, "{error:?}");
         master.lasting.block_on(master.proxy.accept());
         drop(attempt().unwrap());
     }

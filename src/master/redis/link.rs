@@ -338,18 +338,27 @@ impl Link {
         if is_made_anew_at_once {
             self.set(State::Connecting);
         } else {
-            self.set(State::Down {
-                fault: fault.clone(),
-            });
-            let queued = mem::take(&mut lock(&self.line).queue);
-            self.backlog.set_queued(0);
-            for mut queued in queued {
-                queued.reply.refuse(fault.clone());
+            self.set(State::Down { fault });
+            if self.backlog.has_queued() {
+                self.needed.notify_one();
             }
         }
         #[cfg(feature = "metrics")]
         crate::metrics::not_connected(self.route.address());
         self.caller.listener.lost();
+    }
+
+    /// An attempt to connect has failed, and with it the commands that waited for it. After a lost connection they wait on.
+    pub(super) fn refuse_queued(&self, fault: &Fault) {
+        *lock(&self.last_error) = Some(fault.cause());
+        self.set(State::Down {
+            fault: fault.clone(),
+        });
+        let queued = mem::take(&mut lock(&self.line).queue);
+        self.backlog.set_queued(0);
+        for mut queued in queued {
+            queued.reply.refuse(fault.clone());
+        }
     }
 
     /// Why the last connection was lost, or could not be made.

@@ -41,6 +41,7 @@ pub(super) fn start(link: &Arc<Link>) -> AbortHandle {
         while let Err(ended) = tokio::spawn(run(link.clone())).await {
             tracing::error!(master = %link.route.address(), %ended, "the task that keeps the connection");
             let cause = "a panic ended the task that kept the connection; its message says why";
+            link.refuse_queued(&Fault::unreachable(cause));
             link.lose(Fault::unreachable(cause), false);
             if link.closed.is_cancelled() {
                 return;
@@ -70,7 +71,10 @@ async fn run(link: Arc<Link>) {
                 }
                 Fault::unreachable(cause)
             }
-            Err(fault) => fault,
+            Err(fault) => {
+                link.refuse_queued(&fault);
+                fault
+            }
         };
         tracing::debug!(master = %link.route.address(), cause = &*fault.cause(), "no connection");
         let is_made_anew_at_once = attempts == 0;
