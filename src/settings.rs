@@ -1,5 +1,7 @@
 //! What requests are made with: the values that a builder and a request set.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use thiserror::Error;
@@ -14,9 +16,12 @@ pub(crate) struct Settings {
     pub(crate) drift: Drift,
     pub(crate) min_validity: Duration,
     pub(crate) ttl: Duration,
+    pub(crate) survive_failover: SurviveFailover,
+    pub(crate) longest_overlap: LongestOverlap,
     pub(crate) restart_quarantine: bool,
     pub(crate) max_ttl: Option<Duration>,
-    pub(crate) wait: Wait,
+    /// `None` is the default, which depends on the masters.
+    pub(crate) wait: Option<Wait>,
     pub(crate) retry: Retry,
     pub(crate) max_hold: Duration,
     pub(crate) master_timeout: Option<Duration>,
@@ -34,9 +39,11 @@ impl Default for Settings {
             drift: Drift::default(),
             min_validity: Duration::ZERO,
             ttl: DEFAULT_TTL,
+            survive_failover: SurviveFailover::default(),
+            longest_overlap: LongestOverlap::default(),
             restart_quarantine: true,
             max_ttl: None,
-            wait: Wait::For(DEFAULT_WAIT),
+            wait: None,
             retry: Retry::default(),
             max_hold: DEFAULT_MAX_HOLD,
             master_timeout: None,
@@ -82,6 +89,39 @@ impl Settings {
             });
         }
         Ok(Ttl::new(self.counter_life)?)
+    }
+}
+
+/// Whether the keys of auto-extended locks outlive their lease on masters that can fail over (S22).
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SurviveFailover {
+    pub(crate) chosen: Option<bool>,
+    /// An explicit TTL says how long a crashed holder may block others.
+    pub(crate) is_ttl_set: bool,
+}
+
+impl SurviveFailover {
+    pub(crate) fn is_on(self) -> bool {
+        self.chosen.unwrap_or(!self.is_ttl_set)
+    }
+}
+
+/// The longest overlap of any master. It is shared, because only a connection shows that a fixed address has replicas.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LongestOverlap(Arc<AtomicU64>);
+
+impl LongestOverlap {
+    pub(crate) fn raise(&self, overlap: Duration) {
+        self.0
+            .fetch_max(overlap.as_millis() as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn get(&self) -> Duration {
+        Duration::from_millis(self.0.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn default_wait(&self) -> Duration {
+        DEFAULT_WAIT + self.get()
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::core::Overlaps;
+
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
@@ -127,7 +129,7 @@ pub(crate) const CLOCK_TOLERANCE: Duration = ms(20);
 
 // Failover
 
-/// How often a master that can move is confirmed: by the sentinels, or by the cluster node itself.
+/// How often a master that can fail over is confirmed: by the sentinels, or else by the server itself.
 pub(crate) const CONFIRM_INTERVAL: Duration = secs(1);
 
 /// How long a master that can move keeps its vote after it was last confirmed. The overlap of a failover relies on this.
@@ -135,12 +137,31 @@ pub(crate) const CONFIRMED_FOR: Duration = secs(6);
 
 /// How long the previous server may grant locks after a Sentinel failover: 4 s until it misses its replicas
 /// (`min-replicas-max-lag 3`), and 6 s until every client's last confirmation has run out.
-pub(crate) const OVERLAP: Duration = secs(4).saturating_add(CONFIRMED_FOR);
+const OVERLAP: Duration = secs(4).saturating_add(CONFIRMED_FOR);
 
-/// The same after a promotion in a cluster. A primary that is cut off pings its peers within half of
-/// `cluster-node-timeout`, and waits a whole timeout for their answers: 22.5 s by default. A forced failover can promote
-/// its replica at the very start of that.
-pub(crate) const PROMOTION_OVERLAP: Duration = secs(25);
+pub(crate) const SENTINEL_OVERLAPS: Overlaps = Overlaps {
+    restart: OVERLAP,
+    planned: OVERLAP,
+    forced: OVERLAP,
+};
+
+/// In a cluster, a primary that is cut off pings its peers within half of `cluster-node-timeout`, and waits a whole timeout for
+/// their answers: 22.5 s by default. A forced failover can promote its replica at the very start of that.
+pub(crate) const CLUSTER_OVERLAPS: Overlaps = Overlaps {
+    forced: secs(25),
+    ..SENTINEL_OVERLAPS
+};
+
+/// For a fixed address whose server has replicas. A proxy keeps connections to the old primary until Sentinel demotes it, which
+/// takes one `INFO` period of 10 s, and up to 3 s for the sentinels to hear of the promotion.
+pub(crate) const ENDPOINT_OVERLAPS: Overlaps = Overlaps {
+    restart: Duration::ZERO,
+    planned: secs(15),
+    forced: secs(15),
+};
+
+/// A process that is first seen as a primary this soon after its start, and has never replicated, was not promoted.
+pub(crate) const LONGEST_START: Duration = secs(60);
 
 /// For how long a mark stays after nobody needs it any more. A server whose mark has
 /// expired waits for one more quarantine.
@@ -148,7 +169,8 @@ pub(crate) const MARK_LIFE: Duration = secs(365 * 24 * 60 * 60);
 
 // Waiting
 
-pub(crate) const DEFAULT_WAIT: Duration = secs(15);
+/// Outlasts a quarantine, and the key of a crashed holder. Where masters can fail over, their longest overlap is added.
+pub(crate) const DEFAULT_WAIT: Duration = DEFAULT_TTL.saturating_add(secs(5));
 
 /// A process that waits and is not woken polls this often: a holder may have died, an operator may
 /// have deleted the lock, the task at the head of the queue may not be polled.
@@ -206,7 +228,9 @@ mod tests {
         assert!(DEFAULT_TTL + secs(1) + LONGEST_TIMEOUT < DEFAULT_WAIT);
         // One failed confirmation costs no vote.
         assert!(2 * (CONFIRM_INTERVAL + CONNECT_TIMEOUT) < CONFIRMED_FOR);
-        assert!(OVERLAP < PROMOTION_OVERLAP);
+        for overlaps in [SENTINEL_OVERLAPS, CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS] {
+            assert!(overlaps.restart <= overlaps.planned && overlaps.planned <= overlaps.forced);
+        }
         assert!(OUT_OF_ORDER_HOLD < PARTIAL_HOLD / 2);
     }
 

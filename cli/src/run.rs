@@ -27,6 +27,11 @@ pub struct Run {
     /// It does not limit the program's run time. For a longer TTL than other clients use, set `max-ttl` in all of them.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
+    /// Keep the lock through a planned failover. Default: on, unless a TTL is set.
+    ///
+    /// On masters that can fail over, the lock then outlives a crash of this host by another 10 to 15 s.
+    #[arg(long)]
+    survive_failover: bool,
     /// Keep the lock for at least this long, even if the program exits earlier.
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
     min_hold: Duration,
@@ -112,6 +117,9 @@ impl Run {
 
     fn redlock(&self, config: &Config) -> Result<Redlock, Exit> {
         let mut config = config.clone();
+        if self.survive_failover {
+            config.survive_failover = Some(true);
+        }
         config.max_hold.get_or_insert(Duration::MAX);
         // Without `max-ttl` the builder's TTL is the quarantine, which a short --ttl must not shorten.
         if config.max_ttl.is_some() {

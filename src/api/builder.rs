@@ -16,7 +16,7 @@ use crate::error::as_text;
 use crate::master::{
     CredentialSources, Eligibility, InvalidUrl, Network, RedisClient, Route, Timeouts, TlsFiles,
 };
-use crate::settings::{InvalidRetry, InvalidTime, Retry, Settings, Wait};
+use crate::settings::{InvalidRetry, InvalidTime, LongestOverlap, Retry, Settings, Wait};
 use crate::timing::{CONNECT_TIMEOUT, DEFAULT_TTL, LEAST_TIMEOUT};
 
 /// The most bytes of an owner's label: it is sent with each command.
@@ -34,7 +34,8 @@ const LONGEST_OWNER: usize = 64;
 /// | [`ttl`](Self::ttl) | 10 s | 1 ms to 2^62 ms, and more than its drift |
 /// | [`max_ttl`](Self::max_ttl) | none | at least the default TTL, at most 2^62 ms |
 /// | [`restart_quarantine`](Self::restart_quarantine) | on | |
-/// | [`wait`](Self::wait) | up to 15 s | |
+/// | [`survive_failover`](Self::survive_failover) | on, unless a TTL is set | |
+/// | [`wait`](Self::wait) | 15 s; 25 to 40 s if a master can fail over | |
 /// | [`retry`](Self::retry) | 5 ms doubling to 250 ms, any number of attempts | |
 /// | [`max_hold`](Self::max_hold) | 1 hour | |
 /// | [`master_timeout`](Self::master_timeout) | 50 ms; up to 1 s if the verdict needs the master | at least 10 ms |
@@ -185,6 +186,20 @@ impl Builder {
         })
     }
 
+    /// The same for a Sentinel group.
+    #[cfg(feature = "testing")]
+    #[doc(hidden)]
+    pub fn simulated_sentinel(
+        self,
+        master: &str,
+        sentinels: &[String],
+        connector: &Arc<dyn crate::runtime::simulation::Connector>,
+    ) -> Self {
+        let source = Route::of_sentinels(master, sentinels.iter().map(String::as_str));
+        let source = source.map(|source| Source::Redis(source.over(connector.clone())));
+        self.source(source.map_err(ConfigError::from))
+    }
+
     /// How many masters must grant a lock. The default is the majority. Less is
     /// refused: two quorums must share a master, or two owners can hold one lock.
     ///
@@ -218,8 +233,22 @@ impl Builder {
     /// The time to live of locks whose request doesn't say another. It should
     /// be several times the longest pause that is to be expected of the
     /// process, of the network and of a master.
+    ///
+    /// Setting a TTL turns the default of [`survive_failover`](Self::survive_failover) off.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.settings.ttl = ttl;
+        self.settings.survive_failover.is_ttl_set = true;
+        self
+    }
+
+    /// Whether [auto-extended](crate::Request::auto_extend) locks survive a planned failover. The default is yes, unless the
+    /// builder or the request sets a TTL.
+    ///
+    /// Their keys then outlive the lease: by 10 s behind Sentinel and in a cluster, and by 15 s at a fixed address whose server
+    /// has replicas. **A holder that crashes, or hangs past `max_hold`, blocks others for that much longer.** Validity and
+    /// quarantine still go by the TTL. It has no effect on other masters, or without the [quarantine](Self::restart_quarantine).
+    pub fn survive_failover(mut self, on: bool) -> Self {
+        self.settings.survive_failover.chosen = Some(on);
         self
     }
 
@@ -260,8 +289,11 @@ impl Builder {
     }
 
     /// How long requests wait for their lock that don't say otherwise.
+    ///
+    /// The default outlasts a crashed holder and the pause after a failover, at the default TTL. It is 15 s; 25 s behind
+    /// Sentinel; 30 s at a fixed address whose server has replicas; and 40 s in a cluster.
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
-        self.settings.wait = wait.into();
+        self.settings.wait = Some(wait.into());
         self
     }
 
@@ -353,7 +385,10 @@ impl Builder {
             return Err(ConfigError::TlsUnused);
         }
         let clock = clock_for(&sources)?;
+        // A clone of this builder may have other masters.
+        settings.longest_overlap = LongestOverlap::default();
         let eligibility = Eligibility {
+            longest_overlap: settings.longest_overlap.clone(),
             clock,
             quarantine: match settings.restart_quarantine {
                 true => Quarantine::of(settings.max_ttl.unwrap_or(settings.ttl)),

@@ -63,6 +63,9 @@ pub struct Config {
     /// See [`Builder::restart_quarantine`].
     #[serde(alias = "restart_quarantine", deserialize_with = "value::switch")]
     pub restart_quarantine: Option<bool>,
+    /// See [`Builder::survive_failover`].
+    #[serde(alias = "survive_failover", deserialize_with = "value::switch")]
+    pub survive_failover: Option<bool>,
     /// See [`Builder::owner`].
     #[serde(deserialize_with = "value::label")]
     pub owner: Option<String>,
@@ -152,6 +155,7 @@ impl Config {
         let builder = set(builder, self.tls_ca_file.as_ref(), Builder::tls_ca_file);
         let builder = set(builder, self.quorum, Builder::quorum);
         let builder = set(builder, self.ttl, Builder::ttl);
+        let builder = set(builder, self.survive_failover, Builder::survive_failover);
         let builder = set(builder, self.max_ttl, Builder::max_ttl);
         let wait = self.wait.map(|wait| match wait {
             Duration::MAX => Wait::Forever,

@@ -173,6 +173,7 @@ impl<K: Kind> OncePer<K> {
     async fn mark(&self, start: Duration) -> Result<(), LockError> {
         let request = self.request.plain(&self.marker(start));
         request
+            .survive_failover(false)
             .min_hold(self.marker_life(start))
             .try_once()
             .await

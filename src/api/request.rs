@@ -21,7 +21,7 @@ use crate::error::{InvalidRequest, LockError, as_text};
 use crate::kinds::Target;
 use crate::lease::LeaseState;
 use crate::round::explain::explain;
-use crate::settings::{InvalidTime, Retry, Wait};
+use crate::settings::{InvalidTime, Retry, SurviveFailover, Wait};
 use crate::waiting::limits::WaitLimits;
 use crate::waiting::{self, Access, Contender};
 
@@ -64,7 +64,8 @@ pub struct Request<K = Plain> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Options {
     pub(crate) ttl: Duration,
-    pub(crate) wait: Wait,
+    survive_failover: SurviveFailover,
+    pub(crate) wait: Option<Wait>,
     pub(crate) retry: Retry,
     auto_extend: bool,
     max_hold: Duration,
@@ -79,6 +80,7 @@ impl Request {
             resource: resource.into(),
             options: Options {
                 ttl: settings.ttl,
+                survive_failover: settings.survive_failover,
                 wait: settings.wait,
                 retry: settings.retry,
                 auto_extend: false,
@@ -150,14 +152,23 @@ impl<K: Kind> Request<K> {
     /// [`max_ttl`](crate::Builder::max_ttl) in all clients. Otherwise a master that
     /// restarted may grant this lock to another client, unless the holder reclaims it in time.
     /// For that, a lock with a TTL above 10 s is watched on the library's thread after 250 ms.
+    ///
+    /// Setting a TTL turns the default of [`survive_failover`](Self::survive_failover) off.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.options.ttl = ttl;
+        self.options.survive_failover.is_ttl_set = true;
         self
     }
 
-    /// How long to wait for the lock; the default is the builder's, up to 15 s.
+    /// Overrides [`Builder::survive_failover`](crate::Builder::survive_failover) for this lock.
+    pub fn survive_failover(mut self, on: bool) -> Self {
+        self.options.survive_failover.chosen = Some(on);
+        self
+    }
+
+    /// How long to wait for the lock; the default is the [builder's](crate::Builder::wait).
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
-        self.options.wait = wait.into();
+        self.options.wait = Some(wait.into());
         self
     }
 
@@ -335,6 +346,7 @@ impl<K> Request<K> {
             resource: resource.clone(),
             key,
             terms,
+            has_margin: self.has_margin(),
         })
     }
 
@@ -358,9 +370,18 @@ impl<K> Request<K> {
         }
     }
 
+    /// Whether its keys outlive their lease on masters that can fail over (S22).
+    pub(crate) fn has_margin(&self) -> bool {
+        self.options.auto_extend && self.options.survive_failover.is_on()
+    }
+
     /// How long and how often this request may try.
     pub(crate) fn limits(&self) -> Result<WaitLimits, InvalidRequest> {
-        WaitLimits::begin(self.options.wait, self.options.retry)
+        WaitLimits::begin(
+            self.options.wait,
+            self.options.retry,
+            &self.coordinator.settings.longest_overlap,
+        )
     }
 
     /// The locks are the caller's from now on: they are extended, and stay taken, as the caller wishes. After an error the

@@ -3,7 +3,25 @@
 
 use std::time::Duration;
 
-use super::{Age, ExtendRound, Lease, Moment};
+use super::{Age, ExtendRound, History, Identity, Lease, Moment, Overlaps, Sighting};
+
+/// Who answers at one address, over all connections to it, and since when.
+#[deprecated(note = "use `History`")]
+#[derive(Clone, Debug, Default)]
+pub struct Tenure(History);
+
+impl Tenure {
+    /// The age of the server that a connection found at this time; see [`History::enter`].
+    pub fn find(&mut self, server: Identity, says: Age, now: Moment) -> Age {
+        let server = Sighting {
+            identity: server,
+            age: says,
+            is_promoted: false,
+            address: "",
+        };
+        self.0.enter(server, Overlaps::default(), now).age()
+    }
+}
 
 /// A master's age, and whether it is exempt from the quarantine.
 #[deprecated(note = "pass an `Age` to `Quarantine::remaining`")]

@@ -22,7 +22,7 @@
 //! | [`lead`] | which master decides ties for a key and has its queue |
 //! | [`Renewal`] | when a lease that is kept is extended |
 //! | [`Quarantine`], [`Age`] | for how long a master that came up has no vote |
-//! | [`Tenure`], [`Identity`] | who answers at an address, and since when |
+//! | [`History`], [`Term`], [`Identity`] | which server answers for a master, since when, and for how long its predecessor may go on |
 //! | [`Grant`], [`Takeover`] | whether a holder keeps the vote of a master that restarted |
 //! | [`ExtendStep`], [`ExtendReply`] | what an extension sends to one master, and what its reply counts for |
 //!
@@ -32,6 +32,7 @@ mod backoff;
 mod deprecated;
 mod drift;
 mod helper_key;
+mod history;
 mod lead;
 mod lease;
 mod master_set;
@@ -46,15 +47,16 @@ mod time;
 
 pub use backoff::{Backoff, InvalidBackoff};
 #[allow(deprecated)]
-pub use deprecated::{Evidence, Spread};
+pub use deprecated::{Evidence, Spread, Tenure};
 pub use drift::{Drift, InvalidDrift};
 pub use helper_key::{helper_key, is_helper_key};
+pub use history::{History, Overlaps, Sighting, Term};
 #[cfg(feature = "redis")]
 pub(crate) use lead::fold;
 pub use lead::lead;
 pub use lease::{InvalidTerms, Lease, Terms};
 pub use master_set::MasterSet;
-pub use quarantine::{Age, Identity, Quarantine, Tenure};
+pub use quarantine::{Age, Identity, Quarantine};
 pub use quorum::{InvalidQuorum, Quorum};
 pub use reclaim::{Grant, Takeover};
 pub use renewal::Renewal;

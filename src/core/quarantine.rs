@@ -112,26 +112,3 @@ impl Identity {
         same(&self.data, &known.data) || !is_promoted && same(&self.process, &known.process)
     }
 }
-
-/// Who answers at one address, over all connections to it, and since when.
-#[derive(Clone, Debug, Default)]
-pub struct Tenure {
-    last: Option<(Identity, Age)>,
-}
-
-impl Tenure {
-    /// The age of the server that a connection found at this time.
-    ///
-    /// What the server says of its age is believed if nobody was there before.
-    /// Another one's place it has only just taken: until then, locks were granted
-    /// there that it knows nothing of.
-    pub fn find(&mut self, server: Identity, says: Age, now: Moment) -> Age {
-        let age = match &self.last {
-            None => says,
-            Some((known, age)) if server.continues(known) => *age,
-            Some(_) => Age::since(now),
-        };
-        self.last = Some((server, age));
-        age
-    }
-}

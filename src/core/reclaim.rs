@@ -4,10 +4,13 @@
 //! died, and the new one is in quarantine and grants nothing. So until 12:00:10 M's vote can't be anybody else's: A may put
 //! its key back and count M. At 12:00:11 it may not, because A can't rule out that the old process lived on, expired the key
 //! and granted the lock to B.
+//!
+//! After a failover the old primary does live on, for the overlap. A's key must keep others out there until that ends. So on a master
+//! that can fail over, keys outlive their lease by a *margin* (S22).
 
 use std::time::Duration;
 
-use super::{Age, Lease, Moment};
+use super::{Age, Drift, Lease, Moment, Ttl};
 
 /// When the server that now answers for a master took over: after a restart, a promotion or the move of a slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -45,6 +48,10 @@ impl Takeover {
 pub struct Grant {
     pub(super) arrived: Moment,
     pub(super) ends: Moment,
+    /// The key lives until then, if that is later.
+    key_ends: Moment,
+    /// The takeover whose overlap the key on the previous server is known to outlast.
+    pub(super) outlasted: Option<Moment>,
 }
 
 impl Grant {
@@ -57,6 +64,7 @@ impl Grant {
         Self {
             arrived,
             ends: lease.deadline(),
+            ..Self::default()
         }
     }
 
@@ -64,6 +72,14 @@ impl Grant {
     pub fn record(&mut self, lease: Lease, arrived: Moment) {
         self.arrived = self.arrived.max(arrived);
         self.ends = self.ends.max(lease.deadline());
+    }
+
+    /// Records that the key of a yes that counted was written to outlive this lease by `margin` (S22).
+    pub fn record_margin(&mut self, lease: Lease, margin: Duration, drift: Drift) {
+        let drift = Ttl::new(margin).map_or(margin, |margin| drift.of(margin));
+        self.key_ends = self
+            .key_ends
+            .max(lease.deadline().after(margin.saturating_sub(drift)));
     }
 
     /// Whether the holder may put the key back: a previous server made this grant, and it has not ended. A missing key is
@@ -78,9 +94,10 @@ impl Grant {
     }
 
     /// Whether a yes to an extension counts although the master is in quarantine: it arrived before this grant ended, and
-    /// the grant blocks the previous server for as long as that may grant locks.
+    /// its key blocks the previous server for as long as that may grant locks.
     pub fn counts_in_quarantine(self, takeover: Takeover, arrived: Moment) -> bool {
-        arrived < self.ends && takeover.overlap_ends < self.ends
+        let outlasts = takeover.overlap_ends < self.ends.max(self.key_ends);
+        arrived < self.ends && (outlasts || self.outlasted == Some(takeover.at))
     }
 }
 

@@ -55,8 +55,9 @@ impl Grant {
             ExtendReply::Extended | ExtendReply::ExtendedInQuarantine => {
                 if self.is_of_previous_server(takeover) {
                     // The old key may have had longer to live than the new one.
-                    self.ends = Moment::default();
+                    *self = Self::default();
                 }
+                self.outlasted = takeover.filter(|_| keeps_vote).map(|takeover| takeover.at);
                 self.record(lease, arrived);
                 Vote::Yes
             }

@@ -21,6 +21,8 @@ pub(crate) struct Target<'a> {
     /// The resource after the key prefix.
     pub(crate) key: Arc<[u8]>,
     pub(crate) terms: Terms,
+    /// Its keys outlive their lease on masters that can fail over (S22).
+    pub(crate) has_margin: bool,
 }
 
 impl Target<'_> {
@@ -32,11 +34,18 @@ impl Target<'_> {
             key: self.coordinator.key(&resource),
             resource,
             terms: self.terms,
+            has_margin: self.has_margin,
         }
     }
 
     /// Starts a round. Dropping the claim releases the key on all masters.
     fn claim(&self, take: Action) -> Box<Claim> {
-        Claim::send(self.coordinator, &self.masters, self.key.clone(), take)
+        Claim::send(
+            self.coordinator,
+            &self.masters,
+            self.key.clone(),
+            take,
+            self.has_margin,
+        )
     }
 }

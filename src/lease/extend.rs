@@ -47,10 +47,15 @@ impl Ballot for Extension {
             _ => ExtendReply::Missing,
         };
         let asked = replies.started();
+        let (lease, drift) = (self.terms.lease(asked), replies.masters().settings.drift);
         let vote = self
             .lease
             .with_grant(replies.masters(), master, |grant, takeover| {
-                grant.count(reply, takeover, self.terms.lease(asked), asked, arrived)
+                let vote = grant.count(reply, takeover, lease, asked, arrived);
+                if vote == Vote::Yes {
+                    grant.record_margin(lease, replies.margin(master), drift);
+                }
+                vote
             });
         if vote == Vote::No {
             self.voted_no.insert(master);

@@ -36,11 +36,10 @@ impl LeaseState {
         );
         let Grants { acquired, extended } = &mut self.state().grants;
         let first = || {
-            Some(Grant::acquired(
-                *acquired,
-                granted_at?,
-                takeover.unwrap_or_default(),
-            ))
+            let (arrived, margin) = granted_at?;
+            let mut grant = Grant::acquired(*acquired, arrived, takeover.unwrap_or_default());
+            grant.record_margin(*acquired, margin, masters.settings.drift);
+            Some(grant)
         };
         let before = extended
             .get(master)

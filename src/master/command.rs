@@ -1,5 +1,6 @@
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use crate::core::Ttl;
 use crate::format::key;
@@ -13,6 +14,8 @@ pub(crate) struct Command {
     /// The lock's key: the prefix and the resource.
     pub(crate) key: Arc<[u8]>,
     pub(crate) token: Token,
+    /// The TTL of the lease that the key must outlive on a master that can fail over (S22).
+    outlives: Option<Ttl>,
     /// What it has for one server alone.
     pub(crate) server: ForServer,
     wire: OnceLock<super::redis::Cmd>,
@@ -26,6 +29,8 @@ pub(crate) struct ForServer {
     pub(crate) generation: Option<Arc<str>>,
     /// What is before all keys, so that they are on this node of a cluster.
     pub(crate) tag: Option<Arc<str>>,
+    /// By how much the key outlives its lease there.
+    pub(crate) margin: Duration,
 }
 
 /// What a fenced lock is asked for with.
@@ -136,33 +141,75 @@ impl Action {
 
 impl Command {
     pub(crate) fn new(action: Action, key: Arc<[u8]>, token: Token) -> Arc<Self> {
-        Self::make(action, key, token, ForServer::default())
+        Self::outliving(None, action, key, token)
     }
 
-    fn make(action: Action, key: Arc<[u8]>, token: Token, server: ForServer) -> Arc<Self> {
+    /// A command whose key outlives a lease of this TTL on masters that can fail over.
+    pub(crate) fn outliving(
+        outlives: Option<Ttl>,
+        action: Action,
+        key: Arc<[u8]>,
+        token: Token,
+    ) -> Arc<Self> {
         Arc::new(Self {
             action,
             key,
             token,
-            server,
+            outlives,
+            server: ForServer::default(),
             wire: OnceLock::new(),
         })
     }
 
+    fn copy(&self) -> Self {
+        Self {
+            action: self.action,
+            key: self.key.clone(),
+            token: self.token.clone(),
+            outlives: self.outlives,
+            server: self.server.clone(),
+            wire: OnceLock::new(),
+        }
+    }
+
     /// The same for one server alone.
     pub(crate) fn for_server(&self, server: ForServer) -> Arc<Self> {
-        Self::make(self.action, self.key.clone(), self.token.clone(), server)
+        Arc::new(Self {
+            server,
+            ..self.copy()
+        })
     }
 
     /// The same command for a server that keeps no queue.
     pub(crate) fn without_queue(&self) -> Arc<Self> {
-        let (key, token) = (self.key.clone(), self.token.clone());
         let action = match self.action {
             Action::ReleaseAndWake(_) => Action::Release,
             Action::TakeShared(ttl, _) => Action::TakeShared(ttl, None),
             other => other,
         };
-        Self::make(action, key, token, self.server.clone())
+        Arc::new(Self {
+            action,
+            ..self.copy()
+        })
+    }
+
+    pub(crate) fn wants_margin(&self) -> bool {
+        self.outlives.is_some()
+    }
+
+    pub(crate) fn without_margin(&self) -> Arc<Self> {
+        Self::new(self.action, self.key.clone(), self.token.clone())
+    }
+
+    /// The milliseconds that go over the wire for this time of the action.
+    pub(crate) fn key_life(&self, ttl: Ttl) -> u64 {
+        let least = self
+            .outlives
+            .filter(|_| !self.server.margin.is_zero())
+            .map_or(0, |lease| {
+                lease.as_millis() + self.server.margin.as_millis() as u64
+            });
+        ttl.as_millis().max(least)
     }
 
     /// The lock's key on the server.

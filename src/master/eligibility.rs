@@ -5,28 +5,30 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use super::{Action, Answer, Fault, Reply};
-use crate::core::{Age, Moment, Quarantine, Ttl};
+use crate::core::{Moment, Quarantine, Term, Ttl};
 use crate::format::swap::Swap;
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
+use crate::settings::LongestOverlap;
 
 /// How one coordinator decides which of its masters have a vote.
 #[derive(Clone)]
 pub(crate) struct Eligibility {
     pub(crate) clock: Clock,
     pub(crate) quarantine: Quarantine,
+    pub(crate) longest_overlap: LongestOverlap,
     pub(crate) voters: Arc<Voters>,
     /// What is before all keys.
     pub(crate) key_prefix: Arc<[u8]>,
 }
 
 impl Eligibility {
-    /// Why a master of this age is not asked for that, if it is not: one in quarantine is not asked for locks.
-    pub(crate) fn refusal(&self, action: Action, age: Age, now: Moment) -> Option<Fault> {
+    /// Why a master in this term is not asked for that, if it is not: one in quarantine is not asked for locks.
+    pub(crate) fn refusal(&self, action: Action, term: Term, now: Moment) -> Option<Fault> {
         match action {
-            Action::Take(ttl) | Action::TakeShared(ttl, _) => self.quarantined(ttl, age, now),
-            Action::Swap(ttl, Swap::Resume(_)) => self.quarantined(ttl, age, now),
-            Action::TakeFenced(ask) => self.quarantined(ask.ttl, age, now),
+            Action::Take(ttl) | Action::TakeShared(ttl, _) => self.quarantined(ttl, term, now),
+            Action::Swap(ttl, Swap::Resume(_)) => self.quarantined(ttl, term, now),
+            Action::TakeFenced(ask) => self.quarantined(ask.ttl, term, now),
             _ => None,
         }
     }
@@ -36,20 +38,22 @@ impl Eligibility {
         &self,
         action: Action,
         reply: Reply,
-        age: Age,
+        term: Term,
         asked: Moment,
     ) -> Reply {
         if let (Action::Extend { voting_on, .. }, Ok(Answer::Yes)) = (action, &reply)
-            && let Some(Fault::Quarantined { remaining }) = self.quarantined(voting_on, age, asked)
+            && let Some(Fault::Quarantined { remaining }) = self.quarantined(voting_on, term, asked)
         {
             return Ok(Answer::InQuarantine(remaining));
         }
         reply
     }
 
-    /// Why a master of this age has no vote on a lock with this TTL, if it has none yet.
-    pub(crate) fn quarantined(&self, ttl: Ttl, age: Age, now: Moment) -> Option<Fault> {
-        let remaining = self.quarantine.remaining(ttl, age, now);
+    /// Why a master in this term has no vote on a lock with this TTL, if it has none yet.
+    pub(crate) fn quarantined(&self, ttl: Ttl, term: Term, now: Moment) -> Option<Fault> {
+        let remaining = term
+            .quarantine(self.quarantine)
+            .remaining(ttl, term.age(), now);
         (!remaining.is_zero()).then_some(Fault::Quarantined { remaining })
     }
 }

@@ -4,6 +4,7 @@ use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use super::{Fault, Reply};
 use crate::core::Moment;
@@ -27,11 +28,19 @@ struct Received {
 }
 
 /// A master's reply, and when it came: `None` if the master was not asked.
-type Letter = (usize, Reply, Option<Moment>);
+type Letter = (usize, Reply, Option<Receipt>);
+
+/// How a reply came about.
+#[derive(Clone, Copy)]
+pub(crate) struct Receipt {
+    pub(crate) arrived: Moment,
+    /// By how much the command's key outlives its lease on this server (S22).
+    pub(crate) margin_millis: u32,
+}
 
 impl Inbox {
     /// Gives each reply that has come, with its master, and the time at which it came: `None` if the master was not asked.
-    pub(crate) fn read(&self, mut each: impl FnMut(usize, Reply, Option<Moment>)) {
+    pub(crate) fn read(&self, mut each: impl FnMut(usize, Reply, Option<Receipt>)) {
         // A lease has its inbox to the end, and is to be small.
         let replies = mem::take(&mut lock(&self.0.received).replies);
         for (master, reply, time) in replies {
@@ -60,6 +69,7 @@ impl Drop for Inbox {
 pub(crate) struct ReplyTo {
     inbox: Option<Arc<Shared>>,
     master: usize,
+    margin_millis: u32,
 }
 
 impl ReplyTo {
@@ -67,6 +77,7 @@ impl ReplyTo {
         Self {
             inbox: Some(inbox.0.clone()),
             master,
+            margin_millis: 0,
         }
     }
 
@@ -75,6 +86,7 @@ impl ReplyTo {
         Self {
             inbox: None,
             master: 0,
+            margin_millis: 0,
         }
     }
 
@@ -84,9 +96,19 @@ impl ReplyTo {
         inbox.is_some_and(|inbox| !inbox.is_closed.load(Ordering::Acquire))
     }
 
+    pub(crate) fn set_margin(&mut self, margin: Duration) {
+        self.margin_millis = margin.as_millis() as u32;
+    }
+
     /// What the master said, and when.
     pub(crate) fn answer(&mut self, reply: Reply, time: Moment) {
-        self.send(reply, Some(time));
+        self.send(
+            reply,
+            Some(Receipt {
+                arrived: time,
+                margin_millis: self.margin_millis,
+            }),
+        );
     }
 
     /// Why the master was not asked, or does not answer.
@@ -94,12 +116,12 @@ impl ReplyTo {
         self.send(Err(fault), None);
     }
 
-    fn send(&mut self, reply: Reply, time: Option<Moment>) {
+    fn send(&mut self, reply: Reply, receipt: Option<Receipt>) {
         let Some(inbox) = self.inbox.take() else {
             return;
         };
         let mut received = lock(&inbox.received);
-        received.replies.push((self.master, reply, time));
+        received.replies.push((self.master, reply, receipt));
         let count = received.replies.len();
         let reader = received.reader.take_if(|(_, wanted)| count >= *wanted);
         drop(received);

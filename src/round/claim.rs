@@ -36,6 +36,8 @@ pub(crate) struct Claim {
     key: Arc<[u8]>,
     token: Token,
     take: Action,
+    /// Its keys outlive their lease on masters that can fail over (S22).
+    has_margin: bool,
     /// What orders the owners (S16), once a quorum knows it.
     fence: Option<u64>,
     sent: Mutex<Sent>,
@@ -45,7 +47,7 @@ pub(crate) struct Claim {
 /// so nothing follows a release but another release (S10, S12).
 struct Sent {
     takes: Replies,
-    /// The longest that the token's keys live.
+    /// The longest that the token's keys live, without a margin.
     longest: Ttl,
     /// The masters that the key was restored on, or may yet be.
     restored: MasterSet,
@@ -91,10 +93,16 @@ impl Claim {
         masters: &Arc<Masters>,
         key: Arc<[u8]>,
         take: Action,
+        has_margin: bool,
     ) -> Box<Self> {
         let is_shared = matches!(take, Action::TakeShared(..));
         let token = Token::fresh(masters.name, masters.settings.owner.as_deref(), is_shared);
-        let command = Command::new(take, key.clone(), token.clone());
+        let command = Command::outliving(
+            take.ttl().filter(|_| has_margin),
+            take,
+            key.clone(),
+            token.clone(),
+        );
         let takes = Replies::send(masters, &command);
         Box::new(Self {
             coordinator: coordinator.clone(),
@@ -102,6 +110,7 @@ impl Claim {
             key,
             token,
             take,
+            has_margin,
             fence: None,
             sent: Mutex::new(Sent {
                 takes,
@@ -143,6 +152,22 @@ impl Claim {
         Command::new(action, self.key.clone(), self.token.clone())
     }
 
+    /// A command that sets or extends the key for a lease with this TTL.
+    fn write(&self, action: Action, lease: Ttl) -> Arc<Command> {
+        Command::outliving(
+            self.has_margin.then_some(lease),
+            action,
+            self.key.clone(),
+            self.token.clone(),
+        )
+    }
+
+    /// The longest that a key lives that was written with this TTL.
+    fn longest_life(&self, ttl: Ttl) -> Ttl {
+        let margin = self.masters.settings.longest_overlap.get() * u32::from(self.has_margin);
+        Ttl::new(ttl.as_duration() + margin).unwrap_or(Ttl::MAX)
+    }
+
     /// The lock stays taken for this time from when it was asked for, even if its owner releases it before.
     pub(crate) fn keep_taken_for(&self, least: Duration) {
         let mut sent = self.sent();
@@ -161,7 +186,7 @@ impl Claim {
 
     /// Asks the masters again that refused or were skipped: the same round, with the same token.
     pub(crate) fn ask_again(&mut self) {
-        let command = self.command(self.take);
+        let command = self.write(self.take, self.ttl());
         let takes = self.takes();
         takes.ask_again(takes.refused().union(takes.unasked()), &command);
     }
@@ -208,16 +233,20 @@ impl Claim {
         let life = sent.or_min_hold(ttl);
         sent.longest = life.max(sent.longest);
         let sets = (!missing.is_empty()).then(|| {
-            let sets = Replies::send_to(missing, masters, &self.command(Action::Restore(life)));
+            let sets = Replies::send_to(missing, masters, &self.write(Action::Restore(life), ttl));
             sent.record_sets(&sets);
             sets
         });
         let taken = sent.or_min_hold(self.ttl());
-        let command = self.command(Action::Extend {
-            ttl,
-            taken,
-            voting_on: ttl.max(self.ttl()),
-        });
+        let voting_on = ttl.max(self.ttl());
+        let command = self.write(
+            Action::Extend {
+                ttl,
+                taken,
+                voting_on,
+            },
+            voting_on,
+        );
         Some((sets, Replies::send(masters, &command)))
     }
 
@@ -246,24 +275,26 @@ impl Claim {
             Phase::Asked => sent.takes.unasked().union(sent.takes.broken()),
             _ => MasterSet::EMPTY,
         };
-        let restore = self.command(Action::Restore(self.ttl()));
+        let restore = self.write(Action::Restore(self.ttl()), self.ttl());
         let sets = Replies::send_to(missing, &self.masters, &restore);
         sent.record_sets(&sets);
-        let command = self.command(Action::Extend {
+        let lengthen = Action::Extend {
             ttl,
             taken: ttl,
             voting_on: ttl,
-        });
+        };
+        let command = self.write(lengthen, self.ttl());
         Some((sets, Replies::send(&self.masters, &command)))
     }
 
-    /// When this master's grant arrived, if it made one (S8).
-    pub(crate) fn granted_at(&self, master: usize) -> Option<Moment> {
+    /// When this master's grant arrived, if it made one (S8), and the margin of its key.
+    pub(crate) fn granted_at(&self, master: usize) -> Option<(Moment, Duration)> {
         let takes = &mut self.sent().takes;
         takes.read();
         takes
             .arrived(master)
             .filter(|_| takes.agreed().contains(master))
+            .map(|arrived| (arrived, takes.margin(master)))
     }
 
     /// Asks some of the masters whether they still have the token, over any connections; they tell when that
@@ -313,7 +344,7 @@ impl Claim {
             &self.coordinator,
             &masters,
             self.command(action),
-            sent.longest,
+            self.longest_life(sent.longest),
             holders,
             (self.masters.clone(), in_flight),
         )
@@ -454,7 +485,13 @@ mod tests {
         let ttl = Ttl::new(Duration::from_secs(10)).unwrap();
         let key = b"a".as_slice().into();
         let live_masters = redlock.coordinator.masters(&Handle::current());
-        let claim = Claim::send(&redlock.coordinator, &live_masters, key, Action::Take(ttl));
+        let claim = Claim::send(
+            &redlock.coordinator,
+            &live_masters,
+            key,
+            Action::Take(ttl),
+            false,
+        );
         let all = MasterSet::first(3);
         assert!(claim.extend(&live_masters, all, ttl).is_some());
         claim.release_the_lost();

@@ -28,6 +28,7 @@ enum Slot {
     Replied {
         reply: Reply,
         latency: Option<Duration>,
+        margin_millis: u32,
     },
     /// The command was not sent to this one.
     Unsent,
@@ -153,6 +154,14 @@ impl Replies {
         }
     }
 
+    /// By how much the key outlives its lease on this master (S22).
+    pub(crate) fn margin(&self, master: usize) -> Duration {
+        match self.slots[master] {
+            Slot::Replied { margin_millis, .. } => Duration::from_millis(margin_millis.into()),
+            _ => Duration::ZERO,
+        }
+    }
+
     pub(crate) fn answer(&self, master: usize) -> Option<Answer> {
         self.slots[master].answer()
     }
@@ -173,9 +182,12 @@ impl Replies {
     /// Reads the replies that have come.
     pub(crate) fn read(&mut self) {
         let (started, slots) = (self.started, &mut self.slots);
-        self.inbox.read(|master, reply, time| {
-            let latency = time.map(|time| time.since(started));
-            slots[master] = Slot::Replied { reply, latency };
+        self.inbox.read(|master, reply, receipt| {
+            slots[master] = Slot::Replied {
+                reply,
+                latency: receipt.map(|receipt| receipt.arrived.since(started)),
+                margin_millis: receipt.map_or(0, |receipt| receipt.margin_millis),
+            };
         });
     }
 
@@ -236,6 +248,7 @@ impl Replies {
                 *slot = Slot::Replied {
                     reply: Err(Fault::TimedOut { after }),
                     latency: Some(after),
+                    margin_millis: 0,
                 };
             }
         }
@@ -405,20 +418,24 @@ impl Slot {
         let Slot::Replied {
             reply: Err(fault),
             latency: None,
+            ..
         } = self
         else {
             return false;
         };
         matches!(
             fault,
-            Fault::Silent { .. } | Fault::Unreachable { .. } | Fault::Unusable { .. }
+            Fault::Silent { .. }
+                | Fault::Unreachable { .. }
+                | Fault::Unusable { .. }
+                | Fault::Replica
         )
     }
 
     fn report(&self, master: &dyn Master) -> MasterReport {
         let address = master.address().clone();
         match self {
-            Slot::Replied { reply, latency } => MasterReport {
+            Slot::Replied { reply, latency, .. } => MasterReport {
                 address,
                 vote: Some(vote(reply)),
                 latency: *latency,

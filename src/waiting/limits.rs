@@ -9,12 +9,13 @@ use crate::core::Backoff;
 use crate::error::{InvalidRequest, LockError};
 use crate::master::Fault;
 use crate::runtime::random;
-use crate::settings::{Retry, Wait};
+use crate::settings::{LongestOverlap, Retry, Wait};
 
 /// How long and how often one request may try.
 pub(crate) struct WaitLimits {
     began: Instant,
-    wait: Wait,
+    wait: Option<Wait>,
+    overlap: LongestOverlap,
     backoff: Backoff,
     attempts: u32,
     most_attempts: Option<u32>,
@@ -27,10 +28,15 @@ pub(crate) struct WaitLimits {
 }
 
 impl WaitLimits {
-    pub(crate) fn begin(wait: Wait, retry: Retry) -> Result<Self, InvalidRequest> {
+    pub(crate) fn begin(
+        wait: Option<Wait>,
+        retry: Retry,
+        overlap: &LongestOverlap,
+    ) -> Result<Self, InvalidRequest> {
         Ok(Self {
             began: Instant::now(),
             wait,
+            overlap: overlap.clone(),
             backoff: retry.backoff()?,
             attempts: 0,
             most_attempts: retry.attempts,
@@ -47,7 +53,7 @@ impl WaitLimits {
             LockError::NoQuorum { report, needed, .. } => report.no_quorum_for(*needed),
             _ => Duration::ZERO,
         };
-        if self.wait == Wait::No
+        if self.is_single_attempt()
             || refused.is_permanent()
             || self.most_attempts.is_some_and(|most| self.attempts >= most)
         {
@@ -67,7 +73,10 @@ impl WaitLimits {
 
     /// How much of the wait is left.
     pub(crate) fn left(&self) -> Duration {
-        match self.wait {
+        match self
+            .wait
+            .unwrap_or_else(|| self.overlap.default_wait().into())
+        {
             Wait::Forever => Duration::MAX,
             Wait::For(longest) => longest.saturating_sub(self.began.elapsed()),
             Wait::No => Duration::ZERO,
@@ -76,7 +85,7 @@ impl WaitLimits {
 
     /// Whether the request does not wait for a holder.
     pub(crate) fn is_immediate(&self) -> bool {
-        matches!(self.wait, Wait::No | Wait::For(Duration::ZERO))
+        matches!(self.wait, Some(Wait::No | Wait::For(Duration::ZERO)))
     }
 
     /// How long an attempt may wait for masters. A request that does not wait for a holder still wants a verdict.
@@ -89,7 +98,7 @@ impl WaitLimits {
 
     /// Whether there is but one attempt, and no waiting.
     pub(crate) fn is_single_attempt(&self) -> bool {
-        self.wait == Wait::No
+        self.wait == Some(Wait::No)
     }
 
     /// Whether there is a bound to the attempts.

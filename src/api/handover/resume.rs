@@ -69,7 +69,13 @@ impl Kind for Resume {
         let masters = turn.state().masters();
 
         let swap = Action::Swap(terms.ttl(), Swap::Resume(ticket.id));
-        let mut claim = Claim::send(coordinator, masters, key.clone(), swap);
+        let mut claim = Claim::send(
+            coordinator,
+            masters,
+            key.clone(),
+            swap,
+            request.has_margin(),
+        );
         let Ok(lease) = decide(claim.takes(), terms, Replies::vote).await else {
             let (resource, report) = (as_text(&request.resource), claim.report());
             return Err(LockError::TicketGone { resource, report });

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use super::MemoryMaster;
 use super::server::Reach;
-use crate::core::{Age, Moment, Takeover, Ttl};
+use crate::core::{Age, Moment, Takeover, Term, Ttl};
 use crate::master::read::{Content, Page, Pending, Query};
 use crate::master::{
     Command, Eligibility, Fault, Master, MasterState, Need, Origin, ReplyTo, UnconfirmedRelease,
@@ -41,11 +41,12 @@ impl MemoryMasterView {
             .filter(|fault| need == Need::Optional || !matches!(fault, Fault::Silent { .. }))
     }
 
-    fn age(&self) -> Age {
-        let up_for = self.master.up_for();
-        Age::known(
-            up_for.unwrap_or(Duration::MAX),
-            self.eligibility.clock.now(),
+    fn term(&self) -> Term {
+        let (up_for, now) = (self.master.up_for(), self.eligibility.clock.now());
+        Term::new(
+            Age::known(up_for.unwrap_or(Duration::MAX), now),
+            Duration::ZERO,
+            now,
         )
     }
 }
@@ -56,13 +57,13 @@ impl Master for MemoryMasterView {
     }
 
     fn send(&self, command: &Arc<Command>, now: Moment, need: Need, mut reply: ReplyTo) {
-        let (action, age, eligibility) = (command.action, self.age(), self.eligibility.clone());
+        let (action, term, eligibility) = (command.action, self.term(), self.eligibility.clone());
         let fault = self.refusal(need);
-        if let Some(fault) = fault.or_else(|| eligibility.refusal(action, age, now)) {
+        if let Some(fault) = fault.or_else(|| eligibility.refusal(action, term, now)) {
             return reply.refuse(fault);
         }
         let mut give = move |answer| {
-            let answer = eligibility.mark_quarantine(action, answer, age, now);
+            let answer = eligibility.mark_quarantine(action, answer, term, now);
             reply.answer(answer, eligibility.clock.now());
         };
         match self.master.send(command) {
@@ -83,7 +84,7 @@ impl Master for MemoryMasterView {
             Ttl::new(Duration::from_millis(1)).expect("a valid TTL"),
         );
         self.outage()
-            .or(eligibility.quarantined(shortest, self.age(), eligibility.clock.now()))
+            .or(eligibility.quarantined(shortest, self.term(), eligibility.clock.now()))
             .is_none()
     }
 
@@ -109,9 +110,7 @@ impl Master for MemoryMasterView {
 
     fn takeover(&self) -> Option<Takeover> {
         self.master.up_for()?;
-        self.eligibility
-            .quarantine
-            .takeover(self.age(), self.eligibility.clock.now())
+        self.term().takeover(self.eligibility.quarantine)
     }
 
     fn backlog(&self) -> usize {
@@ -143,7 +142,7 @@ impl Master for MemoryMasterView {
                 connected: true,
                 fault: self
                     .eligibility
-                    .quarantined(ttl, self.age(), self.eligibility.clock.now()),
+                    .quarantined(ttl, self.term(), self.eligibility.clock.now()),
                 age: self.master.up_for(),
                 latency: Some(self.master.round_trip()),
                 ..MasterState::new(address)
@@ -156,7 +155,7 @@ impl Master for MemoryMasterView {
         Box::pin(async move {
             let quarantined = |ttl| {
                 self.eligibility
-                    .quarantined(ttl, self.age(), self.eligibility.clock.now())
+                    .quarantined(ttl, self.term(), self.eligibility.clock.now())
             };
             if let Some(fault) = self
                 .refusal(Need::Needed)

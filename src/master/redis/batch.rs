@@ -7,7 +7,7 @@ use ::redis::{Cmd, RedisResult, Value};
 
 use super::script::BATCH;
 use super::session::Queued;
-use crate::core::{Ttl, fold};
+use crate::core::fold;
 use crate::master::{Action, Command};
 
 /// Fewer commands are cheaper one by one, because a batch carries its script.
@@ -18,7 +18,8 @@ const SMALLEST: usize = 3;
 enum Class {
     /// A reclaim stays a plain `SET NX`, because a refused batch is sent again and a `SET` must not be (S7).
     Restore,
-    Extend(Ttl),
+    /// To so many milliseconds.
+    Extend(u64),
     Release,
     Check,
     /// Acquisitions, and whatever concerns shares or queues.
@@ -30,7 +31,7 @@ impl Class {
         match command.action {
             _ if command.token.is_shared() => Class::Other,
             Action::Restore(_) => Class::Restore,
-            Action::Extend { ttl, .. } => Class::Extend(ttl),
+            Action::Extend { ttl, .. } => Class::Extend(command.key_life(ttl)),
             Action::Release => Class::Release,
             Action::Check => Class::Check,
             _ => Class::Other,
@@ -140,7 +141,7 @@ pub(super) fn call(batch: &[Queued]) -> Cmd {
         call.arg(queued.command.token.as_str());
     }
     match Class::of(first) {
-        Class::Extend(ttl) => call.arg(ttl.as_millis()),
+        Class::Extend(millis) => call.arg(millis),
         Class::Release => call.arg("release"),
         _ => call.arg("check"),
     };
@@ -155,6 +156,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::core::Ttl;
     use crate::format::token::Token;
     use crate::master::ReplyTo;
 

@@ -52,13 +52,13 @@ impl Comparing {
             Action::KeepFor(ttl) => (command.token.min_hold_value(), ttl),
             Action::Swap(ttl, swap) => {
                 let (old, new) = swap.values(&command.token);
-                let arguments = (&*key, new, "IFEQ", old, "PX", ttl.as_millis());
+                let arguments = (&*key, new, "IFEQ", old, "PX", command.key_life(ttl));
                 return Some(cmd("SET").arg(arguments).take());
             }
             _ => return None,
         };
         let mut set = cmd("SET");
         set.arg(&*key).arg(value).arg("IFEQ").arg(token);
-        Some(set.arg("PX").arg(ttl.as_millis()).take())
+        Some(set.arg("PX").arg(command.key_life(ttl)).take())
     }
 }

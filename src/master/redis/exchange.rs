@@ -61,6 +61,7 @@ impl Session {
         }
         for queued in &mut commands {
             self.make_own(&mut queued.command);
+            queued.reply.set_margin(queued.command.server.margin);
         }
         let clock = self.record.eligibility.clock;
         let asked = clock.now();
@@ -163,10 +164,10 @@ impl Session {
             }
             return true;
         };
-        let (eligibility, age) = (&self.status.eligibility, self.status.age);
+        let (eligibility, term) = (&self.record.eligibility, self.status.term);
         for (queued, has_token) in batch.iter_mut().zip(results) {
             let answer = if has_token { Answer::Yes } else { Answer::No };
-            let reply = eligibility.mark_quarantine(queued.command.action, Ok(answer), age, asked);
+            let reply = eligibility.mark_quarantine(queued.command.action, Ok(answer), term, asked);
             queued.reply.answer(reply, answered);
         }
         true

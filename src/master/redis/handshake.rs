@@ -49,6 +49,10 @@ async fn open_at(
     let (connection, pushes, login) = link.dialer.open(endpoint).await?;
     let session = greet(link, connection, endpoint, confirmed).await;
     let session = Arc::new(session.map_err(|error| refusal::of_connecting(&error))?);
+    if let Some(replica @ Fault::Replica) = &session.status.barred {
+        // The address may lead to the new primary any moment, which only a new connection shows.
+        return Err(replica.clone());
+    }
     Ok(Opened {
         session,
         pushes,

@@ -21,7 +21,7 @@ pub(super) async fn check(link: &Link, ttl: Ttl) -> MasterState {
     let state = match link.ready(link.timeouts.verdict).await {
         Ok(session) => check_session(link, &session, ttl).await,
         Err(fault) => MasterState {
-            connected: matches!(fault, Fault::Silent { .. }),
+            connected: matches!(fault, Fault::Silent { .. } | Fault::Replica),
             ..MasterState::unconnected(link.route.address().clone(), fault)
         },
     };
@@ -71,7 +71,7 @@ async fn check_session(link: &Link, session: &Session, ttl: Ttl) -> MasterState 
         }
     };
     state.connected = !matches!(state.fault, Some(Fault::Broken { .. }));
-    state.age = Some(session.status.age.at(now));
+    state.age = Some(session.status.term.age().at(now));
     state
 }
 

@@ -14,7 +14,7 @@ use super::backlog::Backlog;
 use super::route::{Dialer, Discovery, Route};
 use super::server_info::ServerRecord;
 use super::session::{Queued, Session};
-use crate::core::{Age, Moment, Takeover};
+use crate::core::{Moment, Takeover, Term};
 use crate::master::{
     Caller, Command, Fault, Need, Origin, ReplyTo, UnconfirmedRelease, UnconfirmedReleases,
 };
@@ -47,8 +47,8 @@ pub(super) struct Link {
     changed: Notify,
     /// The last connection that was ready for commands.
     last: Mutex<Option<Origin>>,
-    /// The age of the latest connection's server, which identifies it, and when it took over.
-    server: Mutex<Option<(Age, Takeover)>>,
+    /// The term of the latest connection's server.
+    term: Mutex<Option<Term>>,
     /// Why the last connection was lost, or could not be made.
     last_error: Mutex<Option<Arc<str>>>,
 }
@@ -140,7 +140,7 @@ impl Link {
             usual_limit: AtomicU64::new(0),
             changed: Notify::new(),
             last: Mutex::default(),
-            server: Mutex::default(),
+            term: Mutex::default(),
             last_error: Mutex::default(),
         }
     }
@@ -285,9 +285,9 @@ impl Link {
 
     /// There is a connection: what has waited for it is sent before any other command, unless the master has no vote.
     pub(super) fn come_up(&self, session: &Arc<Session>) {
-        self.record_takeover(session);
-        self.set(State::Up(session.clone()));
         let now = self.record.eligibility.clock.now();
+        self.enter(session.status.term, now);
+        self.set(State::Up(session.clone()));
         let refuse = |queued: &mut Queued| match session.refusal(queued.command.action, now) {
             // If nobody hears the answer, it is no vote.
             Some(fault) if queued.reply.is_awaited() => {
@@ -299,26 +299,14 @@ impl Link {
         lock(&self.line).queue.retain_mut(refuse);
     }
 
-    fn record_takeover(&self, session: &Session) {
-        let (age, now) = (session.status.age, self.record.eligibility.clock.now());
-        let Some(mut takeover) = session.status.eligibility.quarantine.takeover(age, now) else {
-            return;
-        };
-        let mut server = lock(&self.server);
-        if let Some((known, before)) = *server {
-            takeover = before.followed_by(takeover);
-            if known != age {
-                // Another link may have found the new primary seconds ago, while this one still got grants from the old.
-                takeover =
-                    takeover.followed_by(Takeover::new(Age::since(now), Duration::ZERO, now));
-            }
-        }
-        *server = Some((age, takeover));
+    fn enter(&self, next: Term, now: Moment) {
+        let mut term = lock(&self.term);
+        *term = Some(term.map_or(next, |term| term.followed_by(next, now)));
     }
 
     /// When the server of the latest connection took over (S20).
     pub(super) fn takeover(&self) -> Option<Takeover> {
-        lock(&self.server).map(|(_, takeover)| takeover)
+        lock(&self.term).and_then(|term| term.takeover(self.record.eligibility.quarantine))
     }
 
     /// The last connection that was ready for commands.

@@ -36,7 +36,7 @@ impl Network {
         if let Some(tag) = route.tag() {
             eligibility.key_prefix = [tag.as_bytes(), &eligibility.key_prefix].concat().into();
         }
-        let discovery = self.discovery(&route, &eligibility.key_prefix);
+        let discovery = self.discovery(&route, &eligibility);
         let dialer = self.dialer.clone();
         let record = Arc::new(ServerRecord::new(eligibility, master, route.clone()));
         move |caller| {
@@ -51,7 +51,7 @@ impl Network {
         }
     }
 
-    fn discovery(&mut self, route: &Route, key_prefix: &[u8]) -> Option<Arc<Discovery>> {
+    fn discovery(&mut self, route: &Route, eligibility: &Eligibility) -> Option<Arc<Discovery>> {
         let group = route.group.as_ref()?;
         if let Some(shared) = self
             .discoveries
@@ -63,7 +63,8 @@ impl Network {
         let new = Arc::new(Discovery::new(
             group.clone(),
             self.dialer.clone(),
-            key_prefix,
+            eligibility.clock,
+            &eligibility.key_prefix,
         ));
         self.discoveries.push(new.clone());
         Some(new)

@@ -33,7 +33,9 @@ pub(crate) fn wire(command: &Command) -> Cmd {
             call(command, "EVALSHA", &script.hash)
         }
         (Some(script), _) => call(command, "EVAL", &script.text),
-        (None, Action::Take(ttl) | Action::Restore(ttl)) => set_if_absent(command, ttl.as_millis()),
+        (None, Action::Take(ttl) | Action::Restore(ttl)) => {
+            set_if_absent(command, command.key_life(ttl))
+        }
         (None, Action::Leave(process)) => cmd("ZREM")
             .arg(command.queue())
             .arg(process.channel())
@@ -129,7 +131,7 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
     let token = command.token.as_str();
     match command.action {
         Action::TakeFenced(ask) => {
-            add_counter(script, command, ask.ttl.as_millis(), ask.life);
+            add_counter(script, command, command.key_life(ask.ttl), ask.life);
         }
         Action::Raise { count, life } => add_counter(script, command, count, life),
         Action::TakeShared(ttl, Some(process)) => {
@@ -139,12 +141,12 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
                 .arg(command.queue());
             script
                 .arg(token)
-                .arg(ttl.as_millis())
+                .arg(command.key_life(ttl))
                 .arg(process.channel());
         }
         Action::TakeShared(ttl, None) | Action::Restore(ttl) | Action::Extend { ttl, .. } => {
             script.arg(1).arg(&*command.key_on_server()).arg(token);
-            script.arg(ttl.as_millis());
+            script.arg(command.key_life(ttl));
         }
         Action::ReleaseAndWake(process) => {
             let permit = permits::of(&command.key);
@@ -165,11 +167,13 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
             script.arg(1).arg(&*command.key_on_server()).arg(token);
             script
                 .arg(command.token.min_hold_value())
-                .arg(ttl.as_millis());
+                .arg(command.key_life(ttl));
         }
         Action::Swap(ttl, swap) => {
             script.arg(1).arg(&*command.key_on_server());
-            script.arg(swap.values(&command.token)).arg(ttl.as_millis());
+            script
+                .arg(swap.values(&command.token))
+                .arg(command.key_life(ttl));
         }
         Action::Join(join, silent) => {
             script
@@ -224,6 +228,14 @@ pub(super) fn is_cross_slot(answer: &RedisResult<Value>) -> bool {
         Ok(_) => false,
         Err(error) => error.code() == Some("CROSSSLOT"),
     }
+}
+
+/// Whether `min-replicas-to-write` has stopped a write. Redis 6 wraps errors inside scripts, so the code may be anywhere.
+pub(super) fn lacks_replicas(answer: &RedisResult<Value>) -> bool {
+    answer
+        .clone()
+        .and_then(Value::extract_error)
+        .is_err_and(|error| words(&error).contains("NOREPLICAS"))
 }
 
 pub(super) fn is_no_script(answer: &RedisResult<Value>) -> bool {

@@ -25,8 +25,8 @@ type Row = (u8, u64, Vec<Vec<u8>>);
 
 pub(super) async fn read(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault> {
     let session = session(link, query.timeout).await?;
-    let (eligibility, age) = (&session.status.eligibility, session.status.age);
-    let quarantined = |ttl| eligibility.quarantined(ttl, age, eligibility.clock.now());
+    let (eligibility, term) = (&session.record.eligibility, session.status.term);
+    let quarantined = |ttl| eligibility.quarantined(ttl, term, eligibility.clock.now());
     if let Some(fault) = query.voting_on.and_then(quarantined) {
         return Err(fault);
     }

@@ -160,8 +160,8 @@ impl Session {
                 cause: "without scripts, it can't extend a lock to more than its first TTL".into(),
             });
         }
-        let eligibility = &self.status.eligibility;
-        eligibility.refusal(action, self.status.age, now)
+        let eligibility = &self.record.eligibility;
+        eligibility.refusal(action, self.status.term, now)
     }
 
     /// Why the server would not grant a free lock with this TTL, as far as is known without asking.
@@ -179,7 +179,7 @@ impl Session {
     /// Acts on an error that is about the server rather than one command.
     pub(super) fn note_refusal(&self, cause: &str) {
         if let Some(target) = refusal::moved_to(cause) {
-            self.record.redirected(self.status.age, target);
+            self.record.redirected(self.status.term, target);
         }
         if refusal::is_by_no_master(cause) || cause.starts_with("NOAUTH") {
             self.give_up();
@@ -199,8 +199,12 @@ impl Session {
         let server = ForServer {
             generation: generation.filter(|_| command.action.counts()).cloned(),
             tag: self.tag.clone(),
+            margin: match command.wants_margin() {
+                true => self.record.in_effect(self.status.overlaps).planned,
+                false => Duration::ZERO,
+            },
         };
-        if server.generation.is_some() || server.tag.is_some() {
+        if server.generation.is_some() || server.tag.is_some() || !server.margin.is_zero() {
             *command = command.for_server(server);
         }
     }
@@ -222,8 +226,8 @@ impl Session {
         comparing?.without_script(command)
     }
 
-    /// What else can be sent if the server has refused a script. What is not called by its hash is never sent twice, whatever
-    /// a server says, and to release twice is harmless (S7).
+    /// What else can be sent if the server has refused a script. A plain `SET NX` is never sent twice, whatever
+    /// a server says. To release or extend twice is harmless (S7).
     pub(super) fn otherwise(
         &self,
         command: &Arc<Command>,
@@ -242,6 +246,18 @@ impl Session {
         if !in_full && protocol::is_no_script(answer) && command.action.is_called_by_hash() {
             self.has_lost_scripts.store(true, Ordering::Relaxed);
             return Some(command.clone());
+        }
+        // A new primary refuses writes until a replica has synced. But a replicated key that covers the lease needs none. Later the
+        // same refusal may mean that the primary is cut off, and then it must end all extensions (S22).
+        if matches!(command.action, Action::Extend { .. })
+            && command.wants_margin()
+            && protocol::lacks_replicas(answer)
+            && self
+                .status
+                .term
+                .is_in_overlap(self.record.eligibility.clock.now())
+        {
+            return Some(command.without_margin());
         }
         let Action::ReleaseAndWake(_) = command.action else {
             return None;
@@ -266,8 +282,8 @@ impl Session {
             Err(Fault::Rejected { cause }) => self.note_refusal(cause),
             _ => {}
         }
-        let eligibility = &self.status.eligibility;
-        eligibility.mark_quarantine(command.action, reply, self.status.age, asked)
+        let eligibility = &self.record.eligibility;
+        eligibility.mark_quarantine(command.action, reply, self.status.term, asked)
     }
 
     /// Whether the command goes with the wish to be told of changes of the key: not for a shared lock, which changes with

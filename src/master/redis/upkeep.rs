@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 use super::link::Link;
 use super::route::Login;
 use super::session::Session;
-use super::{health, probe, protocol, server_info};
+use super::{health, probe, protocol};
 use crate::runtime::mutex::lock;
 use crate::timing::{CONFIRM_INTERVAL, SERVER_CHECK};
 
@@ -40,11 +40,21 @@ async fn check_server(link: &Link, session: &Session) -> &'static str {
         }
         let (silence, limit) = (&session.silence, link.patience());
         match silence
-            .await_reply(limit, server_info::generation(&session.connection))
+            .await_reply(
+                limit,
+                link.record
+                    .is_unchanged(&session.connection, &session.status),
+            )
             .await
         {
-            Ok(found) if found.is_none() || found == session.status.generation => {}
-            Ok(_) => return "the server or its data are not the same any more",
+            Ok(true) => {}
+            // A cluster node that has stepped down names its successor, which shortens the overlap.
+            Ok(false) => {
+                return probe_ownership(link, session)
+                    .await
+                    .err()
+                    .unwrap_or("the server or its data are not the same any more");
+            }
             Err(error) if error.code() == Some("BUSY") => {}
             Err(_) => return BROKEN,
         }
@@ -66,34 +76,45 @@ async fn check_server(link: &Link, session: &Session) -> &'static str {
     }
 }
 
-async fn follow(link: &Link, session: &Session) -> &'static str {
-    let Some(discovery) = &link.discovery else {
-        return pending().await;
+/// Sends a write that only the master accepts. The error says why the connection must be replaced.
+async fn probe_ownership(link: &Link, session: &Session) -> Result<(), &'static str> {
+    let probed = session
+        .connection
+        .ask(probe::ownership(&link.record.eligibility.key_prefix));
+    let answer = match link.route.slot() {
+        // Only the other nodes can say whether it was replaced.
+        Some(_) => timeout(link.patience(), probed).await.map_err(|_| SILENT)?,
+        None => session.silence.await_reply(link.patience(), probed).await,
     };
-    let eligibility = &link.record.eligibility;
+    match answer {
+        Ok(_) => {}
+        Err(error) if protocol::is_answer(&error) => {
+            session.note_refusal(&protocol::describe(&error))
+        }
+        Err(_) => return Err(BROKEN),
+    }
+    Ok(())
+}
+
+/// Notices a failover.
+async fn follow(link: &Link, session: &Session) -> &'static str {
+    if session.status.overlaps.is_none() {
+        return pending().await;
+    }
     loop {
         sleep(CONFIRM_INTERVAL).await;
-        let now = eligibility.clock.now();
+        let now = link.record.eligibility.clock.now();
         if session.is_outdated(now) {
             return "it has not been seen as the master lately";
         }
-        if link.route.slot().is_some() {
-            // A cluster node finds out by itself that it was replaced or is cut off.
-            let probed = session
-                .connection
-                .ask(probe::ownership(&eligibility.key_prefix));
-            match timeout(link.patience(), probed).await {
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) if protocol::is_answer(&error) => {
-                    session.note_refusal(&protocol::describe(&error))
-                }
-                Ok(Err(_)) => return BROKEN,
-                // Only the other nodes can say whether it was replaced.
-                Err(_) => return SILENT,
+        let (Some(discovery), None) = (&link.discovery, link.route.slot()) else {
+            // A cluster node finds out by itself that it was replaced or is cut off. At a fixed address, nobody else can be asked.
+            if let Err(cause) = probe_ownership(link, session).await {
+                return cause;
             }
             session.confirm(now);
             continue;
-        }
+        };
         // An old primary that is cut off with a replica never does. So without a majority of sentinels, the last
         // confirmation runs out however healthy the primary looks.
         match discovery.locate(None).await {

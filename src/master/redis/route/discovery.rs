@@ -15,6 +15,7 @@ use super::{Dialer, Endpoint};
 use crate::core::Moment;
 use crate::master::Fault;
 use crate::master::redis::probe;
+use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
 
 /// Besides the seeds. A lookup connects to each, and hundreds of TLS handshakes would stall the thread that extends locks.
@@ -24,6 +25,7 @@ const MAX_LEARNED: usize = 16;
 const QUOTED: usize = 7;
 
 /// A Sentinel group or a cluster, as configured.
+#[derive(Clone)]
 pub(crate) struct Group {
     pub(super) seeds: Vec<Endpoint>,
     /// The settings for servers that the seeds announce.
@@ -36,6 +38,7 @@ pub(crate) struct Group {
 pub(crate) struct Discovery {
     pub(crate) group: Arc<Group>,
     dialer: Arc<Dialer>,
+    clock: Clock,
     query: Query,
     known: Mutex<Known>,
 }
@@ -59,7 +62,12 @@ impl Known {
 }
 
 impl Discovery {
-    pub(crate) fn new(group: Arc<Group>, dialer: Arc<Dialer>, key_prefix: &[u8]) -> Self {
+    pub(crate) fn new(
+        group: Arc<Group>,
+        dialer: Arc<Dialer>,
+        clock: Clock,
+        key_prefix: &[u8],
+    ) -> Self {
         let query = match group.name.clone() {
             Some(group) => Query::Primary { group },
             None => Query::Slots {
@@ -70,6 +78,7 @@ impl Discovery {
             known: Mutex::new(Known::new(&group)),
             group,
             dialer,
+            clock,
             query,
         }
     }
@@ -172,7 +181,7 @@ impl Discovery {
         let mut known = self.known();
         let asked = known.nodes.iter_mut().map(|node| {
             let address = node.endpoint.address();
-            node.ask(&self.dialer, &self.query)
+            node.ask(&self.dialer, self.clock, &self.query)
                 .map(|response| (address, response))
         });
         asked.collect::<FuturesUnordered<_>>()

@@ -122,6 +122,11 @@ impl Route {
         mut self,
         connector: Arc<dyn crate::runtime::simulation::Connector>,
     ) -> Self {
+        if let Some(group) = self.group.as_mut().map(Arc::make_mut) {
+            for endpoint in group.seeds.iter_mut().chain([&mut group.template]) {
+                endpoint.connector = Some(connector.clone());
+            }
+        }
         self.endpoint.connector = Some(connector);
         self
     }

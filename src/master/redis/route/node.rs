@@ -57,6 +57,7 @@ impl Node {
     pub(super) fn ask(
         &mut self,
         dialer: &Arc<Dialer>,
+        clock: Clock,
         query: &Query,
     ) -> impl Future<Output = Result<Response, Fault>> + use<> {
         self.task.take_if(|task| task.is_closed());
@@ -65,10 +66,14 @@ impl Node {
             let worker = Worker {
                 endpoint: self.endpoint.clone(),
                 dialer: dialer.clone(),
+                clock,
                 query: query.clone(),
                 connection: None,
             };
-            background::runtime()
+            // A simulated clock is that of the caller's runtime.
+            matches!(clock, Clock::System)
+                .then(background::runtime)
+                .flatten()
                 .unwrap_or_else(Handle::current)
                 .spawn(worker.run(requests));
             task
@@ -87,6 +92,7 @@ impl Node {
 struct Worker {
     endpoint: Endpoint,
     dialer: Arc<Dialer>,
+    clock: Clock,
     query: Query,
     connection: Option<Connection>,
 }
@@ -99,10 +105,10 @@ impl Worker {
                 Err(_) => self.connection = None,
                 Ok(None) => return,
                 Ok(Some(respond)) => {
-                    last.take_if(|(_, at)| Clock::System.now().since(*at) > DISCOVERY_SHARED_FOR);
+                    last.take_if(|(_, at)| self.clock.now().since(*at) > DISCOVERY_SHARED_FOR);
                     let (response, _) = match &last {
                         Some(last) => last,
-                        None => last.insert((self.ask().await, Clock::System.now())),
+                        None => last.insert((self.ask().await, self.clock.now())),
                     };
                     // Other nodes may have decided the lookup already.
                     let _ = respond.send(response.clone());
@@ -117,7 +123,10 @@ impl Worker {
                 Some(connection) => (connection, false),
                 None => (self.dialer.open(&self.endpoint).await?.0, true),
             };
-            let response = self.dialer.step(self.query.send(&connection)).await;
+            let response = self
+                .dialer
+                .step(self.query.send(&connection, self.clock.now()))
+                .await;
             // The server may have closed a reused connection, or its token may have expired.
             let is_lost =
                 matches!(&response, Err(error) if !is_answer(error) || refusal::is_of_login(error));
@@ -130,8 +139,7 @@ impl Worker {
 }
 
 impl Query {
-    async fn send(&self, connection: &Connection) -> RedisResult<Response> {
-        let asked = Clock::System.now();
+    async fn send(&self, connection: &Connection, asked: Moment) -> RedisResult<Response> {
         let (value, down) = match self {
             Query::Primary { group } => {
                 let primary = cmd("SENTINEL")

@@ -9,6 +9,7 @@ use ::redis::{RedisResult, cmd, from_redis_value};
 use crate::core::{Age, Identity, Moment};
 use crate::master::redis::route::Connection;
 use crate::master::redis::words::in_short;
+use crate::timing::LONGEST_START;
 
 const UNIDENTIFIED: &str = "it can't be identified, so a failover or a second address of it can give a lock two \
     holders, each reconnect starts a quarantine, and there are no fenced locks: allow +info, or use a server with a run_id";
@@ -29,6 +30,10 @@ pub(crate) struct Info {
     pub(super) is_replica: bool,
     /// It was a replica, and has been a master since it has its `replid`.
     pub(super) is_promoted: bool,
+    /// This process has received nothing from a primary. Redis says so from version 7.
+    pub(super) never_replicated: bool,
+    /// It has replicas, or had them within `repl-backlog-ttl`, or was one.
+    pub(super) has_replicas: bool,
     /// It has no replicas, and had none lately.
     pub(super) is_alone: bool,
     /// It has no `master_replid2`, by which a promotion would show.
@@ -74,12 +79,19 @@ impl Info {
         warnings
     }
 
-    /// What it is recognised by. A replica is recognised by nothing: as a master it may
-    /// lack what its own had granted.
+    /// Whether it took over from another server. A primary that restarts from a snapshot has a second replication id too.
+    pub(super) fn was_replica(&self, age: Duration) -> bool {
+        let is_primary_from_start = self
+            .uptime
+            .is_some_and(|uptime| uptime.saturating_sub(age) < LONGEST_START);
+        self.is_promoted && !(self.never_replicated && is_primary_from_start)
+    }
+
+    /// What it is recognised by.
     pub(super) fn identity(&self, mark: Option<Duration>) -> Identity {
         let data = mark.filter(|_| !self.is_promoted);
         Identity {
-            process: self.process().filter(|_| !self.is_replica),
+            process: self.process(),
             promotion: self.replid.clone().filter(|_| self.is_promoted),
             data: data.map(|since| since.as_micros().to_string().into()),
         }
@@ -121,6 +133,9 @@ impl Info {
             is_sentinel: mode == Some(&"sentinel"),
             is_cluster_node: mode == Some(&"cluster"),
             is_alone: fields.get("repl_backlog_active") == Some(&"0"),
+            never_replicated: number("total_net_repl_input_bytes") == Some(0),
+            has_replicas: number("connected_slaves").max(number("repl_backlog_active")) > Some(0)
+                || id("master_replid2").is_some(),
             appends: fields.get("aof_enabled") == Some(&"1"),
             eviction: policy
                 .filter(|policy| policy.starts_with("volatile-") || policy.starts_with("allkeys-"))
@@ -161,6 +176,7 @@ mod tests {
         assert_eq!(read, with_replid);
         let promoted = Info {
             is_promoted: true,
+            has_replicas: true,
             ..with_replid
         };
         let read = Info::parse(&format!("{INFO}noeviction\r\n{replication}0000c1\r\n"));

@@ -3,7 +3,6 @@
 
 mod info;
 mod mark;
-mod succession;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -12,21 +11,20 @@ use std::time::Duration;
 use ::redis::{ErrorKind, RedisResult, ServerErrorKind, Value, cmd, from_redis_value};
 
 pub(super) use self::info::Info;
-use self::succession::{Arrival, Succession};
 use super::notices::Notices;
 use super::route::{Connection, Route};
-use crate::core::{Age, Moment, Quarantine};
+use crate::core::{History, Moment, Overlaps, Quarantine, Sighting, Term};
 use crate::master::{Eligibility, Fault};
 use crate::runtime::mutex::lock;
+use crate::timing::{CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS, SENTINEL_OVERLAPS};
 
 /// What is known of the servers behind one master, over all connections to it.
 pub(super) struct ServerRecord {
-    /// Its quarantine lacks the overlap. Votes go by [`ServerStatus::eligibility`].
     pub(super) eligibility: Eligibility,
     pub(super) notices: Notices,
     master: usize,
     route: Route,
-    succession: Mutex<Succession>,
+    history: Mutex<History>,
 }
 
 /// What one connection found.
@@ -37,9 +35,9 @@ pub(super) struct ServerStatus {
     /// What the process calls what it has: changes at every restart of a master,
     /// and when a replica is promoted, so that an older state has another (S16).
     pub(super) generation: Option<Arc<str>>,
-    pub(super) age: Age,
-    /// Its quarantine includes this server's overlap with the previous one.
-    pub(super) eligibility: Eligibility,
+    pub(super) term: Term,
+    /// `None` if it can't fail over.
+    pub(super) overlaps: Option<Overlaps>,
     pub(super) is_cluster_node: bool,
     /// It was promoted, and has not taken the marker that spares later processes the quarantine.
     pub(super) lacks_mark: bool,
@@ -51,13 +49,37 @@ pub(super) struct ServerStatus {
 
 impl ServerRecord {
     pub(super) fn new(eligibility: Eligibility, master: usize, route: Route) -> Self {
-        Self {
+        let record = Self {
             eligibility,
             notices: Notices::new(route.address().clone()),
             master,
             route,
-            succession: Mutex::default(),
+            history: Mutex::default(),
+        };
+        record.lengthen_default_wait(record.overlaps(&Info::default()));
+        record
+    }
+
+    /// `None` if the master can't fail over.
+    pub(super) fn overlaps(&self, info: &Info) -> Option<Overlaps> {
+        match (&self.route.group, self.route.slot()) {
+            (_, Some(_)) => Some(CLUSTER_OVERLAPS),
+            (Some(_), None) => Some(SENTINEL_OVERLAPS),
+            (None, None) => info.has_replicas.then_some(ENDPOINT_OVERLAPS),
         }
+    }
+
+    /// The overlaps that have an effect: none without a quarantine.
+    pub(super) fn in_effect(&self, overlaps: Option<Overlaps>) -> Overlaps {
+        overlaps
+            .filter(|_| self.eligibility.quarantine != Quarantine::OFF)
+            .unwrap_or_default()
+    }
+
+    fn lengthen_default_wait(&self, overlaps: Option<Overlaps>) {
+        self.eligibility
+            .longest_overlap
+            .raise(self.in_effect(overlaps).forced);
     }
 
     /// Decides from when the server at `place` has a vote. One that is still loading its data can't tell yet
@@ -73,7 +95,7 @@ impl ServerRecord {
             return Err((loading, "it is loading its data").into());
         }
         // Where failovers are expected, a server that can't rule out a promotion is treated as promoted.
-        info.is_promoted |= info.hides_promotions && self.route.group.is_some();
+        info.is_promoted |= info.hides_promotions && self.overlaps(&info).is_some();
         let mark = self.mark(connection, &mut info).await?;
         // The time is read after the answers, so the server is at least as old as they say.
         let status = self.enter(info, mark, place, self.eligibility.clock.now());
@@ -81,6 +103,18 @@ impl ServerRecord {
             self.notices.warn(warning, warning);
         }
         Ok(status)
+    }
+
+    /// Whether the server on this connection is still as it was admitted.
+    pub(super) async fn is_unchanged(
+        &self,
+        connection: &Connection,
+        status: &ServerStatus,
+    ) -> RedisResult<bool> {
+        let info = Info::ask(connection).await?;
+        let is_same =
+            |found| Some(found) == status.generation && self.overlaps(&info) == status.overlaps;
+        Ok(info.generation().is_none_or(is_same))
     }
 
     /// Tries again to mark a promoted server, and says whether it has the marker now.
@@ -92,9 +126,9 @@ impl ServerRecord {
         Ok(self.mark(connection, &mut info).await?.is_some())
     }
 
-    /// The server of this age says that the slot is at another address now.
-    pub(super) fn redirected(&self, by: Age, to: &str) {
-        lock(&self.succession).redirected(by, to);
+    /// The server of this term says that the slot is at another address now.
+    pub(super) fn redirected(&self, by: Term, to: &str) {
+        lock(&self.history).record_redirect(by, to);
     }
 
     /// Since when the server has its data, where a mark has to say that: by the
@@ -145,19 +179,24 @@ impl ServerRecord {
             Ok(()) => None,
             Err(other) => Some(Fault::SameServer { other }),
         };
-        let arrival = match (&self.route.group, self.route.slot()) {
-            (None, _) => Arrival::Fixed,
-            (_, Some(_)) if info.is_promoted => Arrival::Promoted(place),
-            _ => Arrival::Moved,
+        let (age, overlaps) = (info.age(mark, answered), self.overlaps(&info));
+        self.lengthen_default_wait(overlaps);
+        let mut history = lock(&self.history);
+        let term = if info.is_replica {
+            history.record_replica(info.process().as_deref(), answered);
+            Term::new(age, Duration::ZERO, answered)
+        } else {
+            let server = Sighting {
+                identity: info.identity(mark),
+                age,
+                is_promoted: info.was_replica(age.at(answered)),
+                address: place,
+            };
+            history.enter(server, self.in_effect(overlaps), answered)
         };
-        let says = info.age(mark, answered);
-        let (age, overlap) =
-            lock(&self.succession).enter(info.identity(mark), says, arrival, answered);
-        let mut eligibility = self.eligibility.clone();
-        eligibility.quarantine = eligibility.quarantine.with_overlap(overlap);
         ServerStatus {
-            age,
-            eligibility,
+            term,
+            overlaps,
             is_cluster_node: info.is_cluster_node,
             lacks_mark: info.is_promoted
                 && mark.is_none()
@@ -193,12 +232,6 @@ async fn time(connection: &Connection) -> RedisResult<Option<Duration>> {
     }))
 }
 
-/// What the server that answers on this connection calls what it has: another one than
-/// when it was admitted, if another server or another process answers now.
-pub(super) async fn generation(connection: &Connection) -> RedisResult<Option<Arc<str>>> {
-    Ok(Info::ask(connection).await?.generation())
-}
-
 /// Whether the append-only file is on disk before a command is answered, while it
 /// is rewritten too. A server that doesn't say so is taken for one that loses
 /// something.
@@ -229,6 +262,7 @@ mod tests {
         let eligibility = Eligibility {
             clock: Clock::System,
             quarantine: Quarantine::of(Duration::ZERO),
+            longest_overlap: Default::default(),
             voters: Arc::default(),
             key_prefix: Arc::default(),
         };
@@ -270,7 +304,7 @@ mod tests {
         answers.map(|(answered, info, mark)| {
             let answered = Moment::from_origin(secs(answered));
             let standing = record.enter(info, mark.map(secs), "a", answered);
-            standing.age.at(answered).as_secs()
+            standing.term.age().at(answered).as_secs()
         })
     }
 

@@ -8,3 +8,7 @@ local last = ends >= now and read_lock_end(KEYS[1])
 if not last then
   return 0
 end
+-- Without a write, this works on a new primary that still lacks its replicas.
+if ends >= now + ARGV[2] then
+  return 1
+end

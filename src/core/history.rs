@@ -1,0 +1,208 @@
+//! The servers that have answered for one master in turn (S13).
+//!
+//! Say B is promoted at 12:00:00, and the old primary A grants locks until 12:00:10. Those ten seconds are B's *overlap*. B knows
+//! nothing of these locks, so its quarantine starts when the overlap ends. If C replaces B at 12:00:04, it inherits the rest.
+
+use std::time::Duration;
+
+use super::{Age, Identity, Moment, Quarantine, Takeover};
+
+/// For how long a master's previous server may go on granting locks, by how the new one came. The default, no time, is for a
+/// master that can't fail over.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Overlaps {
+    /// The new server was no replica: it has restarted, or was given a slot.
+    pub restart: Duration,
+    /// It was promoted, and the previous server has redirected the client to it. Keys outlive their lease by this time (S22).
+    pub planned: Duration,
+    /// After any other promotion.
+    pub forced: Duration,
+}
+
+/// What a new connection found out about a primary.
+#[derive(Clone, Debug)]
+pub struct Sighting<'a> {
+    /// What it is recognised by.
+    pub identity: Identity,
+    /// What it says of its age.
+    pub age: Age,
+    /// Whether it was a replica.
+    pub is_promoted: bool,
+    /// Its host and port.
+    pub address: &'a str,
+}
+
+/// One server's time as a master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Term {
+    age: Age,
+    /// Counts from age zero.
+    overlap: Duration,
+    takeover: Takeover,
+}
+
+impl Term {
+    /// The term of a server that was found with this age at `now`.
+    pub fn new(age: Age, overlap: Duration, now: Moment) -> Self {
+        Self {
+            age,
+            overlap,
+            takeover: Takeover::new(age, overlap, now),
+        }
+    }
+
+    /// For how long it has lasted, at least.
+    pub const fn age(self) -> Age {
+        self.age
+    }
+
+    /// The configured quarantine, plus this term's overlap.
+    pub const fn quarantine(self, configured: Quarantine) -> Quarantine {
+        configured.with_overlap(self.overlap)
+    }
+
+    /// When it began. `None` without a quarantine, because nothing may be reclaimed then (S20).
+    pub fn takeover(self, configured: Quarantine) -> Option<Takeover> {
+        (configured != Quarantine::OFF).then_some(self.takeover)
+    }
+
+    /// Whether a previous server may still grant locks.
+    pub fn is_in_overlap(self, now: Moment) -> bool {
+        self.age.at(now) < self.overlap
+    }
+
+    /// The next term, for a connection that used this one until `now`. Another connection may have found the new server
+    /// seconds ago, while this one still got grants from the old.
+    #[must_use]
+    pub fn followed_by(self, next: Self, now: Moment) -> Self {
+        let mut takeover = self.takeover.followed_by(next.takeover);
+        if self.age != next.age {
+            takeover = takeover.followed_by(Takeover::new(Age::since(now), Duration::ZERO, now));
+        }
+        Self { takeover, ..next }
+    }
+}
+
+/// What one client has seen of one master, over all connections to it.
+#[derive(Clone, Debug, Default)]
+pub struct History {
+    last: Option<(Identity, Term)>,
+    /// Where the latest server has redirected this client to.
+    redirect: Option<String>,
+}
+
+impl History {
+    /// The term of the primary that a connection found at this time.
+    ///
+    /// What the server says of its age is believed if nobody was there before. Another one's place it has only just taken.
+    pub fn enter(&mut self, server: Sighting<'_>, overlaps: Overlaps, now: Moment) -> Term {
+        // A redirect may lack the host.
+        let is_redirected = self
+            .redirect
+            .take()
+            .is_some_and(|to| server.address.ends_with(&to));
+        let overlap = match (server.is_promoted, is_redirected) {
+            (false, _) => overlaps.restart,
+            (true, true) => overlaps.planned,
+            (true, false) => overlaps.forced,
+        };
+        let term = match &self.last {
+            None => Term::new(server.age, overlap, now),
+            Some((known, term)) if server.identity.continues(known) => *term,
+            Some((_, term)) => {
+                let inherited = term.overlap.saturating_sub(term.age.at(now));
+                Term::new(Age::since(now), overlap.max(inherited), now)
+            }
+        };
+        self.last = Some((server.identity, term));
+        term
+    }
+
+    /// A connection found a replica, so the next primary begins a new term. The exception is a replica that is known to be
+    /// another process than the latest primary: an address may lead to both for a while.
+    pub fn record_replica(&mut self, process: Option<&str>, now: Moment) {
+        let unknown = (
+            Identity::default(),
+            Term::new(Age::since(now), Duration::ZERO, now),
+        );
+        let (known, _) = self.last.get_or_insert(unknown);
+        if process.is_none() || process == known.process.as_deref() {
+            *known = Identity::default();
+        }
+    }
+
+    /// The server of this term has named its successor's address, so it grants nothing any more.
+    pub fn record_redirect(&mut self, by: Term, to: &str) {
+        if self
+            .last
+            .as_ref()
+            .is_some_and(|(_, term)| term.age == by.age)
+        {
+            self.redirect = Some(to.to_owned());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CLUSTER: Overlaps = Overlaps {
+        restart: Duration::from_secs(10),
+        planned: Duration::from_secs(10),
+        forced: Duration::from_secs(25),
+    };
+
+    fn at(second: u64) -> Moment {
+        Moment::from_origin(Duration::from_secs(second))
+    }
+
+    fn enter(history: &mut History, second: u64, address: &str, is_promoted: bool) -> (Term, u64) {
+        let identity = Identity {
+            process: Some(address.into()),
+            ..Identity::default()
+        };
+        let server = Sighting {
+            identity,
+            age: Age::since(at(second)),
+            is_promoted,
+            address,
+        };
+        let term = history.enter(server, CLUSTER, at(second));
+        (term, term.overlap.as_secs())
+    }
+
+    #[test]
+    fn s13_neither_a_reconnect_nor_a_second_change_cuts_an_overlap_short() {
+        let history = &mut History::default();
+        assert_eq!(enter(history, 0, "a", false).1, 10);
+        assert_eq!(enter(history, 100, "b", true).1, 25);
+        assert_eq!(enter(history, 101, "b", false).1, 25);
+        assert_eq!(enter(history, 103, "c", false).1, 22);
+        assert_eq!(enter(history, 120, "d", false).1, 10);
+    }
+
+    #[test]
+    fn s13_only_a_redirect_from_the_previous_server_to_the_new_one_shortens_the_overlap() {
+        let history = &mut History::default();
+        let (a, _) = enter(history, 0, "a", false);
+        history.record_redirect(a, "b");
+        assert_eq!(enter(history, 100, "b", true).1, 10);
+        assert_eq!(enter(history, 101, "b", true).1, 10);
+        history.record_redirect(a, "c");
+        let (c, overlap) = enter(history, 200, "c", true);
+        assert_eq!(overlap, 25);
+        history.record_redirect(c, "other");
+        assert_eq!(enter(history, 300, "d", true).1, 25);
+    }
+
+    #[test]
+    fn s13_a_term_ends_when_its_server_may_have_been_a_replica() {
+        for (replica, age) in [(Some("a"), 0), (None, 0), (Some("b"), 9)] {
+            let history = &mut History::default();
+            enter(history, 0, "a", false);
+            history.record_replica(replica, at(5));
+            assert_eq!(enter(history, 9, "a", false).0.age.at(at(9)).as_secs(), age);
+        }
+    }
+}
