@@ -37,7 +37,7 @@
 //! | end the program | [`Redlock::shutdown`] |
 //! | see who has a lock | [`Redlock::inspect`], [`Redlock::list`], [`Builder::owner`] |
 //! | run a section under it | [`Request::hold`], [`LeaseHandle`] |
-//! | see how the masters are | [`Redlock::masters`], [`MasterStates`] |
+//! | see how the masters are, and what locks survive there | [`Redlock::masters`], [`MasterStates`] |
 //! | find out why a lock was not taken, extended or released | [`LockError`], [`ExtendError`], [`ReleaseError`], [`HoldError`], each with a [`RoundReport`] |
 //! | use it in a program that is not async | [`blocking`] |
 //! | test a service that uses it | `MemoryMaster`, with the feature `testing` |
@@ -123,7 +123,10 @@ pub use crate::{
     core::Vote,
     error::{ExtendError, InvalidRequest, LeaseTooShort, LockError, ReleaseError},
     lease::LossReason,
-    master::{Credentials, CredentialsRequest, Fault, InvalidUrl, MasterState, MasterStates},
+    master::{
+        Credentials, CredentialsRequest, Fault, Forecast, Incident, InvalidUrl, MasterState,
+        MasterStates, Survives,
+    },
     report::{MasterReport, RoundReport},
     settings::{InvalidRetry, InvalidTime, Retry, Wait},
 };

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use crate::core::{Backoff, Drift, InvalidBackoff, InvalidTerms, InvalidTtl, Quorum, Terms, Ttl};
+use crate::core::{
+    Backoff, Drift, InvalidBackoff, InvalidTerms, InvalidTtl, Quarantine, Quorum, Terms, Ttl,
+};
 use crate::timing::{DEFAULT_MAX_HOLD, DEFAULT_TTL, DEFAULT_WAIT, SHORT_TIMEOUT};
 
 /// What all requests of one coordinator have in common.
@@ -64,6 +66,14 @@ impl Settings {
     pub(crate) fn verdict_timeout(&self, ttl: Duration) -> Duration {
         self.master_timeout
             .unwrap_or_else(|| crate::timing::verdict_timeout(ttl))
+    }
+
+    /// The quarantine of a master that has no overlap.
+    pub(crate) fn quarantine(&self) -> Quarantine {
+        match self.restart_quarantine {
+            true => Quarantine::of(self.max_ttl.unwrap_or(self.ttl)),
+            false => Quarantine::OFF,
+        }
     }
 
     /// The terms of a lock with this TTL.

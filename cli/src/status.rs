@@ -1,6 +1,6 @@
 //! `status`: the health of the masters.
 
-use redquorum::{MasterState, Redlock};
+use redquorum::{Incident, MasterState, MasterStates, Redlock};
 use serde_json::{Value, json};
 
 use crate::exit::{Exit, UNAVAILABLE};
@@ -12,11 +12,21 @@ pub async fn show(redlock: &Redlock, output: Output) -> Result<u8, Exit> {
         "masters": states.masters().iter().map(master_json).collect::<Value>(),
         "needed": states.needed(),
         "quorum": states.has_quorum(),
+        "survives": forecasts_json(&states),
         "tolerance": states.tolerance(),
         "warnings": states.warnings(),
     });
     output.result(json, states.to_string().lines())?;
     Ok(if states.has_quorum() { 0 } else { UNAVAILABLE })
+}
+
+fn forecasts_json(states: &MasterStates) -> Value {
+    let forecasts = Incident::ALL.iter().map(|incident| {
+        let forecast = states.forecast(*incident);
+        let json = json!({ "answer": forecast.survives.to_string(), "detail": forecast.detail });
+        (incident.to_string().replace(' ', "_"), json)
+    });
+    forecasts.collect()
 }
 
 fn master_json(master: &MasterState) -> Value {

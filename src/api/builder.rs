@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use crate::api::redlock::Redlock;
 use crate::api::source::{Source, check_distinct, clock_for};
-use crate::core::{Drift, InvalidDrift, InvalidQuorum, InvalidTtl, Quarantine, Quorum, Ttl};
+use crate::core::{Drift, InvalidDrift, InvalidQuorum, InvalidTtl, Quorum, Ttl};
 use crate::error::as_text;
 use crate::master::{
     CredentialSources, Eligibility, InvalidUrl, Network, RedisClient, Route, Timeouts, TlsFiles,
@@ -390,10 +390,7 @@ impl Builder {
         let eligibility = Eligibility {
             longest_overlap: settings.longest_overlap.clone(),
             clock,
-            quarantine: match settings.restart_quarantine {
-                true => Quarantine::of(settings.max_ttl.unwrap_or(settings.ttl)),
-                false => Quarantine::OFF,
-            },
+            quarantine: settings.quarantine(),
             voters: Arc::default(),
             key_prefix: settings.key_prefix.as_slice().into(),
         };

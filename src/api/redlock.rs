@@ -11,11 +11,10 @@ use crate::api::permit::check_count;
 use crate::api::request::Request;
 use crate::api::several::AllOf;
 use crate::coordinator::{Coordinator, Subscribers};
-use crate::core::Ttl;
 use crate::error::InvalidRequest;
 use crate::format::permits;
 use crate::lease::Watches;
-use crate::master::{MasterStates, Opener};
+use crate::master::{MasterStates, Opener, Policy};
 use crate::runtime::clock::Clock;
 use crate::settings::Settings;
 use crate::waiting::LocalQueue;
@@ -162,7 +161,7 @@ impl Redlock {
     /// have a vote on a lock with the default TTL and why not, and how long it
     /// takes to answer. Each is sent a write that changes nothing, over this runtime's connection and over the one that
     /// extends locks. Connections that are being made are awaited, for six connect timeouts at most.
-    /// Shown, it is a table:
+    /// Shown, it is a table, followed by what locks [survive](MasterStates::forecast) there:
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) {
@@ -181,7 +180,10 @@ impl Redlock {
     /// Dropping the future changes nothing.
     pub async fn masters(&self) -> MasterStates {
         let settings = &self.coordinator.settings;
-        let ttl = Ttl::new(settings.ttl).expect("it was checked when this was built");
+        let terms = settings
+            .terms(settings.ttl)
+            .expect("it was checked when this was built");
+        let ttl = terms.ttl();
         let masters = self.coordinator.masters(&Handle::current());
         let lasting = self.coordinator.lasting_masters(&masters);
         let states = (0..masters.all.len()).map(|master| {
@@ -194,7 +196,17 @@ impl Redlock {
                 own.worse(lasting)
             }
         });
-        MasterStates::new(join_all(states).await, settings.quorum.needed())
+        let states = join_all(states).await;
+        let policy = Policy {
+            terms,
+            drift: settings.drift,
+            quarantine: settings.quarantine(),
+            has_margin: settings.survive_failover.is_on(),
+            wait: settings
+                .wait
+                .unwrap_or_else(|| settings.longest_overlap.default_wait().into()),
+        };
+        MasterStates::new(states, settings.quorum.needed(), policy)
     }
 
     /// The masters' addresses, without credentials, in the order of the

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Fault;
+use super::{Fault, Incident, Policy, Setup};
 
 /// How one master is just now.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +32,8 @@ pub struct MasterState {
     pub slot: Option<usize>,
     /// What needs attention although it costs no vote, such as an eviction policy or a server that can't be identified.
     pub warnings: Vec<Arc<str>>,
+    /// `None` if it has another fault than a quarantine.
+    pub(crate) setup: Option<Setup>,
 }
 
 impl MasterState {
@@ -60,6 +62,7 @@ impl MasterState {
             server: None,
             slot: None,
             warnings: Vec::new(),
+            setup: None,
         }
     }
 
@@ -106,11 +109,16 @@ impl MasterState {
 pub struct MasterStates {
     masters: Vec<MasterState>,
     needed: usize,
+    pub(super) policy: Policy,
 }
 
 impl MasterStates {
-    pub(crate) fn new(masters: Vec<MasterState>, needed: usize) -> Self {
-        Self { masters, needed }
+    pub(crate) fn new(masters: Vec<MasterState>, needed: usize, policy: Policy) -> Self {
+        Self {
+            masters,
+            needed,
+            policy,
+        }
     }
 
     /// The masters.
@@ -135,8 +143,19 @@ impl MasterStates {
 
     /// How many more servers may fail, whichever they are, without losing the quorum. `None` if there is no quorum now.
     /// A cluster node with several voter slots takes all their votes with it. Replicas don't count, because a failover
-    /// suspends the vote.
+    /// suspends the vote. A whole cluster stops with the last node of any shard, unless `cluster-require-full-coverage` is known to be off.
     pub fn tolerance(&self) -> Option<usize> {
+        let clusters = self.setups().filter_map(|setup| setup.cluster);
+        let fragile = clusters.filter(|cluster| cluster.needs_all_shards != Some(false));
+        Some(
+            fragile
+                .map(|cluster| cluster.fewest_replicas)
+                .fold(self.spare_servers()?, usize::min),
+        )
+    }
+
+    /// The tolerance if servers fail independently.
+    pub(super) fn spare_servers(&self) -> Option<usize> {
         let spare = self.voting().checked_sub(self.needed)?;
         let votes =
             |masters: Vec<&MasterState>| masters.iter().filter(|master| master.votes()).count();
@@ -200,6 +219,15 @@ impl fmt::Display for MasterStates {
                 .map(|(cell, width)| format!("{cell:width$}  "))
                 .collect();
             writeln!(f, "{}", line.trim_end())?;
+        }
+        writeln!(f, "held locks survive:")?;
+        for incident in Incident::ALL {
+            let forecast = self.forecast(*incident);
+            writeln!(
+                f,
+                "  {incident:16}  {:7}  {}",
+                forecast.survives, forecast.detail
+            )?;
         }
         for warning in self.warnings() {
             writeln!(f, "warning: {warning}")?;

@@ -7,6 +7,7 @@
 mod command;
 mod eligibility;
 mod fault;
+mod forecast;
 mod health;
 #[cfg(feature = "testing")]
 mod memory;
@@ -33,6 +34,8 @@ pub use self::redis::{Credentials, CredentialsRequest, InvalidUrl};
 pub(crate) use command::{Action, Ask, Command, ForServer};
 pub use fault::Fault;
 pub(crate) use fault::in_millis;
+pub(crate) use forecast::{ClusterSetup, Policy, Setup};
+pub use forecast::{Forecast, Incident, Survives};
 pub use health::{MasterState, MasterStates};
 #[cfg(feature = "testing")]
 pub use memory::MemoryMaster;

@@ -16,7 +16,8 @@ use super::server::Reach;
 use crate::core::{Age, Moment, Takeover, Term, Ttl};
 use crate::master::read::{Content, Page, Pending, Query};
 use crate::master::{
-    Command, Eligibility, Fault, Master, MasterState, Need, Origin, ReplyTo, UnconfirmedRelease,
+    Command, Eligibility, Fault, Master, MasterState, Need, Origin, ReplyTo, Setup,
+    UnconfirmedRelease,
 };
 use crate::timing::PAGE_TIMEOUT;
 
@@ -143,6 +144,10 @@ impl Master for MemoryMasterView {
                 fault: self
                     .eligibility
                     .quarantined(ttl, self.term(), self.eligibility.clock.now()),
+                setup: Some(Setup {
+                    evicts: Some(false),
+                    ..Setup::default()
+                }),
                 age: self.master.up_for(),
                 latency: Some(self.master.round_trip()),
                 ..MasterState::new(address)

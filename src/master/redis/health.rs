@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout};
 use super::capabilities::allows_eval;
 use super::link::Link;
 use super::session::Session;
-use super::{probe, protocol, refusal};
+use super::{probe, protocol, refusal, setup};
 use crate::core::Ttl;
 use crate::master::{Fault, MasterState};
 use crate::runtime::mutex::lock;
@@ -38,14 +38,19 @@ async fn check_session(link: &Link, session: &Session, ttl: Ttl) -> MasterState 
         .discovery
         .is_some()
         .then(|| session.endpoint.name().into());
-    state.warnings = session.status.warnings.clone();
     state
         .warnings
         .extend(lock(&session.troubles).renewal.clone());
 
     let limit = link.timeouts.verdict.max(session.usual_limit());
     let asked = Instant::now();
-    let probes = async { tokio::join!(probe_writes(session), allows_eval(&session.connection)) };
+    let probes = async {
+        tokio::join!(
+            probe_writes(session),
+            probe_upkeep(session),
+            setup::read(session)
+        )
+    };
     let probed = timeout(limit, probes).await;
     let now = link.record.eligibility.clock.now();
     state.fault = match probed {
@@ -55,24 +60,47 @@ async fn check_session(link: &Link, session: &Session, ttl: Ttl) -> MasterState 
                 after: asked.elapsed(),
             })
         }
-        Ok((Err(broken @ Fault::Broken { .. }), _)) => Some(broken),
-        Ok((writes, eval)) => {
+        Ok((Err(broken @ Fault::Broken { .. }), ..)) => Some(broken),
+        Ok((writes, upkeep, setup)) => {
             state.latency = Some(asked.elapsed());
             state.warnings.extend(writes.clone().ok().flatten());
-            if session.capabilities.takes_scripts && matches!(eval, Ok(false)) {
-                state
-                    .warnings
-                    .push("locks can't be extended: allow +eval".into());
-            }
             let barred = session.status.barred.clone();
-            barred
-                .or(writes.err())
-                .or_else(|| session.vote_fault(ttl, now))
+            let fault = barred.or(writes.err()).or(upkeep.err());
+            match setup {
+                _ if session.status.barred.is_some() => fault,
+                Ok((setup, warnings)) => {
+                    state.warnings.extend(warnings);
+                    state.setup = fault.is_none().then_some(setup);
+                    fault.or_else(|| session.vote_fault(ttl, now))
+                }
+                Err(error) => fault.or(Some(refusal::of_connecting(&error))),
+            }
         }
     };
     state.connected = !matches!(state.fault, Some(Fault::Broken { .. }));
     state.age = Some(session.status.term.age().at(now));
     state
+}
+
+/// Fails if the server would grant a lock, but not extend or release it. Other refusals show in [`probe_writes`].
+async fn probe_upkeep(session: &Session) -> Result<(), Fault> {
+    if !session.capabilities.takes_scripts {
+        return Ok(());
+    }
+    let script = session
+        .connection
+        .ask(probe::upkeep(&session.record.eligibility.key_prefix));
+    let remedy = match tokio::join!(allows_eval(&session.connection), script) {
+        (Ok(false), _) => "allow +eval",
+        // That is about the probe's key. A command inside a script is refused with another code.
+        (_, Err(error)) if error.code() == Some("NOPERM") => return Ok(()),
+        (_, script) if protocol::is_not_allowed(&script) => "allow +get, +pexpire and +del",
+        _ => return Ok(()),
+    };
+    Err(Fault::Unusable {
+        cause: "locks can't be extended or released".into(),
+        remedy,
+    })
 }
 
 /// Finds out whether the server accepts writes. Returns a warning if that can't be told.

@@ -13,7 +13,7 @@
 //! | `supervisor.rs` | the task that connects, notices loss, and repeats unconfirmed releases |
 //! | `silence.rs` | whether to keep or replace a connection that does not answer |
 //! | `upkeep.rs` | periodic checks of an open connection, and the renewal of its login |
-//! | `health.rs`, `probe.rs` | whether a lock could be acquired there |
+//! | `health.rs`, `probe.rs`, `setup.rs` | whether a lock could be acquired and kept there; how its servers are set up |
 //! | `refusal.rs`, `notices.rs` | what a server's errors mean; what is logged about a master |
 //! | `sender.rs` | the task that sends what is queued |
 //! | `batch.rs`, `backlog.rs` | one script for many locks; how many commands are unanswered |
@@ -43,6 +43,7 @@ mod script;
 mod sender;
 mod server_info;
 mod session;
+mod setup;
 mod silence;
 mod supervisor;
 mod timeouts;

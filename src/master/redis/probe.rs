@@ -20,6 +20,16 @@ pub(super) fn write(prefix: &[u8], number: usize) -> Cmd {
         .take()
 }
 
+/// Refused if the ACL lacks a command that extends or releases a lock.
+pub(super) fn upkeep(prefix: &[u8]) -> Cmd {
+    let script = "redis.call('GET', KEYS[1]) redis.call('PEXPIRE', KEYS[1], 1) return redis.call('DEL', KEYS[1])";
+    cmd("EVAL")
+        .arg(script)
+        .arg(1)
+        .arg(key::probe(prefix, 0))
+        .take()
+}
+
 /// Refused by a sharded server, unless the prefix has a hash tag.
 pub(super) fn two_slots(prefix: &[u8]) -> Cmd {
     cmd("DEL")

@@ -86,7 +86,15 @@ async fn probe_ownership(link: &Link, session: &Session) -> Result<(), &'static 
         Some(_) => timeout(link.patience(), probed).await.map_err(|_| SILENT)?,
         None => session.silence.await_reply(link.patience(), probed).await,
     };
+    let is_settled = !session
+        .status
+        .term
+        .is_in_overlap(link.record.eligibility.clock.now());
     match answer {
+        // Only a new connection shows where a fixed address leads now.
+        _ if link.discovery.is_none() && is_settled && protocol::lacks_replicas(&answer) => {
+            return Err("its replicas have left, perhaps for a new primary");
+        }
         Ok(_) => {}
         Err(error) if protocol::is_answer(&error) => {
             session.note_refusal(&protocol::describe(&error))

@@ -15,7 +15,9 @@ const UNKNOWN_HOST: &str = "?";
 
 /// One node's answer to `CLUSTER SLOTS`.
 #[derive(Default)]
-pub(super) struct SlotMap {
+pub(crate) struct SlotMap {
+    /// Of any shard.
+    pub(crate) fewest_replicas: Option<usize>,
     owners: Vec<(RangeInclusive<usize>, Address)>,
     /// Primaries and replicas.
     pub(super) nodes: HashSet<Address>,
@@ -24,7 +26,7 @@ pub(super) struct SlotMap {
 
 impl SlotMap {
     /// A node without a host is on the host that was `asked`.
-    pub(super) fn parse(ranges: &Value, asked: &str) -> Self {
+    pub(crate) fn parse(ranges: &Value, asked: &str) -> Self {
         let mut map = Self::default();
         for range in ranges.as_sequence().unwrap_or_default() {
             let Some([Value::Int(first), Value::Int(last), primary, replicas @ ..]) =
@@ -35,6 +37,11 @@ impl SlotMap {
             if let Some(primary) = map.add_node(primary, asked) {
                 map.owners.push((*first as usize..=*last as usize, primary));
             }
+            map.fewest_replicas = Some(
+                replicas
+                    .len()
+                    .min(map.fewest_replicas.unwrap_or(usize::MAX)),
+            );
             for replica in replicas {
                 map.add_node(replica, asked);
             }
@@ -59,6 +66,14 @@ impl SlotMap {
             self.nodes.insert(address.clone());
         }
         Some(address)
+    }
+
+    pub(crate) fn shards(&self) -> usize {
+        self.owners
+            .iter()
+            .map(|(_, owner)| owner)
+            .collect::<HashSet<_>>()
+            .len()
     }
 
     pub(super) fn owner(&self, slot: usize) -> Result<Address, Fault> {

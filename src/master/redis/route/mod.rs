@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use ::redis::{Client, ConnectionAddr};
 
+pub(super) use self::cluster::SlotMap;
 pub(crate) use self::credentials::CredentialSources;
 pub(super) use self::credentials::Login;
 pub use self::credentials::{Credentials, CredentialsRequest};

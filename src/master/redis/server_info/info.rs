@@ -7,6 +7,7 @@ use std::time::Duration;
 use ::redis::{RedisResult, cmd, from_redis_value};
 
 use crate::core::{Age, Identity, Moment};
+use crate::master::Setup;
 use crate::master::redis::route::Connection;
 use crate::master::redis::words::in_short;
 use crate::timing::LONGEST_START;
@@ -42,6 +43,10 @@ pub(crate) struct Info {
     pub(super) is_cluster_node: bool,
     pub(super) appends: bool,
     pub(super) eviction: Option<String>,
+    pub(super) never_evicts: bool,
+    pub(super) replicas: u64,
+    /// `min-replicas-to-write` is set.
+    pub(super) needs_replicas: bool,
 }
 
 impl Info {
@@ -63,7 +68,7 @@ impl Info {
     }
 
     /// The guarantees that are missing on such a server.
-    pub(super) fn warnings(&self) -> Vec<Arc<str>> {
+    pub(crate) fn warnings(&self) -> Vec<Arc<str>> {
         let mut warnings = Vec::new();
         if self.process().is_none() {
             warnings.push(UNIDENTIFIED.into());
@@ -77,6 +82,18 @@ impl Info {
             );
         }
         warnings
+    }
+
+    /// The part of a set-up that `INFO` shows.
+    pub(crate) fn setup(&self) -> Setup {
+        let evicts = self.eviction.is_some();
+        Setup {
+            hides_promotions: self.hides_promotions,
+            replicas: self.replicas,
+            needs_replicas: self.needs_replicas,
+            evicts: (evicts || self.never_evicts).then_some(evicts),
+            ..Setup::default()
+        }
     }
 
     /// Whether it took over from another server. A primary that restarts from a snapshot has a second replication id too.
@@ -137,6 +154,9 @@ impl Info {
             has_replicas: number("connected_slaves").max(number("repl_backlog_active")) > Some(0)
                 || id("master_replid2").is_some(),
             appends: fields.get("aof_enabled") == Some(&"1"),
+            never_evicts: policy == Some(&"noeviction"),
+            replicas: number("connected_slaves").unwrap_or_default(),
+            needs_replicas: fields.contains_key("min_slaves_good_slaves"),
             eviction: policy
                 .filter(|policy| policy.starts_with("volatile-") || policy.starts_with("allkeys-"))
                 .map(in_short),
@@ -157,6 +177,7 @@ mod tests {
             run_id: Some("b1".into()),
             uptime: Some(Duration::from_secs(70)),
             hides_promotions: true,
+            never_evicts: true,
             ..Info::default()
         };
         let read = Info::parse(&format!(
@@ -188,6 +209,7 @@ mod tests {
             let replica = Info {
                 is_replica: true,
                 appends: true,
+                never_evicts: false,
                 eviction: Some(policy.to_owned()),
                 ..Info::parse(&format!("{INFO}noeviction"))
             };

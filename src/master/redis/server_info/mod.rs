@@ -41,8 +41,6 @@ pub(super) struct ServerStatus {
     pub(super) is_cluster_node: bool,
     /// It was promoted, and has not taken the marker that spares later processes the quarantine.
     pub(super) lacks_mark: bool,
-    /// The guarantees that are missing on this server.
-    pub(super) warnings: Vec<Arc<str>>,
     /// Why it has no vote, however old it is.
     pub(super) barred: Option<Fault>,
 }
@@ -97,9 +95,10 @@ impl ServerRecord {
         // Where failovers are expected, a server that can't rule out a promotion is treated as promoted.
         info.is_promoted |= info.hides_promotions && self.overlaps(&info).is_some();
         let mark = self.mark(connection, &mut info).await?;
+        let warnings = info.warnings();
         // The time is read after the answers, so the server is at least as old as they say.
         let status = self.enter(info, mark, place, self.eligibility.clock.now());
-        for warning in &status.warnings {
+        for warning in warnings.iter().filter(|_| status.barred.is_none()) {
             self.notices.warn(warning, warning);
         }
         Ok(status)
@@ -201,9 +200,6 @@ impl ServerRecord {
             lacks_mark: info.is_promoted
                 && mark.is_none()
                 && self.eligibility.quarantine != Quarantine::OFF,
-            warnings: barred
-                .as_ref()
-                .map_or_else(|| info.warnings(), |_| Vec::new()),
             generation: info.generation(),
             run_id: info.run_id,
             barred,

@@ -12,3 +12,5 @@ end
 if ends >= now + ARGV[2] then
   return 1
 end
+-- A server that is out of memory allows ZADD only after another write.
+redis.call('PEXPIREAT', KEYS[1], string.format('%.0f', last))

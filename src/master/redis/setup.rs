@@ -1,0 +1,56 @@
+//! Reads how a master's servers are set up, for a health check.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use ::redis::{RedisResult, cmd, from_redis_value};
+
+use super::route::SlotMap;
+use super::server_info::Info;
+use super::session::Session;
+use crate::master::{ClusterSetup, Setup};
+
+const FULL_COVERAGE: &str = "cluster-require-full-coverage";
+
+const ADDRESS_MAY_MOVE: &str = "if its address moves to a promoted replica and this server stays a primary, a lock can get \
+    two holders: configure its sentinels, or set min-replicas-to-write so that only one primary can have enough replicas";
+
+const ONLY_SHARD: &str = "the only primary of a cluster never notices that it is cut off, so CLUSTER FAILOVER TAKEOVER can \
+    give a lock two holders: use three shards, or stop the primary first";
+
+/// The set-up as it is now, and the guarantees that it lacks.
+pub(super) async fn read(session: &Session) -> RedisResult<(Setup, Vec<Arc<str>>)> {
+    let (info, cluster) = tokio::try_join!(Info::ask(&session.connection), read_cluster(session))?;
+    let setup = Setup {
+        overlaps: session.status.overlaps,
+        cluster,
+        ..info.setup()
+    };
+    let mut warnings = info.warnings();
+    let may_live_on = setup.replicas > 0 && !setup.needs_replicas;
+    if may_live_on && session.confirmed.is_none() {
+        warnings.push(ADDRESS_MAY_MOVE.into());
+    } else if may_live_on && cluster.is_some_and(|cluster| cluster.shards == 1) {
+        warnings.push(ONLY_SHARD.into());
+    }
+    Ok((setup, warnings))
+}
+
+async fn read_cluster(session: &Session) -> RedisResult<Option<ClusterSetup>> {
+    if session.tag.is_none() {
+        return Ok(None);
+    }
+    let (slots, config) = tokio::try_join!(
+        session.connection.ask(cmd("CLUSTER").arg("SLOTS").take()),
+        session
+            .connection
+            .ask_optional(cmd("CONFIG").arg("GET").arg(FULL_COVERAGE).take()),
+    )?;
+    let map = SlotMap::parse(&slots, "");
+    let config = config.and_then(|config| from_redis_value::<HashMap<String, String>>(config).ok());
+    Ok(Some(ClusterSetup {
+        shards: map.shards(),
+        fewest_replicas: map.fewest_replicas.unwrap_or_default(),
+        needs_all_shards: config.and_then(|config| Some(config.get(FULL_COVERAGE)? == "yes")),
+    }))
+}
