@@ -135,9 +135,12 @@ pub(crate) const CONFIRM_INTERVAL: Duration = secs(1);
 /// How long a master that can move keeps its vote after it was last confirmed. The overlap of a failover relies on this.
 pub(crate) const CONFIRMED_FOR: Duration = secs(6);
 
-/// How long the previous server may grant locks after a Sentinel failover: 4 s until it misses its replicas
-/// (`min-replicas-max-lag 3`), and 6 s until every client's last confirmation has run out.
-const OVERLAP: Duration = secs(4).saturating_add(CONFIRMED_FOR);
+/// A sentinel is in contact with a server that it has heard from within this time. Sentinels send a hello every 2 s.
+pub(crate) const SENTINEL_HEARD_WITHIN: Duration = secs(4);
+
+/// How long the previous server may grant locks after a Sentinel failover: until a sentinel that is cut off with it has missed its
+/// group, and every client's last confirmation has run out.
+const OVERLAP: Duration = SENTINEL_HEARD_WITHIN.saturating_add(CONFIRMED_FOR);
 
 pub(crate) const SENTINEL_OVERLAPS: Overlaps = Overlaps {
     restart: OVERLAP,

@@ -23,12 +23,14 @@
 //! | [`Renewal`] | when a lease that is kept is extended |
 //! | [`Quarantine`], [`Age`] | for how long a master that came up has no vote |
 //! | [`History`], [`Term`], [`Identity`] | which server answers for a master, since when, and for how long its predecessor may go on |
+//! | [`Contact`] | whether a sentinel would have heard of a failover |
 //! | [`Grant`], [`Takeover`] | whether a holder keeps the vote of a master that restarted |
 //! | [`ExtendStep`], [`ExtendReply`] | what an extension sends to one master, and what its reply counts for |
 //!
 //! The algorithm is that of <https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/>.
 
 mod backoff;
+mod contact;
 mod deprecated;
 mod drift;
 mod helper_key;
@@ -46,6 +48,7 @@ mod tally;
 mod time;
 
 pub use backoff::{Backoff, InvalidBackoff};
+pub use contact::Contact;
 #[allow(deprecated)]
 pub use deprecated::{Evidence, Spread, Tenure};
 pub use drift::{Drift, InvalidDrift};

@@ -67,6 +67,8 @@ pub(crate) struct Setup {
     pub(crate) evicts: Option<bool>,
     /// When its sentinels begin to replace a dead primary, if they say.
     pub(crate) down_after: Option<Duration>,
+    /// Why it does not survive the crash of one sentinel, with the remedy.
+    pub(crate) sentinel_flaw: Option<&'static str>,
     pub(crate) cluster: Option<ClusterSetup>,
 }
 
@@ -267,6 +269,11 @@ impl MasterStates {
                 Survives::No,
                 format!("{master} would refuse writes: add a second replica"),
             );
+        }
+        for master in self.masters() {
+            if let Some(flaw) = master.setup.as_ref().and_then(|setup| setup.sentinel_flaw) {
+                return (Survives::No, format!("{}: {flaw}", master.address));
+            }
         }
         let outage = self.longest_outage(|overlaps| overlaps.forced);
         let detection: Option<Vec<Duration>> =

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::capabilities::Capabilities;
 use super::link::Link;
 use super::protocol::{allowed, describe, is_cross_slot};
-use super::route::{Connection, Endpoint, Login, Pushes};
+use super::route::{Connection, Discovery, Endpoint, Login, Pushes};
 use super::server_info::Info;
 use super::session::{Session, ping};
 use super::{probe, refusal};
@@ -31,7 +31,7 @@ pub(super) async fn open(link: &Link) -> Result<Opened, Fault> {
     let Some(discovery) = &link.discovery else {
         return open_at(link, &link.route.endpoint, None).await;
     };
-    let (endpoint, confirmed) = discovery.locate(link.route.slot()).await?;
+    let (endpoint, confirmed) = locate(link, discovery).await?;
     let opened = open_at(link, &endpoint, Some(confirmed)).await;
     opened.map_err(|fault| match fault {
         Fault::Unreachable { cause } => {
@@ -39,6 +39,20 @@ pub(super) async fn open(link: &Link) -> Result<Opened, Fault> {
         }
         other => other,
     })
+}
+
+/// Where the master is, and since when at the latest. Logs what weakens that answer.
+pub(super) async fn locate(
+    link: &Link,
+    discovery: &Discovery,
+) -> Result<(Endpoint, Moment), Fault> {
+    const TOPIC: &str = "sentinels";
+    let found = discovery.locate(link.route.slot()).await?;
+    match discovery.group_state().and_then(|state| state.warning()) {
+        Some(warning) => link.record.notices.warn(TOPIC, &warning),
+        None => link.record.notices.resolve(TOPIC),
+    }
+    Ok(found)
 }
 
 async fn open_at(

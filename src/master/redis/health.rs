@@ -17,9 +17,22 @@ use crate::timing::REPLACE_AFTER;
 /// A cluster node that is listed as an independent master works only if it has all slots. So many are sampled.
 const SAMPLED_SLOTS: usize = 16;
 
+const NO_FALLBACK: &str = "its other sentinels don't answer at the addresses that they announce, so locks stop with a \
+    listed one: list three, or set announce-ip";
+
 pub(super) async fn check(link: &Link, ttl: Ttl) -> MasterState {
     let state = match link.ready(link.timeouts.verdict).await {
-        Ok(session) => check_session(link, &session, ttl).await,
+        Ok(session) => {
+            let (mut state, lacks_fallback) =
+                tokio::join!(check_session(link, &session, ttl), lacks_fallback(link));
+            if lacks_fallback {
+                state.warnings.push(NO_FALLBACK.into());
+                if let Some(setup) = &mut state.setup {
+                    setup.sentinel_flaw.get_or_insert(NO_FALLBACK);
+                }
+            }
+            state
+        }
         Err(fault) => MasterState {
             connected: matches!(fault, Fault::Silent { .. } | Fault::Replica),
             ..MasterState::unconnected(link.route.address().clone(), fault)
@@ -29,6 +42,13 @@ pub(super) async fn check(link: &Link, ttl: Ttl) -> MasterState {
         last_error: link.last_error(),
         slot: link.route.slot(),
         ..state
+    }
+}
+
+async fn lacks_fallback(link: &Link) -> bool {
+    match &link.discovery {
+        Some(discovery) => discovery.lacks_fallback(link.timeouts.connect).await,
+        None => false,
     }
 }
 
@@ -48,7 +68,7 @@ async fn check_session(link: &Link, session: &Session, ttl: Ttl) -> MasterState 
         tokio::join!(
             probe_writes(session),
             probe_upkeep(session),
-            setup::read(session)
+            setup::read(link, session)
         )
     };
     let probed = timeout(limit, probes).await;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ::redis::{RedisResult, cmd, from_redis_value};
 
+use super::link::Link;
 use super::route::SlotMap;
 use super::server_info::Info;
 use super::session::Session;
@@ -18,15 +19,28 @@ const ADDRESS_MAY_MOVE: &str = "if its address moves to a promoted replica and t
 const ONLY_SHARD: &str = "the only primary of a cluster never notices that it is cut off, so CLUSTER FAILOVER TAKEOVER can \
     give a lock two holders: use three shards, or stop the primary first";
 
+const NO_SPARE_SENTINEL: &str =
+    "a failover needs all its running sentinels: run three, and SENTINEL RESET if others are gone";
+
 /// The set-up as it is now, and the guarantees that it lacks.
-pub(super) async fn read(session: &Session) -> RedisResult<(Setup, Vec<Arc<str>>)> {
+pub(super) async fn read(link: &Link, session: &Session) -> RedisResult<(Setup, Vec<Arc<str>>)> {
     let (info, cluster) = tokio::try_join!(Info::ask(&session.connection), read_cluster(session))?;
+    let group = link
+        .discovery
+        .as_ref()
+        .and_then(|discovery| discovery.group_state());
     let setup = Setup {
         overlaps: session.status.overlaps,
+        down_after: group.as_ref().and_then(|group| group.down_after),
+        sentinel_flaw: group
+            .as_ref()
+            .filter(|group| group.needs_all_sentinels())
+            .map(|_| NO_SPARE_SENTINEL),
         cluster,
         ..info.setup()
     };
     let mut warnings = info.warnings();
+    warnings.extend(group.and_then(|group| group.warning()));
     let may_live_on = setup.replicas > 0 && !setup.needs_replicas;
     if may_live_on && session.confirmed.is_none() {
         warnings.push(ADDRESS_MAY_MOVE.into());

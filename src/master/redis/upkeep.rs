@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 use super::link::Link;
 use super::route::Login;
 use super::session::Session;
-use super::{health, probe, protocol};
+use super::{handshake, health, probe, protocol};
 use crate::runtime::mutex::lock;
 use crate::timing::{CONFIRM_INTERVAL, SERVER_CHECK};
 
@@ -125,7 +125,7 @@ async fn follow(link: &Link, session: &Session) -> &'static str {
         };
         // An old primary that is cut off with a replica never does. So without a majority of sentinels, the last
         // confirmation runs out however healthy the primary looks.
-        match discovery.locate(None).await {
+        match handshake::locate(link, discovery).await {
             Ok((primary, asked)) if primary.name() == session.endpoint.name() => {
                 session.confirm(asked)
             }

@@ -3,7 +3,7 @@
 //! | file | job |
 //! |---|---|
 //! | `mod.rs` | a master as configured: at a fixed address, behind sentinels, or a slot of a cluster |
-//! | `discovery.rs`, `node.rs`, `cluster.rs` | where a master that can move is now |
+//! | `discovery/`, `node.rs`, `peers.rs`, `cluster.rs` | where a master that can move is now |
 //! | `dialer.rs`, `endpoint.rs` | opening a connection to any server |
 //! | `credentials.rs`, `tls.rs`, `files.rs` | passwords, tokens and certificates |
 
@@ -14,6 +14,7 @@ mod discovery;
 mod endpoint;
 mod files;
 mod node;
+mod peers;
 mod tls;
 
 use std::collections::BTreeSet;

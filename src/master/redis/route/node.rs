@@ -7,6 +7,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
+use super::peers::Peers;
 use super::{Connection, Dialer, Endpoint};
 use crate::core::Moment;
 use crate::master::Fault;
@@ -35,6 +36,8 @@ pub(super) struct Response {
     pub(super) asked: Moment,
     /// The node says that its cluster is down.
     pub(super) down: Option<Fault>,
+    /// Of a sentinel that lets the client ask for them.
+    pub(super) peers: Option<Arc<Peers>>,
 }
 
 type Respond = oneshot::Sender<Result<Response, Fault>>;
@@ -140,13 +143,20 @@ impl Worker {
 
 impl Query {
     async fn send(&self, connection: &Connection, asked: Moment) -> RedisResult<Response> {
-        let (value, down) = match self {
+        let (value, down, peers) = match self {
             Query::Primary { group } => {
-                let primary = cmd("SENTINEL")
-                    .arg("GET-MASTER-ADDR-BY-NAME")
-                    .arg(group)
-                    .take();
-                (connection.ask(primary).await, None)
+                let about = |what: &str| cmd("SENTINEL").arg(what).arg(group).take();
+                // The primary comes last, so that it is no older than the contacts that back it.
+                let (sentinels, replicas, primary) = tokio::try_join!(
+                    biased;
+                    connection.ask_optional(about("SENTINELS")),
+                    connection.ask_optional(about("REPLICAS")),
+                    connection.ask(about("GET-MASTER-ADDR-BY-NAME")),
+                )?;
+                let peers = sentinels
+                    .zip(replicas)
+                    .and_then(|(sentinels, replicas)| Peers::parse(&sentinels, &replicas));
+                (primary, None, peers)
             }
             Query::Slots { probe } => {
                 let slots = connection.ask(cmd("CLUSTER").arg("SLOTS").take());
@@ -154,13 +164,14 @@ impl Query {
                 let cause = probed.err().map(|error| describe(&error));
                 // "Hash slot not served" has the same code, and is about one slot only.
                 let down = cause.filter(|cause| cause.starts_with("CLUSTERDOWN The cluster"));
-                (slots, down.as_deref().and_then(refusal::unusable))
+                (slots?, down.as_deref().and_then(refusal::unusable), None)
             }
         };
         Ok(Response {
-            value: Arc::new(value?),
+            value: Arc::new(value),
             asked,
             down,
+            peers: peers.map(Arc::new),
         })
     }
 }

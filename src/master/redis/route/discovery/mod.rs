@@ -1,0 +1,143 @@
+//! Finds the primary of a Sentinel group or of a cluster slot, by asking the known nodes.
+
+mod sentinels;
+mod slots;
+
+use std::collections::HashSet;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::{mem, process};
+
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, Stream};
+
+use self::sentinels::GroupState;
+use super::endpoint::Address;
+use super::node::{Node, Query, Response};
+use super::{Dialer, Endpoint};
+use crate::core::Moment;
+use crate::master::Fault;
+use crate::master::redis::probe;
+use crate::runtime::clock::Clock;
+use crate::runtime::mutex::lock;
+
+/// Besides the seeds. A lookup connects to each, and hundreds of TLS handshakes would stall the thread that extends locks.
+const MAX_LEARNED: usize = 16;
+
+/// An error quotes so many nodes at most.
+const QUOTED: usize = 7;
+
+/// A Sentinel group or a cluster, as configured.
+#[derive(Clone)]
+pub(crate) struct Group {
+    pub(super) seeds: Vec<Endpoint>,
+    /// The settings for servers that the seeds announce.
+    pub(super) template: Endpoint,
+    /// What the sentinels call the group; `None` for a cluster.
+    pub(super) name: Option<String>,
+}
+
+impl Group {
+    /// A sentinel that another has announced gets the settings of the first that is listed.
+    fn peer_at(&self, address: Address) -> Endpoint {
+        Endpoint {
+            tls_names: self.template.tls_names.clone(),
+            ..self.seeds[0].at(address)
+        }
+    }
+}
+
+/// Shared by all voters and runtimes of one `Redlock`.
+pub(crate) struct Discovery {
+    pub(crate) group: Arc<Group>,
+    dialer: Arc<Dialer>,
+    clock: Clock,
+    query: Query,
+    known: Mutex<Known>,
+}
+
+struct Known {
+    process: u32,
+    /// The seeds, then the nodes that were learned from them.
+    nodes: Vec<Node>,
+    /// The ids of the cluster's nodes, or of the group's sentinels.
+    ids: HashSet<String>,
+    group_state: Option<GroupState>,
+}
+
+impl Known {
+    fn new(group: &Group) -> Self {
+        Self {
+            process: process::id(),
+            nodes: group.seeds.iter().cloned().map(Node::new).collect(),
+            ids: HashSet::new(),
+            group_state: None,
+        }
+    }
+}
+
+impl Discovery {
+    pub(crate) fn new(
+        group: Arc<Group>,
+        dialer: Arc<Dialer>,
+        clock: Clock,
+        key_prefix: &[u8],
+    ) -> Self {
+        let query = match group.name.clone() {
+            Some(group) => Query::Primary { group },
+            None => Query::Slots {
+                probe: probe::ownership(key_prefix),
+            },
+        };
+        Self {
+            known: Mutex::new(Known::new(&group)),
+            group,
+            dialer,
+            clock,
+            query,
+        }
+    }
+
+    /// The primary of the group, or of this slot, and a time at which or after which it was that.
+    pub(crate) async fn locate(&self, slot: Option<usize>) -> Result<(Endpoint, Moment), Fault> {
+        let (address, asked) = match slot {
+            Some(slot) => self.owner(slot).await?,
+            None => self.primary().await?,
+        };
+        Ok((self.group.template.at(address), asked))
+    }
+
+    /// Asks the known nodes that are wanted, by their index and address.
+    fn ask<W: Fn(usize, &Address) -> bool>(
+        &self,
+        is_wanted: W,
+    ) -> impl Stream<Item = (Address, Result<Response, Fault>)> + use<W> {
+        let mut known = self.known();
+        let nodes = known.nodes.iter_mut().enumerate();
+        let asked = nodes.filter_map(|(index, node)| {
+            let address = node.endpoint.address();
+            is_wanted(index, &address).then(|| {
+                node.ask(&self.dialer, self.clock, &self.query)
+                    .map(|response| (address, response))
+            })
+        });
+        asked.collect::<FuturesUnordered<_>>()
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        let mut known = lock(&self.known);
+        if known.process != process::id() {
+            // A forked child has none of its parent's tasks, and must not wake them.
+            mem::forget(mem::replace(&mut *known, Known::new(&self.group)));
+        }
+        known
+    }
+}
+
+fn not_found(what: &str, mut said: Vec<(Address, String)>) -> Fault {
+    said.sort();
+    let quoted = said.iter().take(QUOTED);
+    let quoted: Vec<_> = quoted
+        .map(|((host, port), words)| format!("{host}:{port}: {words}"))
+        .collect();
+    Fault::unreachable(format!("{what}: {}", quoted.join("; ")))
+}

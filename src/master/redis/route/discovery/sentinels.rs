@@ -1,0 +1,178 @@
+//! Finds the primary of a Sentinel group (S23).
+//!
+//! A majority of the listed sentinels decides, and one that is cut off from its group has no say. Failing that, the client asks the
+//! sentinels that it has learned of.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::redis::from_redis_value_ref;
+use futures::StreamExt;
+use tokio::time::timeout;
+
+use super::{Discovery, MAX_LEARNED, not_found};
+use crate::core::{Contact, Moment};
+use crate::master::Fault;
+use crate::master::redis::route::endpoint::Address;
+use crate::master::redis::route::node::{Node, Response};
+use crate::master::redis::route::peers::Peers;
+
+const PEERS_HIDDEN: &str = "its sentinels don't say who else is in their group, so a lock can get two holders unless all of \
+    them are listed: allow +sentinel|sentinels and +sentinel|replicas";
+
+/// One sentinel's answer that counts.
+struct Vote {
+    primary: Address,
+    asked: Moment,
+    peers: Option<Arc<Peers>>,
+}
+
+/// What the sentinels that decided the latest lookup said of their group.
+#[derive(Clone, Default)]
+pub(crate) struct GroupState {
+    /// The weakest of theirs; `None` if one of them did not say.
+    contact: Option<Contact>,
+    pub(crate) down_after: Option<Duration>,
+    /// The peers that they hear.
+    live: Vec<Address>,
+}
+
+impl GroupState {
+    fn of(votes: &[Vote]) -> Self {
+        let peers: Option<Vec<_>> = votes.iter().map(|vote| vote.peers.as_deref()).collect();
+        let weakest = peers.and_then(|peers| {
+            peers
+                .into_iter()
+                .min_by_key(|peers| peers.contact.has_majority())
+        });
+        weakest.map_or_else(Self::default, |peers| {
+            let live = peers.sentinels.iter().filter(|peer| peer.is_heard());
+            Self {
+                contact: Some(peers.contact),
+                down_after: peers.down_after,
+                live: live.map(|peer| peer.address.clone()).collect(),
+            }
+        })
+    }
+
+    /// Whether the group is known to be unable to fail over after the loss of one sentinel.
+    pub(crate) fn needs_all_sentinels(&self) -> bool {
+        self.contact.is_some_and(|contact| {
+            let heard = contact.heard - 1;
+            !Contact { heard, ..contact }.has_majority()
+        })
+    }
+
+    pub(crate) fn warning(&self) -> Option<Arc<str>> {
+        let Some(contact) = self.contact else {
+            return Some(PEERS_HIDDEN.into());
+        };
+        let Contact {
+            heard, sentinels, ..
+        } = contact;
+        (!contact.has_majority()).then(|| {
+            format!(
+                "only {heard} of its {sentinels} sentinels are in contact, too few for a failover: \
+                 start the others, or run SENTINEL RESET if they are gone for good"
+            )
+            .into()
+        })
+    }
+}
+
+impl Discovery {
+    pub(super) async fn primary(&self) -> Result<(Address, Moment), Fault> {
+        let (listed, mut said) = (self.group.seeds.len(), Vec::new());
+        for (nodes, needed) in [(0..listed, listed / 2 + 1), (listed..usize::MAX, 1)] {
+            let is_listed = nodes.start == 0;
+            let mut responses = self.ask(|index, _| nodes.contains(&index));
+            let mut votes: BTreeMap<Address, Vec<Vote>> = BTreeMap::new();
+            while let Some((sentinel, response)) = responses.next().await {
+                let vote = match response.and_then(|response| self.vote(response, is_listed)) {
+                    Ok(vote) => vote,
+                    Err(fault) => {
+                        said.push((sentinel, fault.cause().to_string()));
+                        continue;
+                    }
+                };
+                let (primary, asked) = (vote.primary.clone(), vote.asked);
+                said.push((sentinel, format!("{}:{}", primary.0, primary.1)));
+                let agreed = votes.entry(primary.clone()).or_default();
+                agreed.push(vote);
+                if agreed.len() == needed {
+                    self.known().group_state = Some(GroupState::of(agreed));
+                    let earliest = agreed.iter().fold(asked, |time, vote| time.min(vote.asked));
+                    return Ok((primary, earliest));
+                }
+            }
+        }
+        Err(not_found("no majority of sentinels names the master", said))
+    }
+
+    /// A sentinel that is not listed decides alone, so it must speak for a majority.
+    fn vote(&self, response: Response, is_listed: bool) -> Result<Vote, Fault> {
+        let primary = from_redis_value_ref(&response.value).map_err(|_| {
+            let name = self.group.name.as_deref().unwrap_or_default();
+            Fault::unreachable(format!("knows no {name:?}"))
+        })?;
+        match &response.peers {
+            Some(peers) => {
+                self.learn_peers(peers, is_listed)?;
+                let contact = peers.contact;
+                if !(contact.has_majority() || is_listed && contact.is_informed()) {
+                    return Err(Fault::unreachable(format!(
+                        "it is in contact with only {} of {} sentinels, and may have missed a failover \
+                         (run SENTINEL RESET if the others are gone for good)",
+                        contact.heard, contact.sentinels
+                    )));
+                }
+            }
+            None if is_listed => {}
+            None => return Err(Fault::unreachable("it does not name its peers")),
+        }
+        Ok(Vote {
+            primary,
+            asked: response.asked,
+            peers: response.peers,
+        })
+    }
+
+    fn learn_peers(&self, peers: &Peers, is_listed: bool) -> Result<(), Fault> {
+        let mut known = self.known();
+        let ids = || peers.sentinels.iter().filter_map(|peer| peer.id.clone());
+        // Its address may have been given to a sentinel of another group with the same name.
+        if !is_listed && !ids().any(|id| known.ids.contains(&id)) {
+            return Err(Fault::unreachable("it has left the group"));
+        }
+        known.ids.extend(ids());
+        let listed = self.group.seeds.len();
+        for peer in peers.sentinels.iter().take(MAX_LEARNED) {
+            let is_peer = |node: &Node| node.endpoint.address() == peer.address;
+            if !known.nodes.iter().any(is_peer) {
+                let endpoint = self.group.peer_at(peer.address.clone());
+                known.nodes.push(Node::new(endpoint));
+            }
+        }
+        let excess = known.nodes.len().saturating_sub(listed + MAX_LEARNED);
+        known.nodes.drain(listed..listed + excess);
+        Ok(())
+    }
+
+    /// `None` for a cluster, and before the first lookup.
+    pub(crate) fn group_state(&self) -> Option<GroupState> {
+        self.known().group_state.clone()
+    }
+
+    /// Whether locks stop with one listed sentinel, because none of the others in the group answers this client within the limit.
+    pub(crate) async fn lacks_fallback(&self, limit: Duration) -> bool {
+        let listed = self.group.seeds.len();
+        let live = self.group_state().unwrap_or_default().live;
+        if listed > 2 || live.len() < listed {
+            return false;
+        }
+        let responses = self.ask(|index, address| index >= listed && live.contains(address));
+        let answers = responses.any(async |(_, response)| response.is_ok());
+        timeout(limit, answers).await != Ok(true)
+    }
+}

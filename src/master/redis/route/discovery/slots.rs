@@ -1,0 +1,66 @@
+//! Finds the primary of a cluster slot, by asking all known nodes at once.
+
+use futures::StreamExt;
+
+use super::{Discovery, MAX_LEARNED, not_found};
+use crate::core::Moment;
+use crate::master::Fault;
+use crate::master::redis::route::cluster::SlotMap;
+use crate::master::redis::route::endpoint::Address;
+use crate::master::redis::route::node::Node;
+
+impl Discovery {
+    /// The first node that is in touch with its cluster decides. If its view is stale, the owner it names answers `MOVED`.
+    pub(super) async fn owner(&self, slot: usize) -> Result<(Address, Moment), Fault> {
+        let mut responses = self.ask(|_, _| true);
+        let (mut said, mut named) = (Vec::new(), None);
+        while let Some((node, response)) = responses.next().await {
+            let owner = response.and_then(|response| {
+                let map = SlotMap::parse(&response.value, &node.0);
+                self.learn(&node, &map, response.down.is_none())?;
+                response.down.map_or(Ok(()), Err)?;
+                Ok((map.owner(slot)?, response.asked))
+            });
+            match owner {
+                Ok(found) => return Ok(found),
+                Err(Fault::Unreachable { cause }) => said.push((node, cause.to_string())),
+                Err(fault) => named = Some(fault),
+            }
+        }
+        Err(named.unwrap_or_else(|| not_found("no node of the cluster knows the master", said)))
+    }
+
+    /// Remembers the nodes of a map, for when the seeds are down. Only a current map removes nodes.
+    fn learn(&self, from: &Address, map: &SlotMap, is_current: bool) -> Result<(), Fault> {
+        let is_seed = |address: &Address| {
+            self.group
+                .seeds
+                .iter()
+                .any(|seed| seed.address() == *address)
+        };
+        let mut known = self.known();
+        // The address of a removed node may be given to a node of another cluster.
+        if !is_seed(from) && !known.ids.is_empty() && known.ids.is_disjoint(&map.ids) {
+            return Err(Fault::unreachable("it has left the cluster"));
+        }
+        if is_current && !map.nodes.is_empty() {
+            known.ids.clear();
+            known.nodes.retain(|node| {
+                let address = node.endpoint.address();
+                is_seed(&address) || map.nodes.contains(&address)
+            });
+        }
+        known.ids.extend(map.ids.iter().cloned());
+        let present = known
+            .nodes
+            .iter()
+            .map(|node| node.endpoint.address())
+            .collect();
+        let room = self.group.seeds.len() + MAX_LEARNED - known.nodes.len();
+        let new = map.nodes.difference(&present).take(room).cloned();
+        known
+            .nodes
+            .extend(new.map(|address| Node::new(self.group.template.at(address))));
+        Ok(())
+    }
+}
