@@ -7,6 +7,7 @@ use std::time::Duration;
 use redquorum::{LeaseHandle, LossReason};
 
 use super::clock::{TICK, ms, now};
+use super::master::Master;
 use super::nemesis::Event;
 use super::progress::holding;
 use super::progress::results::Released;
@@ -191,10 +192,10 @@ fn check_deadline(world: &World, lease: &Lease) {
 pub(crate) fn check_quarantine(world: &World, handle: &LeaseHandle, asked: Duration) {
     let (key, token) = (text(handle.resource()), handle.token());
     // A master's clock may run fast.
-    let quarantine = world.setting.longest_ttl() * 98 / 100;
+    let quarantine = |master: &Master| (world.setting.longest_ttl() + master.overlap()) * 98 / 100;
     let quorum = world.quorum(|master| match master.lost_data_at.get() {
         Some(lost) if lost >= asked => true,
-        Some(lost) if now() < lost + quarantine => false,
+        Some(lost) if now() < lost + quarantine(master) => false,
         _ => master.holds(&key, token, now(), now()),
     });
     if quorum.is_none() {

@@ -10,7 +10,7 @@ use super::clock::{ms, now};
 use super::frame::{self, Reply};
 use super::network::{Flaw, Health, Packet, Payload};
 use super::server::{Call, DAY, Next, Server};
-use super::setting::{Planted, Setting};
+use super::setting::{ENDPOINT_OVERLAP, Planted, Setting};
 use super::tie;
 use super::world::World;
 
@@ -43,6 +43,7 @@ pub(crate) struct Master {
     server: RefCell<Server>,
     /// When it last came up without some of its data.
     pub(crate) lost_data_at: Cell<Option<Duration>>,
+    promotions: RefCell<Vec<Duration>>,
     /// By connection.
     sessions: RefCell<BTreeMap<usize, Session>>,
 }
@@ -76,6 +77,7 @@ impl Master {
             skew,
             server: RefCell::new(server),
             lost_data_at: Cell::new(None),
+            promotions: RefCell::default(),
             sessions: RefCell::default(),
         }
     }
@@ -217,6 +219,9 @@ impl Master {
         if kept != Kept::All {
             self.lost_data_at.set(Some(now()));
         }
+        if next == Next::Promoted {
+            self.promotions.borrow_mut().push(now());
+        }
         let mut network = world.network();
         network.set_master(self.index, Health::Up);
         let has_marker = server
@@ -228,7 +233,7 @@ impl Master {
                 Next::Restarted => now() + world.setting.longest_ttl() + UPTIME_ERROR,
                 Next::Another | Next::Promoted => Duration::MAX,
             };
-            network.quarantine(self.index, mature_at);
+            network.quarantine(self.index, mature_at, next == Next::Promoted);
         }
     }
 
@@ -263,6 +268,16 @@ impl Master {
 
     pub(crate) fn holds(&self, key: &str, token: &str, from: Duration, to: Duration) -> bool {
         self.always(key, from, to, |tokens| tokens.contains(&token.as_bytes()))
+    }
+
+    pub(crate) fn was_promoted(&self, from: Duration, to: Duration) -> bool {
+        let promotions = self.promotions.borrow();
+        promotions.iter().any(|time| (from..=to).contains(time))
+    }
+
+    /// What the present server must add to its quarantine.
+    pub(crate) fn overlap(&self) -> Duration {
+        ENDPOINT_OVERLAP * u32::from(self.server.borrow().promoted)
     }
 
     /// The keys of locks that live, with their values.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::clock::{ms, now};
 use super::dice::Dice;
-use super::setting::Setting;
+use super::setting::{ENDPOINT_OVERLAP, Setting};
 use super::timeline::Timeline;
 
 /// The most round trips that a connection needs before its first command: TCP, `HELLO`, `INFO`, `CONFIG`, the marker, and
@@ -24,6 +24,8 @@ pub(crate) struct Network {
     masters: Vec<Health>,
     /// From when a new client can see that each master's quarantine is over.
     mature_at: Vec<Duration>,
+    /// Whether each master's present server was a replica.
+    is_promoted: Vec<bool>,
     /// The connections with packets on their way, by the master or client that receives them.
     to_master: Vec<Vec<usize>>,
     to_client: Vec<Vec<usize>>,
@@ -84,6 +86,8 @@ struct Path {
     breaks: u32,
     /// `None` until the client has met the present server.
     votes_from: Option<Duration>,
+    /// When the overlap of the last promotion that the client has seen ends. A later server inherits it.
+    overlap_ends: Duration,
     history: Timeline<Status>,
 }
 
@@ -127,6 +131,7 @@ impl Network {
             clients: vec![Health::Down; setting.clients],
             masters: vec![Health::Up; setting.masters],
             mature_at: vec![Duration::ZERO; setting.masters],
+            is_promoted: vec![false; setting.masters],
             to_master: vec![Vec::new(); setting.masters],
             to_client: vec![Vec::new(); setting.clients],
             stale_at: Duration::ZERO,
@@ -270,6 +275,7 @@ impl Network {
         self.set_client(client, Health::Up);
         for (path, mature_at) in self.paths[client].iter_mut().zip(&self.mature_at) {
             path.votes_from = (*mature_at <= now()).then_some(now());
+            path.overlap_ends = Duration::ZERO;
             path.breaks = 0;
         }
     }
@@ -302,10 +308,15 @@ impl Network {
     }
 
     /// Each client counts a quarantine from when it meets the new server. One that starts after `mature_at` has none.
-    pub(crate) fn quarantine(&mut self, master: usize, mature_at: Duration) {
+    pub(crate) fn quarantine(&mut self, master: usize, mature_at: Duration, is_promoted: bool) {
         self.mature_at[master] = mature_at;
+        let was_promoted = std::mem::replace(&mut self.is_promoted[master], is_promoted);
         for paths in &mut self.paths {
-            paths[master].votes_from = None;
+            let path = &mut paths[master];
+            // A handshake may have been quicker than the record assumes.
+            if path.votes_from.take().is_none() && was_promoted {
+                path.overlap_ends = now() + ENDPOINT_OVERLAP;
+            }
         }
     }
 
@@ -405,8 +416,11 @@ impl Network {
             }
         }
         status.is_connected &= !status.is_half_open;
-        if status.is_connected {
-            path.votes_from.get_or_insert(now() + self.quarantine);
+        if status.is_connected && path.votes_from.is_none() {
+            if self.is_promoted[master] {
+                path.overlap_ends = now() + ENDPOINT_OVERLAP;
+            }
+            path.votes_from = Some(now().max(path.overlap_ends) + self.quarantine);
         }
         status.votes = has_come(path.votes_from);
         path.history.set(status);

@@ -23,7 +23,7 @@ pub(crate) struct Server {
     next_client: i64,
     run_id: String,
     /// It was a replica before.
-    promoted: bool,
+    pub(crate) promoted: bool,
     /// In milliseconds of its clock.
     started: u64,
     /// What it tells its clients by itself.

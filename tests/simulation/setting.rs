@@ -12,6 +12,9 @@ use super::server::Options;
 const DEFAULT_TTL: Duration = ms(10_000);
 const DEFAULT_CONNECT_TIMEOUT: Duration = ms(1000);
 
+/// What a promotion at a fixed address adds to the quarantine (S13).
+pub(crate) const ENDPOINT_OVERLAP: Duration = ms(15_000);
+
 #[derive(Clone, Debug)]
 pub(crate) struct Setting {
     pub(crate) seed: u64,
@@ -186,11 +189,13 @@ impl Setting {
     /// How long it may take after the last fault until every client has had every
     /// lock. A client may have to notice that a connection is silent, and to
     /// connect again; where memory was lost, the quarantine and the keys' time to
-    /// live have to pass.
+    /// live have to pass, and the overlap of a promotion.
     pub(crate) fn patience(&self, memory_was_lost: bool) -> Duration {
         let reconnected = Duration::from_secs(4) + self.connect_timeout * 2;
         let contended = Duration::from_secs(2);
-        reconnected + contended + self.remains(memory_was_lost)
+        let was_promoted = memory_was_lost && self.faults.contains(&Kind::Promote);
+        let overlap = ENDPOINT_OVERLAP * u32::from(was_promoted);
+        reconnected + contended + overlap + self.remains(memory_was_lost)
     }
 
     /// How long a key may stay that nobody holds.

@@ -71,14 +71,19 @@ fn chance_to_extend(view: View<'_>, lease: &Lease) -> Option<(Duration, Duration
                     needed += view.timeout() + span.connecting();
                 }
                 from + needed <= to
-                    && (span.worst.votes || has_granted(view, master, lease))
+                    && (span.worst.votes || keeps_vote(view, master, lease, to))
                     && is_available(master, lease, from, to)
             })?;
             Some((from, to, quorum))
         })
 }
 
-/// A master that granted this lease keeps its vote in quarantine (S20).
+/// A master that granted this lease keeps its vote in quarantine (S20). A promotion ends that: with an explicit TTL, the key on
+/// the old primary does not outlast the overlap (S22).
+fn keeps_vote(view: View<'_>, master: &Master, lease: &Lease, until: Duration) -> bool {
+    has_granted(view, master, lease) && !master.was_promoted(lease.start(), until)
+}
+
 fn has_granted(view: View<'_>, master: &Master, lease: &Lease) -> bool {
     let (from, round_trip) = (lease.start(), 2 * view.world.setting.latency.1);
     let to = from + round_trip + ROUNDING;
