@@ -15,7 +15,8 @@ test: ## Run the tests on local masters
 	cargo test
 
 test-long: ## Run the long tests of the library and the command line, one at a time
-	@scripts/need redis-server cc
+	@scripts/need redis-server cc git haproxy
+	scripts/build-released
 	cargo test --tests --no-fail-fast -- long_ --ignored --nocapture --test-threads=1
 
 check-install: ## Install the last commit from a git URL and from its packages, and take locks

@@ -359,6 +359,11 @@ async fn the_state_of_the_masters_says_who_votes() {
             "m1      yes        yes                                             -       6.0 ms   -",
             "m2      yes        no: in quarantine: no vote for another 1500 ms  0 s     0.0 ms   -",
             "m3      no         no: unreachable: cut off                        -       -        -",
+            "held locks survive:",
+            "  restart           no       keys expire too soon: raise `ttl`",
+            "  planned failover  yes      no master shows replicas, so none fails over",
+            "  crash             no       not until more masters vote",
+            "  memory pressure   unknown  m3 does not show its `maxmemory-policy`",
             "1 of 3 masters vote, 2 needed",
         ],
         "{shown}"

@@ -11,6 +11,8 @@ use crate::support::{self, inspect};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const TTL: Duration = Duration::from_secs(2);
+/// What a promotion at a fixed address adds to the quarantine.
+pub(crate) const OVERLAP: Duration = Duration::from_secs(15);
 pub(crate) const RESOURCE: &str = "orders:42";
 
 /// The quarantine is on, and short enough to wait for.

@@ -139,6 +139,7 @@ async fn with_a_promoted_replica(args: &[&str]) -> (Stage, bool) {
 async fn s13_a_promoted_replica_that_nobody_saw_counts_from_when_it_is_first_seen() {
     let (stage, two) = with_a_promoted_replica(&[]).await;
     assert!(!two);
+    admitted(stage.builder()).await;
     // Whoever comes later doesn't wait again: none of these has been there before.
     eventually("a newcomer finds it to vote", 5 * SECOND, async || {
         let newcomer = stage.builder().build().unwrap();
@@ -164,11 +165,11 @@ async fn s13_a_promoted_replica_that_takes_no_mark_counts_from_the_connection() 
         .arg(&["limited", "on", ">password", "~orders:*", "+@all"]);
     let _: () = inspect::ask(&server.url(), &acl).await;
     let url = format!("redis://limited:password@{}", server.addr());
-    for _ in 0..2 {
-        let redlock = builder([&url]).build().unwrap();
-        assert!(is_quarantined(state(&redlock, 0).await.fault.as_ref()));
-        drop(redlock.lock(RESOURCE).wait(5 * SECOND).await.unwrap());
-    }
+    let (first, connected) = (builder([&url]).build().unwrap(), Instant::now());
+    drop(first.lock(RESOURCE).await.unwrap());
+    assert!(connected.elapsed() >= TTL + OVERLAP);
+    let second = builder([&url]).build().unwrap();
+    assert!(is_quarantined(state(&second, 0).await.fault.as_ref()));
 }
 
 /// Both sync always. What the replica has it keeps at a restart, and that may be less than
@@ -219,7 +220,7 @@ async fn s13_a_master_that_was_a_replica_under_an_idle_connection_counts_from_it
     })
     .await;
     drop(redlock.lock(RESOURCE).await.unwrap());
-    assert!(promoted.elapsed() >= TTL);
+    assert!(promoted.elapsed() >= TTL + OVERLAP);
 }
 
 /// Behind Sentinel, a new primary refuses writes until a replica has attached.

@@ -1,19 +1,15 @@
-//! Held locks survive restarts, failovers and resharding (S20): the procedures of the runbook.
+//! Held locks survive restarts (S20): the procedures of the runbook.
 
 use std::time::Duration;
 
 use futures::future::join_all;
-use redis::cmd;
 use redquorum::{Builder, Guard, LockError, LossReason, Redlock};
-use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
 use crate::admitted;
 use crate::support::fleet::Fleet;
-use crate::support::sentinels::{GROUP, Group};
-use crate::support::shards::Shards;
 use crate::support::wait::eventually;
-use crate::support::{compose, inspect, masters};
+use crate::support::{compose, masters};
 
 const SECOND: Duration = Duration::from_secs(1);
 const SOON: Duration = Duration::from_secs(60);
@@ -125,53 +121,6 @@ async fn s20_locks_survive_a_restart_of_all_containers() {
         for restarted in join_all(compose::containers().into_iter().map(restart)).await {
             restarted.unwrap();
         }
-    })
-    .await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-long"]
-async fn long_s20_locks_survive_a_sentinel_failover() {
-    let group = Group::start().await;
-    let builder = Redlock::builder().sentinel(format!("redis://{GROUP}"), group.sentinel_urls());
-    keeps_locks_through(builder.ttl(30 * SECOND), async {
-        let former = group.primary().await;
-        inspect::ask::<()>(
-            &group.sentinels[0].url(),
-            cmd("SENTINEL").arg("FAILOVER").arg(GROUP),
-        )
-        .await;
-        group.until_promoted(former).await;
-    })
-    .await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-long"]
-async fn long_s20_locks_survive_a_rebalance_that_moves_all_voter_slots() {
-    let shards = Shards::start(5, 0).await;
-    let builder = Redlock::builder().cluster(shards.urls(), 3);
-    keeps_locks_through(builder.ttl(30 * SECOND), async {
-        let mut rebalance = Command::new("redis-cli");
-        rebalance.args([
-            "--cluster",
-            "rebalance",
-            &shards.nodes[1].addr().to_string(),
-            "--cluster-weight",
-        ]);
-        // The three voter slots are on these nodes, which give up all their slots.
-        for node in shards.nodes.iter().step_by(2) {
-            let mut stay = cmd("CONFIG");
-            inspect::ask::<()>(
-                &node.url(),
-                stay.arg(&["SET", "cluster-allow-replica-migration", "no"]),
-            )
-            .await;
-            let id: String = inspect::ask(&node.url(), cmd("CLUSTER").arg("MYID")).await;
-            rebalance.arg(format!("{id}=0"));
-        }
-        let output = rebalance.output().await.unwrap();
-        assert!(output.status.success(), "{output:?}");
     })
     .await;
 }

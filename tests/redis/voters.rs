@@ -115,12 +115,14 @@ async fn s14_a_replica_has_no_vote_until_it_is_a_master() {
         state(&redlock, 2).await.fault != Some(Fault::Replica)
     })
     .await;
-    eventually("it votes", 5 * SECOND, async || {
+    eventually("it votes", OVERLAP + 5 * SECOND, async || {
         let state = state(&redlock, 2).await;
         assert!(state.age <= Some(promoted.elapsed()));
+        tokio::time::sleep(SECOND / 20).await;
         state.votes()
     })
     .await;
+    assert!(promoted.elapsed() >= TTL + OVERLAP);
     drop(redlock.lock(RESOURCE).try_once().await.unwrap());
 }
 

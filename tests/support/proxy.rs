@@ -148,17 +148,22 @@ impl Proxy {
         self.state.lost.load(Ordering::SeqCst)
     }
 
+    /// Leads new connections to another master, as a DNS name does. The present ones stay.
+    pub fn lead_to(&self, upstream: SocketAddr) {
+        *self.state.upstream.lock().unwrap() = upstream;
+    }
+
     /// Leads to another master from now on, as a name or a virtual address may; the present
     /// connections get a reset.
     pub fn move_to(&self, upstream: SocketAddr) {
-        *self.state.upstream.lock().unwrap() = upstream;
+        self.lead_to(upstream);
         self.reset();
     }
 
     /// Does the same as proxies do that speak the protocol themselves: clients keep their
     /// connections, and are told nothing.
     pub fn slip_to(&self, upstream: SocketAddr) {
-        *self.state.upstream.lock().unwrap() = upstream;
+        self.lead_to(upstream);
         let _ = self.state.cuts.send(Cut::Slip);
     }
 

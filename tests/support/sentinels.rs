@@ -13,6 +13,13 @@ const SOON: Duration = Duration::from_secs(20);
 /// What the sentinels call the group.
 pub const GROUP: &str = "mymaster";
 
+pub const NEEDS_REPLICA: &[&str] = &[
+    "--min-replicas-to-write",
+    "1",
+    "--min-replicas-max-lag",
+    "3",
+];
+
 pub struct Group {
     /// The first one was the primary at the beginning.
     pub servers: Vec<Server>,
@@ -20,20 +27,23 @@ pub struct Group {
 }
 
 impl Group {
-    /// Starts all of them, with the settings that the operations guide names.
+    /// Starts all of them, with the settings that the operations guide names, and sentinels that are quick to act.
     pub async fn start() -> Self {
-        let settings = [
-            "--min-replicas-to-write",
-            "1",
-            "--min-replicas-max-lag",
-            "3",
-        ];
-        let primary = Server::start_with(&settings).await;
+        let group = Self::start_with(NEEDS_REPLICA).await;
+        group
+            .set("down-after-milliseconds 1000 failover-timeout 10000")
+            .await;
+        group
+    }
+
+    /// The servers get these arguments, and the sentinels keep their defaults.
+    pub async fn start_with(settings: &[&str]) -> Self {
+        let primary = Server::start_with(settings).await;
         let port = primary.addr().port().to_string();
         let mut servers = vec![primary];
         for _ in 0..2 {
             let replica = ["--replicaof", "127.0.0.1", &port];
-            servers.push(Server::start_with(&[&settings[..], &replica].concat()).await);
+            servers.push(Server::start_with(&[settings, &replica].concat()).await);
         }
         let mut group = Self {
             servers,
@@ -50,17 +60,19 @@ impl Group {
                 .arg(&port)
                 .arg(2);
             inspect::ask::<()>(&sentinel.url(), &monitor).await;
-            let mut set = cmd("SENTINEL");
-            set.arg("SET")
-                .arg(GROUP)
-                .arg("down-after-milliseconds")
-                .arg(1_000);
-            set.arg("failover-timeout").arg(10_000);
-            inspect::ask::<()>(&sentinel.url(), &set).await;
             group.sentinels.push(sentinel);
         }
         group.until_known().await;
         group
+    }
+
+    /// Changes the group's options on all sentinels.
+    pub async fn set(&self, options: &str) {
+        for sentinel in &self.sentinels {
+            sentinel
+                .run(&format!("SENTINEL SET {GROUP} {options}"))
+                .await;
+        }
     }
 
     /// The URLs of the sentinels.
@@ -95,9 +107,7 @@ impl Group {
             let mut good = 0;
             for server in &self.servers {
                 let info = answer::<String>(server, cmd("INFO").arg("replication")).await;
-                let field = "min_slaves_good_slaves";
-                let replicas = info.and_then(|info| inspect::info_field(&info, field));
-                good = good.max(replicas.and_then(|count| count.parse().ok()).unwrap_or(0));
+                good = good.max(info.unwrap_or_default().matches("state=online").count());
             }
             good == 2
         })

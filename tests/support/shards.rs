@@ -11,6 +11,8 @@ use super::wait::eventually;
 
 const SOON: Duration = Duration::from_secs(30);
 
+pub const DEFAULTS: &[&str] = &["--cluster-enabled", "yes"];
+
 const SETTINGS: &[&str] = &[
     "--cluster-enabled",
     "yes",
@@ -30,9 +32,14 @@ pub struct Shards {
 impl Shards {
     /// Starts a cluster of so many masters, each with so many replicas.
     pub async fn start(masters: usize, replicas: usize) -> Self {
+        Self::start_with(masters, replicas, SETTINGS).await
+    }
+
+    /// The same with other arguments for the nodes, such as [`DEFAULTS`].
+    pub async fn start_with(masters: usize, replicas: usize, settings: &[&str]) -> Self {
         let mut nodes = Vec::new();
         for _ in 0..masters * (1 + replicas) {
-            nodes.push(Server::start_with(SETTINGS).await);
+            nodes.push(Server::start_with(settings).await);
         }
         let shards = Self { nodes };
         match masters {
@@ -91,13 +98,16 @@ impl Shards {
         manage(&format!("del-node {} {id}", self.nodes[0].addr()));
     }
 
-    async fn rebalance(&self, options: &str) {
+    /// Runs `redis-cli --cluster rebalance` with these options.
+    pub async fn rebalance(&self, options: &str) {
         let first = self.nodes[0].addr();
         eventually("the nodes agree", SOON, async || {
             redis_cli(&format!("check {first}")).status.success()
         })
         .await;
-        manage(&format!("rebalance {first} {options}"));
+        let line = format!("rebalance {first} {options}");
+        let rebalanced = tokio::task::spawn_blocking(move || manage(&line));
+        rebalanced.await.expect("the slots have moved");
     }
 
     /// The replica of this primary, once the primary lists it.

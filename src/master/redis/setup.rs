@@ -54,17 +54,24 @@ async fn read_cluster(session: &Session) -> RedisResult<Option<ClusterSetup>> {
     if session.tag.is_none() {
         return Ok(None);
     }
-    let (slots, config) = tokio::try_join!(
-        session.connection.ask(cmd("CLUSTER").arg("SLOTS").take()),
-        session
-            .connection
-            .ask_optional(cmd("CONFIG").arg("GET").arg(FULL_COVERAGE).take()),
-    )?;
-    let map = SlotMap::parse(&slots, "");
-    let config = config.and_then(|config| from_redis_value::<HashMap<String, String>>(config).ok());
+    let slots = cmd("CLUSTER").arg("SLOTS").take();
+    let map = SlotMap::parse(&session.connection.ask(slots).await?, "");
+    let (shards, fewest_replicas) = (map.shards(), map.fewest_replicas.unwrap_or_default());
+    // The setting matters only if a shard can fail before the quorum does. Most ACLs refuse the question, and log that.
+    let needs_all_shards = match shards.saturating_sub(1) / 2 > fewest_replicas {
+        true => needs_all_shards(session).await?,
+        false => None,
+    };
     Ok(Some(ClusterSetup {
-        shards: map.shards(),
-        fewest_replicas: map.fewest_replicas.unwrap_or_default(),
-        needs_all_shards: config.and_then(|config| Some(config.get(FULL_COVERAGE)? == "yes")),
+        shards,
+        fewest_replicas,
+        needs_all_shards,
     }))
+}
+
+async fn needs_all_shards(session: &Session) -> RedisResult<Option<bool>> {
+    let get = cmd("CONFIG").arg("GET").arg(FULL_COVERAGE).take();
+    let config = session.connection.ask_optional(get).await?;
+    let config = config.and_then(|config| from_redis_value::<HashMap<String, String>>(config).ok());
+    Ok(config.and_then(|config| Some(config.get(FULL_COVERAGE)? == "yes")))
 }

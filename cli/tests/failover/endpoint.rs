@@ -1,0 +1,110 @@
+//! One fixed address in front of a primary with replicas.
+
+use std::process::Stdio;
+
+use redquorum::Incident;
+use tempfile::NamedTempFile;
+use tokio::process::{Child, Command};
+use tokio::time::sleep;
+
+use crate::sentinel::fail_over;
+use crate::support::inspect;
+use crate::support::proxy::Proxy;
+use crate::support::sentinels::Group;
+use crate::support::server::{Server, free_port};
+use crate::support::wait::eventually;
+use crate::target::Target;
+use crate::trial::Trial;
+use crate::{LIMIT, SECOND};
+
+async fn until_replication(server: &Server, field: &str, value: &str) {
+    eventually(field, LIMIT, async || {
+        inspect::info(&server.url(), "replication", field)
+            .await
+            .as_deref()
+            == Some(value)
+    })
+    .await;
+}
+
+/// As a managed service's DNS name: open connections stay on the old primary, which is a replica then.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: make test-long"]
+async fn long_s22_default_locks_survive_a_failover_that_the_endpoint_follows_late() {
+    let primary = Server::start().await;
+    let port = primary.addr().port().to_string();
+    let replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
+    until_replication(&replica, "master_link_status", "up").await;
+    let endpoint = Proxy::in_front_of(primary.addr()).await;
+    let failover = async {
+        primary.run("FAILOVER").await;
+        until_replication(&replica, "role", "master").await;
+        sleep(2 * SECOND).await;
+        endpoint.lead_to(replica.addr());
+    };
+    Trial::on(&Target::masters(vec![endpoint.url()]))
+        .beside_release()
+        .run(Incident::PlannedFailover, failover)
+        .await
+        .assert_unnoticed();
+}
+
+/// haproxy, which sends new connections to each server that says `role:master`.
+struct Haproxy {
+    url: String,
+    _process: Child,
+    _config: NamedTempFile,
+}
+
+impl Haproxy {
+    fn start(servers: &[Server]) -> Self {
+        let address = format!("127.0.0.1:{}", free_port());
+        let mut text = format!(
+            "listen redis\n mode tcp\n bind {address}\n timeout connect 1s\n timeout client 10m\n timeout server 10m\n \
+             option tcp-check\n tcp-check send info\\ replication\\r\\n\n tcp-check expect string role:master\n"
+        );
+        for (number, server) in servers.iter().enumerate() {
+            text += &format!(" server s{number} {} check inter 1s\n", server.addr());
+        }
+        let config = NamedTempFile::new().unwrap();
+        std::fs::write(&config, text).unwrap();
+        // Debian installs it outside of an ordinary user's path.
+        let path = format!("{}:/usr/sbin", std::env::var("PATH").unwrap());
+        let mut haproxy = Command::new("haproxy");
+        haproxy
+            .env("PATH", path)
+            .args(["-db", "-q", "-f"])
+            .arg(config.path());
+        Self {
+            url: format!("redis://{address}"),
+            _process: haproxy
+                .stdin(Stdio::null())
+                .kill_on_drop(true)
+                .spawn()
+                .expect("haproxy is installed"),
+            _config: config,
+        }
+    }
+}
+
+/// The old primary serves its connections until Sentinel demotes it. The contender is on the new one from the start.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: make test-long"]
+async fn long_s13_a_proxy_in_front_of_a_sentinel_group_never_makes_two_holders() {
+    let trial = async |lines| {
+        let group = Group::start_with(&[]).await;
+        let haproxy = Haproxy::start(&group.servers);
+        let quick = Proxy::in_front_of(group.servers[0].addr()).await;
+        let failover = async {
+            fail_over(&group).await;
+            quick.move_to(group.servers[group.primary().await].addr());
+        };
+        Trial::on(&Target::masters(vec![haproxy.url.clone()]).with(lines))
+            .contender(&Target::masters(vec![quick.url()]).with(lines))
+            .run(Incident::PlannedFailover, failover)
+            .await
+    };
+    let (default, short) = tokio::join!(trial(""), trial("ttl = '4s'"));
+    default.assert_unnoticed();
+    short.assert_lost("survive_failover");
+}

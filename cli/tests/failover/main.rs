@@ -1,0 +1,21 @@
+//! The library and the command with default settings, on real servers that fail over.
+//!
+//! Each test holds 20 locks of all kinds and a `run` through an incident, beside a contender. It checks that there are never two
+//! holders, and that `status` has predicted whether the locks are kept.
+
+mod cluster;
+mod contender;
+mod endpoint;
+mod holder;
+mod sentinel;
+#[path = "../../../tests/support/mod.rs"]
+mod support;
+mod target;
+mod trial;
+
+use std::time::Duration;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Several times the longest pause after a failover.
+const LIMIT: Duration = Duration::from_secs(150);
