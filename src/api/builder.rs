@@ -119,7 +119,7 @@ impl Builder {
     }
 
     /// Adds a Redis Cluster as so many masters, as a rule three. Some of its nodes are enough. All clients must name the
-    /// same number of masters.
+    /// same number of masters. [`build`](Self::build) fails if the URLs name different databases.
     ///
     /// Each master is a fixed slot, and a lock has a key in each. That is safe with any number of shards. If the slots are
     /// on different shards, locks are granted while one fails over; otherwise [`Redlock::masters`] names the slots to move.

@@ -12,10 +12,8 @@ const EXPECTED: &str = "expected redis://[[user]:password@]host[:port][/db]";
 impl Route {
     pub(crate) fn parse(url: &str) -> Result<Self, InvalidUrl> {
         let url = url.trim();
-        client(url).map(Self::new).map_err(|reason| InvalidUrl {
-            url: without_secrets(url),
-            reason,
-        })
+        let client = client(url).map_err(|reason| InvalidUrl::new(url, reason))?;
+        Ok(Self::new(client))
     }
 
     /// The URLs in texts that may each be a list, separated by commas, semicolons or white space.
@@ -199,6 +197,15 @@ pub struct InvalidUrl {
     pub url: String,
     /// What is wrong with it.
     pub reason: String,
+}
+
+impl InvalidUrl {
+    pub(super) fn new(url: &str, reason: String) -> Self {
+        Self {
+            url: without_secrets(url),
+            reason,
+        }
+    }
 }
 
 /// What separates a host from options, in URLs and in the connection strings of others.

@@ -85,8 +85,22 @@ impl Route {
         nodes: impl Iterator<Item = &'a str>,
         voters: usize,
     ) -> Result<Vec<Self>, InvalidUrl> {
-        let seeds = seeds("", nodes)?;
+        let nodes: Vec<_> = nodes.collect();
+        let seeds = seeds("", nodes.iter().copied())?;
         let first = Box::new(seeds[0].clone());
+        // The first URL's database is used on all nodes, so the order of a list would decide which keys are locked.
+        // `seeds` lacks the second URL of a node that is listed twice.
+        let database = |node: &Endpoint| node.info.redis_settings().db();
+        for url in nodes {
+            let (own, used) = (database(&Self::parse(url)?.endpoint), database(&first));
+            if own != used {
+                let reason = format!(
+                    "it names database {own}, but the cluster's node {} names database {used}; give all nodes the same database, in all clients",
+                    first.name()
+                );
+                return Err(InvalidUrl::new(url, reason));
+            }
+        }
         let group = group(seeds, &first, None);
         let voter = |slot| {
             let tag = cluster::tag(slot);
