@@ -120,6 +120,99 @@ async fn a_certificate_that_is_not_trusted_is_named_as_the_cause() {
     );
 }
 
+/// Runs `openssl` in the authority's directory.
+#[cfg(feature = "tls-rustls")]
+fn openssl(authority: &Authority, arguments: &str) -> bool {
+    let mut openssl = Command::new("openssl");
+    openssl.current_dir(authority.key("here").parent().unwrap());
+    let output = openssl.args(arguments.split(' ')).output().unwrap();
+    output.status.success()
+}
+
+#[cfg(feature = "tls-rustls")]
+#[tokio::test]
+async fn a_refused_certificate_comes_with_the_remedy() {
+    let (server, authority) = (Server::start().await, Authority::new());
+    let openssl = |arguments: &str| openssl(&authority, arguments);
+    let request = "req -config config -key here.key -subj /CN=127.0.0.1";
+    let signed = format!("{request} -x509 -CA authority.pem -CAkey authority.key");
+    assert!(openssl(&format!(
+        "{signed} -addext basicConstraints=CA:FALSE -out nameless.pem"
+    )));
+    // OpenSSL 3.2 and later need the option, and earlier versions don't know it.
+    assert!(
+        openssl(&format!("{signed} -x509v1 -out v1.pem"))
+            || openssl(&format!("{signed} -out v1.pem"))
+    );
+    for name in ["nameless", "v1"] {
+        std::fs::copy(authority.key("here"), authority.key(name)).unwrap();
+    }
+    let trusting = support::builder().tls_ca_file(authority.certificate("authority"));
+    for (name, remedy) in [
+        ("authority", "basicConstraints=critical,CA:FALSE"),
+        ("nameless", "subjectAltName=DNS:"),
+        ("v1", "subjectAltName=DNS:"),
+        ("elsewhere", "subjectAltName=DNS:"),
+    ] {
+        let url = serve(&server, &authority, name, &NO_CLIENTS).await;
+        let fault = fault(trusting.clone().masters([url])).await;
+        assert!(fault.contains(remedy), "{name}: {fault}");
+    }
+
+    let url = [serve(&server, &authority, "here", &NO_CLIENTS).await];
+    let unknown = fault(support::builder().masters(&url)).await;
+    assert!(unknown.contains("tls-ca-file"), "{unknown}");
+    for (certificate, key, remedy) in [
+        ("v1", "v1", "reissue the client certificate"),
+        ("here", "elsewhere", "tls-key-file"),
+    ] {
+        let (certificate, key) = (authority.certificate(certificate), authority.key(key));
+        let builder = trusting.clone().tls_client_certificate(certificate, key);
+        let fault = fault(builder.masters(&url)).await;
+        assert!(fault.contains(remedy), "{fault}");
+    }
+}
+
+#[tokio::test]
+async fn a_stale_variable_beside_a_ca_file_is_ignored_or_named() {
+    const NAME: &str = "a_stale_variable_beside_a_ca_file_is_ignored_or_named";
+    const CA_FILE: &str = "REDQUORUM_TEST_CA_FILE";
+    if let Ok(master) = std::env::var(MASTER) {
+        let builder = support::builder().masters([master]);
+        let builder = builder.tls_ca_file(std::env::var(CA_FILE).unwrap());
+        if cfg!(any(
+            feature = "tls-rustls-webpki-roots",
+            feature = "tls-native-tls"
+        )) {
+            take_and_release(builder).await;
+        } else {
+            let fault = fault(builder).await;
+            assert!(
+                fault.contains("unset SSL_CERT_FILE and SSL_CERT_DIR"),
+                "{fault}"
+            );
+        }
+        return;
+    }
+    let (server, authority) = (Server::start().await, Authority::new());
+    let url = serve(&server, &authority, "here", &NO_CLIENTS).await;
+    let (missing, invalid) = (
+        authority.certificate("missing"),
+        authority.certificate("invalid"),
+    );
+    let pem = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+    std::fs::write(&invalid, pem).unwrap();
+    for (variable, path) in [
+        ("SSL_CERT_FILE", &missing),
+        ("SSL_CERT_FILE", &invalid),
+        ("SSL_CERT_DIR", &missing),
+    ] {
+        let mut test = again(NAME, &url);
+        test.env(CA_FILE, authority.certificate("authority"));
+        passes(test.env(variable, path));
+    }
+}
+
 /// The test of this name in a process of its own, for what holds for a whole process.
 /// There, the variable has the master.
 fn again(test: &str, master: &str) -> Command {

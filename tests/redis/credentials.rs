@@ -213,6 +213,54 @@ async fn a_reconnect_works_while_the_file_is_missing_or_ahead_of_the_server() {
     until_all_vote(&redlock).await;
 }
 
+#[tokio::test]
+async fn blank_lines_after_a_password_are_ignored_and_its_own_spaces_count() {
+    let server = Server::start().await;
+    let file = server.dir().join("password");
+    let builder = without_quarantine([url(&server)]).password_file(&file);
+    for (password, content) in [
+        ("S3CRET", "S3CRET\n  \n"),
+        ("S3CRET", "S3CRET\r\n\t\r\n\r\n "),
+        ("S3CRET ", "S3CRET \n"),
+        (" S3CRET ", " S3CRET \n \n"),
+    ] {
+        let mut user = redis::cmd("ACL");
+        user.arg(&["SETUSER", "app", "reset", "on", "~*", "+@all"]);
+        support::inspect::ask::<()>(&server.url(), user.arg(format!(">{password}"))).await;
+        std::fs::write(&file, content).unwrap();
+        admitted(builder.clone()).await;
+    }
+}
+
+#[tokio::test]
+async fn white_space_around_a_refused_password_is_named() {
+    let server = Server::start().await;
+    set_password(&server, "app", "S3CRET").await;
+    let file = server.dir().join("password");
+    let builder = without_quarantine([url(&server)]);
+    let from_file = |content| {
+        std::fs::write(&file, content).unwrap();
+        builder.clone().password_file(&file)
+    };
+    let assert_named = async |redlock: redquorum::Redlock| {
+        eventually("the white space is named", 20 * SECOND, async || {
+            let shown = format!("{:?}", redlock.masters().await);
+            assert!(!shown.contains("S3CRET"), "{shown}");
+            shown.contains("WRONGPASS") && shown.contains("white space")
+        })
+        .await;
+    };
+    for content in ["S3CRET  \n", "\tS3CRET"] {
+        assert_named(from_file(content).build().unwrap()).await;
+    }
+    let provider = async |_| Ok::<_, String>(Credentials::new("S3CRET\n"));
+    assert_named(builder.clone().credentials(provider).build().unwrap()).await;
+
+    let connected = admitted(from_file("S3CRET")).await;
+    std::fs::write(&file, "S3CRET ").unwrap();
+    assert_named(connected).await;
+}
+
 #[test]
 fn unusable_files_are_refused_without_quoting_them() {
     let dir = tempfile::tempdir().unwrap();

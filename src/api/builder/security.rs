@@ -46,6 +46,7 @@ impl Builder {
     }
 
     /// Reads the password of masters and cluster nodes from a file: one line of UTF-8, with or without a line ending.
+    /// Spaces on that line are part of the password; blank lines after it are ignored.
     /// The user name comes from the URL (`redis://app@host`). The file takes precedence over the URL's password and
     /// over a [provider](Self::credentials).
     ///

@@ -25,6 +25,43 @@ const REMEDIES: [(&str, &str); 7] = [
     ("LOADING", "wait until it has loaded its data"),
 ];
 
+const REISSUE: &str = "reissue the server's certificate with the extensions basicConstraints=critical,CA:FALSE and \
+    subjectAltName=DNS:<host> or IP:<address>, as in the URL; `openssl req` takes each with -addext";
+
+const TRUST: &str = "set tls-ca-file to the certificate of the authority that signed the server's";
+
+const SYSTEM_STORE: &str = "the system's CA certificates are read even if tls-ca-file is set: unset SSL_CERT_FILE and \
+    SSL_CERT_DIR, or repair the files";
+
+/// Parts of TLS errors, which the redis crate passes on only as text. The first match counts.
+const TLS_REMEDIES: [(&str, &str); 12] = [
+    (
+        "KeyMismatch",
+        "set tls-key-file to the key of the client certificate",
+    ),
+    (
+        "InvalidClientConfig: invalid peer certificate",
+        "reissue the client certificate as X.509 version 3, for example with the extension extendedKeyUsage=clientAuth",
+    ),
+    ("CaUsedAsEndEntity", REISSUE),
+    ("UnsupportedCertVersion", REISSUE),
+    (
+        "not valid for name",
+        "use a host that the certificate names, or reissue it with subjectAltName=DNS:<host> or IP:<address>; its CN does not count",
+    ),
+    ("UnknownIssuer", TRUST),
+    // A trusted authority has the issuer's name, but another key.
+    ("BadSignature", TRUST),
+    ("UnsupportedSignatureAlgorithmForPublicKey", TRUST),
+    (
+        "certificate verify failed",
+        "check that tls-ca-file has the server's authority, and that the certificate is current and names the URL's host",
+    ),
+    ("failed to read PEM from file", SYSTEM_STORE),
+    ("opening directory", SYSTEM_STORE),
+    ("failed to open file", SYSTEM_STORE),
+];
+
 /// The fault of a server that answers with this error, if no lock can be acquired there.
 pub(super) fn unusable(cause: &str) -> Option<Fault> {
     let code = cause.split(' ').next()?;
@@ -43,7 +80,31 @@ pub(super) fn of_connecting(error: &RedisError) -> Fault {
         );
     }
     let cause = describe(error);
-    unusable(&cause).unwrap_or_else(|| Fault::unreachable(cause))
+    match tls_remedy(error) {
+        Some(remedy) => Fault::unreachable(format!("{cause} ({remedy})")),
+        None => unusable(&cause).unwrap_or_else(|| Fault::unreachable(cause)),
+    }
+}
+
+fn tls_remedy(error: &RedisError) -> Option<&'static str> {
+    let text = error.to_string();
+    match error.kind() {
+        // Errors of a handshake are I/O errors, so this certificate is not the server's.
+        ErrorKind::Client if text.contains("invalid peer certificate") => Some(SYSTEM_STORE),
+        _ if error.code().is_some() => None,
+        _ => Some(TLS_REMEDIES.iter().find(|(sign, _)| text.contains(sign))?.1),
+    }
+}
+
+/// Like [`of_connecting`], for an error that may be due to this password.
+pub(super) fn of_login(error: &RedisError, password: Option<&str>) -> Fault {
+    match is_of_login(error) && password.is_some_and(|password| password != password.trim()) {
+        true => Fault::unreachable(format!(
+            "{} (white space before or after a password is part of it: remove it from the password file, provider or URL)",
+            describe(error)
+        )),
+        false => of_connecting(error),
+    }
 }
 
 pub(super) fn is_of_login(error: &RedisError) -> bool {

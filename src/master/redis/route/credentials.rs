@@ -109,11 +109,15 @@ impl CredentialSources {
 fn read_password(path: &Path) -> Result<Credentials, FileError> {
     let text = String::from_utf8(files::read(path)?);
     let text = text.map_err(|_| FileError::new(path, "it is not UTF-8"))?;
-    let password = text
-        .trim_start_matches('\u{feff}')
-        .trim_end_matches(['\r', '\n']);
-    if password.is_empty() || password.contains('\n') {
-        return Err(FileError::new(path, "expected one line with the password"));
+    let text = text.trim_start_matches('\u{feff}');
+    let (line, rest) = text.split_once('\n').unwrap_or((text, ""));
+    // Spaces on that line may be part of the password.
+    let password = line.trim_end_matches('\r');
+    if password.is_empty() || !rest.trim().is_empty() {
+        return Err(FileError::new(
+            path,
+            "expected the password on the first line, and no other text",
+        ));
     }
     Ok(Credentials {
         refresh: LOGIN_REFRESH_FILE,

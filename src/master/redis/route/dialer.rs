@@ -78,9 +78,10 @@ impl Dialer {
                 Some(login) => (login, false),
                 None => (self.logins.fetch(&server).await?, true),
             };
+            let info = with_login(&info, &login);
             let opened = match refused.take() {
                 Some((tried, error)) if tried.is_same(&login) => Err(error),
-                _ => self.verify(endpoint, &with_login(&info, &login)).await,
+                _ => self.verify(endpoint, &info).await,
             };
             match opened {
                 Ok((connection, pushes)) => {
@@ -90,7 +91,9 @@ impl Dialer {
                 Err(error) if !is_fresh && refusal::is_of_login(&error) => {
                     refused = Some((login, error))
                 }
-                Err(error) => return Err(refusal::of_connecting(&error)),
+                Err(error) => {
+                    return Err(refusal::of_login(&error, info.redis_settings().password()));
+                }
             }
         }
     }
@@ -119,7 +122,7 @@ impl Dialer {
             let auth = cmd("AUTH").arg(settings.username()).arg(password).take();
             if let Err(error) = self.step(connection.ask(auth)).await {
                 return Err(Fault::Credentials {
-                    cause: describe(&error).into(),
+                    cause: refusal::of_login(&error, Some(password)).cause(),
                 });
             }
         }
