@@ -1,6 +1,7 @@
 //! The `redquorum` command: runs programs under locks, and shows and frees locks.
 
 mod config_file;
+mod events;
 mod exit;
 mod job;
 mod locks;

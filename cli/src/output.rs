@@ -9,6 +9,7 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
 
+use crate::events;
 use crate::exit::Exit;
 
 #[derive(Args, Clone, Copy)]
@@ -32,9 +33,10 @@ impl Output {
         let lines = tracing_subscriber::fmt::layer()
             .with_ansi(false)
             .with_target(false);
+        let shown = Targets::new().with_target(target, level);
         tracing_subscriber::registry()
-            .with(lines.with_writer(move || Log(self)))
-            .with(Targets::new().with_target(target, level))
+            .with(lines.with_writer(move || Log(self)).with_filter(shown))
+            .with(events::recorder())
             .init();
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use redquorum::{Config, Fault, FencedGuard, Guard, LockError, LockKind, Redlock, Wait};
 
+use crate::events;
 use crate::exit::{Exit, TAKEN};
 use crate::job::{Finished, Job};
 use crate::output::Output;
@@ -50,6 +51,8 @@ pub struct Run {
     #[arg(long, value_name = "N")]
     permits: Option<usize>,
     /// Print nothing if the lock is held or the job already ran in this period. Faults are still reported.
+    ///
+    /// Also hides warnings about the masters, except that they can evict the key of --once-per or --min-hold.
     #[arg(long, short)]
     quiet: bool,
     /// The program and its arguments.
@@ -101,13 +104,31 @@ impl Run {
             never = wanted.report(wait, self.quiet, output) => match never {},
             signal = signals.next_fatal() => Err(Exit::Signal(signal)),
         };
+        let is_held = held.is_ok();
+        self.warn(is_held, output);
         let finished = match held {
             Ok(held) => self.run_under(held, &mut signals, settings, output).await,
             Err(exit) => Err(exit),
         };
         // A refused or cancelled attempt has keys to release too.
         redlock.settled().await;
+        // A quorum may have answered before the other masters were connected.
+        self.warn(is_held, output);
         finished.map(Finished::exit)
+    }
+
+    /// Prints the new warnings about masters. `--quiet` leaves those about a key that outlives the run, because nobody
+    /// would notice its eviction; and only on the host that runs the job, because cron mails all output.
+    fn warn(&self, is_held: bool, output: Output) {
+        let leaves_key = self.once_per.is_some() || !self.min_hold.is_zero();
+        // With --verbose they are in the log.
+        for risk in events::take_risks().iter().filter(|_| !output.verbose) {
+            if is_held && leaves_key && risk.is_eviction {
+                output.notice(format!("warning: {}, or the job may run twice", risk.text));
+            } else if !self.quiet {
+                output.notice(format!("warning: {}", risk.text));
+            }
+        }
     }
 
     /// Whether `--quiet` hides this error.

@@ -4,9 +4,10 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use redquorum::{Holder, HolderInfo, Inspection, LockKind, Redlock, Wait};
+use redquorum::{Fault, Holder, HolderInfo, Inspection, LockKind, Redlock, Wait};
 use tokio::time::{sleep, timeout};
 
+use crate::events;
 use crate::exit::USE_PREFIX;
 use crate::locks::{FOREIGN, holder_names, master_faults};
 use crate::output::Output;
@@ -35,6 +36,14 @@ pub fn held_variable(token: &str) -> (&'static str, String) {
 
 fn without_label(token: &str) -> &str {
     token.rsplit(':').next().unwrap_or(token)
+}
+
+/// A countdown or a latency in a fault is no change.
+fn without_numbers(text: &str) -> String {
+    let words = text.split(|c: char| !c.is_alphanumeric());
+    words
+        .filter(|word| word.starts_with(char::is_alphabetic))
+        .collect()
 }
 
 pub struct Wanted<'a> {
@@ -103,10 +112,7 @@ impl Wanted<'_> {
             };
             match obstacle {
                 Some(Obstacle::Holders(text)) => print(&text, text.clone()),
-                // A countdown in a fault is no change.
-                Some(Obstacle::Masters(text)) => {
-                    print(&text, text.replace(|c: char| !c.is_alphabetic(), ""))
-                }
+                Some(Obstacle::Masters(text)) => print(&text, without_numbers(&text)),
                 None => {}
             }
             is_first = false;
@@ -116,13 +122,29 @@ impl Wanted<'_> {
 
     async fn obstacle(&self, quiet: bool) -> Option<Obstacle> {
         let states = self.redlock.masters().await;
+        // The health check is about plain locks with the default TTL. This request may need more.
         if !states.has_quorum() {
-            return Some(Obstacle::Masters(master_faults(&states)));
+            let outlasts_quarantine =
+                |error: &String| error.contains(&Fault::NoGeneration.to_string());
+            let error = events::no_quorum().filter(outlasts_quarantine);
+            return Some(Obstacle::Masters(
+                error.unwrap_or_else(|| master_faults(&states)),
+            ));
+        }
+        if quiet && events::no_quorum().is_none() {
+            return None;
+        }
+        let blockers = self.blockers().await;
+        // A waiter makes no attempts while it is queued behind a holder, so its last error may be outdated.
+        if !blockers.as_ref().is_ok_and(|holders| !holders.is_empty())
+            && let Some(error) = events::no_quorum()
+        {
+            return Some(Obstacle::Masters(error));
         }
         if quiet {
             return None;
         }
-        let text = match self.blockers().await {
+        let text = match blockers {
             Err(error) => return Some(Obstacle::Masters(error.to_string())),
             Ok(holders) if !holders.is_empty() => format!("held by {}", holder_names(&holders)),
             Ok(_) => match self.redlock.inspect(self.name).await {

@@ -64,7 +64,8 @@ pub enum Fault {
     /// server it is, so that nobody can tell whether its counter is older than it
     /// was. Plain locks are not affected.
     #[error(
-        "no fenced locks there: its INFO doesn't tell its generation, or isn't allowed (+info)"
+        "no fenced locks, which elections and `redquorum run` use: its INFO is forbidden or renamed, or has neither \
+         master_replid nor run_id (allow +info, undo the renaming, or use Redis or Valkey; Kvrocks is not supported)"
     )]
     NoGeneration,
     /// The lock's counter can't count: it is at 2^53, or is no counter at all.

@@ -148,7 +148,7 @@ impl WaitLimits {
         }
     }
 
-    /// Waiting for masters that can't be reached is worth a word, once.
+    /// Waiting for masters that can't be reached is worth a word, once. The command reads the `refused` field.
     fn tell(&mut self, refused: &LockError) {
         if !self.told && matches!(refused, LockError::NoQuorum { .. }) {
             self.told = true;

@@ -18,6 +18,7 @@ pub enum Imitation {
 impl Imitation {
     pub const DRAGONFLY: Self = Self::Without(&["run_id", "master_replid2", "server_time_usec"]);
     pub const GARNET: Self = Self::Zeros(&["master_replid"]);
+    pub const KVROCKS: Self = Self::Without(&["run_id", "master_replid", "master_replid2"]);
     pub const REDIS_6_0: Self = Self::Without(&["server_time_usec"]);
 
     /// Listens at the returned address until the runtime ends.

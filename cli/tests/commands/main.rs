@@ -1,5 +1,6 @@
 //! The command on real masters.
 
+mod causes;
 mod connection;
 mod foreign;
 mod input;
@@ -13,6 +14,7 @@ mod supervision;
 mod support;
 mod terminal;
 mod waiting;
+mod warnings;
 
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};

@@ -28,10 +28,10 @@ impl Notices {
         }
     }
 
-    /// Logs the first warning on each topic.
+    /// Logs the first warning on each topic. The command selects warnings by their `topic` field.
     pub(super) fn warn(&self, topic: &str, warning: &str) {
         if lock(&self.topics).insert(topic.into()) {
-            tracing::warn!(master = %self.master, "{warning}");
+            tracing::warn!(master = %self.master, %topic, "{warning}");
         }
     }
 

@@ -13,7 +13,7 @@ use crate::master::redis::words::in_short;
 use crate::timing::LONGEST_START;
 
 const UNIDENTIFIED: &str = "it can't be identified, so a failover or a second address of it can give a lock two \
-    holders, each reconnect starts a quarantine, and there are no fenced locks: allow +info, or use a server with a run_id";
+    holders, each reconnect starts a quarantine, and there are no fenced locks: allow +info, undo a renaming of INFO, or use a server with a run_id";
 
 const HIDES_PROMOTIONS: &str = "its INFO lacks replication ids, so a promotion can go unnoticed and give a lock two \
     holders: run it without failover";
@@ -44,6 +44,8 @@ pub(crate) struct Info {
     pub(super) appends: bool,
     pub(super) eviction: Option<String>,
     pub(super) never_evicts: bool,
+    /// `maxmemory` is 0, so that its policy has no effect.
+    pub(super) is_unlimited: bool,
     pub(super) replicas: u64,
     /// `min-replicas-to-write` is set.
     pub(super) needs_replicas: bool,
@@ -69,17 +71,27 @@ impl Info {
 
     /// The guarantees that are missing on such a server.
     pub(crate) fn warnings(&self) -> Vec<Arc<str>> {
+        let warnings = self.warnings_by_topic().into_iter();
+        warnings.map(|(_, warning)| warning).collect()
+    }
+
+    /// The same, each with its topic in the log.
+    pub(super) fn warnings_by_topic(&self) -> Vec<(&'static str, Arc<str>)> {
         let mut warnings = Vec::new();
         if self.process().is_none() {
-            warnings.push(UNIDENTIFIED.into());
+            warnings.push(("identity", UNIDENTIFIED.into()));
         } else if self.hides_promotions {
-            warnings.push(HIDES_PROMOTIONS.into());
+            warnings.push(("identity", HIDES_PROMOTIONS.into()));
         }
         if let Some(policy) = &self.eviction {
-            warnings.push(
-                format!("its maxmemory-policy {policy} can evict locks: set it to noeviction")
-                    .into(),
-            );
+            let topic = if self.is_unlimited {
+                "policy"
+            } else {
+                "eviction"
+            };
+            let warning =
+                format!("its maxmemory-policy {policy} can evict locks: set it to noeviction");
+            warnings.push((topic, warning.into()));
         }
         warnings
     }
@@ -155,6 +167,7 @@ impl Info {
                 || id("master_replid2").is_some(),
             appends: fields.get("aof_enabled") == Some(&"1"),
             never_evicts: policy == Some(&"noeviction"),
+            is_unlimited: number("maxmemory") == Some(0),
             replicas: number("connected_slaves").unwrap_or_default(),
             needs_replicas: fields.contains_key("min_slaves_good_slaves"),
             eviction: policy

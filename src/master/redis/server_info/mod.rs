@@ -95,11 +95,11 @@ impl ServerRecord {
         // Where failovers are expected, a server that can't rule out a promotion is treated as promoted.
         info.is_promoted |= info.hides_promotions && self.overlaps(&info).is_some();
         let mark = self.mark(connection, &mut info).await?;
-        let warnings = info.warnings();
+        let warnings = info.warnings_by_topic();
         // The time is read after the answers, so the server is at least as old as they say.
         let status = self.enter(info, mark, place, self.eligibility.clock.now());
-        for warning in warnings.iter().filter(|_| status.barred.is_none()) {
-            self.notices.warn(warning, warning);
+        for (topic, warning) in warnings.iter().filter(|_| status.barred.is_none()) {
+            self.notices.warn(topic, warning);
         }
         Ok(status)
     }
