@@ -95,10 +95,11 @@ impl Builder {
     }
 
     /// Adds one master: the primary of a group of servers behind Sentinel. `master` is its URL with the name of the
-    /// group in the place of the host, `redis://user:password@mymaster`. A majority of the sentinels must say where it is.
+    /// group in the place of the host, `redis://user:password@mymaster`. List all sentinels if you can. One is enough:
+    /// the client learns the others from it, and ignores it while it is cut off from them.
     ///
     /// After a failover, the new primary has no vote for the [quarantine](Self::restart_quarantine) and ten seconds
-    /// more. So a group alone grants no locks for that time. The operations guide says which settings the group needs.
+    /// more. So a group alone grants no locks for that time. Held locks [survive it](Self::survive_failover).
     ///
     /// ```
     /// use redquorum::Redlock;

@@ -37,7 +37,8 @@ pub struct Election {
 }
 
 impl Election {
-    /// How long a dead leader blocks its successor. The default is the builder's; see [`Request::ttl`].
+    /// How long a dead leader blocks its successor. The default is the builder's, plus the margin of
+    /// [`survive_failover`](crate::Builder::survive_failover); see [`Request::ttl`].
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.request = self.request.ttl(ttl);
         self

@@ -61,6 +61,17 @@ pub(crate) async fn until_unhealthy(redlock: &Redlock, words: &[&str]) {
     .await;
 }
 
+pub(crate) async fn until_warned(redlock: &Redlock, words: &str) {
+    until_reported(redlock, |states| {
+        states.has_quorum()
+            && states
+                .warnings()
+                .iter()
+                .any(|warning| warning.contains(words))
+    })
+    .await;
+}
+
 async fn until_reported(redlock: &Redlock, condition: impl Fn(&MasterStates) -> bool) {
     let holds = until(20 * SECOND, async || {
         let holds = condition(&redlock.masters().await);

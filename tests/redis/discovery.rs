@@ -30,9 +30,10 @@ async fn both_acquire(running: &Redlock, builder: &Builder) -> Duration {
     longest
 }
 
-/// A primary, and three sentinels behind proxies.
+/// A primary, and three sentinels behind proxies. They can't use the channel on which they would meet, so the listed ones decide.
 async fn watched() -> (Server, Vec<Server>, Vec<Proxy>, Builder) {
-    let primary = Server::start().await;
+    let acl = "--user default on nopass ~* resetchannels &redquorum:* +@all";
+    let primary = Server::start_with(&Vec::from_iter(acl.split(' '))).await;
     let (mut sentinels, mut proxies) = (Vec::new(), Vec::new());
     for _ in 0..3 {
         let sentinel = watching(primary.addr().port(), &[]).await;

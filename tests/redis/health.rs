@@ -1,6 +1,9 @@
 //! A master is healthy only if a lock can be acquired and kept there.
 
+use redquorum::{Incident, Survives};
+
 use crate::admitted::*;
+use crate::support;
 use crate::support::fleet::Fleet;
 use crate::support::server::Server;
 use crate::support::shards::Shards;
@@ -91,5 +94,80 @@ async fn tolerance_counts_the_servers_that_may_still_fail() {
         })
         .await;
         fleet[down].kill();
+    }
+}
+
+#[tokio::test]
+async fn a_master_on_which_locks_can_t_be_extended_is_unhealthy() {
+    for command in ["eval", "pexpire", "del"] {
+        let server = Server::start().await;
+        server.run(&format!("ACL SETUSER default -{command}")).await;
+        let redlock = without_quarantine([server.url()]).build().unwrap();
+        until_unhealthy(&redlock, &[&format!("+{command}")]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_shard_without_a_replica_may_fail_only_without_full_coverage() {
+    let shards = Shards::start(3, 0).await;
+    let redlock = admitted(support::builder().cluster(shards.urls(), 3)).await;
+    for (change, survives, tolerance) in [
+        (
+            "CONFIG SET cluster-require-full-coverage yes",
+            Survives::No,
+            0,
+        ),
+        (
+            "CONFIG SET cluster-require-full-coverage no",
+            Survives::Yes,
+            1,
+        ),
+        ("ACL SETUSER default -config", Survives::Unknown, 0),
+    ] {
+        for node in &shards.nodes {
+            node.run(change).await;
+        }
+        let states = redlock.masters().await;
+        assert_eq!(
+            states.forecast(Incident::Crash).survives,
+            survives,
+            "{states}"
+        );
+        assert_eq!(states.tolerance(), Some(tolerance), "{states}");
+    }
+}
+
+#[tokio::test]
+async fn memory_pressure_ends_a_lock_only_where_that_is_predicted() {
+    for policy in ["noeviction", "volatile-lru", "allkeys-random"] {
+        let server = Server::start_with(&["--maxmemory-policy", policy]).await;
+        let redlock = admitted(without_quarantine([server.url()])).await;
+        let lock = redlock.lock("a").await.unwrap();
+        let forecast = redlock.masters().await.forecast(Incident::MemoryPressure);
+        server.run("CONFIG SET maxmemory 1").await;
+        let is_kept = lock.extend(20 * SECOND).await.is_ok();
+        assert_eq!(is_kept, policy == "noeviction");
+        assert_eq!(is_kept, forecast.survives == Survives::Yes, "{forecast:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_old_primary_that_nothing_would_stop_is_a_warning() {
+    let (server, shards) = (Server::start().await, Shards::start(1, 0).await);
+    let port = server.addr().port().to_string();
+    let _replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
+    let _shard_replica = shards.add_replica(&shards.nodes[0]).await;
+    for (primary, builder) in [
+        (&server, without_quarantine([server.url()])),
+        (
+            &shards.nodes[0],
+            support::builder().cluster(shards.urls(), 1),
+        ),
+    ] {
+        let redlock = builder.build().unwrap();
+        until_warned(&redlock, "two holders").await;
+        primary.run("CONFIG SET min-replicas-to-write 1").await;
+        until_all_vote(&redlock).await;
+        assert_eq!(redlock.masters().await.warnings(), [""; 0]);
     }
 }

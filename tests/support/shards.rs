@@ -88,6 +88,21 @@ impl Shards {
         self.rebalance("--cluster-use-empty-masters").await;
     }
 
+    /// Starts a replica of this primary.
+    pub async fn add_replica(&self, primary: &Server) -> Server {
+        let replica = Server::start_with(SETTINGS).await;
+        let id: String = primary.ask("CLUSTER MYID").await;
+        replica
+            .run(&format!("CLUSTER MEET 127.0.0.1 {}", primary.addr().port()))
+            .await;
+        eventually("it knows the primary", SOON, async || {
+            replica.ask::<String>("CLUSTER NODES").await.contains(&id)
+        })
+        .await;
+        replica.run(&format!("CLUSTER REPLICATE {id}")).await;
+        replica
+    }
+
     /// Empties the last shard and removes it.
     pub async fn shrink(&mut self) {
         let node = self.nodes.pop().expect("a node");

@@ -92,6 +92,14 @@ async fn long_locks_survive_the_crash_of_a_shard_unless_it_stops_the_cluster() {
         .concat();
         let mut shards = Shards::start_with(3, replicas, &settings).await;
         let target = Target::cluster(shards.urls());
+        if replicas > 0 {
+            // A cluster lists a replica only after it has received something.
+            eventually("the replicas are listed", LIMIT, async || {
+                sleep(SECOND).await;
+                target.status().await["tolerance"] == 1
+            })
+            .await;
+        }
         let crash = async {
             shards.nodes[0].kill();
             eventually("the others know", LIMIT, async || {
