@@ -8,9 +8,6 @@ use crate::support::fleet::Fleet;
 use crate::support::machine::quiet;
 use crate::support::proxy::Flow;
 
-/// How many ties run at a time, each for a lock of its own.
-const CONCURRENT: usize = 10;
-
 #[derive(Clone, Copy)]
 enum Clients {
     /// Built for each tie.
@@ -49,8 +46,13 @@ async fn each_tie_has_one_winner(ties: usize, clients: Clients) {
     let old = join_all(zones.iter().map(|urls| old_client(urls))).await;
     fleet[0].stop();
     let mut results = Vec::new();
-    for first in (0..ties).step_by(CONCURRENT) {
-        let batch = (first..first + CONCURRENT).map(async |number| {
+    // One thread serves all clients and proxies. The handshakes of ten ties would keep it busy for half of a round's timeout.
+    let concurrent = match clients {
+        Clients::New => 1,
+        Clients::Old => 10,
+    };
+    for first in (0..ties).step_by(concurrent) {
+        let batch = (first..first + concurrent).map(async |number| {
             let clients = match clients {
                 Clients::New => zones.iter().map(|urls| new_client(urls)).collect(),
                 Clients::Old => old.clone(),
