@@ -111,7 +111,9 @@ impl History {
             Some((known, term)) if server.identity.continues(known) => *term,
             Some((_, term)) => {
                 let inherited = term.overlap.saturating_sub(term.age.at(now));
-                Term::new(Age::since(now), overlap.max(inherited), now)
+                let mut next = Term::new(Age::since(now), overlap.max(inherited), now);
+                next.takeover.previous_at = term.takeover.at;
+                next
             }
         };
         self.last = Some((server.identity, term));

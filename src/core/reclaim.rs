@@ -7,6 +7,9 @@
 //!
 //! After a failover the old primary does live on, for the overlap. A's key must keep others out there until that ends. So on a master
 //! that can fail over, keys outlive their lease by a *margin* (S22).
+//!
+//! The margin helps only on the server right before the new one. Say A's key is on P, which fails over to Q, and Q to R. Q never
+//! had the key. Its quarantine covers A's grant but not the margin, so it may grant the lock to B during R's overlap.
 
 use std::time::Duration;
 
@@ -19,6 +22,8 @@ pub struct Takeover {
     pub(super) at: Moment,
     /// Until then, a previous server may still grant locks.
     overlap_ends: Moment,
+    /// When the server right before it took over, if that is known.
+    pub(super) previous_at: Moment,
 }
 
 impl Takeover {
@@ -30,6 +35,7 @@ impl Takeover {
         Self {
             at: before(now),
             overlap_ends: before(now.after(overlap)),
+            previous_at: Moment::default(),
         }
     }
 
@@ -39,6 +45,7 @@ impl Takeover {
         Self {
             at: self.at.max(next.at),
             overlap_ends: self.overlap_ends.max(next.overlap_ends),
+            previous_at: self.previous_at.max(next.previous_at),
         }
     }
 }
@@ -50,6 +57,8 @@ pub struct Grant {
     pub(super) ends: Moment,
     /// The key lives until then, if that is later.
     key_ends: Moment,
+    /// That key is on the server that answered for the master at this time, or on a later one.
+    key_server: Moment,
     /// The takeover whose overlap the key on the previous server is known to outlast.
     pub(super) outlasted: Option<Moment>,
 }
@@ -64,6 +73,7 @@ impl Grant {
         Self {
             arrived,
             ends: lease.deadline(),
+            key_server: arrived.min(takeover.at),
             ..Self::default()
         }
     }
@@ -72,6 +82,14 @@ impl Grant {
     pub fn record(&mut self, lease: Lease, arrived: Moment) {
         self.arrived = self.arrived.max(arrived);
         self.ends = self.ends.max(lease.deadline());
+    }
+
+    /// Records which server has the key after a yes to a command sent at `asked`. A margin on another server no longer counts.
+    pub(super) fn record_server(&mut self, takeover: Takeover, asked: Moment) {
+        let server = asked.min(takeover.at);
+        if server != self.key_server {
+            (self.key_server, self.key_ends) = (server, Moment::default());
+        }
     }
 
     /// Records that the key of a yes that counted was written to outlive this lease by `margin` (S22).
@@ -96,7 +114,11 @@ impl Grant {
     /// Whether a yes to an extension counts although the master is in quarantine: it arrived before this grant ended, and
     /// its key blocks the previous server for as long as that may grant locks.
     pub fn counts_in_quarantine(self, takeover: Takeover, arrived: Moment) -> bool {
-        let outlasts = takeover.overlap_ends < self.ends.max(self.key_ends);
+        let blocks_until = match takeover.previous_at <= self.key_server {
+            true => self.ends.max(self.key_ends),
+            false => self.ends,
+        };
+        let outlasts = takeover.overlap_ends < blocks_until;
         arrived < self.ends && (outlasts || self.outlasted == Some(takeover.at))
     }
 }

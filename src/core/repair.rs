@@ -59,6 +59,7 @@ impl Grant {
                 }
                 self.outlasted = takeover.filter(|_| keeps_vote).map(|takeover| takeover.at);
                 self.record(lease, arrived);
+                self.record_server(takeover.unwrap_or_default(), asked);
                 Vote::Yes
             }
             ExtendReply::Missing if self.is_excused(takeover, asked, arrived) => Vote::Absent,

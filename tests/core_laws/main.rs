@@ -2,7 +2,7 @@
 //!
 //! Each law is stated exactly and compared with arithmetic of its own: whole
 //! nanoseconds in 128 bits, and the enumeration of all that could still happen.
-//! A test that holds a rule of safety is named after it: `s01_…` to `s18_…`.
+//! A test that holds a rule of safety is named after it: `s01_…` to `s22_…`.
 
 mod acquire;
 mod admission;
@@ -11,7 +11,9 @@ mod drift;
 mod extend;
 mod fence;
 mod helper_key;
+mod history;
 mod lease;
+mod margin;
 mod quorum;
 mod release;
 mod renewal;

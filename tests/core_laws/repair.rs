@@ -88,8 +88,12 @@ fn s09_the_key_is_set_exactly_where_no_grant_stands() {
 fn s09_a_yes_is_a_grant_that_keeps_a_later_end_only_on_the_same_server() {
     for case in cases() {
         let kept = if case.server_changed() { 0 } else { case.ends };
-        let expected = (Vote::Yes, grant(case.now, kept.max(case.asked + TTL)));
-        assert_eq!(case.count(ExtendReply::Extended), expected, "{case:?}");
+        let (vote, grant) = case.count(ExtendReply::Extended);
+        let arrived =
+            (0..10).find(|time| !grant.is_excused(None, at_millis(*time), at_millis(*time)));
+        let ends = (0..10).find(|time| grant.step(None, at_millis(*time)) != ExtendStep::Extend);
+        let expected = (Vote::Yes, Some(case.now), Some(kept.max(case.asked + TTL)));
+        assert_eq!((vote, arrived, ends), expected, "{case:?}");
     }
 }
 
