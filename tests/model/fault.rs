@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redquorum::core::{Age, Identity, Tenure, Vote};
+use redquorum::core::{Age, History, Identity, Overlaps, Sighting, Vote};
 
 use super::ballot::{NOW, millis, ticks};
 use super::count::Count;
@@ -121,16 +121,23 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
     /// Another server takes a master's place. Since when it counts the core says.
     pub(crate) fn replace(&mut self, master: usize) {
         self.world.faults.replacements -= 1;
-        let server = |name: &str| Identity {
-            process: Some(name.into()),
-            ..Identity::default()
+        let mut history = History::default();
+        let mut find = |name: &str| {
+            let server = Sighting {
+                identity: Identity {
+                    process: Some(name.into()),
+                    ..Identity::default()
+                },
+                age: Age::known(Duration::MAX, NOW),
+                is_promoted: false,
+                address: name,
+            };
+            history.enter(server, Overlaps::default(), NOW)
         };
-        let old = Age::known(Duration::MAX, NOW);
-        let mut tenure = Tenure::default();
         if !self.setting.is(Mutation::AgeBelieved) {
-            tenure.find(server("the one before"), old, NOW);
+            find("the one before");
         }
-        let age = tenure.find(server("another"), old, NOW).at(NOW);
+        let age = find("another").age().at(NOW);
         let quarantine = millis(self.setting.quarantine).saturating_sub(age);
         self.lose_memory(master, ticks(quarantine));
     }

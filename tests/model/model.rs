@@ -19,7 +19,7 @@
 //! | `sound.rs` | the ways of saving states, held against doing without |
 //!
 //! `repair/`, `reclaim/`, `slots.rs`, `membership.rs` and `ticket.rs` are separate small models of one question each, built on
-//! `small.rs`. The rest of this page is about the main model.
+//! `small.rs` and `grant.rs`. The rest of this page is about the main model.
 //!
 //! What is in the state, and what is not:
 //!
@@ -46,6 +46,7 @@ mod exploration;
 mod fault;
 mod fenced;
 mod fencing;
+mod grant;
 mod holds;
 mod link;
 mod master;

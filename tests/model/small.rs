@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::time::Duration;
 
-use redquorum::core::{Age, Drift, ExtendStep, Grant, Lease, Moment, Takeover, Terms, Ttl};
+use redquorum::core::{Drift, Lease, Moment, Terms, Ttl};
 use stateright::{Checker, HasDiscoveries, Model};
 
 /// The present. States store distances from it, so time is unbounded and the state space finite.
@@ -27,35 +27,12 @@ pub(crate) fn count_down(ticks: &mut u8) {
     *ticks = ticks.saturating_sub(1);
 }
 
-pub(crate) fn terms(ttl: u8, drift: u8) -> Terms {
-    let drift = Drift::new(0.0, ticks(drift)).unwrap();
-    Terms::new(Ttl::new(ticks(ttl)).unwrap(), drift, Duration::ZERO).unwrap()
+pub(crate) fn drift(floor: u8) -> Drift {
+    Drift::new(0.0, ticks(floor)).unwrap()
 }
 
-/// The takeover by a server of this age. It is dated half a tick early, so that a grant of the same tick can follow it.
-pub(crate) fn takeover(age: u8, overlap: u8) -> Takeover {
-    let half = ticks(1) / 2;
-    Takeover::new(
-        Age::known(ticks(age) + half, NOW),
-        ticks(overlap) + half,
-        NOW,
-    )
-}
-
-/// A grant with so many ticks left. It arrived just after the takeover by a server of this age, unless it is older.
-pub(crate) fn grant(left: u8, is_older: bool, age: u8) -> Grant {
-    let mut grant = Grant::default();
-    if left > 0 {
-        let arrived = ago(if is_older { u8::MAX } else { age });
-        grant.record(Lease::until(NOW.after(ticks(left))), arrived);
-    }
-    grant
-}
-
-/// The ticks left of a grant.
-pub(crate) fn grant_left(grant: Grant) -> u8 {
-    let has_ended = |tick: &u8| grant.step(None, NOW.after(ticks(*tick))) != ExtendStep::Extend;
-    (0..u8::MAX).find(has_ended).unwrap()
+pub(crate) fn terms(ttl: u8, floor: u8) -> Terms {
+    Terms::new(Ttl::new(ticks(ttl)).unwrap(), drift(floor), Duration::ZERO).unwrap()
 }
 
 /// Exhaustive breadth-first exploration.
@@ -80,10 +57,23 @@ pub(crate) trait Explore:
             .assert_properties();
     }
 
-    /// Asserts that this property has a counterexample, and prints it.
+    /// Asserts that no state has this `sometimes` property.
+    fn never_reaches(self, property: &'static str) {
+        let checker = self.explore(HasDiscoveries::AnyOf([property].into()));
+        // This panics if the model has no such property.
+        checker.model().property(property);
+        checker.assert_no_discovery(property);
+    }
+
+    /// Asserts that this property has a counterexample, and prints it up to the first state that breaks the property.
     fn violates(self, property: &'static str) {
         let checker = self.explore(HasDiscoveries::AnyOf([property].into()));
-        let steps = checker.assert_any_discovery(property).into_actions();
+        let holds = checker.model().property(property).condition;
+        let path = checker.assert_any_discovery(property).into_vec();
+        let steps: Vec<_> = path
+            .into_iter()
+            .map_while(|(state, action)| action.filter(|_| holds(checker.model(), &state)))
+            .collect();
         println!("{property:?} fails in {} steps: {steps:?}", steps.len());
     }
 }

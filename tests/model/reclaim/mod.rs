@@ -1,13 +1,16 @@
-//! Reclaim (S20): one master's vote never belongs to two rivals at once.
+//! Reclaim (S20, S22): one master's vote never belongs to two rivals at once.
 //!
 //! A valid lease rests on unexpired grants from a quorum, and two quorums share a master. So this property of one master
 //! gives mutual exclusion on any number of them. The other masters are left arbitrary: a client may extend and restore at
 //! any time, as if they kept its lease alive. Restarts, failovers, acquisitions and extensions are unbounded.
 //!
-//! Clients know each server's true age. A real client may take it for younger, and then counts fewer votes. A release
-//! reaches every server; a key that it misses could only refuse more.
+//! Clients know each server's true age, and the overlap that it inherits. A real client may take it for younger, and then counts
+//! fewer votes. A release reaches every server; a key that it misses could only refuse more.
 
+mod client;
+mod margin;
 mod protocol;
+mod server;
 mod state;
 
 use self::Kind::{Exclusive, Fenced, Shared};
@@ -16,6 +19,8 @@ use crate::small::Explore;
 const ONE_VOTE: &str = "rivals never have the vote at once";
 const TOKENS_INCREASE: &str = "fencing tokens increase";
 const NO_KEY_LEFT: &str = "no key outlives its release";
+const KEEPS_LOCK: &str = "a punctual holder keeps its lock";
+const RENEWED: &str = "a grant is renewed in the last tick of a quarantine";
 
 #[derive(Clone, Copy, Debug)]
 struct Reclaim {
@@ -30,9 +35,25 @@ struct Reclaim {
     short_ttl: Option<u8>,
     /// 0 or 1: the ticks that a client's clock may lose in one TTL.
     drift: u8,
+    /// The quarantine without the overlap, if it is not the TTL.
+    max_ttl: Option<u8>,
+    /// Of a planned failover. It is also the margin.
     overlap: u8,
+    /// Forced failovers happen too, and have this overlap.
+    forced_overlap: Option<u8>,
+    /// Of a restart, if it is not that of a planned failover.
+    restart_overlap: Option<u8>,
     /// How many former primaries may be serving at once.
     old_primaries: usize,
+    /// Whose keys outlive their lease.
+    margins: [bool; state::CLIENTS],
+    /// A server in its overlap may refuse writes.
+    falls_back: bool,
+    deletions: bool,
+    /// A holder may fail to notice a primary that comes and goes between two of its requests.
+    misses_primaries: bool,
+    /// The first client asks only the primary, and extends after every tick.
+    punctual: bool,
     mistake: Option<Mistake>,
 }
 
@@ -58,6 +79,14 @@ enum Mistake {
     RestoreCounts,
     /// The release travels on another connection than the restore.
     ReleaseOvertakes,
+    /// Keys live for a tick less than the holder records.
+    ShortKeys,
+    /// Only extensions write the margin, but the holder records it for the acquisition too.
+    FirstSetLacksMargin,
+    /// The holder records the margin for an extension that was sent again without it.
+    FallbackRecordsMargin,
+    /// The server after a planned failover does not inherit the rest of a longer overlap.
+    FailoverEndsOverlap,
 }
 
 const RESTARTS: Reclaim = Reclaim {
@@ -67,8 +96,16 @@ const RESTARTS: Reclaim = Reclaim {
     ttl: 2,
     short_ttl: None,
     drift: 0,
+    max_ttl: None,
     overlap: 0,
+    forced_overlap: None,
+    restart_overlap: None,
     old_primaries: 0,
+    margins: [false; 3],
+    falls_back: false,
+    deletions: false,
+    misses_primaries: false,
+    punctual: false,
     mistake: None,
 };
 
@@ -102,6 +139,24 @@ impl Reclaim {
 
     fn of(self, kinds: &'static [Kind]) -> Self {
         Self { kinds, ..self }
+    }
+
+    fn makes(&self, mistake: Mistake) -> bool {
+        self.mistake == Some(mistake)
+    }
+
+    fn margin(&self, client: usize) -> u8 {
+        if self.margins[client] {
+            self.overlap
+        } else {
+            0
+        }
+    }
+
+    fn rivals(&self, client: usize) -> impl Iterator<Item = usize> {
+        let shares = |client: usize| self.kinds[client] == Shared;
+        (0..self.kinds.len())
+            .filter(move |other| *other != client && !(shares(client) && shares(*other)))
     }
 }
 

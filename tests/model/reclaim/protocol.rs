@@ -1,11 +1,10 @@
-//! What can happen next. Clients decide by the core's `Grant`, `Takeover`, `Quarantine` and `Terms`.
+//! What can happen next, and what must hold.
 
-use redquorum::core::{Age, ExtendReply, ExtendStep, Quarantine, Vote};
 use stateright::{Model, Property};
 
-use super::state::{CLIENTS, Command, Phase, Request, SERVERS, Server, Stage, State};
-use super::{Kind, Mistake, NO_KEY_LEFT, ONE_VOTE, Reclaim, TOKENS_INCREASE};
-use crate::small::{NOW, ago, grant, grant_left, takeover, terms, ticks};
+use super::state::{CLIENTS, Command, Origin, Phase, SERVERS, Server, State};
+use super::{KEEPS_LOCK, NO_KEY_LEFT, ONE_VOTE, RENEWED, Reclaim, TOKENS_INCREASE};
+use crate::grant::Change;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Action {
@@ -16,6 +15,7 @@ pub(super) enum Action {
         server: usize,
     },
     Failover {
+        change: Change,
         replicated: bool,
     },
     /// Acquires if the client is idle, and extends otherwise.
@@ -23,6 +23,16 @@ pub(super) enum Action {
         client: usize,
         server: usize,
         ttl: u8,
+    },
+    /// Extends without the margin.
+    FallBack {
+        client: usize,
+        server: usize,
+    },
+    /// Deletes a key that no lease rests on, as an operator does after a holder has crashed.
+    Delete {
+        client: usize,
+        server: usize,
     },
     Deliver {
         client: usize,
@@ -49,11 +59,7 @@ impl Model for Reclaim {
 
     fn init_states(&self) -> Vec<State> {
         let mut state = State::default();
-        state.servers[0] = Some(Server {
-            age: self.ttl + self.overlap,
-            overlap: self.overlap,
-            ..Server::default()
-        });
+        state.servers[0] = Some(Server::default());
         vec![state]
     }
 
@@ -62,25 +68,40 @@ impl Model for Reclaim {
         if self.drift > 0 && state.steady_for == 0 {
             actions.push(Action::Drift);
         }
-        if state.servers[self.old_primaries].is_none() {
-            actions.extend([false, true].map(|replicated| Action::Failover { replicated }));
-        }
         let servers = (0..SERVERS).filter(|server| state.servers[*server].is_some());
-        actions.extend(servers.clone().map(|server| Action::Restart { server }));
+        // A punctual holder gets one tick for each new server.
+        if !self.punctual || state.clients[0].granted_by == Origin::default() {
+            if state.servers[self.old_primaries].is_none() {
+                for change in [Change::Planned, Change::Forced] {
+                    actions.extend(
+                        [false, true].map(|replicated| Action::Failover { change, replicated }),
+                    );
+                }
+            }
+            actions.extend(servers.clone().map(|server| Action::Restart { server }));
+        }
         for (client, me) in state.clients[..self.kinds.len()].iter().enumerate() {
-            for server in servers.clone() {
-                actions.push(Action::Send {
-                    client,
-                    server,
-                    ttl: self.ttl,
-                });
-                actions.extend(self.short_ttl.map(|ttl| Action::Send {
-                    client,
-                    server,
-                    ttl,
-                }));
+            let reach = if self.punctual && client == 0 {
+                1
+            } else {
+                SERVERS
+            };
+            for server in servers.clone().take(reach) {
+                for ttl in [self.ttl].into_iter().chain(self.short_ttl) {
+                    actions.push(Action::Send {
+                        client,
+                        server,
+                        ttl,
+                    });
+                }
                 if !self.lone && me.phase == Phase::Active {
                     actions.push(Action::Stray { client, server });
+                }
+                if self.falls_back && self.margins[client] && me.phase == Phase::Active {
+                    actions.push(Action::FallBack { client, server });
+                }
+                if self.deletions && me.vote == 0 && me.requests == [None; 2] {
+                    actions.push(Action::Delete { client, server });
                 }
             }
             for slot in (0..me.requests.len()).filter(|slot| me.requests[*slot].is_some()) {
@@ -98,45 +119,23 @@ impl Model for Reclaim {
     fn next_state(&self, state: &State, action: Action) -> Option<State> {
         let mut next = *state;
         match action {
-            Action::Tick => next.tick(self.ttl, 0),
+            Action::Tick => {
+                next.tick(0);
+                if self.punctual && state.clients[0].grant.left > 0 {
+                    self.send(&mut next, 0, 0, self.ttl);
+                    next.lock_was_lost |= next.clients[0].grant.left == 0;
+                }
+            }
             Action::Drift => {
-                next.tick(self.ttl, 1);
+                next.tick(1);
                 next.steady_for = self.ttl;
             }
-            Action::Restart { server } => {
-                let lingers = next.servers[server]?.lingers;
-                let overlap = if self.makes(Mistake::RestartEndsOverlap) {
-                    0
-                } else {
-                    self.overlap
-                };
-                next.reroute(|to| (to != server).then_some(to));
-                take_over(
-                    &mut next,
-                    server,
-                    Server {
-                        overlap,
-                        lingers,
-                        ..Server::default()
-                    },
-                );
+            Action::Restart { server } => self.restart(&mut next, server)?,
+            Action::Failover { change, replicated } => {
+                self.fail_over(&mut next, change, replicated)?
             }
-            Action::Failover { replicated } => {
-                let old = next.servers[0].as_mut()?;
-                old.lingers = self.overlap;
-                let keys = if replicated { old.keys } else { [0; CLIENTS] };
-                next.servers.rotate_right(1);
-                next.reroute(|to| Some(to + 1));
-                take_over(
-                    &mut next,
-                    0,
-                    Server {
-                        overlap: self.overlap,
-                        keys,
-                        ..Server::default()
-                    },
-                );
-            }
+            Action::FallBack { client, server } => self.fall_back(&mut next, client, server)?,
+            Action::Delete { client, server } => next.servers[server].as_mut()?.keys[client] = 0,
             Action::Send {
                 client,
                 server,
@@ -145,8 +144,10 @@ impl Model for Reclaim {
             Action::Deliver { client, slot } => self.deliver(&mut next, client, slot),
             Action::Lose { client, slot } => next.clients[client].requests[slot] = None,
             Action::Stray { client, server } => {
-                self.execute(&mut next, client, server, Command::Restore, self.ttl);
-                self.execute(&mut next, client, server, Command::Extend, self.ttl);
+                for command in [Command::Restore, Command::Extend] {
+                    let life = self.key_life(command, self.ttl, self.margin(client));
+                    self.execute(&mut next, client, server, command, life);
+                }
             }
             Action::Release { client } => self.release(&mut next, client),
         }
@@ -154,7 +155,7 @@ impl Model for Reclaim {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        vec![
+        let mut properties = vec![
             Property::<Self>::always(ONE_VOTE, |model, state| {
                 let has_vote = |client: usize| state.clients[client].vote > 0;
                 (0..CLIENTS).all(|a| !has_vote(a) || !model.rivals(a).any(has_vote))
@@ -164,166 +165,30 @@ impl Model for Reclaim {
                 let mut servers = state.servers.iter().flatten();
                 state.clients[0].phase != Phase::Idle || servers.all(|server| server.keys[0] == 0)
             }),
-            // No former primary is left, so only the new server can have renewed this grant.
-            Property::<Self>::sometimes("a grant is renewed in quarantine", |model, state| {
-                state.servers[0].is_some_and(|server| server.age == model.overlap + model.ttl - 1)
-                    && state.clients[0].grant == model.ttl - model.drift
-                    && !state.clients[0].grant_is_older
+            Property::<Self>::always(KEEPS_LOCK, |_, state| !state.lock_was_lost),
+            Property::<Self>::sometimes(RENEWED, |model, state| {
+                let me = state.clients[0];
+                state.servers[0].is_some_and(|server| server.quarantine == 1)
+                    && me.grant.left == model.ttl - model.drift
+                    && me.granted_by == Origin::default()
             }),
-        ]
-    }
-}
-
-fn take_over(state: &mut State, position: usize, server: Server) {
-    state.servers[position] = Some(server);
-    for client in &mut state.clients {
-        client.grant_is_older = client.grant > 0;
-    }
-}
-
-impl Reclaim {
-    fn makes(&self, mistake: Mistake) -> bool {
-        self.mistake == Some(mistake)
-    }
-
-    fn rivals(&self, client: usize) -> impl Iterator<Item = usize> {
-        let shares = |client: usize| self.kinds[client] == Kind::Shared;
-        (0..self.kinds.len())
-            .filter(move |other| *other != client && !(shares(client) && shares(*other)))
-    }
-
-    fn send(&self, state: &mut State, client: usize, to: usize, ttl: u8) -> Option<()> {
-        let Server { age, overlap, .. } = state.servers[to]?;
-        let quarantine = Quarantine::of(ticks(self.ttl)).with_overlap(ticks(overlap));
-        let votes = quarantine
-            .remaining(terms(ttl, 0).ttl(), Age::known(ticks(age), NOW), NOW)
-            .is_zero();
-        let me = &mut state.clients[client];
-        let step = grant(me.grant, me.grant_is_older, age).step(Some(takeover(age, overlap)), NOW);
-        let command = match me.phase {
-            Phase::Idle if votes => Command::Take,
-            Phase::Releasing => return None,
-            _ if self.lone && me.grant == 0 => return None,
-            // An idle client has won the lock on the other masters.
-            _ if step == ExtendStep::SetAndExtend => Command::Restore,
-            _ => Command::Extend,
+        ];
+        let mut reach = |applies: bool, name, test: fn(&Self, &State) -> bool| {
+            properties.extend(applies.then(|| Property::sometimes(name, test)));
         };
-        let slots = &me.requests[..self.in_flight[client].max(1)];
-        let slot = slots.iter().position(Option::is_none)?;
-        me.phase = Phase::Active;
-        me.requests[slot] = Some(Request {
-            stage: Stage::Command(command, to),
-            ttl,
-            elapsed: 0,
-            quarantined: (!votes).then_some((age.min(overlap), overlap)),
-        });
-        while self.in_flight[client] == 0 && state.clients[client].requests[slot].is_some() {
-            self.deliver(state, client, slot);
-        }
-        Some(())
-    }
-
-    fn deliver(&self, state: &mut State, client: usize, slot: usize) {
-        let request = state.clients[client].requests[slot].take().unwrap();
-        let Stage::Command(command, server) = request.stage else {
-            return self.count(state, client, request);
-        };
-        let yes = self.execute(state, client, server, command, request.ttl);
-        let stage = match command {
-            Command::Restore => Some(Stage::Command(Command::Extend, server)),
-            _ => yes.then_some(Stage::Yes),
-        };
-        state.clients[client].requests[slot] = stage.map(|stage| Request { stage, ..request });
-    }
-
-    fn execute(
-        &self,
-        state: &mut State,
-        client: usize,
-        at: usize,
-        command: Command,
-        ttl: u8,
-    ) -> bool {
-        let keys = &mut state.servers[at].as_mut().unwrap().keys;
-        let yes = match command {
-            Command::Extend => keys[client] > 0,
-            _ if keys[client] > 0 => self.kinds[client] == Kind::Shared,
-            _ => self.rivals(client).all(|rival| keys[rival] == 0),
-        };
-        if !yes {
-            return false;
-        }
-        keys[client] = keys[client].max(ttl);
-        if self.kinds[client] == Kind::Fenced {
-            self.count_token(state, at, command);
-        }
-        true
-    }
-
-    /// A server's first count comes from its clock, which is behind by anything less than the TTL.
-    fn count_token(&self, state: &mut State, at: usize, command: Command) {
-        let by_clock = state.clocks_behind_for == 0;
-        let counter = &mut state.servers[at].as_mut().unwrap().counter_is_ahead;
-        if command == Command::Restore && self.makes(Mistake::RestoreCounts) {
-            counter.get_or_insert(by_clock);
-        } else if command == Command::Take {
-            state.token_went_back |= !*counter.get_or_insert(by_clock);
-            state.clocks_behind_for = self.ttl;
-            for (position, server) in state.servers.iter_mut().enumerate() {
-                if let Some(Server {
-                    counter_is_ahead: Some(ahead),
-                    ..
-                }) = server
-                {
-                    *ahead = position == at;
-                }
-            }
-        }
-    }
-
-    /// A yes arrives. If it counts it moves the grant, whatever becomes of its round.
-    fn count(&self, state: &mut State, client: usize, request: Request) {
-        let me = &mut state.clients[client];
-        let skips_quarantine = self.makes(Mistake::AnyYesCounts) || me.had_grant;
-        let reply = match request.quarantined {
-            Some(_) if !skips_quarantine => ExtendReply::ExtendedInQuarantine,
-            _ => ExtendReply::Extended,
-        };
-        let (age, overlap) = request.quarantined.unwrap_or_default();
-        let overlap = if self.makes(Mistake::OverlapIgnored) {
-            0
-        } else {
-            overlap
-        };
-        let ignores_drift = self.makes(Mistake::DriftIgnored) && request.quarantined.is_some();
-        let drift = if ignores_drift { 0 } else { self.drift };
-        let asked = ago(request.elapsed);
-        let lease = terms(request.ttl, drift).lease(asked);
-        let mut grant = grant(me.grant, me.grant_is_older, age);
-        let vote = grant.count(reply, Some(takeover(age, overlap)), lease, asked, NOW);
-        if vote != Vote::Yes || me.phase != Phase::Active {
-            return;
-        }
-        me.grant = grant_left(grant);
-        me.vote = me.vote.max(me.grant);
-        me.grant_is_older = false;
-        me.had_grant = self.makes(Mistake::EndedGrantCounts);
-    }
-
-    fn release(&self, state: &mut State, client: usize) {
-        let me = &mut state.clients[client];
-        (me.grant, me.vote, me.grant_is_older, me.had_grant) = (0, 0, false, false);
-        let overtakes = |request: &Request| {
-            self.makes(Mistake::ReleaseOvertakes)
-                && matches!(request.stage, Stage::Command(Command::Restore, _))
-        };
-        if !me.requests.iter().flatten().all(overtakes) {
-            me.phase = Phase::Releasing;
-            return;
-        }
-        me.phase = Phase::Idle;
-        for server in state.servers.iter_mut().flatten() {
-            server.keys[client] = 0;
-        }
+        reach(
+            self.margins[0],
+            "a key outlives its grant by the margin",
+            |model, state| state.clients[0].grant.margin == model.overlap - model.drift,
+        );
+        reach(
+            self.falls_back,
+            "an extension without the margin counts in the overlap",
+            |model, state| {
+                let grant = state.clients[0].grant;
+                grant.margin == 0 && grant.outlasts == model.overlap
+            },
+        );
+        properties
     }
 }

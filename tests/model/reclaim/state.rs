@@ -1,5 +1,6 @@
 //! The state of one master, and of what the clients know of it.
 
+use crate::grant::{Grantor, StoredGrant};
 use crate::small::count_down;
 
 pub(super) const CLIENTS: usize = 3;
@@ -17,14 +18,15 @@ pub(super) struct State {
     /// Ticks until even the slowest server clock is past all fencing tokens.
     pub clocks_behind_for: u8,
     pub token_went_back: bool,
+    /// The grant of a punctual holder has run out.
+    pub lock_was_lost: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
 pub(super) struct Server {
-    /// Ticks since it took over, counted up to the end of the quarantine.
-    pub age: u8,
-    /// The overlap that clients assume for its takeover.
+    /// The ticks left of its overlap and of its quarantine, as clients reckon them.
     pub overlap: u8,
+    pub quarantine: u8,
     /// Of a former primary: how many more ticks it survives.
     pub lingers: u8,
     /// The ticks left of each client's key or share.
@@ -36,12 +38,11 @@ pub(super) struct Server {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
 pub(super) struct Client {
     pub phase: Phase,
-    /// The ticks left of its grant.
-    pub grant: u8,
+    pub grant: StoredGrant,
+    /// The server that made the grant.
+    pub granted_by: Origin,
     /// The ticks for which a lease may rest on this master. Unlike the grant, nothing shortens it.
     pub vote: u8,
-    /// Whether a takeover came after the grant.
-    pub grant_is_older: bool,
     /// Whether it ever had a grant. Only the mistake that relies on this tracks it.
     pub had_grant: bool,
     pub requests: [Option<Request>; 2],
@@ -61,15 +62,48 @@ pub(super) enum Phase {
 pub(super) struct Request {
     pub stage: Stage,
     pub ttl: u8,
+    pub margin: u8,
     pub elapsed: u8,
-    /// The server's age and overlap, if it was in quarantine when the request was sent.
-    pub quarantined: Option<(u8, u8)>,
+    pub server: Origin,
+    /// The ticks left of the server's overlap, if it was in quarantine when the request was sent.
+    pub quarantined: Option<u8>,
+}
+
+/// A server, named by what has happened since it was the primary. The default is the primary.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
+pub(super) struct Origin {
+    /// Its position, as long as it serves.
+    pub failovers: u8,
+    pub has_restarted: bool,
+}
+
+impl Origin {
+    pub(super) fn at(position: usize) -> Self {
+        Self {
+            failovers: position as u8,
+            has_restarted: false,
+        }
+    }
+
+    /// What this server is to a holder that asks another. Restarts in between go unnoticed.
+    pub(super) fn seen_from(self, asked: Self) -> Grantor {
+        let restarts = i16::from(self.has_restarted) - i16::from(asked.has_restarted);
+        match (
+            i16::from(self.failovers) - i16::from(asked.failovers),
+            restarts,
+        ) {
+            (2.., _) => Grantor::Earlier,
+            (1, _) | (0, 1) => Grantor::Previous,
+            (0, 0) => Grantor::Same,
+            _ => Grantor::Next,
+        }
+    }
 }
 
 /// What is in flight: a command to a server, or the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Hash)]
 pub(super) enum Stage {
-    Command(Command, usize),
+    Command(Command),
     Yes,
 }
 
@@ -82,44 +116,52 @@ pub(super) enum Command {
 }
 
 impl State {
-    /// Moves commands in flight to a server's new position, or drops them with their server.
-    pub(super) fn reroute(&mut self, route: impl Fn(usize) -> Option<usize>) {
-        for slot in self.clients.iter_mut().flat_map(|c| &mut c.requests) {
-            if let Some(request) = slot
-                && let Stage::Command(_, server) = &mut request.stage
-            {
-                match route(*server) {
-                    Some(position) => *server = position,
-                    None => *slot = None,
-                }
+    /// Changes the server of each grant and request.
+    pub(super) fn update_origins(&mut self, update: impl Fn(&mut Origin)) {
+        for client in &mut self.clients {
+            if client.grant.left > 0 {
+                update(&mut client.granted_by);
+            }
+            for request in client.requests.iter_mut().flatten() {
+                update(&mut request.server);
             }
         }
     }
 
+    /// Drops the commands in flight to a server. Its replies may still arrive.
+    pub(super) fn disconnect(&mut self, position: usize) {
+        for slot in self.clients.iter_mut().flat_map(|c| &mut c.requests) {
+            slot.take_if(|request| {
+                request.stage != Stage::Yes && request.server == Origin::at(position)
+            });
+        }
+    }
+
     /// One tick passes for the servers, and for all clients but the first `stalled` ones.
-    pub(super) fn tick(&mut self, ttl: u8, stalled: usize) {
+    pub(super) fn tick(&mut self, stalled: usize) {
         for position in 0..SERVERS {
             let Some(server) = &mut self.servers[position] else {
                 continue;
             };
             if position > 0 && server.lingers == 0 {
                 self.servers[position] = None;
-                self.reroute(|to| (to != position).then_some(to));
+                self.disconnect(position);
                 continue;
             }
-            server.age = (server.age + 1).min(ttl + server.overlap);
+            count_down(&mut server.overlap);
+            count_down(&mut server.quarantine);
             count_down(&mut server.lingers);
             server.keys.iter_mut().for_each(count_down);
         }
         for client in &mut self.clients[stalled..] {
-            count_down(&mut client.grant);
+            client.grant.tick();
             count_down(&mut client.vote);
-            client.grant_is_older &= client.grant > 0;
+            if client.grant.left == 0 {
+                client.granted_by = Origin::default();
+            }
             for request in client.requests.iter_mut().flatten() {
                 request.elapsed = (request.elapsed + 1).min(request.ttl);
-                if let Some((age, overlap)) = &mut request.quarantined {
-                    *age = (*age + 1).min(*overlap);
-                }
+                request.quarantined.iter_mut().for_each(count_down);
             }
         }
         count_down(&mut self.steady_for);

@@ -6,10 +6,14 @@ use redquorum::core::{
 
 use super::state::{MASTERS, Master, Round, Stage, State};
 use super::{Mistake, Repair};
-use crate::small::{self, NOW, ago, grant_left, left, takeover, terms, ticks};
+use crate::grant::{Grantor, StoredGrant, takeover};
+use crate::small::{NOW, ago, drift, left, terms, ticks};
 
 fn grant(master: &Master) -> Grant {
-    small::grant(master.grant, master.grant_is_older, master.age)
+    master.grant.rebuild(match master.grant_is_older {
+        true => Grantor::Previous,
+        false => Grantor::Same,
+    })
 }
 
 impl Repair {
@@ -26,7 +30,8 @@ impl Repair {
         };
         for master in state.masters.iter_mut().filter(|master| !master.down) {
             master.asked_in_quarantine = master.age < quarantine;
-            master.stage = match grant(master).step(Some(takeover(master.age, self.overlap)), NOW) {
+            let takeover = takeover(self.overlap.saturating_sub(master.age));
+            master.stage = match grant(master).step(Some(takeover), NOW) {
                 ExtendStep::Extend if !self.makes(Mistake::SetsWhereGrantStands) => Stage::Extend,
                 _ => Stage::Set,
             };
@@ -44,22 +49,23 @@ impl Repair {
         let overlap = if self.makes(Mistake::OverlapIgnored) {
             0
         } else {
-            self.overlap
+            self.overlap.saturating_sub(master.age)
         };
-        let takeover = takeover(master.age, overlap);
         let asked = ago(round.elapsed);
         let lease = terms(round.ttl, 0).lease(asked);
         let mut grant = grant(master);
-        master.settle(
-            match grant.count(reply, Some(takeover), lease, asked, NOW) {
-                Vote::Absent => Stage::Idle,
-                vote => Stage::Voted {
-                    yes: vote == Vote::Yes,
-                },
+        let vote = grant.count(reply, Some(takeover(overlap)), lease, asked, NOW);
+        master.settle(match vote {
+            Vote::Absent => Stage::Idle,
+            vote => Stage::Voted {
+                yes: vote == Vote::Yes,
             },
-        );
-        master.grant = grant_left(grant);
-        master.grant_is_older = grant.allows_reclaim(takeover, NOW);
+        });
+        if vote == Vote::Yes {
+            grant.record_margin(lease, ticks(self.margin()), drift(0));
+            master.grant = StoredGrant::read(grant, overlap);
+            master.grant_is_older = false;
+        }
     }
 
     /// Gives the votes so far to the core, and applies its verdict.
@@ -94,8 +100,9 @@ impl Repair {
             if forgets && master.stage == (Stage::Voted { yes: false }) {
                 let mut grant = grant(master);
                 grant.forget(ago(round.elapsed));
-                master.grant = grant_left(grant);
-                master.grant_is_older &= master.grant > 0;
+                if grant == Grant::default() {
+                    (master.grant, master.grant_is_older) = (StoredGrant::default(), false);
+                }
             }
             master.settle(Stage::Idle);
         }

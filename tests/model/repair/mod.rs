@@ -4,7 +4,7 @@
 //! The holder learns of a takeover at once, while the rival may go on using the old primary. A command of a broken connection
 //! may still be executed, but not after one of the next connection (S7).
 //!
-//! `reclaim/` has rivals that repair too, concurrent rounds, drift and fencing. It and the main model have releases.
+//! `reclaim/` has rivals that repair too, concurrent rounds, drift, fencing and most of S22. It and the main model have releases.
 
 mod holder;
 mod protocol;
@@ -28,6 +28,8 @@ struct Repair {
     /// One of the two masters that granted the lock never answers again.
     one_down: bool,
     overlap: u8,
+    /// The holder's keys outlive their lease by the overlap (S22). The rival's never do.
+    has_margin: bool,
     faults: Faults,
     unlock: Unlock,
     mistake: Option<Mistake>,
@@ -79,6 +81,7 @@ const RIVAL: Repair = Repair {
     slow: 1,
     one_down: false,
     overlap: 0,
+    has_margin: false,
     faults: NO_FAULTS,
     unlock: Unlock::Never,
     mistake: None,
@@ -133,6 +136,27 @@ impl Repair {
     fn quarantine(&self) -> u8 {
         self.ttl + self.overlap
     }
+
+    fn with_margin(self, overlap: u8) -> Self {
+        Self {
+            overlap,
+            has_margin: true,
+            ..self
+        }
+    }
+
+    fn margin(&self) -> u8 {
+        if self.has_margin { self.overlap } else { 0 }
+    }
+
+    /// The margin counts from the TTL of the lock, also in a shorter extension.
+    fn key_life(&self, ttl: u8) -> u8 {
+        if self.has_margin {
+            self.quarantine()
+        } else {
+            ttl
+        }
+    }
 }
 
 #[test]
@@ -163,6 +187,16 @@ fn s09_s20_holds_through_two_restarts() {
 #[test]
 fn s09_s20_holds_through_a_failover() {
     FAILOVER.holds();
+}
+
+#[test]
+fn s22_holds_through_a_failover_whose_overlap_is_the_ttl() {
+    FAILOVER.slow(0).with_margin(2).holds();
+}
+
+#[test]
+fn s22_a_margin_does_not_undo_an_unlock() {
+    UNLOCK.with_margin(2).holds();
 }
 
 #[test]
@@ -257,4 +291,17 @@ fn deep_different_ttls() {
 #[ignore = "deep: make model"]
 fn deep_a_failover_and_a_restart() {
     FAILOVER.restarts(1).holds();
+}
+
+#[test]
+#[ignore = "deep: make model"]
+fn deep_margin_and_late_commands() {
+    FAILOVER.with_margin(2).holds();
+    UNLOCK.slow(3).with_margin(2).holds();
+}
+
+#[test]
+#[ignore = "deep: make model"]
+fn deep_margin_a_failover_and_a_restart() {
+    FAILOVER.slow(0).restarts(1).with_margin(2).holds();
 }

@@ -4,6 +4,7 @@ use stateright::{Model, Property};
 
 use super::state::{MASTERS, Master, OldPrimary, QUORUM, Stage, State};
 use super::{ONE_HOLDER, Repair, STAYS_UNLOCKED, Unlock};
+use crate::grant::StoredGrant;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Action {
@@ -46,8 +47,12 @@ impl Model for Repair {
             ..Master::default()
         };
         let granted = Master {
-            key: self.ttl,
-            grant: self.ttl,
+            key: self.key_life(self.ttl),
+            grant: StoredGrant {
+                left: self.ttl,
+                margin: self.margin(),
+                outlasts: 0,
+            },
             ..free
         };
         let down = self.one_down;
@@ -94,7 +99,7 @@ impl Model for Repair {
                 next.unlocked = true;
                 for master in &mut next.masters {
                     // A grant may be on its way. Any other key that was never counted stays.
-                    if master.grant > 0 || master.stage != Stage::Idle {
+                    if master.grant.left > 0 || master.stage != Stage::Idle {
                         master.key = 0;
                     }
                 }
@@ -123,7 +128,7 @@ impl Model for Repair {
         reach(
             self.one_down,
             "the lease outlives the lost master's grant",
-            |_, state| state.count(|master| master.down && master.grant == 0) > 0,
+            |_, state| state.count(|master| master.down && master.grant.left == 0) > 0,
         );
         reach(
             self.rival,
@@ -148,9 +153,14 @@ impl Model for Repair {
             "each new server votes in quarantine",
             |model, state| {
                 let is_young = |master: &Master| (1..model.quarantine()).contains(&master.age);
-                state.count(|master| is_young(master) && master.grant == model.ttl)
+                state.count(|master| is_young(master) && master.grant.left == model.ttl)
                     == usize::from(model.faults.restarts + model.faults.failovers)
             },
+        );
+        reach(
+            self.has_margin && self.faults.failovers > 0,
+            "a yes counts in the overlap by the margin alone",
+            |model, state| state.count(|master| master.grant.outlasts >= model.ttl) > 0,
         );
         properties
     }
@@ -197,7 +207,7 @@ impl Repair {
             }
             Event::ExecuteLate => {
                 let (command, ttl) = master.late?;
-                let next = master.execute(command, ttl, self.shared);
+                let next = master.execute(command, self.key_life(ttl), self.shared);
                 master.late = next.is_command().then_some((Stage::Extend, ttl));
             }
             Event::RivalTakes => (master.rival_key, master.rival_grant) = (self.ttl, self.ttl),
@@ -232,6 +242,6 @@ impl Repair {
 
     fn execute(&self, master: &mut Master, ttl: u8) {
         master.late = None;
-        master.stage = master.execute(master.stage, ttl, self.shared);
+        master.stage = master.execute(master.stage, self.key_life(ttl), self.shared);
     }
 }

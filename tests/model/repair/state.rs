@@ -1,6 +1,7 @@
 //! The state of three masters, and of what the clients know of them. Times are the ticks left, unless they say otherwise.
 
 use super::Faults;
+use crate::grant::StoredGrant;
 use crate::small::count_down;
 
 pub(super) const MASTERS: usize = 3;
@@ -34,7 +35,7 @@ pub(super) struct Master {
     pub key: u8,
     pub rival_key: u8,
     pub old_primary: Option<OldPrimary>,
-    pub grant: u8,
+    pub grant: StoredGrant,
     /// Whether a takeover came after the holder's grant.
     pub grant_is_older: bool,
     pub rival_grant: u8,
@@ -82,18 +83,18 @@ impl Stage {
 }
 
 impl Master {
-    /// Executes a command of the holder, and returns the next stage.
-    pub(super) fn execute(&mut self, command: Stage, ttl: u8, shared: bool) -> Stage {
+    /// Executes a command of the holder that gives the key this life, and returns the next stage.
+    pub(super) fn execute(&mut self, command: Stage, life: u8, shared: bool) -> Stage {
         match command {
             Stage::Set => {
                 let refused = self.rival_key > 0 || (self.key > 0 && !shared);
                 if !refused {
-                    self.key = self.key.max(ttl);
+                    self.key = self.key.max(life);
                 }
                 Stage::ExtendAfterSet { refused }
             }
             _ if self.key > 0 => {
-                self.key = self.key.max(ttl);
+                self.key = self.key.max(life);
                 Stage::Extended
             }
             Stage::ExtendAfterSet { refused: true } => Stage::Occupied,
@@ -110,7 +111,7 @@ impl Master {
             self.settle(Stage::Idle);
         }
         (self.age, self.late) = (0, None);
-        self.grant_is_older = self.grant > 0;
+        self.grant_is_older = self.grant.left > 0;
     }
 
     /// Ends this master's part in the round.
@@ -139,9 +140,9 @@ impl State {
             master.age = (master.age + 1).min(quarantine);
             count_down(&mut master.key);
             count_down(&mut master.rival_key);
-            count_down(&mut master.grant);
+            master.grant.tick();
             count_down(&mut master.rival_grant);
-            master.grant_is_older &= master.grant > 0;
+            master.grant_is_older &= master.grant.left > 0;
             master.old_primary = master.old_primary.and_then(|old| {
                 Some(OldPrimary {
                     lingers: old.lingers.checked_sub(1)?,
