@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 use ::redis::{Pipeline, RedisResult, Value};
 
 use super::session::{Queued, Session};
-use super::{batch, protocol};
+use super::{batch, probe, protocol};
 use crate::core::Moment;
-use crate::master::{Answer, Fault};
+use crate::master::{Action, Answer, Fault};
 
 /// When a pipeline was sent, and when it was answered.
 type Times = (Moment, Moment);
@@ -66,7 +66,9 @@ impl Session {
         let clock = self.record.eligibility.clock;
         let asked = clock.now();
         let mut connection = self.connection.clone();
+        let checks_role = self.can_be_demoted() && commands.iter().any(looks_for_held_key);
         if let [only] = &mut *commands
+            && !checks_role
             && !self.is_tracked(&only.command)
         {
             // The redis crate has less to do then.
@@ -82,10 +84,17 @@ impl Session {
             true => self.batching.arrange(&mut commands),
             false => vec![1; commands.len()],
         };
-        let pipeline = self.pipeline(&commands, &calls, form);
+        let mut pipeline = self.pipeline(&commands, &calls, form);
+        if checks_role {
+            pipeline.add_command(probe::ownership(&self.record.eligibility.key_prefix));
+        }
         let answers = connection.send_packed_commands(&pipeline, 0, pipeline.len());
         let mut answers = answers.await.map(Vec::into_iter);
         let times = (asked, clock.now());
+        let read_only = match &mut answers {
+            Ok(answers) if checks_role => answers.next_back().filter(protocol::is_read_only),
+            _ => None,
+        };
         let mut next = || match &mut answers {
             Ok(answers) => Ok(answers.next().unwrap_or(Value::Nil)),
             Err(error) => Err(error.clone()),
@@ -97,13 +106,22 @@ impl Session {
                 // The reply to `CLIENT CACHING`.
                 let _ = next();
             }
+            let answer = match (next(), &read_only) {
+                (_, Some(refusal)) if looks_for_held_key(&call[0]) => Ok(refusal.clone()),
+                (answer, _) => answer,
+            };
             let is_delivered = match call {
-                [only] => self.deliver(only, next(), times, form),
-                batch => self.deliver_batch(batch, &next(), times),
+                [only] => self.deliver(only, answer, times, form),
+                batch => self.deliver_batch(batch, &answer, times),
             };
             refused.extend(commands.by_ref().take(size).filter(|_| !is_delivered));
         }
         refused
+    }
+
+    /// Whether the server may become a replica that still answers reads. A cluster node redirects them.
+    fn can_be_demoted(&self) -> bool {
+        self.status.overlaps.is_some() && !self.status.is_cluster_node
     }
 
     /// `calls` says how many of the commands each call has.
@@ -172,4 +190,10 @@ impl Session {
         }
         true
     }
+}
+
+/// Whether a no to this command says that a held lock is gone. A primary that was just demoted says so without an error, once it
+/// has the keys of its successor. So a write follows in the same pipeline, and its refusal replaces the answer (S14).
+fn looks_for_held_key(queued: &Queued) -> bool {
+    matches!(queued.command.action, Action::Check | Action::Extend { .. })
 }

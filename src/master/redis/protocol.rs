@@ -238,6 +238,10 @@ pub(super) fn lacks_replicas(answer: &RedisResult<Value>) -> bool {
         .is_err_and(|error| words(&error).contains("NOREPLICAS"))
 }
 
+pub(super) fn is_read_only(answer: &Value) -> bool {
+    matches!(answer, Value::ServerError(error) if error.code() == "READONLY")
+}
+
 pub(super) fn is_no_script(answer: &RedisResult<Value>) -> bool {
     match answer {
         Ok(Value::ServerError(error)) => error.kind() == Some(ServerErrorKind::NoScript),
