@@ -76,8 +76,9 @@ async fn check_server(link: &Link, session: &Session) -> &'static str {
     }
 }
 
-/// Sends a write that only the master accepts. The error says why the connection must be replaced.
-async fn probe_ownership(link: &Link, session: &Session) -> Result<(), &'static str> {
+/// Sends a write that only the master accepts, and returns whether the server has the replicas that it needs. The error says why
+/// the connection must be replaced.
+async fn probe_ownership(link: &Link, session: &Session) -> Result<bool, &'static str> {
     let probed = session
         .connection
         .ask(probe::ownership(&link.record.eligibility.key_prefix));
@@ -86,22 +87,15 @@ async fn probe_ownership(link: &Link, session: &Session) -> Result<(), &'static 
         Some(_) => timeout(link.patience(), probed).await.map_err(|_| SILENT)?,
         None => session.silence.await_reply(link.patience(), probed).await,
     };
-    let is_settled = !session
-        .status
-        .term
-        .is_in_overlap(link.record.eligibility.clock.now());
+    let has_replicas = !protocol::lacks_replicas(&answer);
     match answer {
-        // Only a new connection shows where a fixed address leads now.
-        _ if link.discovery.is_none() && is_settled && protocol::lacks_replicas(&answer) => {
-            return Err("its replicas have left, perhaps for a new primary");
-        }
         Ok(_) => {}
         Err(error) if protocol::is_answer(&error) => {
             session.note_refusal(&protocol::describe(&error))
         }
         Err(_) => return Err(BROKEN),
     }
-    Ok(())
+    Ok(has_replicas)
 }
 
 /// Notices a failover.
@@ -109,6 +103,8 @@ async fn follow(link: &Link, session: &Session) -> &'static str {
     if session.status.overlaps.is_none() {
         return pending().await;
     }
+    // A new primary refuses writes, and so its marker, until its first replica has synced.
+    let mut awaits_replica = session.status.lacks_mark;
     loop {
         sleep(CONFIRM_INTERVAL).await;
         let now = link.record.eligibility.clock.now();
@@ -117,8 +113,15 @@ async fn follow(link: &Link, session: &Session) -> &'static str {
         }
         let (Some(discovery), None) = (&link.discovery, link.route.slot()) else {
             // A cluster node finds out by itself that it was replaced or is cut off. At a fixed address, nobody else can be asked.
-            if let Err(cause) = probe_ownership(link, session).await {
-                return cause;
+            awaits_replica &= session.status.term.is_in_overlap(now);
+            match probe_ownership(link, session).await {
+                Err(cause) => return cause,
+                Ok(true) => awaits_replica = false,
+                // Only a new connection shows where a fixed address leads now.
+                Ok(false) if link.discovery.is_none() && !awaits_replica => {
+                    return "its replicas have left, perhaps for a new primary";
+                }
+                Ok(false) => {}
             }
             session.confirm(now);
             continue;
