@@ -1,12 +1,13 @@
 //! Runs of many seeds.
 
 use std::fmt::Write;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
 
 use rustix::time::{ClockId, clock_gettime};
 
+use super::failover;
 use super::progress::RULES;
 use super::run::{self, Outcome};
 use super::setting::Planted;
@@ -19,6 +20,8 @@ const SHOWN: usize = 120;
 #[derive(Default)]
 pub(crate) struct Campaign {
     pub(crate) runs: u64,
+    /// Those of the runs in which a master fails over.
+    pub(crate) failovers: u64,
     pub(crate) simulated: Duration,
     /// The time of cores that it took.
     pub(crate) worked: Duration,
@@ -27,17 +30,16 @@ pub(crate) struct Campaign {
 }
 
 impl Campaign {
-    /// Runs so many seeds on all cores.
-    pub(crate) fn on_all_cores(first: u64, count: u64) -> Self {
+    /// Runs these seeds on all cores.
+    pub(crate) fn on_all_cores(seeds: impl Iterator<Item = u64> + Send) -> Self {
         run::hear_of_panics();
-        let next = AtomicU64::new(first);
+        let seeds = Mutex::new(seeds);
         let work = || {
             let mut campaign = Self::default();
             loop {
-                let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= first + count {
+                let Some(seed) = seeds.lock().unwrap().next() else {
                     return campaign;
-                }
+                };
                 campaign.take_on(seed);
             }
         };
@@ -57,6 +59,7 @@ impl Campaign {
         let outcome = run::run(seed, Planted::Nothing, false);
         self.worked += busy() - began;
         self.runs += 1;
+        self.failovers += u64::from(failover::has_seed(seed));
         self.simulated += outcome.simulated;
         self.sightings.add(&outcome.sightings);
         if outcome.broken.is_some() {
@@ -66,6 +69,7 @@ impl Campaign {
 
     fn join(&mut self, other: Self) {
         self.runs += other.runs;
+        self.failovers += other.failovers;
         self.simulated += other.simulated;
         self.worked += other.worked;
         self.sightings.add(&other.sightings);
@@ -94,10 +98,12 @@ impl Campaign {
         );
     }
 
-    /// A rule that never applies can't fail. Each must have applied, during a fault, in a fifth of the seeds.
+    /// A rule that never applies can't fail. Each must have applied, during a fault, in a fifth of its seeds.
     pub(crate) fn assert_rules_applied(&self) {
-        for rule in RULES {
-            let (count, runs) = (self.sightings.count(rule), self.runs);
+        let ordinary = RULES.map(|rule| (rule, self.runs - self.failovers));
+        let in_failovers = failover::checks::RULES.map(|rule| (rule, self.failovers));
+        for (rule, runs) in ordinary.into_iter().chain(in_failovers) {
+            let count = self.sightings.count(rule);
             assert!(
                 count * 5 >= runs,
                 "{rule} applied in {count} of {runs} seeds"

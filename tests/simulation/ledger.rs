@@ -35,7 +35,6 @@ struct Holding {
     handle: LeaseHandle,
     /// As the client saw it last.
     lease: Lease,
-    is_shared: bool,
     /// Until it is lost.
     auto_extends: bool,
 }
@@ -47,6 +46,7 @@ pub(crate) struct Lease {
     pub(crate) key: String,
     pub(crate) token: String,
     pub(crate) ttl: Duration,
+    pub(crate) is_shared: bool,
     /// When the holder learned of it.
     pub(crate) since: Duration,
     pub(crate) until: Duration,
@@ -65,9 +65,10 @@ impl Holding {
             client,
             token,
             until,
+            is_shared,
             ..
         } = &self.lease;
-        let share = if self.is_shared { " a share" } else { "" };
+        let share = if *is_shared { " a share" } else { "" };
         format!("client {client} with{share} {token} until {until:?}")
     }
 }
@@ -86,6 +87,7 @@ impl Relied {
             key: text(handle.resource()),
             token: handle.token().to_owned(),
             ttl: wish.ttl,
+            is_shared: wish.kind == Kind::Shared,
             since: now(),
             until: now() + handle.remaining(),
         };
@@ -255,7 +257,6 @@ impl Ledger {
         self.holdings.push(Holding {
             handle,
             lease,
-            is_shared: wish.kind == Kind::Shared,
             auto_extends: wish.auto_extend,
         });
         self.check_exclusion();
@@ -277,7 +278,9 @@ impl Ledger {
         {
             let key = &holding.lease.key;
             let other = valid.insert(key, holding);
-            if let Some(other) = other.filter(|other| !(other.is_shared && holding.is_shared)) {
+            if let Some(other) =
+                other.filter(|other| !(other.lease.is_shared && holding.lease.is_shared))
+            {
                 return self.breaks(format!(
                     "two holders of {key}: {}, {}",
                     other.told(),

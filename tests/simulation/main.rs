@@ -7,6 +7,7 @@ mod cancelled;
 mod client;
 mod clock;
 mod dice;
+mod failover;
 mod faithful;
 mod frame;
 mod journal;
@@ -33,6 +34,8 @@ mod timeline;
 mod wish;
 mod worker;
 mod world;
+
+use std::ops::Range;
 
 use campaign::Campaign;
 use setting::Planted;
@@ -88,14 +91,33 @@ const WANTED: &[&str] = &[
     "several locks were taken",
     "the quarantine refused a vote",
     "there was no quorum",
+    // Failovers.
+    "a fenced lock was kept through a failover",
+    "a leader was kept through a failover",
+    "a lock was kept that the new primary lacked",
+    "a lock was kept through a failover",
+    "a lock was kept through an unplanned failover",
+    "a lock was lost in a failover",
+    "a master failed over twice",
+    "a permit was kept through a failover",
+    "a primary crashed",
+    "a primary stepped down",
+    "a primary was cut off",
+    "a resumed lock was kept through a failover",
+    "a share was kept through a failover",
+    "an endpoint left a running primary",
+    "an old primary granted a lock",
+    "sentinels replaced a running primary",
+    "several locks were kept through a failover",
 ];
 
 /// A number instead of a time, so that a slow machine sees the same as a fast one.
-const SEEDS: u64 = 150;
+const SEEDS: Range<u64> = 0..140;
+const FAILOVER_SEEDS: Range<u64> = failover::FIRST_SEED..failover::FIRST_SEED + 24;
 
 #[test]
 fn all_promises_hold_whatever_fails() {
-    let campaign = Campaign::on_all_cores(0, SEEDS);
+    let campaign = Campaign::on_all_cores(SEEDS.chain(FAILOVER_SEEDS));
     println!("{}", campaign.summary());
     campaign.assert_sound();
     let missing = campaign.sightings.missing(WANTED);
@@ -105,7 +127,7 @@ fn all_promises_hold_whatever_fails() {
 
 #[test]
 fn a_seed_replays_exactly() {
-    for seed in 0..5 {
+    for seed in SEEDS.take(4).chain(FAILOVER_SEEDS.take(2)) {
         let [first, second] = [(); 2].map(|()| run::run(seed, Planted::Nothing, true));
         let pairs = first.log.iter().zip(&second.log);
         for (before, after) in pairs {
@@ -132,7 +154,7 @@ fn simulate() {
         return;
     }
     let first = number("FROM").unwrap_or(0);
-    let campaign = Campaign::on_all_cores(first, number("SEEDS").unwrap_or(1000));
+    let campaign = Campaign::on_all_cores(first..first + number("SEEDS").unwrap_or(1000));
     println!("{}", campaign.summary());
     campaign.assert_sound();
     campaign.assert_rules_applied();

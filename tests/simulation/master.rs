@@ -7,10 +7,13 @@ use std::time::Duration;
 use redquorum::core::is_helper_key;
 
 use super::clock::{ms, now};
+use super::failover::sentinel;
 use super::frame::{self, Reply};
+use super::ledger::Lease;
 use super::network::{Flaw, Health, Packet, Payload};
 use super::server::{Call, DAY, Next, Server};
 use super::setting::{ENDPOINT_OVERLAP, Planted, Setting};
+use super::store::Value;
 use super::tie;
 use super::world::World;
 
@@ -137,6 +140,7 @@ impl Master {
                     {
                         Reply::Nil
                     }
+                    _ if words[0] == b"SENTINEL" => sentinel::reply(world, self.index, &words),
                     _ => server.execute(call, &words),
                 };
                 replies.extend(reply.encode(server.speaks_resp3(session.id)));
@@ -242,6 +246,32 @@ impl Master {
     }
 }
 
+/// Replication.
+impl Master {
+    /// Takes over the keys that another server had at that time. Their expiry is a time of day, so it goes by this clock now.
+    pub(crate) fn copy_keys(&self, world: &World, from: &Master, then: Duration) {
+        let mut keys = from.server.borrow().store.snapshot(then);
+        let time = from.skew.read(then);
+        keys.retain(|_, entry| entry.expires.is_none_or(|expires| expires >= time));
+        self.server
+            .borrow_mut()
+            .replace_keys(keys, self.skew.read(now()));
+        self.notify(world);
+    }
+
+    pub(crate) fn promote(&self) {
+        self.server.borrow_mut().promote(run_id(self.index, now()));
+    }
+
+    pub(crate) fn demote(&self) {
+        self.server.borrow_mut().replication.is_replica = true;
+    }
+
+    pub(crate) fn set_replicas(&self, count: u32) {
+        self.server.borrow_mut().replication.replicas = count;
+    }
+}
+
 /// What the checks ask.
 impl Master {
     /// Whether the tokens in a key pass the test at all times between these two. The future is what expiry makes of the present.
@@ -270,6 +300,20 @@ impl Master {
         self.always(key, from, to, |tokens| tokens.contains(&token.as_bytes()))
     }
 
+    /// The tokens that kept this lease's token out at that time. Readers don't keep each other out.
+    pub(crate) fn rivals(&self, lease: &Lease, time: Duration) -> Vec<Vec<u8>> {
+        let server = self.server.borrow();
+        let history = server.store.history(lease.key.as_bytes());
+        let entry = history.and_then(|history| history.at(time).as_ref());
+        let entry =
+            entry.filter(|entry| !(lease.is_shared && matches!(entry.value, Value::Set(_))));
+        let tokens = entry.map_or(Vec::new(), |entry| entry.tokens(self.skew.read(time)));
+        let others = tokens
+            .into_iter()
+            .filter(|token| *token != lease.token.as_bytes());
+        others.map(<[u8]>::to_vec).collect()
+    }
+
     pub(crate) fn was_promoted(&self, from: Duration, to: Duration) -> bool {
         let promotions = self.promotions.borrow();
         promotions.iter().any(|time| (from..=to).contains(time))
@@ -277,7 +321,7 @@ impl Master {
 
     /// What the present server must add to its quarantine.
     pub(crate) fn overlap(&self) -> Duration {
-        ENDPOINT_OVERLAP * u32::from(self.server.borrow().promoted)
+        ENDPOINT_OVERLAP * u32::from(self.server.borrow().replication.is_promoted)
     }
 
     /// The keys of locks that live, with their values.

@@ -20,6 +20,8 @@ pub(crate) struct Network {
     /// By client and master.
     paths: Vec<Vec<Path>>,
     connections: Vec<Connection>,
+    /// By client: the servers to which the endpoint leads new connections.
+    endpoints: Vec<Vec<usize>>,
     clients: Vec<Health>,
     masters: Vec<Health>,
     /// From when a new client can see that each master's quarantine is over.
@@ -128,6 +130,7 @@ impl Network {
             quarantine: setting.longest_ttl(),
             paths: (0..setting.clients).map(paths).collect(),
             connections: Vec::new(),
+            endpoints: vec![vec![0]; setting.clients],
             clients: vec![Health::Down; setting.clients],
             masters: vec![Health::Up; setting.masters],
             mature_at: vec![Duration::ZERO; setting.masters],
@@ -136,6 +139,10 @@ impl Network {
             to_client: vec![Vec::new(); setting.clients],
             stale_at: Duration::ZERO,
         }
+    }
+
+    pub(crate) fn resolve_endpoint(&mut self, client: usize) -> usize {
+        *self.dice.pick(&self.endpoints[client])
     }
 
     pub(crate) fn dial(&mut self, client: usize, master: usize) -> usize {
@@ -318,6 +325,10 @@ impl Network {
                 path.overlap_ends = now() + ENDPOINT_OVERLAP;
             }
         }
+    }
+
+    pub(crate) fn set_endpoint(&mut self, client: usize, servers: &[usize]) {
+        self.endpoints[client] = servers.to_vec();
     }
 
     pub(crate) fn set_path(&mut self, client: usize, master: usize, flaw: Flaw) {

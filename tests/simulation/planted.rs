@@ -1,21 +1,28 @@
 //! Each planted fault is found within the first third of the suite's seeds.
 
+use std::ops::Range;
+
 use super::setting::Planted;
-use super::{SEEDS, run};
+use super::{FAILOVER_SEEDS, SEEDS, run};
+
+fn is_found(planted: Planted, promise: &str) {
+    is_found_among(SEEDS, planted, promise);
+}
 
 /// With `MARGIN` set, it also prints all seeds of the suite that find the fault.
-fn is_found(planted: Planted, promise: &str) {
+fn is_found_among(seeds: Range<u64>, planted: Planted, promise: &str) {
     let finds = |seed: &u64| {
         run::run(*seed, planted, false)
             .broken
             .is_some_and(|broken| broken.contains(promise))
     };
+    let count = seeds.clone().count();
     if std::env::var_os("MARGIN").is_some() {
-        let seeds: Vec<_> = (0..SEEDS).filter(finds).collect();
-        println!("{planted:?}: {} of {SEEDS}: {seeds:?}", seeds.len());
+        let found: Vec<_> = seeds.clone().filter(finds).collect();
+        println!("{planted:?}: {} of {count}: {found:?}", found.len());
     }
     assert!(
-        (0..SEEDS / 3).any(|seed| finds(&seed)),
+        seeds.take(count / 3).any(|seed| finds(&seed)),
         "{planted:?} escapes"
     );
 }
@@ -103,4 +110,19 @@ fn p4_an_unconfirmed_release_that_succeeds() {
 #[test]
 fn p4_a_shutdown_that_does_not_wait() {
     is_found(Planted::HastyShutdown, "P4: shutdown");
+}
+
+#[test]
+fn s22_keys_that_do_not_outlive_their_lease() {
+    is_found_among(FAILOVER_SEEDS, Planted::NoMargin, "P1");
+}
+
+#[test]
+fn s13_an_old_primary_that_outlives_the_overlap() {
+    is_found_among(FAILOVER_SEEDS, Planted::NoDemotion, "S13");
+}
+
+#[test]
+fn s23_a_sentinel_that_lies_about_its_peers() {
+    is_found_among(FAILOVER_SEEDS, Planted::LyingSentinel, "S13");
 }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::clock::now;
-
+use super::failover;
 use super::master::Master;
 use super::nemesis::Nemesis;
 use super::setting::{Planted, Setting};
@@ -31,11 +31,15 @@ pub(crate) struct Outcome {
 /// Runs a seed, with or without a log.
 pub(crate) fn run(seed: u64, planted: Planted, logs: bool) -> Outcome {
     PANIC.set(None);
-    let world = World::new(Setting::of(seed, planted), logs);
-    let mut run = Run::new(&world);
-    let broken = run.until_over().err();
-    let simulated = now();
-    drop(run);
+    let (world, result);
+    if failover::has_seed(seed) {
+        world = World::new(Setting::of_failover(seed, planted), logs);
+        result = failover::run(&world);
+    } else {
+        world = World::new(Setting::of(seed, planted), logs);
+        result = Run::new(&world).until_over();
+    }
+    let (broken, simulated) = (result.err(), now());
 
     redquorum::simulation::seed(None);
     let mut log = vec![format!("{:?}", world.setting)];
@@ -117,15 +121,20 @@ impl Run {
 
     fn step(&mut self) -> Result<(), String> {
         self.nemesis.act(&mut self.sim);
-        self.sim.step();
-        self.world.check();
-        if let Some(panic) = PANIC.take() {
-            return Err(format!("a task panicked: {panic}"));
-        }
-        match self.world.ledger.borrow().broken() {
-            Some(broken) => Err(broken.to_owned()),
-            None => Ok(()),
-        }
+        step(&self.world, &mut self.sim)
+    }
+}
+
+/// Runs one tick. The error is the first promise that is broken.
+pub(crate) fn step(world: &World, sim: &mut Sim) -> Result<(), String> {
+    sim.step();
+    world.check();
+    if let Some(panic) = PANIC.take() {
+        return Err(format!("a task panicked: {panic}"));
+    }
+    match world.ledger.borrow().broken() {
+        Some(broken) => Err(broken.to_owned()),
+        None => Ok(()),
     }
 }
 

@@ -2,9 +2,11 @@
 //! `faithful.rs` compares it with a real one.
 
 mod keys;
+mod replication;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::replication::Replication;
 use super::frame::{Reply, invalidation, message};
 use super::script;
 use super::store::Store;
@@ -22,8 +24,7 @@ pub(crate) struct Server {
     scripts: BTreeMap<String, String>,
     next_client: i64,
     run_id: String,
-    /// It was a replica before.
-    pub(crate) promoted: bool,
+    pub(crate) replication: Replication,
     /// In milliseconds of its clock.
     started: u64,
     /// What it tells its clients by itself.
@@ -43,6 +44,8 @@ pub(crate) struct Options {
     pub(crate) no_kill: bool,
     /// It has replicas.
     pub(crate) followed: bool,
+    /// It has `min-replicas-to-write 1`.
+    pub(crate) needs_replica: bool,
     /// A planted fault: it takes no notice of `NX`.
     pub(crate) ignores_nx: bool,
     /// A planted fault: the same, where the key is a set.
@@ -107,8 +110,8 @@ impl Server {
             readers: BTreeMap::new(),
             scripts: BTreeMap::new(),
             next_client: 1,
+            replication: Replication::new(run_id.clone()),
             run_id,
-            promoted: false,
             started: now,
             pushes: Vec::new(),
             killed: Vec::new(),
@@ -126,9 +129,9 @@ impl Server {
         };
         *self = Self {
             store: std::mem::take(&mut self.store),
-            promoted: next == Next::Promoted && !is_disguised,
             ..Self::new(self.options, run_id, if is_old { now - DAY } else { now })
         };
+        self.replication.is_promoted = next == Next::Promoted && !is_disguised;
     }
 
     pub(crate) fn connect(&mut self) -> i64 {
@@ -371,21 +374,18 @@ impl Server {
     }
 
     fn info(&self, now: u64) -> String {
-        // One that nobody follows has another of both with each process.
-        let (run_id, replid) = (&self.run_id, &self.run_id);
-        let replid2 = if self.promoted { "its-master" } else { "0000" };
+        let run_id = &self.run_id;
         format!(
             "# Server\r\nredis_version:7.0.15\r\nrun_id:{run_id}\r\n\
              server_time_usec:{}\r\nuptime_in_seconds:{}\r\n\r\n\
              # Memory\r\nmaxmemory_policy:noeviction\r\n\r\n\
              # Persistence\r\naof_enabled:{}\r\n\r\n\
-             # Replication\r\nrole:master\r\nmaster_replid:{replid}\r\n\
-             master_replid2:{replid2}\r\nrepl_backlog_active:{}\r\n",
+             # Replication\r\n{}",
             now * 1000,
             // Both are whole seconds of its clock.
             now / 1000 - self.started / 1000,
             u8::from(self.options.durable),
-            u8::from(self.options.followed),
+            self.replication_info(),
         )
     }
 

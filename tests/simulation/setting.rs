@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use super::clock::ms;
 use super::dice::Dice;
+use super::failover::Plan;
 use super::master::Skew;
 use super::nemesis::Kind;
 use super::server::Options;
 
-const DEFAULT_TTL: Duration = ms(10_000);
+pub(crate) const DEFAULT_TTL: Duration = ms(10_000);
 const DEFAULT_CONNECT_TIMEOUT: Duration = ms(1000);
 
 /// What a promotion at a fixed address adds to the quarantine (S13).
@@ -42,6 +43,8 @@ pub(crate) struct Setting {
     pub(crate) old: bool,
     pub(crate) durable: Vec<bool>,
     pub(crate) skews: Vec<Skew>,
+    /// If there is one, all `masters` are the servers and sentinels of a single master that fails over.
+    pub(crate) group: Option<Plan>,
 }
 
 /// A fault that is planted, to see that it is found.
@@ -82,6 +85,12 @@ pub(crate) enum Planted {
     HastyRelease,
     /// So is a shutdown that did not wait.
     HastyShutdown,
+    /// Clients turn `survive_failover` off.
+    NoMargin,
+    /// An old primary behind an endpoint is never demoted, and needs no replica.
+    NoDemotion,
+    /// A sentinel that is cut off says that it hears the others, and its primary needs no replica.
+    LyingSentinel,
 }
 
 impl Setting {
@@ -145,7 +154,45 @@ impl Setting {
             skews: (0..masters)
                 .map(|_| skew(&mut dice, clock_spread, planted))
                 .collect(),
+            group: None,
         }
+    }
+
+    /// One master that fails over, and clients with default settings.
+    pub(crate) fn of_failover(seed: u64, planted: Planted) -> Self {
+        let mut dice = Dice::of(seed);
+        let plan = Plan::of(seed, &mut dice, planted);
+        let (masters, clock_spread) = (plan.nodes(), *dice.pick(&[50, 2000]));
+        Self {
+            seed,
+            masters,
+            clients: plan.clients.len(),
+            ttls: vec![DEFAULT_TTL],
+            master_timeout: None,
+            connect_timeout: DEFAULT_CONNECT_TIMEOUT,
+            chaos: plan.ends(),
+            faults: Vec::new(),
+            rolling: None,
+            durable: vec![false; masters],
+            skews: (0..masters)
+                .map(|_| skew(&mut dice, clock_spread, planted))
+                .collect(),
+            group: Some(plan),
+            ..Self::of(dice.number(), planted)
+        }
+    }
+
+    /// How many masters must have a key. In a group, one server speaks for all.
+    pub(crate) fn quorum(&self) -> usize {
+        match self.group {
+            Some(_) => 1,
+            None => self.masters / 2 + 1,
+        }
+    }
+
+    /// Clients run once in so many ticks. A failover is long and mostly idle, and its times are seconds.
+    pub(crate) fn scheduling_period(&self) -> u32 {
+        if self.group.is_some() { 5 } else { 1 }
     }
 
     /// Whether clients need no settings, apart from a master timeout.
@@ -169,7 +216,8 @@ impl Setting {
             durable: self.durable[master],
             old: self.old,
             no_kill: self.no_kill,
-            followed: self.faults.contains(&Kind::Promote),
+            followed: self.faults.contains(&Kind::Promote) || self.group.is_some(),
+            needs_replica: self.group.as_ref().is_some_and(|plan| plan.needs_replica),
             ignores_nx: self.planted == Planted::NoNx,
             overwrites_sets: self.planted == Planted::NoSharedNx,
             disguised: self.planted == Planted::Disguise,

@@ -70,9 +70,13 @@ impl Sim {
         for master in &world.masters {
             master.tick(world);
         }
+        let period = world.setting.scheduling_period();
+        let is_due = now().subsec_millis().is_multiple_of(period);
         for (client, process) in self.processes.iter_mut().enumerate() {
-            let is_paused = world.network().is_paused(client);
-            if let (Some(process), false) = (process, is_paused) {
+            if let Some(process) = process
+                && is_due
+                && !world.network().is_paused(client)
+            {
                 process.tick(world, client);
             }
         }

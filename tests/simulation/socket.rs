@@ -11,6 +11,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::network::{Network, Payload};
 
+/// An address that leads to another server after a failover.
+pub(crate) const ENDPOINT: &str = "endpoint";
+
 pub(crate) fn url(master: usize) -> String {
     format!("redis://m{master}")
 }
@@ -22,9 +25,13 @@ pub(crate) struct Dialer {
 
 impl Connector for Dialer {
     fn connect(&self, address: &str) -> Connecting {
-        let master = address[1..2].parse().expect("the host is m0 to m9");
+        let mut network = self.network.lock().unwrap();
+        let master = match address.starts_with(ENDPOINT) {
+            true => network.resolve_endpoint(self.client),
+            false => address[1..2].parse().expect("the host is m0 to m9"),
+        };
         let socket = Socket {
-            id: self.network.lock().unwrap().dial(self.client, master),
+            id: network.dial(self.client, master),
             network: self.network.clone(),
             unread: Vec::new(),
         };

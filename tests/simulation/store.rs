@@ -106,6 +106,14 @@ impl Store {
         self.past.get(key)
     }
 
+    /// All entries at this time of the simulation, with those that had expired.
+    pub(crate) fn snapshot(&self, then: Duration) -> BTreeMap<Vec<u8>, Entry> {
+        let entries = self.past.iter();
+        entries
+            .filter_map(|(key, history)| Some((key.clone(), history.at(then).clone()?)))
+            .collect()
+    }
+
     pub(crate) fn clear(&mut self) {
         self.go_back_to(Duration::ZERO);
     }

@@ -133,7 +133,7 @@ impl World {
     pub(crate) fn quorum(&self, test: impl Fn(&Master) -> bool) -> Option<Vec<usize>> {
         let passed = self.masters.iter().filter(|master| test(master));
         let passed: Vec<_> = passed.map(|master| master.index).collect();
-        (passed.len() > self.masters.len() / 2).then_some(passed)
+        (passed.len() >= self.setting.quorum()).then_some(passed)
     }
 
     pub(crate) fn event(&self, event: Event, client: usize) {

@@ -6,6 +6,7 @@ use redquorum::LossReason;
 
 use super::{ROUNDING, View};
 use crate::clock::{ms, now};
+use crate::failover;
 use crate::ledger::Lease;
 use crate::master::Master;
 use crate::world::World;
@@ -15,6 +16,9 @@ const LAST_MOMENT: Duration = ms(20);
 
 /// This lease has been followed by another.
 pub(crate) fn extended(world: &World, lease: Lease) {
+    if world.setting.group.is_some() {
+        return;
+    }
     world.at(lease.until, move |world| {
         let view = world.view(lease.client, lease.ttl);
         if !view.is_counted("P1")
@@ -26,6 +30,9 @@ pub(crate) fn extended(world: &World, lease: Lease) {
 }
 
 pub(crate) fn lost(world: &World, lease: &Lease, reason: &LossReason) {
+    if world.setting.group.is_some() {
+        return failover::checks::lost(world, lease, reason);
+    }
     let view = world.view(lease.client, lease.ttl);
     let chance = match reason {
         LossReason::Expired => chance_to_extend(view, lease),

@@ -15,7 +15,11 @@ impl Server {
         let Some((name, args)) = words.split_first() else {
             return Reply::error("ERR empty command");
         };
-        match (&*text(name).to_ascii_uppercase(), args) {
+        let command = text(name).to_ascii_uppercase();
+        if let Some(refusal) = self.refusal(&command) {
+            return refusal;
+        }
+        match (&*command, args) {
             ("GET", [key]) => self.get(call, key),
             ("MGET", keys @ [_, ..]) => {
                 let value = |key: &Vec<u8>| match self.get(call, key) {

@@ -38,6 +38,9 @@ impl Worker {
             if let Some((relied, guard)) = self.take(&wish, Wait::For(SLACK)).await {
                 sleep(ttl.min(SLACK) / 10).await;
                 self.give_back(relied, guard).await;
+            } else {
+                // A request fails at once if a quarantine outlasts its wait.
+                sleep(SLACK / 10).await;
             }
         }
     }
@@ -45,6 +48,7 @@ impl Worker {
     /// When there are no more faults: every master is connected, and votes.
     pub(crate) async fn reach_all(&mut self) {
         let end = now() + self.world.setting.patience(true);
+        let mut pause = SLACK / 10;
         loop {
             let states = self.redlock.masters().await;
             if states.voting() == self.world.setting.masters {
@@ -56,7 +60,9 @@ impl Worker {
                 ));
                 return;
             }
-            sleep(SLACK / 10).await;
+            // A quarantine is long, and health checks are what it costs to simulate one.
+            sleep(pause).await;
+            pause = SLACK.min(2 * pause);
         }
     }
 }
