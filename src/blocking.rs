@@ -6,7 +6,7 @@
 //! use redquorum::blocking::block_on;
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let redlock = Redlock::builder().masters(["redis://10.0.0.1"]).build()?;
+//! let redlock = Redlock::builder().masters(["redis://10.0.0.1"]).key_prefix("lock:").build()?;
 //!
 //! // It is extended on the library's own thread, however long the work takes.
 //! let lock = block_on(redlock.lock("report:daily").auto_extend())?;

@@ -68,6 +68,12 @@ impl RoundReport {
         &self.masters
     }
 
+    /// Whether the masters refused because of a value that this library did not write: another library's lock, or an application's
+    /// data, which a [key prefix](crate::Builder::key_prefix) avoids.
+    pub fn met_foreign_value(&self) -> bool {
+        self.met_foreign_value
+    }
+
     /// How many masters have this vote.
     pub fn count(&self, vote: Vote) -> usize {
         self.masters

@@ -182,6 +182,10 @@ pub(crate) const DEFAULT_WAIT: Duration = DEFAULT_TTL.saturating_add(secs(5));
 /// have deleted the lock, the task at the head of the queue may not be polled.
 pub(crate) const POLL_INTERVAL: Duration = secs(1);
 
+/// On average, changes of a key whose holder notifies nobody wake a waiter no more often than this. Each costs five commands.
+pub(crate) const TRACKING_INTERVAL: Duration = ms(100);
+pub(crate) const TRACKING_BURST: Duration = TRACKING_INTERVAL.saturating_mul(5);
+
 /// For how long it counts that other processes waited. A request that tried at once within this time would overtake the
 /// process that was just woken.
 pub(crate) const CONTENDED_FOR: Duration = ms(100);

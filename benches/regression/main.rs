@@ -10,12 +10,13 @@ use redquorum_benches::program::{self, Row};
 use redquorum_benches::support::fleet::Fleet;
 use redquorum_benches::{Bar, Counts, Figure, Options, Reading, take_turns};
 
-const ROWS: [Row; 5] = [
+const ROWS: [Row; 6] = [
     ("cycle", "acquire and release"),
     ("hung", "the same while one master is stopped"),
     ("refused", "try_once for a lock that another client holds"),
     ("refused-hung", "the same while one master is stopped"),
     ("hold", "hold with a section that yields once"),
+    ("hold-hung", "the same while one master is stopped"),
 ];
 
 const MOST_TASKS: usize = 64;
@@ -32,6 +33,7 @@ async fn main() -> ExitCode {
         async |row, options| match row {
             "hung" => measure("cycle", 1, options).await,
             "refused-hung" => measure("refused", 1, options).await,
+            "hold-hung" => measure("hold", 1, options).await,
             operation => measure(operation, 0, options).await,
         },
     )

@@ -1,6 +1,7 @@
 //! What `run` learns from the library's log. That costs no round trip, unlike a health check.
 
 use std::fmt::Debug;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tracing::field::{Field, Visit};
@@ -12,6 +13,7 @@ use tracing_subscriber::registry::LookupSpan;
 
 static RISKS: Mutex<Vec<Risk>> = Mutex::new(Vec::new());
 static NO_QUORUM: Mutex<Option<String>> = Mutex::new(None);
+static MET_FOREIGN_VALUE: AtomicBool = AtomicBool::new(false);
 
 /// A warning about a master that can give a lock two holders.
 pub struct Risk {
@@ -27,6 +29,11 @@ pub fn take_risks() -> Vec<Risk> {
 /// The error of the waiting request's last attempt, if that lacked a quorum.
 pub fn no_quorum() -> Option<String> {
     lock(&NO_QUORUM).clone()
+}
+
+/// Whether a value that is not this library's has refused an attempt since the last call.
+pub fn take_foreign_value() -> bool {
+    MET_FOREIGN_VALUE.swap(false, Ordering::Relaxed)
 }
 
 pub fn recorder<S: Subscriber + for<'a> LookupSpan<'a>>() -> impl Layer<S> {
@@ -47,6 +54,7 @@ impl<S: Subscriber> Layer<S> for Recorder {
         let mut fields = Fields::default();
         event.record(&mut fields);
         if let Some(error) = fields.refused {
+            MET_FOREIGN_VALUE.fetch_or(error.contains("key_prefix"), Ordering::Relaxed);
             *lock(&NO_QUORUM) = error.starts_with("no quorum").then_some(error);
         } else if ["eviction", "identity"].contains(&&*fields.topic) {
             lock(&RISKS).push(Risk {

@@ -5,7 +5,7 @@ use std::io;
 
 use nix::sys::signal::Signal;
 use nix::unistd::Pid;
-use redquorum::{AdminError, ConfigError, LockError};
+use redquorum::{AdminError, ConfigError, LockError, RoundReport};
 use thiserror::Error;
 
 /// The section of `--help` on exit statuses.
@@ -85,9 +85,10 @@ impl Exit {
 
 /// The library's message names only the builder's setting.
 fn prefix_flag(error: &LockError) -> &'static str {
-    match error.cause() {
-        LockError::NotALock { .. } => "; use --key-prefix, or `key-prefix` in the config file",
-        _ => "",
+    let may_be_data = error.report().is_some_and(RoundReport::met_foreign_value);
+    match may_be_data || matches!(error.cause(), LockError::NotALock { .. }) {
+        true => "; use --key-prefix, or `key-prefix` in the config file",
+        false => "",
     }
 }
 

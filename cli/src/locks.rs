@@ -228,7 +228,10 @@ fn holders(locks: &[LockInfo]) -> impl Iterator<Item = &HolderInfo> {
 }
 
 fn label(holder: &HolderInfo) -> &str {
-    holder.owner.as_ref().unwrap_or(&holder.token)
+    match holder.is_foreign() {
+        true => "unknown",
+        false => holder.owner.as_ref().unwrap_or(&holder.token),
+    }
 }
 
 fn state_suffix(holder: &HolderInfo) -> String {

@@ -4,7 +4,9 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::Args;
-use redquorum::{Config, Fault, FencedGuard, Guard, LockError, LockKind, Redlock, Wait};
+use redquorum::{
+    Config, Fault, FencedGuard, Guard, LockError, LockKind, Redlock, RoundReport, Wait,
+};
 
 use crate::events;
 use crate::exit::{Exit, TAKEN};
@@ -133,7 +135,11 @@ impl Run {
 
     /// Whether `--quiet` hides this error.
     pub fn silences(&self, exit: &Exit) -> bool {
-        self.quiet && exit.status() == TAKEN && !matches!(exit, Exit::Nested(_))
+        let is_ordinary = match exit {
+            Exit::Lock(error) => !error.report().is_some_and(RoundReport::met_foreign_value),
+            exit => !matches!(exit, Exit::Nested(_)),
+        };
+        self.quiet && exit.status() == TAKEN && is_ordinary
     }
 
     fn redlock(&self, config: &Config) -> Result<Redlock, Exit> {

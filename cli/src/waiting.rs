@@ -131,6 +131,12 @@ impl Wanted<'_> {
                 error.unwrap_or_else(|| master_faults(&states)),
             ));
         }
+        // The command's own failing attempts would pass for holders then.
+        if events::take_foreign_value() {
+            return Some(Obstacle::Holders(format!(
+                "its key holds {FOREIGN}; {USE_PREFIX}"
+            )));
+        }
         if quiet && events::no_quorum().is_none() {
             return None;
         }

@@ -148,29 +148,41 @@ impl LeaseState {
         limit: Duration,
         purpose: Purpose,
     ) -> Result<Duration, ExtendError> {
-        let old = self.lease();
-        let send = || {
-            self.claim
-                .extend(masters, self.missing(masters), terms.ttl())
+        let mut has_removed_stale_keys = false;
+        let (old, verdict, replies, extension, limit) = loop {
+            let send = || {
+                self.claim
+                    .extend(masters, self.missing(masters), terms.ttl())
+            };
+            let old = self.lease();
+            let Some((sets, mut replies)) = old.is_valid(self.now()).then(send).flatten() else {
+                return Err(self.found_expired(Duration::ZERO, RoundReport::default()));
+            };
+            if purpose == Purpose::Overtake {
+                replies.leave_skipped();
+            }
+            let started = replies.started();
+            let mut round = ExtendRound::new(masters.settings.quorum, terms, started, old);
+            let limit = limit.min(old.validity(started));
+            let mut extension = Extension {
+                lease: self.clone(),
+                terms,
+                sets,
+                counted: MasterSet::EMPTY,
+                voted_no: MasterSet::EMPTY,
+            };
+            let verdict = round::run(&mut round, &mut replies, limit, &mut extension).await;
+            // Masters that have not answered yet may be needed for the next verdict.
+            let in_the_way = masters.every().without(replies.agreed());
+            if extension.voted_no.is_empty()
+                || std::mem::replace(&mut has_removed_stale_keys, true)
+                || matches!(verdict, ExtendVerdict::Renewed(_))
+                || !Box::pin(self.remove_stale_keys(masters, in_the_way)).await
+            {
+                break (old, verdict, replies, extension, limit);
+            }
         };
-        let Some((sets, mut replies)) = old.is_valid(self.now()).then(send).flatten() else {
-            return Err(self.found_expired(Duration::ZERO, RoundReport::default()));
-        };
-        if purpose == Purpose::Overtake {
-            replies.leave_skipped();
-        }
-        let started = replies.started();
-        let mut round = ExtendRound::new(masters.settings.quorum, terms, started, old);
-        let limit = limit.min(old.validity(started));
-        let mut extension = Extension {
-            lease: self.clone(),
-            terms,
-            sets,
-            counted: MasterSet::EMPTY,
-            voted_no: MasterSet::EMPTY,
-        };
-        let verdict = round::run(&mut round, &mut replies, limit, &mut extension).await;
-        let elapsed = self.now().since(started);
+        let elapsed = self.now().since(replies.started());
         let result = match verdict {
             ExtendVerdict::Renewed(lease) => {
                 if purpose != Purpose::Repair && !self.renew(old, lease) {

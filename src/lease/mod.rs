@@ -9,6 +9,7 @@ mod loss;
 mod min_hold;
 mod monitor;
 mod repair;
+mod stale;
 mod suspension;
 mod upkeep;
 mod watch;

@@ -66,6 +66,11 @@ pub(super) async fn run(lease: Arc<LeaseState>) {
             Box::pin(repair(&lease, &masters, &watch, auto_extend.as_deref_mut())).await;
             repairs.record_repair(lease.now());
         }
+        // Where the holder has no grant, changes are up to the repair, which backs off.
+        let suspects = match suspects.is_empty() {
+            true => suspects,
+            false => suspects.without(lease.missing(&masters)),
+        };
         // A shared lock changes with each of its holders.
         if !lease.claim.token().is_shared()
             && !suspects.is_empty()

@@ -166,6 +166,12 @@ impl MasterStates {
         let overlap: Overlap = |overlaps| overlaps.restart;
         match self.longest_outage(overlap) {
             Duration::ZERO => self.too_short(overlap),
+            outage if self.find(|setup| setup.needs_replicas).is_some() => (
+                Survives::Unknown,
+                format!(
+                    "only if the server is back, and a replica has synced, within {outage:?}: set `repl-diskless-sync-delay 0`"
+                ),
+            ),
             outage => (
                 Survives::Yes,
                 format!(
@@ -212,9 +218,14 @@ impl MasterStates {
             )
         } else {
             let pause = self.describe_pause(|overlaps| overlaps.forced);
+            // Only its redirect shows that the failover was planned.
+            let old = match self.find(|setup| setup.cluster.is_some()) {
+                Some(_) => format!(", and the old one stays up for {SHORTEST_FAILOVER:?}"),
+                None => String::new(),
+            };
             (
                 Survives::Yes,
-                format!("if clients reach the new primary within {outage:?}; {pause}"),
+                format!("if clients reach the new primary within {outage:?}{old}; {pause}"),
             )
         }
     }

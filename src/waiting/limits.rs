@@ -16,6 +16,9 @@ pub(crate) struct WaitLimits {
     began: Instant,
     wait: Option<Wait>,
     overlap: LongestOverlap,
+    /// How long the request had waited when it first met a quarantine that outlasts its wait. The default wait starts again then,
+    /// if masters can fail over.
+    before_pause: Option<Duration>,
     backoff: Backoff,
     attempts: u32,
     most_attempts: Option<u32>,
@@ -37,6 +40,7 @@ impl WaitLimits {
             began: Instant::now(),
             wait,
             overlap: overlap.clone(),
+            before_pause: None,
             backoff: retry.backoff()?,
             attempts: 0,
             most_attempts: retry.attempts,
@@ -53,6 +57,9 @@ impl WaitLimits {
             LockError::NoQuorum { report, needed, .. } => report.no_quorum_for(*needed),
             _ => Duration::ZERO,
         };
+        if self.no_quorum_for > self.left() && !self.overlap.get().is_zero() {
+            self.before_pause.get_or_insert(self.began.elapsed());
+        }
         if self.is_single_attempt()
             || refused.is_permanent()
             || self.most_attempts.is_some_and(|most| self.attempts >= most)
@@ -73,10 +80,8 @@ impl WaitLimits {
 
     /// How much of the wait is left.
     pub(crate) fn left(&self) -> Duration {
-        match self
-            .wait
-            .unwrap_or_else(|| self.overlap.default_wait().into())
-        {
+        let default = || self.overlap.default_wait() + self.before_pause.unwrap_or_default();
+        match self.wait.unwrap_or_else(|| default().into()) {
             Wait::Forever => Duration::MAX,
             Wait::For(longest) => longest.saturating_sub(self.began.elapsed()),
             Wait::No => Duration::ZERO,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::limits::WaitLimits;
 use super::local_queue::{Source, Turn};
@@ -20,7 +20,9 @@ use crate::master::queue::{Advice, FreePermits, Join, Score};
 use crate::master::read::{Content, Query};
 use crate::master::{Action, Command, Fault};
 use crate::round::replies::Replies;
-use crate::timing::{PERMIT_JOIN_TIMEOUT, POLL_INTERVAL, WAKE_REACTION};
+use crate::timing::{
+    PERMIT_JOIN_TIMEOUT, POLL_INTERVAL, TRACKING_BURST, TRACKING_INTERVAL, WAKE_REACTION,
+};
 
 /// A process polls about this often a second at most. With more locks to wait for, it polls each less often.
 const POLL_RATE: u32 = 5_000;
@@ -49,6 +51,8 @@ pub(super) struct Waiter<'a> {
     tracked: Option<Arc<[u8]>>,
     /// The master that is doing so. It reports one change, and has to be asked again after that.
     tracker: Option<usize>,
+    /// When it may be asked again.
+    next_tracking: Instant,
     false_alarms: u32,
     /// How often it has found a holder that wakes nobody.
     polls: u32,
@@ -81,6 +85,7 @@ impl<'a> Waiter<'a> {
             ahead: None,
             tracked: None,
             tracker: None,
+            next_tracking: Instant::now(),
             false_alarms: 0,
             polls: 0,
             is_poller: false,
@@ -283,6 +288,15 @@ impl<'a> Waiter<'a> {
         limits.backoff(self.polls - 1)
     }
 
+    /// Limits how often changes of the key wake this waiter. It may be an application's counter.
+    async fn pace_tracking(&mut self) {
+        let now = Instant::now();
+        if self.next_tracking > now + TRACKING_BURST {
+            sleep_until(self.next_tracking - TRACKING_BURST).await;
+        }
+        self.next_tracking = self.next_tracking.max(now) + TRACKING_INTERVAL;
+    }
+
     /// Joins the queue on the first of these masters that answers, in the order that all clients share.
     async fn join(
         &mut self,
@@ -296,6 +310,9 @@ impl<'a> Waiter<'a> {
         if among.iter().all(is_silent) {
             place.listen_to(Source::Backoff);
             let _ = timeout(POLL_INTERVAL, place.woken()).await;
+        }
+        if self.tracked.is_some() && self.tracker.is_none() {
+            self.pace_tracking().await;
         }
         let _slot = masters.queue().joins.admit().await;
         let mut missed = None;

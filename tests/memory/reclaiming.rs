@@ -239,3 +239,53 @@ async fn a_waiting_request_tries_again_if_masters_restart_before_its_hold_is_con
         assert!(masters[0].expires_in(key) > Some(HOUR / 2));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn s24_a_former_holder_s_key_from_a_snapshot_does_not_end_a_lock() {
+    async fn acquire(redlock: &Redlock, is_shared: bool) -> Guard {
+        let request = redlock.lock(KEY).auto_extend();
+        match is_shared {
+            true => request.shared().await.unwrap(),
+            false => request.await.unwrap(),
+        }
+    }
+    for count in [1, 2, 5, 64] {
+        for (was_shared, is_shared) in [(false, false), (false, true), (true, false)] {
+            let masters = &masters::<64>()[..count];
+            let former = acquire(&redlock(masters), was_shared).await;
+            masters.iter().for_each(MemoryMaster::save);
+            former.release().await.unwrap();
+            let lock = acquire(&redlock(masters), is_shared).await;
+            sleep(ms(100)).await;
+            restart(masters);
+            sleep(ms(30_000)).await;
+            assert_eq!(
+                lock.loss(),
+                None,
+                "{count} masters, {was_shared}, {is_shared}"
+            );
+        }
+    }
+}
+
+/// Only a lease that is longer than the other client's quarantine gets here.
+#[tokio::test(start_paused = true)]
+async fn s24_a_token_is_not_removed_from_a_master_that_votes_again() {
+    let masters = masters::<1>();
+    let lock = redlock(&masters).lock(KEY).ttl(ms(60_000)).await.unwrap();
+    let token = redlock(&masters)
+        .lock("other")
+        .await
+        .unwrap()
+        .token()
+        .to_owned();
+    sleep(ms(1_000)).await;
+    restart(&masters);
+    masters[0].stall();
+    sleep(ms(11_000)).await;
+    masters[0].set(KEY, token.clone(), Some(HOUR));
+    masters[0].resume();
+    sleep(ms(5_000)).await;
+    assert_eq!(masters[0].get(KEY), Some(token));
+    assert!(!lock.is_valid());
+}

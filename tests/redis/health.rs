@@ -171,3 +171,15 @@ async fn an_old_primary_that_nothing_would_stop_is_a_warning() {
         assert_eq!(redlock.masters().await.warnings(), [""; 0]);
     }
 }
+
+#[tokio::test]
+async fn min_replicas_to_write_must_be_too_high_for_two_primaries() {
+    let server = Server::start_with(&["--min-replicas-to-write", "1"]).await;
+    let port = server.addr().port().to_string();
+    let _replicas = Fleet::start_with(3, &["--replicaof", "127.0.0.1", &port]).await;
+    let redlock = without_quarantine([server.url()]).build().unwrap();
+    until_warned(&redlock, "min-replicas-to-write to 2").await;
+    server.run("CONFIG SET min-replicas-to-write 2").await;
+    until_all_vote(&redlock).await;
+    assert_eq!(redlock.masters().await.warnings(), [""; 0]);
+}

@@ -4,7 +4,7 @@ use redquorum::{Builder, Incident, Redlock, Survives};
 
 use crate::admitted::{SECOND, admitted, until_all_vote, until_unhealthy, until_warned};
 use crate::support::sentinels::{GROUP, watching};
-use crate::support::server::{Server, free_port};
+use crate::support::server::Server;
 use crate::support::wait::eventually;
 use crate::support::{self, inspect};
 
@@ -84,6 +84,7 @@ async fn s23_a_sentinel_of_another_group_at_a_learned_address_is_not_followed() 
     let (mut group, other) = (Watched::start(3).await, Server::start().await);
     let redlock = admitted(group.builder()).await;
     group.sentinels.iter_mut().for_each(Server::kill);
+    std::fs::remove_file(group.sentinels[1].dir().join("sentinel.conf")).unwrap();
     group.sentinels[1].restart().await;
     let monitor = format!(
         "SENTINEL MONITOR {GROUP} 127.0.0.1 {} 1",
@@ -93,18 +94,62 @@ async fn s23_a_sentinel_of_another_group_at_a_learned_address_is_not_followed() 
     until_unhealthy(&redlock, &["it has left the group"]).await;
 }
 
+/// A sentinel that starts takes all whom it remembers for just heard.
 #[tokio::test]
-async fn sentinels_that_announce_unreachable_addresses_work_with_a_warning() {
-    let group = Watched::start(3).await;
-    for sentinel in &group.sentinels {
-        sentinel
-            .run(&format!(
-                "SENTINEL CONFIG SET announce-port {}",
-                free_port()
-            ))
-            .await;
+async fn s23_a_sentinel_that_restarts_while_it_is_cut_off_does_not_count() {
+    for fail in [Server::kill, Server::stop] {
+        let mut group = Watched::start(3).await;
+        group.sentinels[1..].iter_mut().for_each(fail);
+        fail(&mut group.replica);
+        group.sentinels[0].restart().await;
+        let states = group.builder().build().unwrap().masters().await;
+        assert!(
+            states.to_string().contains("only 1 of 3 sentinels"),
+            "{states}"
+        );
+        assert!(!states.has_quorum());
     }
+}
+
+/// `SENTINEL FAILOVER` needs no majority, so the other half may have promoted the replica.
+#[tokio::test]
+async fn s23_half_of_the_sentinels_are_not_enough_once_a_replica_is_a_primary() {
+    let mut group = Watched::start(4).await;
     let redlock = admitted(group.builder()).await;
+    group.sentinels[2..].iter_mut().for_each(Server::kill);
+    until_warned(&redlock, "only 2 of its 4 sentinels").await;
+    // The sentinels can't undo the promotion.
+    group.replica.run("REPLICAOF NO ONE").await;
+    group
+        .replica
+        .run("ACL SETUSER default -replicaof -slaveof")
+        .await;
+    group.replica.run("CLIENT KILL TYPE normal").await;
+    eventually("the primary has no vote", 60 * SECOND, async || {
+        tokio::time::sleep(SECOND / 5).await;
+        !redlock.masters().await.has_quorum()
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn three_sentinels_work_with_a_warning_beside_any_number_of_stale_entries() {
+    let mut group = Watched::start(7).await;
+    group.sentinels[3..].iter_mut().for_each(Server::kill);
+    group.replica.kill();
+    let redlock = group.builder().build().unwrap();
+    until_warned(&redlock, "only 3 of its 7 sentinels").await;
+    redlock.lock("a").await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test]
+async fn peers_that_don_t_answer_the_client_are_a_warning() {
+    let group = Watched::start(3).await;
+    group.sentinels[0]
+        .run("ACL SETUSER app on >password +@all")
+        .await;
+    let url = format!("redis://app:password@{}", group.sentinels[0].addr());
+    let redlock = admitted(support::builder().sentinel(format!("redis://{GROUP}"), [url])).await;
     until_warned(&redlock, "announce-ip").await;
     redlock.lock("a").await.unwrap().release().await.unwrap();
 }

@@ -248,7 +248,8 @@ impl Server {
         if self.args.iter().any(|arg| arg == "--sentinel") {
             // It keeps what it knows in its configuration.
             let file = self.dir.path().join("sentinel.conf");
-            File::create(&file).expect("a configuration");
+            let created = OpenOptions::new().create(true).append(true).open(&file);
+            created.expect("a configuration");
             command.arg(file);
         }
         command

@@ -69,3 +69,36 @@ async fn data_in_place_of_the_fencing_counter_ends_the_wait() {
         .gave(69, "counter")
         .without("private");
 }
+
+#[tokio::test]
+async fn quiet_does_not_hide_that_a_key_may_be_no_lock() {
+    let (host, fleet) = Host::with_masters(1).await;
+    store(&fleet, &["SETEX", "cart", "600", "private"]).await;
+    host.run("redquorum run cart --once-per 1h -q -w 0s -- true")
+        .await
+        .gave(75, "--key-prefix")
+        .without("private");
+}
+
+#[tokio::test]
+async fn a_bare_uuid_is_not_shown() {
+    let (host, fleet) = Host::with_masters(3).await;
+    let uuid = "0123456789ab4cde8f0123456789abcd";
+    store(&fleet, &["SETEX", "session", "600", uuid]).await;
+    for command in ["list", "who session", "unlock session -y"] {
+        host.run(&format!("redquorum {command}"))
+            .await
+            .gave(0, "session")
+            .without(uuid);
+    }
+}
+
+#[tokio::test]
+async fn a_waiter_names_the_data_that_keeps_it_from_a_quorum() {
+    let (host, mut fleet) = Host::with_masters(3).await;
+    fleet[0].run("SET a private").await;
+    fleet[1].kill();
+    let _waiter = host.start("redquorum run a --owner myself -- true 2>err");
+    host.wait_for("err", "--key-prefix").await;
+    assert!(!host.read("err").contains("myself"));
+}

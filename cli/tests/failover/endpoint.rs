@@ -27,15 +27,21 @@ async fn until_replication(server: &Server, field: &str, value: &str) {
     .await;
 }
 
-/// As a managed service's DNS name: open connections stay on the old primary, which is a replica then.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-long"]
-async fn long_s22_default_locks_survive_a_failover_that_the_endpoint_follows_late() {
+/// A primary, its replica, and an address that leads to the primary.
+async fn replicated() -> (Server, Server, Proxy) {
     let primary = Server::start().await;
     let port = primary.addr().port().to_string();
     let replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
     until_replication(&replica, "master_link_status", "up").await;
     let endpoint = Proxy::in_front_of(primary.addr()).await;
+    (primary, replica, endpoint)
+}
+
+/// As a managed service's DNS name: open connections stay on the old primary, which is a replica then.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: make test-long"]
+async fn long_s22_default_locks_survive_a_failover_that_the_endpoint_follows_late() {
+    let (primary, replica, endpoint) = replicated().await;
     let failover = async {
         primary.run("FAILOVER").await;
         until_replication(&replica, "role", "master").await;
@@ -47,6 +53,35 @@ async fn long_s22_default_locks_survive_a_failover_that_the_endpoint_follows_lat
         .run(Incident::PlannedFailover, failover)
         .await
         .assert_unnoticed();
+}
+
+/// The lock changes hands on the old primary after the promotion, so the new one has the first holder's key. By then a third request
+/// has used up more of its wait than the pause leaves over.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn s24_a_lock_that_changes_hands_during_a_failover_is_kept_and_waited_for() {
+    let (primary, replica, endpoint) = replicated().await;
+    let target = Target::masters(vec![endpoint.url()]);
+    let redlock = target.client();
+    let first = redlock.lock("a").auto_extend().await.unwrap();
+    let other = redlock.lock("b").auto_extend().await.unwrap();
+    let waiter = tokio::spawn(target.client().lock("b").into_future());
+    sleep(7 * SECOND).await;
+    replica.run("REPLICAOF NO ONE").await;
+    assert_eq!(replica.get("a").await, Some(first.token().into()));
+    first.release().await.unwrap();
+    let second = redlock.lock("a").auto_extend().await.unwrap();
+    endpoint.lead_to(replica.addr());
+    primary
+        .run(&format!("REPLICAOF 127.0.0.1 {}", replica.addr().port()))
+        .await;
+    eventually("the key is the second holder's", LIMIT, async || {
+        assert_eq!(second.loss(), None);
+        replica.get("a").await == Some(second.token().into())
+    })
+    .await;
+    other.release().await.unwrap();
+    drop(waiter.await.unwrap().unwrap());
+    second.release().await.unwrap();
 }
 
 /// haproxy, which sends new connections to each server that says `role:master`.

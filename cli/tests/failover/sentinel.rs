@@ -94,10 +94,19 @@ async fn long_locks_survive_a_crash_of_the_primary_if_the_sentinels_are_quick() 
 async fn long_s22_default_locks_survive_a_restart_of_the_primary() {
     join_all([&[], NEEDS_REPLICA].map(async |settings| {
         let mut group = Group::start_with(settings).await;
-        Trial::on(&listing(&group, 3))
+        let outcome = Trial::on(&listing(&group, 3))
             .run(Incident::Restart, group.servers[0].restart())
-            .await
-            .assert_kept();
+            .await;
+        // These servers sync without a delay.
+        let condition = if settings.is_empty() {
+            "yes"
+        } else {
+            "repl-diskless-sync-delay 0"
+        };
+        assert!(
+            outcome.lost.is_empty() && outcome.forecast.contains(condition),
+            "{outcome:#?}"
+        );
     }))
     .await;
 }

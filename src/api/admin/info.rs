@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+use crate::format::value::Value;
 use crate::report::RoundReport;
 
 /// A lock or semaphore in use; see [`Redlock::list`](crate::Redlock::list).
@@ -50,6 +51,13 @@ pub struct HolderInfo {
     /// Whether anybody works under the lock.
     pub state: HolderState,
     pub(super) key: Arc<[u8]>,
+}
+
+impl HolderInfo {
+    /// Whether the token is a bare UUID. The first release wrote those, but so do applications, so don't display it.
+    pub fn is_foreign(&self) -> bool {
+        Value::is_foreign(&self.token)
+    }
 }
 
 /// Why a key is still on the masters.

@@ -11,11 +11,6 @@ use super::server_info::Info;
 use super::session::Session;
 use crate::master::{ClusterSetup, Setup};
 
-const FULL_COVERAGE: &str = "cluster-require-full-coverage";
-
-const ADDRESS_MAY_MOVE: &str = "if its address moves to a promoted replica and this server stays a primary, a lock can get \
-    two holders: configure its sentinels, or set min-replicas-to-write so that only one primary can have enough replicas";
-
 const ONLY_SHARD: &str = "the only primary of a cluster never notices that it is cut off, so CLUSTER FAILOVER TAKEOVER can \
     give a lock two holders: use three shards, or stop the primary first";
 
@@ -41,11 +36,21 @@ pub(super) async fn read(link: &Link, session: &Session) -> RedisResult<(Setup, 
     };
     let mut warnings = info.warnings();
     warnings.extend(group.and_then(|group| group.warning()));
-    let may_live_on = setup.replicas > 0 && !setup.needs_replicas;
-    if may_live_on && session.confirmed.is_none() {
-        warnings.push(ADDRESS_MAY_MOVE.into());
-    } else if may_live_on && cluster.is_some_and(|cluster| cluster.shards == 1) {
-        warnings.push(ONLY_SHARD.into());
+    let (is_fixed, is_only_shard) = (
+        session.confirmed.is_none(),
+        cluster.is_some_and(|cluster| cluster.shards == 1),
+    );
+    // One replica is promoted, and the two primaries share the others.
+    let needed = setup.replicas.div_ceil(2);
+    if (is_fixed || is_only_shard) && !requires_replicas(session, &setup, needed).await? {
+        warnings.push(match is_fixed {
+            true => format!(
+                "if its address leads to a promoted replica and to this server as a primary, a lock can get two holders: \
+                 configure its sentinels, or set min-replicas-to-write to {needed}"
+            )
+            .into(),
+            false => ONLY_SHARD.into(),
+        });
     }
     Ok((setup, warnings))
 }
@@ -59,7 +64,9 @@ async fn read_cluster(session: &Session) -> RedisResult<Option<ClusterSetup>> {
     let (shards, fewest_replicas) = (map.shards(), map.fewest_replicas.unwrap_or_default());
     // The setting matters only if a shard can fail before the quorum does. Most ACLs refuse the question, and log that.
     let needs_all_shards = match shards.saturating_sub(1) / 2 > fewest_replicas {
-        true => needs_all_shards(session).await?,
+        true => config(session, "cluster-require-full-coverage")
+            .await?
+            .map(|value| value == "yes"),
         false => None,
     };
     Ok(Some(ClusterSetup {
@@ -69,9 +76,18 @@ async fn read_cluster(session: &Session) -> RedisResult<Option<ClusterSetup>> {
     }))
 }
 
-async fn needs_all_shards(session: &Session) -> RedisResult<Option<bool>> {
-    let get = cmd("CONFIG").arg("GET").arg(FULL_COVERAGE).take();
+/// Whether `min-replicas-to-write` is known to be at least this. `INFO` shows only whether it is set.
+async fn requires_replicas(session: &Session, setup: &Setup, least: u64) -> RedisResult<bool> {
+    if least < 2 || !setup.needs_replicas {
+        return Ok(u64::from(setup.needs_replicas) >= least);
+    }
+    let value = config(session, "min-replicas-to-write").await?;
+    Ok(value.and_then(|value| value.parse().ok()) >= Some(least))
+}
+
+async fn config(session: &Session, name: &str) -> RedisResult<Option<String>> {
+    let get = cmd("CONFIG").arg("GET").arg(name).take();
     let config = session.connection.ask_optional(get).await?;
     let config = config.and_then(|config| from_redis_value::<HashMap<String, String>>(config).ok());
-    Ok(config.and_then(|config| Some(config.get(FULL_COVERAGE)? == "yes")))
+    Ok(config.and_then(|mut config| config.remove(name)))
 }

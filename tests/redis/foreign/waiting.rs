@@ -1,15 +1,16 @@
 //! Waiters beside data: they don't spin, and they get what becomes free.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use redquorum::Wait;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::data::{Data, assert_error};
 use super::kind::{Key, Kind};
 use super::{PATIENCE, builder, connect};
+use crate::support::fleet::Fleet;
 use crate::support::server::Server;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -104,4 +105,51 @@ async fn a_lock_of_another_library_is_waited_for() {
     timeout(PATIENCE, join_all(cases))
         .await
         .expect("no request hangs");
+}
+
+/// Increments a counter on one server a thousand times, and returns how many commands that server got beside them in a second.
+async fn commands_beside_writes(server: &Server, key: &str) -> f64 {
+    let commands = async || {
+        let mut calls = 0;
+        for command in ["set", "eval", "evalsha", "client|caching"] {
+            calls += server.commandstats(command).await;
+        }
+        calls
+    };
+    let (mut connection, before, began) =
+        (server.connection().await, commands().await, Instant::now());
+    for _ in 0..1_000 {
+        redis::cmd("INCR")
+            .arg(key)
+            .exec_async(&mut connection)
+            .await
+            .unwrap();
+        sleep(SECOND / 1_000).await;
+    }
+    (commands().await - before) as f64 / began.elapsed().as_secs_f64()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn p3_a_key_that_keeps_changing_makes_no_waiter_spin() {
+    join_all([Kind::Plain, Kind::Shared, Kind::Permit].map(async |kind| {
+        let server = Server::start().await;
+        let (redlock, key) = (connect(builder(&[server.url()])).await, &kind.keys(Key::Lock, "r")[0]);
+        server.run(&format!("SET {key} 0 EX 600")).await;
+        tokio::select! {
+            _ = kind.acquire(&redlock, "r", Wait::Forever) => panic!("{kind:?} has stopped waiting"),
+            rate = commands_beside_writes(&server, key) => assert!(rate < 100.0, "{kind:?}: {rate}"),
+        }
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn p3_a_key_that_keeps_changing_on_one_master_makes_no_holder_spin() {
+    let fleet = Fleet::start(3).await;
+    fleet[0].run("SET lock:r 0").await;
+    let redlock = connect(builder(&fleet.urls())).await;
+    let guard = redlock.lock("r").auto_extend().await.unwrap();
+    let rate = commands_beside_writes(&fleet[0], "lock:r").await;
+    assert!(rate < 100.0, "{rate}");
+    guard.release().await.unwrap();
 }

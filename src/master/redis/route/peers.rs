@@ -7,7 +7,7 @@ use ::redis::{Value, from_redis_value_ref};
 
 use super::endpoint::Address;
 use crate::core::Contact;
-use crate::timing::SENTINEL_HEARD_WITHIN;
+use crate::timing::{SCHEDULING_DELAY, SENTINEL_HEARD_WITHIN};
 
 /// One entry of `SENTINEL SENTINELS` or `SENTINEL REPLICAS`.
 type Fields = HashMap<String, String>;
@@ -35,16 +35,19 @@ impl Peers {
             .find_map(|replica| millis(replica, "down-after-milliseconds"));
         let mut sentinels: Vec<_> = sentinels.iter().map(Peer::parse).collect::<Option<_>>()?;
         sentinels.sort_by_key(|peer| peer.silent_for);
-        let longest_silence = replicas
-            .iter()
-            .try_fold(Duration::ZERO, |longest, replica| {
-                Some(millis(replica, "last-ok-ping-reply")?.max(longest))
-            })?;
+        let mut hears_all_replicas = true;
+        for replica in &replicas {
+            let is_promoted = replica
+                .get("role-reported")
+                .is_some_and(|role| role == "master");
+            hears_all_replicas &=
+                silence(replica, "last-ok-ping-reply")? <= SENTINEL_HEARD_WITHIN && !is_promoted;
+        }
         Some(Self {
             contact: Contact {
                 sentinels: 1 + sentinels.len(),
                 heard: 1 + sentinels.iter().filter(|peer| peer.is_heard()).count(),
-                hears_all_replicas: longest_silence <= SENTINEL_HEARD_WITHIN,
+                hears_all_replicas,
             },
             sentinels,
             down_after,
@@ -58,7 +61,7 @@ impl Peer {
             address: (fields.get("ip")?.clone(), fields.get("port")?.parse().ok()?),
             id: fields.get("runid").cloned(),
             // A hello carries the sender's primary, and the receiver adopts a newer one.
-            silent_for: millis(fields, "last-hello-message")?,
+            silent_for: silence(fields, "last-hello-message")?,
         })
     }
 
@@ -72,6 +75,17 @@ fn entries(reply: &Value) -> Option<Vec<Fields>> {
     entries
         .map(|entry| from_redis_value_ref(entry).ok())
         .collect()
+}
+
+/// The time in this field, unless the server has never answered. A sentinel that starts sets all times to its start, also that of
+/// the oldest unanswered ping. After an answer, the next ping follows a whole period later.
+fn silence(fields: &Fields, name: &str) -> Option<Duration> {
+    let unanswered = millis(fields, "last-ping-sent").filter(|time| !time.is_zero());
+    let times = unanswered.zip(millis(fields, "last-ok-ping-reply"));
+    match times.is_some_and(|(asked, answered)| answered <= asked + SCHEDULING_DELAY) {
+        true => Some(Duration::MAX),
+        false => millis(fields, name),
+    }
 }
 
 /// A sentinel whose clock was set back reports negative times.

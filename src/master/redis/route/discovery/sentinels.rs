@@ -147,7 +147,14 @@ impl Discovery {
         }
         known.ids.extend(ids());
         let listed = self.group.seeds.len();
-        for peer in peers.sentinels.iter().take(MAX_LEARNED) {
+        // If all are listed, its peers are the same ones at other addresses.
+        let is_complete = peers.contact.sentinels <= listed;
+        for peer in peers
+            .sentinels
+            .iter()
+            .take(MAX_LEARNED)
+            .filter(|_| !is_complete)
+        {
             let is_peer = |node: &Node| node.endpoint.address() == peer.address;
             if !known.nodes.iter().any(is_peer) {
                 let endpoint = self.group.peer_at(peer.address.clone());

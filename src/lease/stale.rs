@@ -1,0 +1,80 @@
+//! Removes a former holder's key that stands in the way of a reclaim (S24).
+//!
+//! Say a replica is promoted while A holds a lock. A releases it on the old primary, and B acquires it there. The new primary still
+//! has A's key. But B's grant proves that A's lease is over, and a server in quarantine has granted nothing, so B may release that key.
+
+use std::slice;
+use std::sync::Arc;
+
+use futures::future::join_all;
+use tokio::time::timeout;
+
+use super::LeaseState;
+use crate::coordinator::Masters;
+use crate::core::MasterSet;
+use crate::format::token::Token;
+use crate::format::value::Value;
+use crate::master::read::{Content, Query};
+use crate::master::{Action, Command};
+use crate::round::replies::Replies;
+
+impl LeaseState {
+    /// Returns whether another extension may find the key free on one of these masters.
+    pub(super) async fn remove_stale_keys(&self, masters: &Arc<Masters>, among: MasterSet) -> bool {
+        let among = among.intersection(self.superseded(masters));
+        let removals = among
+            .iter()
+            .map(|master| self.remove_stale_key(masters, master));
+        join_all(removals).await.contains(&true)
+    }
+
+    async fn remove_stale_key(&self, masters: &Arc<Masters>, master: usize) -> bool {
+        let (key, own) = (self.claim.key(), self.claim.token());
+        let query = Query {
+            keys: slice::from_ref(key),
+            all_members: true,
+            voting_on: None,
+            timeout: self.patience(masters),
+        };
+        let Ok(Ok(contents)) = timeout(query.timeout, masters.all[master].read(query)).await else {
+            return false;
+        };
+        let is_shared = matches!(contents[0], Content::Shared(_));
+        // Only a token that was there before the grant ended is known to be stale.
+        if is_shared && own.is_shared() || !self.superseded(masters).contains(master) {
+            return false;
+        }
+        let tokens = contents[0].shares().iter().map(|share| &share.token);
+        let stale = tokens.filter(|token| *token != own.as_str() && !Value::is_foreign(token));
+        let release = |token: &String| {
+            let command = Command::new(
+                Action::Release,
+                key.clone(),
+                Token::stored(token, is_shared),
+            );
+            Replies::send_to(MasterSet::only(master), masters, &command)
+        };
+        let mut releases: Vec<_> = stale.map(release).collect();
+        let limit = masters.time_limit();
+        join_all(
+            releases
+                .iter_mut()
+                .map(|release| release.hear(limit, |_| true)),
+        )
+        .await;
+        // A key that has expired since the refusal is out of the way too.
+        !releases.is_empty() || matches!(contents[0], Content::Free)
+    }
+
+    /// The masters in quarantine whose previous server has granted this lease.
+    fn superseded(&self, masters: &Masters) -> MasterSet {
+        let (reclaimable, is_valid) = (self.reclaimable(masters), !self.remaining().is_zero());
+        masters.select(|master| {
+            let server = &masters.all[master];
+            is_valid
+                && reclaimable.contains(master)
+                && server.outage().is_none()
+                && !server.can_vote()
+        })
+    }
+}
