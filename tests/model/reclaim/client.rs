@@ -17,7 +17,7 @@ impl Reclaim {
         };
         let command = match me.phase {
             Phase::Idle if server.quarantine == 0 => Command::Take,
-            Phase::Releasing => return None,
+            Phase::Expired | Phase::Releasing => return None,
             _ if self.lone && me.grant.left == 0 => return None,
             // An idle client has won the lock on the other masters.
             _ if step() == ExtendStep::SetAndExtend => Command::Restore,
@@ -44,6 +44,10 @@ impl Reclaim {
         let slots = &me.requests[..self.in_flight[client].max(1)];
         let slot = slots.iter().position(Option::is_none)?;
         me.phase = Phase::Active;
+        me.undecided = match command {
+            Command::Take if self.cleanup.is_some() => ttl,
+            _ => 0,
+        };
         me.requests[slot] = Some(Request {
             stage: Stage::Command(command),
             ttl,
@@ -131,6 +135,10 @@ impl Reclaim {
     pub(super) fn release(&self, state: &mut State, client: usize) {
         let me = &mut state.clients[client];
         (me.grant, me.granted_by, me.vote, me.had_grant) = Default::default();
+        me.undecided = 0;
+        if client == 0 {
+            state.read = None;
+        }
         let overtakes = |request: &Request| {
             self.makes(Mistake::ReleaseOvertakes)
                 && matches!(request.stage, Stage::Command(Command::Restore))
@@ -143,5 +151,6 @@ impl Reclaim {
         for server in state.servers.iter_mut().flatten() {
             server.keys[client] = 0;
         }
+        state.retire_token(client);
     }
 }

@@ -5,21 +5,25 @@
 //! any time, as if they kept its lease alive. Restarts, failovers, acquisitions and extensions are unbounded.
 //!
 //! Clients know each server's true age, and the overlap that it inherits. A real client may take it for younger, and then counts
-//! fewer votes. A release reaches every server; a key that it misses could only refuse more.
+//! fewer votes. A release reaches every server; a key that it misses could only refuse more. `stale.rs` adds such keys.
 
 mod client;
 mod margin;
 mod protocol;
 mod server;
+mod stale;
 mod state;
 
 use self::Kind::{Exclusive, Fenced, Shared};
+use self::stale::Checks;
+use self::state::RELEASED;
 use crate::small::Explore;
 
 const ONE_VOTE: &str = "rivals never have the vote at once";
 const TOKENS_INCREASE: &str = "fencing tokens increase";
 const NO_KEY_LEFT: &str = "no key outlives its release";
 const KEEPS_LOCK: &str = "a punctual holder keeps its lock";
+const ONLY_DEAD_TOKENS: &str = "a holder releases no token that can still have a lease";
 const RENEWED: &str = "a grant is renewed in the last tick of a quarantine";
 
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +58,12 @@ struct Reclaim {
     misses_primaries: bool,
     /// The first client asks only the primary, and extends after every tick.
     punctual: bool,
+    /// A new server may start with any older state of the key.
+    snapshots: bool,
+    /// The second client's release may reach only the old primary.
+    missed_releases: bool,
+    /// The first client releases the stale tokens that it reads (S24), if these checks pass when the answer arrives.
+    cleanup: Option<Checks>,
     mistake: Option<Mistake>,
 }
 
@@ -87,6 +97,10 @@ enum Mistake {
     FallbackRecordsMargin,
     /// The server after a planned failover does not inherit the rest of a longer overlap.
     FailoverEndsOverlap,
+    /// The holder deletes whatever is at the key instead of the token that it read.
+    DeletesAnyToken,
+    /// A reader also releases the other readers that it read.
+    ReleasesOtherReaders,
 }
 
 const RESTARTS: Reclaim = Reclaim {
@@ -106,6 +120,9 @@ const RESTARTS: Reclaim = Reclaim {
     deletions: false,
     misses_primaries: false,
     punctual: false,
+    snapshots: false,
+    missed_releases: false,
+    cleanup: None,
     mistake: None,
 };
 
@@ -154,9 +171,14 @@ impl Reclaim {
     }
 
     fn rivals(&self, client: usize) -> impl Iterator<Item = usize> {
-        let shares = |client: usize| self.kinds[client] == Shared;
-        (0..self.kinds.len())
-            .filter(move |other| *other != client && !(shares(client) && shares(*other)))
+        (0..self.kinds.len()).filter(move |other| self.conflict(client, *other))
+    }
+
+    /// Whether two tokens exclude each other.
+    fn conflict(&self, a: usize, b: usize) -> bool {
+        let shares =
+            |token| self.kinds.get(if token == RELEASED { 1 } else { token }) == Some(&Shared);
+        a != b && !(shares(a) && shares(b))
     }
 }
 

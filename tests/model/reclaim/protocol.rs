@@ -2,8 +2,11 @@
 
 use stateright::{Model, Property};
 
-use super::state::{CLIENTS, Command, Origin, Phase, SERVERS, Server, State};
-use super::{KEEPS_LOCK, NO_KEY_LEFT, ONE_VOTE, RENEWED, Reclaim, TOKENS_INCREASE};
+use super::stale::Event;
+use super::state::{CLIENTS, Command, Origin, Phase, RELEASED, SERVERS, Server, State};
+use super::{
+    KEEPS_LOCK, NO_KEY_LEFT, ONE_VOTE, ONLY_DEAD_TOKENS, RENEWED, Reclaim, TOKENS_INCREASE,
+};
 use crate::grant::Change;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -51,6 +54,7 @@ pub(super) enum Action {
     Release {
         client: usize,
     },
+    Stale(Event),
 }
 
 impl Model for Reclaim {
@@ -79,9 +83,12 @@ impl Model for Reclaim {
                 }
             }
             actions.extend(servers.clone().map(|server| Action::Restart { server }));
+            actions.extend(self.older_states(state).into_iter().map(Action::Stale));
         }
+        actions.extend(self.stale_events(state).into_iter().map(Action::Stale));
         for (client, me) in state.clients[..self.kinds.len()].iter().enumerate() {
-            let reach = if self.punctual && client == 0 {
+            let may_use_old_primary = self.missed_releases && me.phase == Phase::Idle;
+            let reach = if self.punctual && client == 0 && !may_use_old_primary {
                 1
             } else {
                 SERVERS
@@ -94,7 +101,7 @@ impl Model for Reclaim {
                         ttl,
                     });
                 }
-                if !self.lone && me.phase == Phase::Active {
+                if !self.lone && matches!(me.phase, Phase::Active | Phase::Expired) {
                     actions.push(Action::Stray { client, server });
                 }
                 if self.falls_back && self.margins[client] && me.phase == Phase::Active {
@@ -123,6 +130,9 @@ impl Model for Reclaim {
                 next.tick(0);
                 if self.punctual && state.clients[0].grant.left > 0 {
                     self.send(&mut next, 0, 0, self.ttl);
+                    if self.clean_up_at_once(&mut next).is_some() {
+                        self.send(&mut next, 0, 0, self.ttl);
+                    }
                     next.lock_was_lost |= next.clients[0].grant.left == 0;
                 }
             }
@@ -144,12 +154,14 @@ impl Model for Reclaim {
             Action::Deliver { client, slot } => self.deliver(&mut next, client, slot),
             Action::Lose { client, slot } => next.clients[client].requests[slot] = None,
             Action::Stray { client, server } => {
+                next.clients[client].undecided = 0;
                 for command in [Command::Restore, Command::Extend] {
                     let life = self.key_life(command, self.ttl, self.margin(client));
                     self.execute(&mut next, client, server, command, life);
                 }
             }
             Action::Release { client } => self.release(&mut next, client),
+            Action::Stale(event) => self.apply(&mut next, event)?,
         }
         (next != *state).then_some(next)
     }
@@ -189,6 +201,27 @@ impl Model for Reclaim {
                 grant.margin == 0 && grant.outlasts == model.overlap
             },
         );
+        let cleans_up = self.cleanup.is_some() && !self.punctual;
+        reach(
+            cleans_up,
+            "a release is sent for a released token that blocks the reclaim",
+            |_, state| {
+                state.targets[RELEASED]
+                    && state.servers[0].is_some_and(|server| server.keys[RELEASED] > 0)
+            },
+        );
+        reach(
+            cleans_up && !self.lone,
+            "a release is sent for the token of a late repair",
+            |_, state| state.targets[1],
+        );
+        if self.cleanup.is_some() {
+            properties.push(Property::always(ONLY_DEAD_TOKENS, |_, state: &State| {
+                (0..CLIENTS).all(|client| {
+                    !state.targets[client] || state.clients[client].phase != Phase::Active
+                })
+            }));
+        }
         properties
     }
 }

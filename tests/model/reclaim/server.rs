@@ -2,7 +2,7 @@
 
 use redquorum::core::Overlaps;
 
-use super::state::{CLIENTS, Command, SERVERS, Server, State};
+use super::state::{Command, SERVERS, Server, State, TOKENS};
 use super::{Kind, Mistake, Reclaim};
 use crate::grant::Change;
 use crate::small::ticks;
@@ -33,7 +33,7 @@ impl Reclaim {
             _ => self.overlap,
         };
         let new = Server {
-            keys: if replicated { old.keys } else { [0; CLIENTS] },
+            keys: if replicated { old.keys } else { [0; TOKENS] },
             ..self.successor(*old, change)
         };
         state.servers.rotate_right(1);
@@ -81,12 +81,15 @@ impl Reclaim {
         let yes = match command {
             Command::Extend => keys[client] > 0,
             _ if keys[client] > 0 => self.kinds[client] == Kind::Shared,
-            _ => self.rivals(client).all(|rival| keys[rival] == 0),
+            _ => (0..TOKENS).all(|token| keys[token] == 0 || !self.conflict(client, token)),
         };
         if !yes {
             return false;
         }
         keys[client] = keys[client].max(life);
+        if self.snapshots {
+            state.saved[client] = state.saved[client].max(life);
+        }
         if self.kinds[client] == Kind::Fenced {
             self.count_token(state, at, command);
         }

@@ -5,6 +5,12 @@ use crate::small::count_down;
 
 pub(super) const CLIENTS: usize = 3;
 
+/// Each client's current token, and `RELEASED`.
+pub(super) const TOKENS: usize = CLIENTS + 1;
+
+/// Stands for the tokens that the second client has released. A new server may still have one.
+pub(super) const RELEASED: usize = CLIENTS;
+
 /// The primary, and two former primaries that may still be serving.
 pub(super) const SERVERS: usize = 3;
 
@@ -20,6 +26,19 @@ pub(super) struct State {
     pub token_went_back: bool,
     /// The grant of a punctual holder has run out.
     pub lock_was_lost: bool,
+    /// The longest that each token's key can still live in a snapshot.
+    pub saved: [u8; TOKENS],
+    /// The first client's read of the key (S24).
+    pub read: Option<Read>,
+    /// The tokens for which it has sent a release. That may reach any server, at any time, and more than once.
+    pub targets: [bool; TOKENS],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Hash)]
+pub(super) enum Read {
+    Sent,
+    /// The answer is in flight.
+    Found([bool; TOKENS]),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
@@ -29,8 +48,8 @@ pub(super) struct Server {
     pub quarantine: u8,
     /// Of a former primary: how many more ticks it survives.
     pub lingers: u8,
-    /// The ticks left of each client's key or share.
-    pub keys: [u8; CLIENTS],
+    /// The ticks left of each token's key or share.
+    pub keys: [u8; TOKENS],
     /// Whether its fencing counter has reached every token so far; `None` if it has not counted yet.
     pub counter_is_ahead: Option<bool>,
 }
@@ -45,6 +64,8 @@ pub(super) struct Client {
     pub vote: u8,
     /// Whether it ever had a grant. Only the mistake that relies on this tracks it.
     pub had_grant: bool,
+    /// The ticks for which its acquisition may still be won on the other masters. Only S24 tracks it.
+    pub undecided: u8,
     pub requests: [Option<Request>; 2],
 }
 
@@ -54,6 +75,8 @@ pub(super) enum Phase {
     Idle,
     /// It has a token, with or without this master's vote.
     Active,
+    /// A rival's lease was valid after its own, so it never has one again.
+    Expired,
     /// Its release is in flight.
     Releasing,
 }
@@ -156,6 +179,7 @@ impl State {
         for client in &mut self.clients[stalled..] {
             client.grant.tick();
             count_down(&mut client.vote);
+            count_down(&mut client.undecided);
             if client.grant.left == 0 {
                 client.granted_by = Origin::default();
             }
@@ -164,6 +188,7 @@ impl State {
                 request.quarantined.iter_mut().for_each(count_down);
             }
         }
+        self.saved.iter_mut().for_each(count_down);
         count_down(&mut self.steady_for);
         count_down(&mut self.clocks_behind_for);
     }

@@ -5,9 +5,11 @@
 //! may still be executed, but not after one of the next connection (S7).
 //!
 //! `reclaim/` has rivals that repair too, concurrent rounds, drift, fencing and most of S22. It and the main model have releases.
+//! `stale.rs` is a model of its own for S24, which needs both a rival that repairs and what happens after a lease.
 
 mod holder;
 mod protocol;
+mod stale;
 mod state;
 
 use crate::small::Explore;
