@@ -1,7 +1,8 @@
 //! Removes a former holder's key that stands in the way of a reclaim (S24).
 //!
 //! Say a replica is promoted while A holds a lock. A releases it on the old primary, and B acquires it there. The new primary still
-//! has A's key. But B's grant proves that A's lease is over, and a server in quarantine has granted nothing, so B may release that key.
+//! has A's key. But while B's lease and grant last, nobody else holds the lock or has this master's vote. So a token that B reads there
+//! is dead for good, and B may release it.
 
 use std::slice;
 use std::sync::Arc;
@@ -40,7 +41,7 @@ impl LeaseState {
             return false;
         };
         let is_shared = matches!(contents[0], Content::Shared(_));
-        // Only a token that was there before the grant ended is known to be stale.
+        // Only a token that was there before the lease and the grant ended is known to be stale.
         if is_shared && own.is_shared() || !self.superseded(masters).contains(master) {
             return false;
         }
