@@ -11,6 +11,8 @@ use crate::support::wait::eventually;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(10);
 
+type Configure = fn(Request) -> Request;
+
 /// Asserts by how much the key outlives the lease: as it is acquired, and after an extension. Then releases it.
 async fn assert_margin(server: &Server, guard: Guard, margin: Duration) {
     for _ in 0..2 {
@@ -42,7 +44,7 @@ async fn s22_only_keys_of_auto_extended_locks_on_a_master_with_replicas_outlive_
             .contains("connected_slaves:1")
     })
     .await;
-    let cases: [(fn(Request) -> Request, bool); 5] = [
+    let cases: [(Configure, bool); 5] = [
         (|request| request.auto_extend(), true),
         (|request| request, false),
         (|request| request.auto_extend().ttl(DEFAULT_TTL), false),
