@@ -1,6 +1,6 @@
 //! Who holds what, and the promises.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -28,6 +28,8 @@ pub(crate) struct Ledger {
     /// for which key it was used.
     released: HashMap<Vec<u8>, BTreeMap<usize, Duration>>,
     keys: HashMap<Vec<u8>, Vec<u8>>,
+    /// The masters and tokens whose last extension was answered with an error. It may be resent, even behind a release (S7).
+    refused: BTreeSet<(usize, Vec<u8>)>,
     broken: Option<String>,
 }
 
@@ -306,6 +308,17 @@ impl Ledger {
         {
             let token = text(token);
             self.breaks(format!("S12: m{master} was sent {token} after its release"));
+        }
+    }
+
+    /// A master has answered the extension of a token.
+    pub(crate) fn extended(&mut self, master: usize, key: &[u8], token: &[u8], is_refused: bool) {
+        let extension = (master, token.to_vec());
+        if !self.refused.remove(&extension) {
+            self.renewed(master, key, token);
+        }
+        if is_refused {
+            self.refused.insert(extension);
         }
     }
 

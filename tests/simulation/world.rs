@@ -224,7 +224,7 @@ impl World {
                         b"release" => {
                             self.observe_release(master, token, reply);
                         }
-                        _ => self.renewed(master, key, token),
+                        _ => self.extended(master, key, token, reply),
                     }
                 }
             }
@@ -269,7 +269,7 @@ impl World {
             // A detach or a resume.
             [b"EVAL", _, b"1", key, _, value, _] => self.renewed(master, key, value),
             [b"EVAL", _, b"1", key, token, _] => {
-                self.renewed(master, key, token);
+                self.extended(master, key, token, reply);
                 let extended = &mut self.traffic.borrow_mut().extended;
                 extended.insert(token.to_vec());
             }
@@ -312,6 +312,14 @@ impl World {
         let traffic = self.traffic.borrow();
         let last = traffic.last.get(&(master, client));
         last.is_some_and(|last| last.at == now() && last.key == key && last.kind == kind)
+    }
+
+    fn extended(&self, master: usize, key: &[u8], token: &[u8], reply: &Reply) {
+        if !self.setting.no_kill {
+            let (mut ledger, is_refused) =
+                (self.ledger.borrow_mut(), matches!(reply, Reply::Error(_)));
+            ledger.extended(master, key, token, is_refused);
+        }
     }
 
     /// Where connections can't be killed, what strays may come after a release.

@@ -131,6 +131,9 @@ fn latest(plan: &Plan) -> Option<&Failover> {
 
 /// The condition of P1: the failover is orderly, or the holder can find and write to the new primary in time.
 fn is_protected(plan: &Plan, failover: &Failover, lease: &Lease) -> bool {
+    if follows_too_soon(plan, failover) {
+        return false;
+    }
     let mut ready = plan.found(failover);
     if plan.needs_replica {
         ready = ready.max(failover.followed);
@@ -142,4 +145,13 @@ fn is_protected(plan: &Plan, failover: &Failover, lease: &Lease) -> bool {
     }
     let can_reach = !is_cut || plan.can_recover(lease.client);
     plan.is_orderly(failover) || can_reach && ready + REACTION <= lease.until
+}
+
+/// While a new primary refuses writes, keys use up their margin. They get it back at the next extension, unless another failover
+/// comes first.
+fn follows_too_soon(plan: &Plan, failover: &Failover) -> bool {
+    let first = &plan.failovers[0];
+    let has_refused = plan.needs_replica && first.promoted < first.followed;
+    let renewed = first.followed + DEFAULT_TTL / 3 + REPLY;
+    has_refused && first.begins < failover.begins && failover.begins < renewed
 }

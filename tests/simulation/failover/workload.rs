@@ -63,6 +63,8 @@ pub(super) async fn run(world: Rc<World>, client: usize) {
     spawn_local(task().request_free_locks());
     spawn_local(task().contend("r0", NEVER));
     spawn_local(task().contend("r1", ms(4000)));
+    // It connects at once, and so learns of the other sentinels.
+    redlock.masters().await;
     task().recover().await;
     pending().await
 }
@@ -114,7 +116,7 @@ impl Task {
     }
 
     async fn recover(self) {
-        sleep(self.world.setting.chaos - now()).await;
+        sleep(self.world.setting.chaos.saturating_sub(now())).await;
         let acquired = self.redlock.lock(format!("last{}", self.client)).await;
         if acquired.is_ok() && Plan::of_world(&self.world).can_recover(self.client) {
             self.world.served.update(|count| count + 1);
