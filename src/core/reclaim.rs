@@ -39,6 +39,12 @@ impl Takeover {
         }
     }
 
+    /// Whether it has an overlap, and came after this time. A yes to a round that began then may be the previous server's, so its
+    /// margin won't count in the next failover.
+    pub fn is_failover_after(self, time: Moment) -> bool {
+        time < self.at && self.at < self.overlap_ends
+    }
+
     /// This takeover followed by another. The second does not cut short the overlap of the first.
     #[must_use]
     pub fn followed_by(self, next: Self) -> Self {

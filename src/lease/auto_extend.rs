@@ -76,7 +76,29 @@ impl AutoExtend {
             && self.terms.lease(lease.now()).deadline() >= lease.lease().deadline()
     }
 
+    /// Extends twice if a master fails over during the round, so that the key's margin is known to be on the new server (S22).
     pub(super) async fn extend(
+        &mut self,
+        lease: &Arc<LeaseState>,
+        masters: &Arc<Masters>,
+        watch: &Watch,
+    ) {
+        loop {
+            let began = lease.now();
+            self.extend_once(lease, masters, watch).await;
+            let mut takeovers = masters.all.iter().filter_map(|master| master.takeover());
+            let repeats = lease.claim.has_margin()
+                && self.retry.is_none()
+                && takeovers.any(|takeover| takeover.is_failover_after(began))
+                && lease.until_told().is_ok()
+                && self.may_extend_early(lease);
+            if !repeats {
+                return;
+            }
+        }
+    }
+
+    async fn extend_once(
         &mut self,
         lease: &Arc<LeaseState>,
         masters: &Arc<Masters>,

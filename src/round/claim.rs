@@ -152,6 +152,10 @@ impl Claim {
         Command::new(action, self.key.clone(), self.token.clone())
     }
 
+    pub(crate) fn has_margin(&self) -> bool {
+        self.has_margin
+    }
+
     /// A command that sets or extends the key for a lease with this TTL.
     fn write(&self, action: Action, lease: Ttl) -> Arc<Command> {
         Command::outliving(

@@ -25,6 +25,20 @@ fn p1_a_demoted_primary_syncs_at_once() {
     });
 }
 
+/// The first failover may fall into an extension, which then can't tell on which server its margin is.
+#[test]
+fn p1_an_extension_spans_the_first_of_two_failovers() {
+    run_first(4, |plan| match &*plan.failovers {
+        [first, second] => {
+            // The first client's locks are extended from then on.
+            let spans = first.begins < ms(3500) && (ms(3500)..ms(4500)).contains(&first.routed);
+            let is_soon = (ms(500)..ms(2500)).contains(&(second.begins - first.routed));
+            first.kind == Kind::Coordinated && spans && is_soon && plan.is_orderly(second)
+        }
+        _ => false,
+    });
+}
+
 /// It refuses writes during its own overlap, like a new primary that waits for its first replica.
 #[test]
 fn p1_a_new_primary_is_replaced_at_once() {
