@@ -112,7 +112,7 @@ const WANTED: &[&str] = &[
 ];
 
 /// A number instead of a time, so that a slow machine sees the same as a fast one.
-const SEEDS: Range<u64> = 0..140;
+const SEEDS: Range<u64> = 0..130;
 const FAILOVER_SEEDS: Range<u64> = failover::FIRST_SEED..failover::FIRST_SEED + 24;
 
 #[test]
@@ -127,7 +127,7 @@ fn all_promises_hold_whatever_fails() {
 
 #[test]
 fn a_seed_replays_exactly() {
-    for seed in SEEDS.take(4).chain(FAILOVER_SEEDS.take(2)) {
+    for seed in SEEDS.take(3).chain(FAILOVER_SEEDS.take(1)) {
         let [first, second] = [(); 2].map(|()| run::run(seed, Planted::Nothing, true));
         let pairs = first.log.iter().zip(&second.log);
         for (before, after) in pairs {

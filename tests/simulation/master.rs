@@ -9,11 +9,9 @@ use redquorum::core::is_helper_key;
 use super::clock::{ms, now};
 use super::failover::sentinel;
 use super::frame::{self, Reply};
-use super::ledger::Lease;
 use super::network::{Flaw, Health, Packet, Payload};
 use super::server::{Call, DAY, Next, Server};
 use super::setting::{ENDPOINT_OVERLAP, Planted, Setting};
-use super::store::Value;
 use super::tie;
 use super::world::World;
 
@@ -298,20 +296,6 @@ impl Master {
 
     pub(crate) fn holds(&self, key: &str, token: &str, from: Duration, to: Duration) -> bool {
         self.always(key, from, to, |tokens| tokens.contains(&token.as_bytes()))
-    }
-
-    /// The tokens that kept this lease's token out at that time. Readers don't keep each other out.
-    pub(crate) fn rivals(&self, lease: &Lease, time: Duration) -> Vec<Vec<u8>> {
-        let server = self.server.borrow();
-        let history = server.store.history(lease.key.as_bytes());
-        let entry = history.and_then(|history| history.at(time).as_ref());
-        let entry =
-            entry.filter(|entry| !(lease.is_shared && matches!(entry.value, Value::Set(_))));
-        let tokens = entry.map_or(Vec::new(), |entry| entry.tokens(self.skew.read(time)));
-        let others = tokens
-            .into_iter()
-            .filter(|token| *token != lease.token.as_bytes());
-        others.map(<[u8]>::to_vec).collect()
     }
 
     pub(crate) fn was_promoted(&self, from: Duration, to: Duration) -> bool {

@@ -48,25 +48,12 @@ pub(super) fn granted(world: &World, handle: &LeaseHandle, asked: Duration) {
     }
 }
 
-/// P1: an auto-extended lock is kept, unless the new primary still has the key of a previous holder, whose release it missed.
+/// P1: an auto-extended lock is kept.
 pub(crate) fn lost(world: &World, lease: &Lease, reason: &LossReason) {
     let plan = Plan::of_world(world);
     let is_protected = latest(plan).is_none_or(|failover| is_protected(plan, failover, lease));
     if !is_protected || plan.has_fault(lease.client) {
         return world.saw("a lock was lost in a failover");
-    }
-    let is_blocked = |failover: &Failover| {
-        let new = &world.masters[failover.new];
-        let since = now().saturating_sub(REPLY).max(failover.promoted);
-        let is_gone = |stale: &Vec<u8>| {
-            new.always(&lease.key, since, now(), |tokens| {
-                !tokens.contains(&&**stale)
-            })
-        };
-        since <= now() && !new.rivals(lease, failover.promoted).iter().all(is_gone)
-    };
-    if plan.failovers.iter().any(is_blocked) {
-        return world.saw("a lock was lost to a stale key on the new primary");
     }
     let Lease {
         client, key, token, ..
