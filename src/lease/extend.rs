@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::stale::Removal;
 use super::{LeaseState, LossReason};
 use crate::coordinator::Masters;
 use crate::core::{
@@ -174,13 +175,19 @@ impl LeaseState {
             let verdict = round::run(&mut round, &mut replies, limit, &mut extension).await;
             // Masters that have not answered yet may be needed for the next verdict.
             let in_the_way = masters.every().without(replies.agreed());
-            if extension.voted_no.is_empty()
-                || std::mem::replace(&mut has_removed_stale_keys, true)
-                || matches!(verdict, ExtendVerdict::Renewed(_))
-                || !Box::pin(self.remove_stale_keys(masters, in_the_way)).await
-            {
-                break (old, verdict, replies, extension, limit);
-            }
+            let may_remove = !extension.voted_no.is_empty()
+                && !std::mem::replace(&mut has_removed_stale_keys, true)
+                && !matches!(verdict, ExtendVerdict::Renewed(_));
+            let removal = match may_remove {
+                true => Box::pin(self.remove_stale_keys(masters, in_the_way)).await,
+                false => Removal::NothingStale,
+            };
+            let verdict = match (removal, verdict) {
+                (Removal::Done, _) => continue,
+                (Removal::Pending, ExtendVerdict::Lost(LeaseLoss::Gone)) => ExtendVerdict::Unknown,
+                (_, verdict) => verdict,
+            };
+            break (old, verdict, replies, extension, limit);
         };
         let elapsed = self.now().since(replies.started());
         let result = match verdict {

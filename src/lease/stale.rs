@@ -19,17 +19,31 @@ use crate::master::read::{Content, Query};
 use crate::master::{Action, Command};
 use crate::round::replies::Replies;
 
+/// What came of removing stale keys. Of several masters, the last variant counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Removal {
+    NothingStale,
+    /// The next round must try again: the server is slow, or refuses writes until it has a replica.
+    Pending,
+    /// Another extension may find the key free.
+    Done,
+}
+
 impl LeaseState {
-    /// Returns whether another extension may find the key free on one of these masters.
-    pub(super) async fn remove_stale_keys(&self, masters: &Arc<Masters>, among: MasterSet) -> bool {
+    pub(super) async fn remove_stale_keys(
+        &self,
+        masters: &Arc<Masters>,
+        among: MasterSet,
+    ) -> Removal {
         let among = among.intersection(self.superseded(masters));
         let removals = among
             .iter()
             .map(|master| self.remove_stale_key(masters, master));
-        join_all(removals).await.contains(&true)
+        let removals = join_all(removals).await.into_iter();
+        removals.max().unwrap_or(Removal::NothingStale)
     }
 
-    async fn remove_stale_key(&self, masters: &Arc<Masters>, master: usize) -> bool {
+    async fn remove_stale_key(&self, masters: &Arc<Masters>, master: usize) -> Removal {
         let (key, own) = (self.claim.key(), self.claim.token());
         let query = Query {
             keys: slice::from_ref(key),
@@ -38,12 +52,15 @@ impl LeaseState {
             timeout: self.patience(masters),
         };
         let Ok(Ok(contents)) = timeout(query.timeout, masters.all[master].read(query)).await else {
-            return false;
+            return Removal::Pending;
         };
         let is_shared = matches!(contents[0], Content::Shared(_));
+        if is_shared && own.is_shared() {
+            return Removal::NothingStale;
+        }
         // Only a token that was there before the lease and the grant ended is known to be stale.
-        if is_shared && own.is_shared() || !self.superseded(masters).contains(master) {
-            return false;
+        if !self.superseded(masters).contains(master) {
+            return Removal::Pending;
         }
         let tokens = contents[0].shares().iter().map(|share| &share.token);
         let stale = tokens.filter(|token| *token != own.as_str() && !Value::is_foreign(token));
@@ -63,8 +80,15 @@ impl LeaseState {
                 .map(|release| release.hear(limit, |_| true)),
         )
         .await;
+        let is_unconfirmed = |release: &Replies| release.answer(master).is_none();
         // A key that has expired since the refusal is out of the way too.
-        !releases.is_empty() || matches!(contents[0], Content::Free)
+        if releases.is_empty() && !matches!(contents[0], Content::Free) {
+            Removal::NothingStale
+        } else if releases.iter().any(is_unconfirmed) {
+            Removal::Pending
+        } else {
+            Removal::Done
+        }
     }
 
     /// The masters in quarantine whose previous server has granted this lease.
