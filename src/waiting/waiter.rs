@@ -123,6 +123,8 @@ impl<'a> Waiter<'a> {
     pub(super) async fn next_cue(&mut self, place: &Place, limits: &WaitLimits) -> Cue {
         self.tracker = None;
         let mut candidates = self.candidates();
+        // Behind a holder with a short TTL, no single sleep lasts that long.
+        let mut next_poll = Instant::now() + POLL_INTERVAL;
         loop {
             let turn = match limits.counts_attempts() {
                 // It must use up its attempts even if its turn never comes.
@@ -195,10 +197,13 @@ impl<'a> Waiter<'a> {
                 true if matches!(self.access, Access::OneOf(_)) => self.tracker = None,
                 true => return Cue::Retry,
                 false if limits.counts_attempts() => return Cue::Retry,
-                false if sleep < POLL_INTERVAL => {}
+                false if sleep < POLL_INTERVAL && Instant::now() < next_poll => {}
                 false if self.may_be_free_elsewhere().await => return Cue::Unopposed,
                 // The first of all masters may have been away. New waiters queue there, and readers ask it who waits.
-                false => candidates = Some(MasterSet::first(self.masters.all.len())),
+                false => {
+                    candidates = Some(MasterSet::first(self.masters.all.len()));
+                    next_poll = Instant::now() + POLL_INTERVAL;
+                }
             }
         }
     }

@@ -99,10 +99,14 @@ async fn s13_a_promotion_is_marked_on_a_server_whose_info_has_no_time() {
     let builder = builder(imitated(&server, Imitation::REDIS_6_0).await);
     let newcomer = async || state(&builder.clone().build().unwrap(), 0).await;
     assert!(!newcomer().await.votes());
-    eventually("a new process need not wait", 15 * SECOND, async || {
-        tokio::time::sleep(SECOND / 4).await;
-        newcomer().await.votes()
-    })
+    eventually(
+        "a new process need not wait",
+        OVERLAP + 15 * SECOND,
+        async || {
+            tokio::time::sleep(SECOND / 4).await;
+            newcomer().await.votes()
+        },
+    )
     .await;
 }
 

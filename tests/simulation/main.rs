@@ -125,6 +125,13 @@ fn all_promises_hold_whatever_fails() {
     campaign.assert_rules_applied();
 }
 
+/// Cases that fewer than one in 300 seeds have: a writer that queues on the wrong master behind short read locks, and a reader that
+/// can't remove a stale key yet.
+#[test]
+fn p1_p3_rare_cases_hold() {
+    Campaign::on_all_cores([7693, 1_000_672, 1_000_838, 1_000_894].into_iter()).assert_sound();
+}
+
 #[test]
 fn a_seed_replays_exactly() {
     for seed in SEEDS.take(3).chain(FAILOVER_SEEDS.take(1)) {

@@ -247,10 +247,11 @@ impl Session {
             self.has_lost_scripts.store(true, Ordering::Relaxed);
             return Some(command.clone());
         }
-        // A new primary refuses writes until a replica has synced. But a replicated key that covers the lease needs none. Later the
-        // same refusal may mean that the primary is cut off, and then it must end all extensions (S22).
+        // A new primary refuses writes until a replica has synced. But a replicated key that covers the lease needs none. Once it has
+        // accepted its marker, or after the overlap, the same refusal may mean that it is cut off, and must end all extensions (S22).
         if matches!(command.action, Action::Extend { .. })
             && command.wants_margin()
+            && self.status.lacks_mark
             && protocol::lacks_replicas(answer)
             && self
                 .status
