@@ -1,5 +1,7 @@
 //! A client that lists one sentinel goes by its whole group (S23).
 
+use std::collections::HashMap;
+
 use redquorum::{Builder, Incident, Redlock, Survives};
 
 use crate::admitted::{SECOND, admitted, until_all_vote, until_unhealthy, until_warned};
@@ -27,6 +29,8 @@ impl Watched {
         for sentinel in &sentinels {
             let known = format!("slaves=1,sentinels={count}");
             until_info(sentinel, "sentinel", "master0", &known).await;
+            until_pinged(sentinel, "SENTINELS").await;
+            until_pinged(sentinel, "REPLICAS").await;
         }
         Self {
             primary,
@@ -38,6 +42,18 @@ impl Watched {
     fn builder(&self) -> Builder {
         support::builder().sentinel(format!("redis://{GROUP}"), [self.sentinels[0].url()])
     }
+}
+
+/// A sentinel lists a server before its first ping is answered.
+async fn until_pinged(sentinel: &Server, which: &str) {
+    eventually("all have answered", 20 * SECOND, async || {
+        let known: Vec<HashMap<String, String>> =
+            sentinel.ask(&format!("SENTINEL {which} {GROUP}")).await;
+        known.iter().all(|server| {
+            server["last-ping-sent"] == "0" && !server["flags"].contains("disconnected")
+        })
+    })
+    .await;
 }
 
 async fn until_info(server: &Server, section: &str, field: &str, part: &str) {
