@@ -117,6 +117,14 @@ impl Fault {
         }
     }
 
+    /// Whether the next command goes over a new connection.
+    pub(crate) fn ends_connection(&self) -> bool {
+        match self {
+            Fault::Rejected { cause } => super::redis::is_by_no_master(cause),
+            fault => matches!(fault, Fault::Broken { .. }),
+        }
+    }
+
     /// Whether it is sure that the server did nothing to the lock.
     pub(crate) fn did_nothing(&self) -> bool {
         !matches!(self, Fault::TimedOut { .. } | Fault::Broken { .. })

@@ -365,17 +365,9 @@ impl Replies {
         })
     }
 
-    /// The masters whose connections broke before they answered.
+    /// The masters whose connections broke before they answered, or were given up because the server has stepped down.
     pub(crate) fn broken(&self) -> MasterSet {
-        self.select(|slot| {
-            matches!(
-                slot,
-                Slot::Replied {
-                    reply: Err(Fault::Broken { .. }),
-                    ..
-                }
-            )
-        })
+        self.select(|slot| matches!(slot, Slot::Replied { reply: Err(fault), .. } if fault.ends_connection()))
     }
 
     /// The masters that have said neither yes nor no.

@@ -79,6 +79,7 @@ async fn s24_a_lock_that_changes_hands_during_a_failover_is_kept_and_waited_for(
         replica.get("a").await == Some(second.token().into())
     })
     .await;
+    // This runtime's connection may still lead to the old primary.
     other.release().await.unwrap();
     drop(waiter.await.unwrap().unwrap());
     second.release().await.unwrap();

@@ -65,6 +65,7 @@ use crate::master::read::{Content, Page, Pending, Query};
 
 pub(crate) use self::network::Network;
 pub(crate) use self::protocol::wire;
+pub(super) use self::refusal::is_by_no_master;
 pub(crate) use self::route::{CredentialSources, Route, TlsFiles};
 pub use self::route::{Credentials, CredentialsRequest};
 pub(crate) use self::timeouts::Timeouts;

@@ -119,7 +119,7 @@ pub(super) fn is_of_all_commands(error: &RedisError) -> bool {
 
 /// Whether the connection leads to the wrong server now: a replica, a node that gave the slot away or one that is cut off
 /// from its cluster (S13, S14). Redis 6 wraps errors inside scripts, so the code may be anywhere.
-pub(super) fn is_by_no_master(cause: &str) -> bool {
+pub(crate) fn is_by_no_master(cause: &str) -> bool {
     ["READONLY", "MOVED", "CLUSTERDOWN"]
         .iter()
         .any(|code| cause.contains(code))
