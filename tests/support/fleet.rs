@@ -1,5 +1,6 @@
 //! Several real masters.
 
+use std::collections::BTreeSet;
 use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
@@ -84,7 +85,7 @@ impl Fleet {
         counts
     }
 
-    /// How many processes wait in the queue of a lock, on all masters.
+    /// How many entries the queues of a lock have, on all masters.
     pub async fn queued(&self, resource: &str) -> usize {
         let queue = redquorum::core::helper_key(resource.as_bytes(), "queue");
         let mut processes = 0;
@@ -95,11 +96,21 @@ impl Fleet {
         processes
     }
 
-    /// Waits until so many processes wait in the queue of a lock.
+    /// Waits until so many processes wait in the queue of a lock. A new one may queue on one master before it is connected to the
+    /// first, and then has two entries.
     pub async fn wait_until_queued(&self, resource: &str, processes: usize) {
         let limit = Duration::from_secs(5);
+        let mut members = redis::cmd("ZRANGE");
+        members
+            .arg(redquorum::core::helper_key(resource.as_bytes(), "queue"))
+            .arg(0)
+            .arg(-1);
         wait::eventually("processes wait in the queue", limit, async || {
-            self.queued(resource).await == processes
+            let mut waiting = BTreeSet::new();
+            for server in &self.servers {
+                waiting.extend(inspect::ask::<Vec<String>>(&server.url(), &members).await);
+            }
+            waiting.len() == processes
         })
         .await;
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use redquorum::{LockKind, Redlock};
 use redquorum_benches::process::Process;
-use redquorum_benches::support::{self, fleet::Fleet, wait::eventually};
+use redquorum_benches::support::{self, fleet::Fleet};
 
 const RELEASES: [&str; 3] = ["7c263dc", "9b23a16", "ca9a13c"];
 const WITH_READ_LOCKS_AND_QUEUES: [&str; 2] = ["9b23a16", "ca9a13c"];
@@ -155,12 +155,13 @@ async fn a_current_waiter_joins_a_released_queue() {
         let mut waiters = [release, CURRENT].map(|version| Client::start(version, &fleet));
         for (ahead, waiter) in waiters.iter_mut().enumerate() {
             waiter.0.tell(&"lock").await;
-            // A new process may queue on one master before it is connected to the first, and then has two entries.
-            eventually(release, Duration::from_secs(5), async || {
-                redlock.find(RESOURCE).await.unwrap()[0].waiters == ahead + 1
-            })
-            .await;
+            fleet.wait_until_queued(RESOURCE, ahead + 1).await;
         }
+        assert_eq!(
+            redlock.find(RESOURCE).await.unwrap()[0].waiters,
+            2,
+            "{release}"
+        );
         guard.release().await.unwrap();
         join_all(waiters.iter_mut().map(async |waiter| {
             let token: Option<u64> = waiter.0.answer().await;
