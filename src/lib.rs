@@ -83,6 +83,8 @@ mod master;
 #[cfg(feature = "metrics")]
 mod metrics;
 #[cfg(feature = "redis")]
+mod recipes;
+#[cfg(feature = "redis")]
 mod report;
 #[cfg(feature = "redis")]
 mod round;
@@ -107,12 +109,9 @@ pub use crate::{
     api::{
         admin::{AdminError, HolderInfo, HolderState, LockInfo, LockKind},
         builder::{Builder, ConfigError},
-        election::{Election, LeaderWatch, Leadership},
         guard::{Guard, Released},
-        handover::{DetachError, InvalidTicket, Resume, Ticket},
         inspection::{Holder, Inspection},
         kind::{Fenceable, Fenced, FencedGuard, Kind, Plain, Shared},
-        once::{OncePer, Run},
         permit::{OneOf, Permit},
         redlock::Redlock,
         request::Request,
@@ -126,6 +125,11 @@ pub use crate::{
     master::{
         Credentials, CredentialsRequest, Fault, Forecast, Incident, InvalidUrl, MasterState,
         MasterStates, Survives,
+    },
+    recipes::{
+        election::{Election, LeaderWatch, Leadership},
+        handover::{DetachError, InvalidTicket, Resume, Ticket},
+        once::{OncePer, Run},
     },
     report::{MasterReport, RoundReport},
     settings::{InvalidRetry, InvalidTime, Retry, Wait},

@@ -4,12 +4,9 @@ pub(crate) mod admin;
 pub(crate) mod builder;
 #[cfg(feature = "serde")]
 pub(crate) mod config;
-pub(crate) mod election;
 pub(crate) mod guard;
-pub(crate) mod handover;
 pub(crate) mod inspection;
 pub(crate) mod kind;
-pub(crate) mod once;
 pub(crate) mod permit;
 pub(crate) mod redlock;
 pub(crate) mod request;

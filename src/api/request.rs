@@ -436,7 +436,7 @@ impl<K> Request<K> {
 }
 
 /// Adds to the last refusal of a request what is at the key.
-pub(super) async fn explain_refusal(contender: &impl Contender, error: LockError) -> LockError {
+pub(crate) async fn explain_refusal(contender: &impl Contender, error: LockError) -> LockError {
     let (masters, access) = (contender.masters(), contender.access());
     // A semaphore has no one holder.
     let wants_label = masters.settings.owner.is_some() && !matches!(access, Access::OneOf(_));
