@@ -142,7 +142,9 @@ pub(crate) async fn wait<C: Contender>(
     let (mut ticket, mut undecided) = (None, Undecided::default());
     loop {
         if let Some(mut error) = refused.take() {
-            while Box::pin(undecided.retries(contender, &error, limits)).await {
+            while Undecided::applies(&error, limits)
+                && Box::pin(undecided.retries(contender, &error, limits)).await
+            {
                 match contender.attempt(Cue::First, &mut place, limits).await {
                     Ok(won) => return Ok(won),
                     Err(again) => error = again,

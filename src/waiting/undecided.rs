@@ -25,6 +25,18 @@ pub(crate) struct Undecided {
 }
 
 impl Undecided {
+    /// Whether the request does not wait, and this attempt may have decided nothing.
+    pub(crate) fn applies(refused: &LockError, limits: &WaitLimits) -> bool {
+        limits.is_immediate()
+            && match refused {
+                // Of a split vote, some rival has a grant too. Those without one can leave the lock to them.
+                LockError::Taken { report, needed, .. } => {
+                    (1..*needed).contains(&report.count(Vote::Yes))
+                }
+                _ => refused.is_due_to(|fault| matches!(fault, Fault::Broken { .. })),
+            }
+    }
+
     /// Returns whether to try again, after a random pause. That ends one master timeout after the first refusal.
     pub(crate) async fn retries(
         &mut self,
@@ -39,25 +51,14 @@ impl Undecided {
         let limit = limit.min(contender.ttl().as_duration());
         let left = || limit.saturating_sub(since.elapsed());
         let (is_undecided, took) = match refused {
-            _ if !limits.is_immediate() || left().is_zero() => return false,
-            // Of a split vote, some rival has a grant too. Those without one can leave the lock to them.
+            _ if !Self::applies(refused, limits) || left().is_zero() => return false,
             LockError::Taken {
-                report,
-                elapsed,
-                needed,
-                ..
+                report, elapsed, ..
             } => {
-                let is_split = (1..*needed).contains(&report.count(Vote::Yes));
                 let is_open = is_open(contender, report, *elapsed, left());
-                (
-                    is_split && timeout(left(), is_open).await == Ok(true),
-                    *elapsed,
-                )
+                (timeout(left(), is_open).await == Ok(true), *elapsed)
             }
-            _ => (
-                refused.is_due_to(|fault| matches!(fault, Fault::Broken { .. })),
-                Duration::ZERO,
-            ),
+            _ => (true, Duration::ZERO),
         };
         if is_undecided {
             // Rivals that start within one round trip of each other split the votes again.

@@ -74,23 +74,24 @@ enum NotJoined {
 
 impl<'a> Waiter<'a> {
     pub(super) fn new(masters: &'a Arc<Masters>, key: &'a Arc<[u8]>, access: Access) -> Self {
+        let now = Instant::now();
         Self {
             masters,
             key,
             access,
-            began: Instant::now(),
+            began: now,
             refusers: Some(MasterSet::first(masters.all.len())),
             patience: Duration::ZERO,
             late: None,
             ahead: None,
             tracked: None,
             tracker: None,
-            next_tracking: Instant::now(),
+            next_tracking: now,
             false_alarms: 0,
             polls: 0,
             is_poller: false,
             has_backed_off: false,
-            next_key_check: Instant::now(),
+            next_key_check: now,
             #[cfg(feature = "metrics")]
             _counted: crate::metrics::Waiting::begin(),
         }
