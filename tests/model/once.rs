@@ -1,0 +1,256 @@
+//! The marker of a run that must not repeat (S25), on three masters.
+//!
+//! A client takes the job's lock, reads the marker, and acquires it if no master has a committed copy. Its later writes arrive
+//! whenever they like, or never. It can give up at any step, which also stands for a crash or a partition.
+
+use redquorum::core::Quorum;
+use stateright::{Model, Property};
+
+use crate::small::Explore;
+
+const NO_REPEAT: &str = "no run starts after one that counts";
+const TRUE_SKIP: &str = "a client skips only a run that counts";
+const MASTERS: usize = 3;
+
+#[derive(Clone, Copy, Debug)]
+struct Job {
+    until_success: bool,
+    /// Clients may hold the job's lock side by side.
+    loses_lock: bool,
+    /// One master may forget a marker that a quorum has. Only then must a client hear all masters when it reads.
+    forgets: bool,
+    mistake: Option<Mistake>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Mistake {
+    /// A marker that is not committed yet means that the job has run.
+    PendingCounts,
+    /// A committed marker counts only on a quorum.
+    OneCopyIgnored,
+    /// The read alone decides, without acquiring the marker.
+    NotAcquired,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
+enum Key {
+    #[default]
+    Free,
+    Pending(usize),
+    Committed,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
+enum Phase {
+    #[default]
+    Idle,
+    Reading {
+        heard: [bool; MASTERS],
+        copies: usize,
+    },
+    Acquiring,
+    Running,
+    /// Its run counts, and it writes the marker.
+    Committing,
+    /// The same without the job's lock.
+    Ended,
+    Skipped,
+    GaveUp,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
+struct State {
+    keys: [Key; MASTERS],
+    clients: [Phase; 3],
+    /// A quorum has had the committed marker.
+    is_recorded: bool,
+    has_forgotten: bool,
+    has_repeated: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Action {
+    Advance { client: usize },
+    GiveUp { client: usize },
+    Reach { client: usize, master: usize },
+    Forget { master: usize },
+}
+
+fn is_quorum(count: usize) -> bool {
+    Quorum::majority(MASTERS).unwrap().is_met_by(count)
+}
+
+impl State {
+    fn count(&self, key: Key) -> usize {
+        self.keys.iter().filter(|other| **other == key).count()
+    }
+
+    fn any(&self, is_wanted: impl Fn(Phase) -> bool) -> bool {
+        self.clients.into_iter().any(is_wanted)
+    }
+
+    fn has_counted_run(&self) -> bool {
+        self.any(|phase| matches!(phase, Phase::Committing | Phase::Ended))
+    }
+
+    fn is_deciding(&self) -> bool {
+        self.any(|phase| matches!(phase, Phase::Reading { .. } | Phase::Acquiring))
+    }
+}
+
+impl Job {
+    fn advance(&self, state: &mut State, client: usize) -> Option<Phase> {
+        let is_locked =
+            state.is_deciding() || state.any(|p| matches!(p, Phase::Running | Phase::Committing));
+        let is_acquired = is_quorum(state.count(Key::Pending(client)))
+            || self.mistake == Some(Mistake::NotAcquired);
+        Some(match state.clients[client] {
+            Phase::Idle if self.loses_lock || !is_locked => Phase::Reading {
+                heard: [false; MASTERS],
+                copies: 0,
+            },
+            Phase::Reading { copies, .. }
+                if is_quorum(copies)
+                    || copies > 0 && self.mistake != Some(Mistake::OneCopyIgnored) =>
+            {
+                Phase::Skipped
+            }
+            Phase::Reading { heard, .. } if !self.forgets || heard == [true; MASTERS] => {
+                Phase::Acquiring
+            }
+            Phase::Acquiring if is_acquired && self.until_success => {
+                state.has_repeated |= state.is_recorded;
+                Phase::Running
+            }
+            Phase::Acquiring if is_acquired => {
+                state.has_repeated |= state.has_counted_run();
+                Phase::Committing
+            }
+            Phase::Running => Phase::Committing,
+            _ => return None,
+        })
+    }
+
+    /// The client's next command arrives at the master.
+    fn reach(&self, state: &mut State, client: usize, master: usize) -> Option<()> {
+        let (key, own) = (&mut state.keys[master], Key::Pending(client));
+        match &mut state.clients[client] {
+            Phase::Reading { heard, copies } if !heard[master] => {
+                heard[master] = true;
+                let counts = *key == Key::Committed
+                    || *key != Key::Free && self.mistake == Some(Mistake::PendingCounts);
+                *copies += usize::from(counts);
+            }
+            Phase::Acquiring if *key == Key::Free => *key = own,
+            Phase::Running | Phase::GaveUp if *key == own => *key = Key::Free,
+            Phase::Committing | Phase::Ended if *key == own => *key = Key::Committed,
+            Phase::Committing | Phase::Ended | Phase::Skipped if *key == Key::Free => {
+                *key = Key::Committed;
+            }
+            _ => return None,
+        }
+        state.is_recorded |= is_quorum(state.count(Key::Committed));
+        Some(())
+    }
+}
+
+impl Explore for Job {}
+
+impl Model for Job {
+    type State = State;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<State> {
+        vec![State::default()]
+    }
+
+    fn actions(&self, state: &State, actions: &mut Vec<Action>) {
+        for client in 0..state.clients.len() {
+            actions.extend([Action::Advance { client }, Action::GiveUp { client }]);
+            actions.extend((0..MASTERS).map(|master| Action::Reach { client, master }));
+        }
+        // The quarantine keeps a master that has just restarted out of an attempt that began before.
+        if self.forgets && state.is_recorded && !state.has_forgotten && !state.is_deciding() {
+            actions.extend((0..MASTERS).map(|master| Action::Forget { master }));
+        }
+    }
+
+    fn next_state(&self, state: &State, action: Action) -> Option<State> {
+        let mut state = *state;
+        match action {
+            Action::Advance { client } => {
+                state.clients[client] = self.advance(&mut state, client)?
+            }
+            Action::GiveUp { client } => {
+                state.clients[client] = match state.clients[client] {
+                    Phase::Reading { .. } | Phase::Acquiring | Phase::Running => Phase::GaveUp,
+                    Phase::Committing => Phase::Ended,
+                    _ => return None,
+                }
+            }
+            Action::Reach { client, master } => self.reach(&mut state, client, master)?,
+            Action::Forget { master } => {
+                state.keys[master] = Key::Free;
+                state.has_forgotten = true;
+            }
+        }
+        Some(state)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        vec![
+            Property::<Self>::always(NO_REPEAT, |_, state| !state.has_repeated),
+            Property::<Self>::always(TRUE_SKIP, |_, state| {
+                !state.clients.contains(&Phase::Skipped) || state.has_counted_run()
+            }),
+            Property::<Self>::sometimes("one gives up, one runs and one skips", |_, state| {
+                state.clients == [Phase::GaveUp, Phase::Ended, Phase::Skipped]
+            }),
+        ]
+    }
+}
+
+const JOB: Job = Job {
+    until_success: false,
+    loses_lock: false,
+    forgets: false,
+    mistake: None,
+};
+
+#[test]
+fn s25_a_run_starts_at_most_once_even_if_its_lock_is_lost() {
+    let job = Job {
+        loses_lock: true,
+        ..JOB
+    };
+    job.holds();
+    let mistake = Some(Mistake::NotAcquired);
+    Job { mistake, ..job }.violates(NO_REPEAT);
+}
+
+#[test]
+fn s25_one_committed_copy_is_enough() {
+    for until_success in [false, true] {
+        let job = Job {
+            until_success,
+            forgets: true,
+            ..JOB
+        };
+        job.holds();
+        let mistake = Some(Mistake::OneCopyIgnored);
+        Job { mistake, ..job }.violates(NO_REPEAT);
+    }
+}
+
+#[test]
+fn s25_only_a_committed_marker_skips_a_run() {
+    for until_success in [false, true] {
+        let job = Job {
+            until_success,
+            ..JOB
+        };
+        job.holds();
+        let mistake = Some(Mistake::PendingCounts);
+        Job { mistake, ..job }.violates(TRUE_SKIP);
+    }
+}
