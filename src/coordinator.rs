@@ -217,6 +217,11 @@ impl Coordinator {
         self.process().unconfirmed.clone()
     }
 
+    /// The wall-clock time since the Unix epoch.
+    pub(crate) fn wall_time(&self) -> Duration {
+        self.clock.wall_time()
+    }
+
     /// The key of a resource.
     pub(crate) fn key(&self, resource: &Arc<[u8]>) -> Arc<[u8]> {
         match &*self.settings.key_prefix {

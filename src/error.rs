@@ -140,6 +140,12 @@ impl LockError {
         }
     }
 
+    /// Whether others hold the lock, however the request waited. Every other error means that something is wrong: the masters,
+    /// the load, the request, or the process is shutting down.
+    pub fn is_busy(&self) -> bool {
+        matches!(self.cause(), LockError::Taken { .. })
+    }
+
     /// The outcome of a request, as a label of metrics.
     #[cfg(feature = "metrics")]
     pub(crate) fn label<T>(result: &Result<T, Self>) -> &'static str {
@@ -242,7 +248,7 @@ pub enum InvalidRequest {
     /// A share keeps nobody from taking another one.
     #[error("a shared lock can't have a min_hold")]
     SharedMinHold,
-    /// The period of [`once_per`](crate::Request::once_per), or its skew, is out of range.
+    /// The period of [`once_every`](crate::Request::once_every), or its skew, is out of range.
     #[error(
         "a period of {period:?} with a skew of {skew:?} can't be used: the period must be 100 ms to 366 days, and longer than the skew"
     )]
@@ -251,6 +257,17 @@ pub enum InvalidRequest {
         period: Duration,
         /// Its skew.
         skew: Duration,
+    },
+    /// The name for [`once`](crate::Request::once) has no bytes.
+    #[error(
+        "the name of the run is empty; pass what must not repeat, such as an order's id or a date"
+    )]
+    EmptyRunName,
+    /// The time for which [`once`](crate::Request::once) remembers a run is out of range.
+    #[error("a run can't be remembered for {remember_for:?}: the time must be 100 ms to 2^62 ms")]
+    RememberFor {
+        /// The time that was asked for.
+        remember_for: Duration,
     },
     /// There are no permits, or too many.
     #[error("there can't be {permits} permits, but 1 to {most}")]

@@ -31,7 +31,7 @@
 //! | share it: many readers or one writer | [`Request::shared`] |
 //! | have at most so many at a time | [`Request::one_of`], [`Permit`] |
 //! | lock several resources together | [`Redlock::lock_all`], [`Guards`] |
-//! | run a job once though many hosts start it | [`Request::once_per`], [`Request::min_hold`] |
+//! | handle an order or run a job once, though many hosts try | [`Request::once`], [`Request::once_every`], [`Request::min_hold`] |
 //! | elect a leader | [`Redlock::election`] |
 //! | hand a lock to another process | [`Guard::detach`], [`Redlock::resume`] |
 //! | end the program | [`Redlock::shutdown`] |
@@ -101,6 +101,9 @@ mod waiting;
 pub use crate::api::config::{Cluster, Config, Sentinel};
 #[cfg(feature = "testing")]
 pub use crate::master::MemoryMaster;
+#[cfg(feature = "redis")]
+#[allow(deprecated)]
+pub use crate::recipes::once::{OncePer, Run};
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub use crate::runtime::simulation;
@@ -129,7 +132,7 @@ pub use crate::{
     recipes::{
         election::{Election, LeaderWatch, Leadership},
         handover::{DetachError, InvalidTicket, Resume, Ticket},
-        once::{OncePer, Run},
+        once::{Once, Outcome, RunHandle},
     },
     report::{MasterReport, RoundReport},
     settings::{InvalidRetry, InvalidTime, Retry, Wait},

@@ -223,6 +223,9 @@ pub(crate) const PERIOD_SKEW: Duration = secs(30);
 pub(crate) const SHORTEST_PERIOD: Duration = ms(100);
 pub(crate) const LONGEST_PERIOD: Duration = secs(366 * 24 * 60 * 60);
 
+/// A waiter looks for the marker of its run after this time, and then at doubling intervals.
+pub(crate) const FIRST_MARKER_POLL: Duration = SHORTEST_PERIOD.checked_div(10).unwrap();
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::Future;
 use std::ops::Deref;
+use std::slice;
 
 use crate::api::guard::{Guard, Released};
 use crate::api::request::Request;
@@ -24,6 +25,9 @@ pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'sta
 
     #[doc(hidden)]
     fn into_guards(held: Self::Guard) -> Vec<Guard>;
+
+    #[doc(hidden)]
+    fn guards(held: &Self::Guard) -> &[Guard];
 }
 
 /// The kinds that can be [fenced](Request::fenced): [`Plain`] and [`AllOf`](crate::AllOf).
@@ -70,6 +74,10 @@ impl Kind for Plain {
         vec![held]
     }
 
+    fn guards(held: &Guard) -> &[Guard] {
+        slice::from_ref(held)
+    }
+
     async fn acquire(request: &Request<Self>) -> Result<Guard, LockError> {
         let lock = Exclusive::new(request.target(&request.resource)?);
         request.acquire(&lock).await
@@ -81,6 +89,10 @@ impl Kind for Fenced {
 
     fn into_guards(held: FencedGuard) -> Vec<Guard> {
         vec![held.guard]
+    }
+
+    fn guards(held: &FencedGuard) -> &[Guard] {
+        slice::from_ref(held)
     }
 
     async fn acquire(request: &Request<Self>) -> Result<FencedGuard, LockError> {
@@ -99,6 +111,10 @@ impl Kind for Shared {
 
     fn into_guards(held: Guard) -> Vec<Guard> {
         vec![held]
+    }
+
+    fn guards(held: &Guard) -> &[Guard] {
+        slice::from_ref(held)
     }
 
     async fn acquire(request: &Request<Self>) -> Result<Guard, LockError> {

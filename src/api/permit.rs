@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::Deref;
+use std::slice;
 
 use crate::api::guard::{Guard, Released};
 use crate::api::kind::{Kind, sealed};
@@ -23,6 +24,10 @@ impl Kind for OneOf {
 
     fn into_guards(held: Permit) -> Vec<Guard> {
         vec![held.guard]
+    }
+
+    fn guards(held: &Permit) -> &[Guard] {
+        slice::from_ref(held)
     }
 
     async fn acquire(request: &Request<Self>) -> Result<Permit, LockError> {

@@ -328,14 +328,6 @@ impl<K> Request<K> {
         }
     }
 
-    /// A request for the ordinary lock of another resource, with the same options.
-    pub(crate) fn plain(&self, resource: &[u8]) -> Request {
-        Request {
-            options: self.options,
-            ..Request::new(self.coordinator.clone(), resource)
-        }
-    }
-
     /// Checks the request for this resource, and finds the masters for the caller's runtime.
     pub(crate) fn target(&self, resource: &Arc<[u8]>) -> Result<Target<'_>, LockError> {
         let (key, terms) = self.check(resource)?;

@@ -17,6 +17,7 @@ use crate::api::several::release_all;
 use crate::error::{LeaseTooShort, LockError, ReleaseError};
 use crate::lease::LeaseState;
 use crate::lease::LossReason;
+use crate::report::RoundReport;
 
 /// Runs the section while the lock is held, then releases it.
 ///
@@ -31,7 +32,21 @@ where
     F: FnOnce(LeaseHandle) -> S,
     S: Future,
 {
-    let lease = LeaseHandle::of_all(&guards);
+    let value = supervise(&guards, section, finish_on_loss).await?;
+    release(guards, value).await
+}
+
+/// Runs the section until it ends, a lock is lost, or a shutdown begins.
+pub(crate) async fn supervise<F, S>(
+    guards: &[Guard],
+    section: F,
+    finish_on_loss: bool,
+) -> Result<S::Output, HoldError<S::Output>>
+where
+    F: FnOnce(LeaseHandle) -> S,
+    S: Future,
+{
+    let lease = LeaseHandle::of_all(guards);
     let shutdown = &lease.lease.claim().coordinator().activity.shutdown;
     let ended = {
         let mut section = pin!(section(lease.clone()));
@@ -48,15 +63,29 @@ where
             () = shutdown.cancelled(), if !finish_on_loss => return Err(HoldError::Shutdown),
         }
     };
-    match ended {
-        Ok(value) => release(guards, value).await,
-        Err((reason, value)) => Err(HoldError::Lost { reason, value }),
-    }
+    ended.map_err(|(reason, value)| HoldError::Lost { reason, value })
+}
+
+/// Merges the lock's error into the section's. If both have failed, the section's error stands; the loss is logged anyway.
+pub(crate) fn flatten<T, E: From<HoldError>>(
+    held: Result<Result<T, E>, HoldError<Result<T, E>>>,
+) -> Result<T, E> {
+    let error = match held {
+        Ok(result) => return result,
+        Err(HoldError::Lost { reason, value }) => HoldError::Lost {
+            reason,
+            value: value.transpose()?.map(drop),
+        },
+        Err(HoldError::Lock(error)) => HoldError::Lock(error),
+        Err(HoldError::Shutdown) => HoldError::Shutdown,
+        Err(HoldError::Unrecorded { report }) => HoldError::Unrecorded { report },
+    };
+    Err(error.into())
 }
 
 /// Releases the lock; says if the masters know that it had been lost before the
 /// section ended.
-async fn release<T>(guards: Vec<Guard>, value: T) -> Result<T, HoldError<T>> {
+pub(crate) async fn release<T>(guards: Vec<Guard>, value: T) -> Result<T, HoldError<T>> {
     for error in release_all(guards).await {
         match error {
             ReleaseError::NotHeld { report } => {
@@ -228,7 +257,7 @@ impl fmt::Debug for LeaseHandle {
 /// the lock.
 #[derive(Error)]
 #[non_exhaustive]
-pub enum HoldError<T> {
+pub enum HoldError<T = ()> {
     /// The lock was not taken; the section was not begun.
     #[error(transparent)]
     Lock(#[from] LockError),
@@ -247,13 +276,28 @@ pub enum HoldError<T> {
     /// A [shutdown](crate::Redlock::shutdown) dropped the section, and then released its lock.
     #[error("the section was stopped by a shutdown")]
     Shutdown,
+    /// A run [`until_success`](crate::Once::until_success) has succeeded, but no quorum confirmed its marker within one TTL, or
+    /// before the lock was lost.
+    #[error(
+        "the job has succeeded, but no quorum recorded that, so it may run again; check the masters [{report}]"
+    )]
+    #[non_exhaustive]
+    Unrecorded {
+        /// What each master said to the last attempt.
+        report: RoundReport,
+    },
 }
 
 impl<T> HoldError<T> {
+    /// Whether the section did not start because others hold the lock; see [`LockError::is_busy`].
+    pub fn is_busy(&self) -> bool {
+        matches!(self, HoldError::Lock(error) if error.is_busy())
+    }
+
     /// What the section returned, if it ended.
     pub fn into_value(self) -> Option<T> {
         match self {
-            HoldError::Lock(_) | HoldError::Shutdown => None,
+            HoldError::Lock(_) | HoldError::Shutdown | HoldError::Unrecorded { .. } => None,
             HoldError::Lost { value, .. } => value,
         }
     }
@@ -264,6 +308,10 @@ impl<T> fmt::Debug for HoldError<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             HoldError::Shutdown => f.write_str("Shutdown"),
+            HoldError::Unrecorded { report } => f
+                .debug_struct("Unrecorded")
+                .field("report", report)
+                .finish(),
             HoldError::Lock(error) => f.debug_tuple("Lock").field(error).finish(),
             HoldError::Lost { reason, value } => f
                 .debug_struct("Lost")

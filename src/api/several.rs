@@ -60,6 +60,10 @@ impl Kind for AllOf {
         held.0
     }
 
+    fn guards(held: &Guards) -> &[Guard] {
+        held
+    }
+
     async fn acquire(request: &Request<Self>) -> Result<Guards, LockError> {
         let Self {
             resources,

@@ -43,7 +43,7 @@ pub(crate) fn resume_turn(ticket: TicketId) -> Vec<u8> {
     format!("redquorum:resume:{}", ticket.0.simple()).into()
 }
 
-/// What the names of a job's period markers start with.
+/// What the names of a job's markers start with.
 pub(crate) fn marker_stem(job: &[u8]) -> Vec<u8> {
     helper_key(job, "once:")
 }
@@ -54,12 +54,28 @@ pub(crate) fn marker(job: &[u8], period: Duration, start: Duration) -> Vec<u8> {
     [marker_stem(job), numbers.into()].concat()
 }
 
-/// The job, if this resource is a [`marker`].
+/// The resource that marks a job's named run as done. Colons are escaped, so that no other job has this marker. The suffix keeps
+/// it apart from those of periods, and from helper keys.
+pub(crate) fn named_marker(job: &[u8], name: &[u8]) -> Vec<u8> {
+    let mut marker = marker_stem(job);
+    for byte in name {
+        match byte {
+            b':' => marker.extend(b"%3A"),
+            b'%' => marker.extend(b"%25"),
+            _ => marker.push(*byte),
+        }
+    }
+    marker.extend(b":run");
+    marker
+}
+
+/// The job, if this resource is a [`marker`] or a [`named_marker`].
 pub(crate) fn job_of(resource: &[u8]) -> Option<&[u8]> {
     let mut parts = resource.rsplitn(3, |byte| *byte == b':');
     let is_number = |part: &[u8]| !part.is_empty() && part.iter().all(u8::is_ascii_digit);
-    let has_numbers = parts.by_ref().take(2).all(is_number);
-    parent(parts.next().filter(|_| has_numbers)?, "once")
+    let (last, middle) = (parts.next()?, parts.next()?);
+    let is_marker = last == b"run" || is_number(last) && is_number(middle);
+    parent(parts.next().filter(|_| is_marker)?, "once")
 }
 
 /// The semaphore's resource and the number, if this resource is a permit.

@@ -29,7 +29,8 @@ enum Purpose {
 struct Extension {
     lease: Arc<LeaseState>,
     terms: Terms,
-    /// The replies of the masters on which the key was set first, if there are any.
+    /// The masters on which the key was set first, and their replies if there are any.
+    missing: MasterSet,
     sets: Option<Replies>,
     counted: MasterSet,
     voted_no: MasterSet,
@@ -47,6 +48,12 @@ impl Ballot for Extension {
             _ if self.refused_to_set(master) => ExtendReply::Occupied,
             _ => ExtendReply::Missing,
         };
+        if let Some(hook) = self.lease.on_repair.get()
+            && self.missing.contains(master)
+            && !answer.is_no()
+        {
+            hook(replies.masters(), master);
+        }
         let asked = replies.started();
         let (lease, drift) = (self.terms.lease(asked), replies.masters().settings.drift);
         let vote = self
@@ -151,10 +158,8 @@ impl LeaseState {
     ) -> Result<Duration, ExtendError> {
         let mut has_removed_stale_keys = false;
         let (old, verdict, replies, extension, limit) = loop {
-            let send = || {
-                self.claim
-                    .extend(masters, self.missing(masters), terms.ttl())
-            };
+            let missing = self.missing(masters);
+            let send = || self.claim.extend(masters, missing, terms.ttl());
             let old = self.lease();
             let Some((sets, mut replies)) = old.is_valid(self.now()).then(send).flatten() else {
                 return Err(self.found_expired(Duration::ZERO, RoundReport::default()));
@@ -168,6 +173,7 @@ impl LeaseState {
             let mut extension = Extension {
                 lease: self.clone(),
                 terms,
+                missing,
                 sets,
                 counted: MasterSet::EMPTY,
                 voted_no: MasterSet::EMPTY,

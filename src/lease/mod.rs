@@ -48,7 +48,11 @@ pub(crate) struct LeaseState {
     is_monitored: AtomicBool,
     /// Its number, if it is one of some permits.
     permit: OnceLock<usize>,
+    on_repair: OnceLock<RepairHook>,
 }
+
+/// Is called with each master that has the lock again.
+type RepairHook = Box<dyn Fn(&Arc<Masters>, usize) + Send + Sync>;
 
 struct State {
     lease: Lease,
@@ -78,6 +82,7 @@ impl LeaseState {
             changed: Notify::new(),
             is_monitored: AtomicBool::new(false),
             permit: OnceLock::new(),
+            on_repair: OnceLock::new(),
         });
         #[cfg(feature = "metrics")]
         crate::metrics::acquired();
@@ -119,6 +124,11 @@ impl LeaseState {
 
     pub(crate) fn permit(&self) -> Option<usize> {
         self.permit.get().copied()
+    }
+
+    /// Sets the one hook of this lease, for keys that must come back with the lock.
+    pub(crate) fn on_repair(&self, hook: impl Fn(&Arc<Masters>, usize) + Send + Sync + 'static) {
+        self.on_repair.get_or_init(|| Box::new(hook));
     }
 
     pub(crate) fn ensure(&self, wanted: Duration) -> Result<(), LeaseTooShort> {

@@ -1,6 +1,6 @@
 //! The lease clock (S3): it keeps counting while the machine sleeps.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use crate::core::Moment;
 
@@ -24,6 +24,23 @@ impl Clock {
             #[cfg(feature = "testing")]
             Clock::Tokio(origin) => tokio::time::Instant::now() - origin,
         })
+    }
+
+    /// The wall-clock time since the Unix epoch. It never enters a lease.
+    pub(crate) fn wall_time(self) -> Duration {
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+        match self {
+            Clock::System => now,
+            // It is as far ahead or behind as tokio's clock is.
+            #[cfg(feature = "testing")]
+            Clock::Tokio(_) => {
+                let (real, paused) = (
+                    std::time::Instant::now(),
+                    tokio::time::Instant::now().into_std(),
+                );
+                (now + (paused - real)).saturating_sub(real - paused)
+            }
+        }
     }
 }
 

@@ -57,7 +57,7 @@ impl Redlock {
         Reader::new(&masters).list(&[], &matches).await
     }
 
-    /// The markers that [`once_per`](crate::Request::once_per) has left for this job: one for each recent period that had a run.
+    /// The markers that [`once`](crate::Request::once) and `once_every` have left for this job: one for each run that is remembered.
     ///
     /// # Errors
     ///
@@ -207,8 +207,10 @@ impl<'a> Reader<'a> {
         // A session id, say, is on one server. The same UUID on independent masters is a lock.
         let value = Value::parse(copies.token)
             .filter(|value| !value.is_ambiguous() || copies.count() > 1)?;
-        // Masters that did not answer may have the token too.
-        let state = match (copies.has_quorum(self.faults.len()), value.state) {
+        // Masters that did not answer may have the token too. One copy of a committed marker counts (S25).
+        let counts = copies.has_quorum(self.faults.len())
+            || value.state == State::MinHold && key::job_of(self.name(key)).is_some();
+        let state = match (counts, value.state) {
             (true, State::Held) => HolderState::Held,
             (true, State::MinHold) => HolderState::MinHold,
             (true, State::Detached) => HolderState::Detached,

@@ -45,6 +45,10 @@ impl Kind for Resume {
         vec![held]
     }
 
+    fn guards(held: &Guard) -> &[Guard] {
+        slice::from_ref(held)
+    }
+
     async fn acquire(request: &Request<Self>) -> Result<Guard, LockError> {
         let (ticket, coordinator) = (&request.kind.0, &request.coordinator);
         let (key, terms) = request.check(&request.resource)?;

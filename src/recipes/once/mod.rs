@@ -1,247 +1,199 @@
-//! Runs a job once per period.
+//! Runs a job once for a name, or once in each period.
 //!
-//! Two ordinary locks do that. The job's own lock keeps runs from overlapping. Its holder then acquires the
-//! period's marker, and leaves it behind as a minimum hold. A holder that finds the marker taken skips the run.
+//! The job's own lock keeps runs from overlapping. Its holder looks for the run's [`marker`], and skips the run if one is
+//! committed. Otherwise it acquires the marker like any lock, which proves that a quorum lacks it (S25). It commits the marker
+//! before the run, or after the run has succeeded.
 
-use std::future::{Future, IntoFuture};
-use std::pin::Pin;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+mod deprecated;
+mod marker;
+mod schedule;
+mod start;
 
-use tokio::time::sleep;
+use std::fmt;
+use std::ops::Deref;
+use std::time::{Duration, SystemTime};
 
-use crate::api::section::hold;
-use crate::core::Vote;
-use crate::format::key;
-use crate::format::value::{State, Value};
-use crate::timing::{LONGEST_PERIOD, PERIOD_SKEW, SHORTEST_PERIOD};
-use crate::{
-    Fenced, Guard, HoldError, Inspection, InvalidRequest, Kind, LeaseHandle, LockError, Plain,
-    Request,
-};
+#[allow(deprecated)]
+pub use self::deprecated::{OncePer, Run};
+use self::schedule::Schedule;
+use crate::api::section::{flatten, release, supervise};
+use crate::{Fenced, HoldError, Kind, LeaseHandle, Plain, Request, Wait};
 
 impl Request<Plain> {
-    /// Grants the lock at most once per period, among all clients. The others get `None`.
+    /// Runs a section under this lock once for `name`, among all clients: for an order, a message, or a month such as `2027-03`.
     ///
-    /// The period is 100 ms to 366 days, in whole milliseconds. Periods count from the Unix epoch on the caller's
-    /// wall clock, and begin early by the [skew](OncePer::skew). A run belongs to the period in which the request
-    /// is first polled, and uses that period up even if it fails. A request that is still waiting when the following
+    /// Runs under one lock don't overlap, so give independent work different locks: `lock("order:42").once("charge", ..)`.
+    /// The name must not be empty. The masters remember the run for `remember_for`, from 100 ms to 2^62 ms, unless they
+    /// [lose their data](crate::guide::jobs#how-long-the-masters-remember).
+    pub fn once(self, name: impl AsRef<[u8]>, remember_for: Duration) -> Once {
+        Once::new(self, Schedule::named(name.as_ref(), remember_for))
+    }
+
+    /// Like [`once`](Self::once), with the current period as the name.
+    ///
+    /// The period is 100 ms to 366 days, in whole milliseconds. Periods count from the Unix epoch on the caller's wall clock,
+    /// and begin early by the [skew](Once::skew). For calendar weeks, months or local days, pass the date to `once`.
+    ///
+    /// A run belongs to the period in which the request is first polled. A request that is still waiting when the following
     /// period ends competes for the current period instead.
-    ///
-    /// The lock is [extended automatically](Self::auto_extend), so runs don't overlap. The [wait](Self::wait)
-    /// limits how long to wait for the run of an earlier period.
-    pub fn once_per(self, period: Duration) -> OncePer {
-        OncePer::new(self, period)
+    pub fn once_every(self, period: Duration) -> Once {
+        Once::new(self, Schedule::periodic(period))
     }
 }
 
 impl Request<Fenced> {
-    /// Like `once_per` of a plain request, with a fencing token; see [`OncePer`].
-    pub fn once_per(self, period: Duration) -> OncePer<Fenced> {
-        OncePer::new(self, period)
+    /// Like `once` of a plain request, with a [fencing token](LeaseHandle::fencing_token).
+    pub fn once(self, name: impl AsRef<[u8]>, remember_for: Duration) -> Once<Fenced> {
+        Once::new(self, Schedule::named(name.as_ref(), remember_for))
+    }
+
+    /// Like `once_every` of a plain request, with a [fencing token](LeaseHandle::fencing_token).
+    pub fn once_every(self, period: Duration) -> Once<Fenced> {
+        Once::new(self, Schedule::periodic(period))
     }
 }
 
-/// A request made by [`Request::once_per`]. Await it for an `Option<`[`Run`]`>`, or call [`hold`](Self::hold).
+/// A job that must not repeat; see [`Request::once`] and [`Request::once_every`].
 ///
-/// # Errors
-///
-/// As for a [`Request`]. The cause [`LockError::Taken`] means that an earlier run still holds the lock or, if the
-/// request does not wait, that another client is just starting this one.
-///
-/// # Cancel safety
-///
-/// Dropping the future releases the lock. If the marker was being written, the period may be used up.
+/// By default a run counts from its start, even if it fails: the job runs at most once.
 #[derive(Clone, Debug)]
-#[must_use = "a request does nothing until it is awaited"]
-pub struct OncePer<K = Plain> {
+#[must_use = "nothing happens until you call `run`"]
+pub struct Once<K = Plain> {
     request: Request<K>,
-    period: Duration,
-    skew: Duration,
+    schedule: Schedule,
+    until_success: bool,
 }
 
-/// The right to run a job in one period.
-#[derive(Debug)]
-#[non_exhaustive]
-#[must_use = "the lock is released as soon as the run is dropped"]
-pub struct Run<G = Guard> {
-    /// The job's lock. Keep it until the job ends.
-    pub guard: G,
-    /// The nominal start of the period: a multiple of the period after the Unix epoch.
-    pub period_start: SystemTime,
-    /// The name of the period's marker. [Unlock](crate::Redlock::unlock) it to allow another run in this period.
-    pub marker: Vec<u8>,
+/// What [`Once::run`] did. A job that was blocked is an error, not an outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use = "the section may not have run here"]
+pub enum Outcome<T> {
+    /// The section ran here, and returned this.
+    Ran(T),
+    /// Another run has started, and may still be going or have failed. With [`until_success`](Once::until_success) in all
+    /// clients, it has succeeded.
+    AlreadyRan,
 }
 
-impl<K: Kind> OncePer<K> {
-    fn new(request: Request<K>, period: Duration) -> Self {
-        let fraction = Duration::from_nanos((period.subsec_nanos() % 1_000_000).into());
+impl<K: Kind> Once<K> {
+    fn new(request: Request<K>, schedule: Schedule) -> Self {
         Self {
             request: request.auto_extend(),
-            period: period - fraction,
-            skew: PERIOD_SKEW.min(period / 2),
+            schedule,
+            until_success: false,
         }
     }
 
-    /// How long before its nominal start a period begins, so that a host that starts early counts for the right
-    /// one. The default is 30 s, or half the period if that is less. It must be less than the period, and the
-    /// same in all clients.
-    pub fn skew(mut self, skew: Duration) -> Self {
-        self.skew = skew;
+    /// Counts a run only if its section returns `Ok`. If it fails, is dropped or its process dies, the next request for the same
+    /// name runs the job. So the job may run again after a part of its work is done, or all of it.
+    ///
+    /// Other requests [wait](Self::wait) for the result of a run. Nothing is retried without another request.
+    pub fn until_success(mut self) -> Self {
+        self.until_success = true;
         self
     }
 
-    /// Runs the section under the lock, or returns `None` if this period already has its run.
+    /// How long to wait for the lock while another run has it; see [`Request::wait`].
+    pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
+        self.request = self.request.wait(wait);
+        self
+    }
+
+    /// How long before its nominal start a [period](Request::once_every) begins, so that a host that starts early counts for the
+    /// right one. The default is 30 s, or half the period if that is less. It must be less than the period, and the same in all
+    /// clients. It has no effect on a named run.
+    pub fn skew(mut self, skew: Duration) -> Self {
+        self.schedule.set_skew(skew);
+        self
+    }
+
+    /// Runs the section under the lock, as [`Request::hold`] does, unless the job has already run.
     ///
     /// # Errors
     ///
-    /// As for [`Request::hold`].
-    pub async fn hold<F, S>(self, section: F) -> Result<Option<S::Output>, HoldError<S::Output>>
+    /// The section's own error, or else a [`HoldError`] converted to that type:
+    ///
+    /// | error | when |
+    /// |---|---|
+    /// | one that [`is_busy`](HoldError::is_busy) | another run has the lock, or a client stopped halfway through writing the marker. The section did not start |
+    /// | any other [`HoldError::Lock`] | as for a [`Request`]. The section did not start |
+    /// | [`HoldError::Lost`], [`HoldError::Shutdown`] | as for [`Request::hold`] |
+    /// | [`HoldError::Unrecorded`] | with `until_success`: the section succeeded, but the job may run again |
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future drops the section and releases the lock. Before the section starts, that does not count as a run.
+    /// Once the section has succeeded, that is recorded in the background.
+    pub async fn run<F, S, T, E>(self, section: F) -> Result<Outcome<T>, E>
     where
-        F: FnOnce(LeaseHandle) -> S,
-        S: Future,
-        K::Guard: Into<Guard>,
+        F: FnOnce(RunHandle) -> S,
+        S: Future<Output = Result<T, E>>,
+        E: From<HoldError>,
     {
-        let finish_on_loss = self.request.options.finish_on_loss;
-        match self.await? {
-            Some(run) => hold(vec![run.guard.into()], section, finish_on_loss)
-                .await
-                .map(Some),
-            None => Ok(None),
-        }
-    }
-
-    async fn acquire(self) -> Result<Option<Run<K::Guard>>, LockError> {
-        let Self { period, skew, .. } = self;
-        if !(SHORTEST_PERIOD..=LONGEST_PERIOD).contains(&period) || skew >= period {
-            return Err(InvalidRequest::Period { period, skew }.into());
-        }
-        let requested = self.current();
-        self.request.check(&self.marker(requested).into())?;
-        let quorum = self.request.coordinator.settings.quorum;
-        let mut limits = self.request.limits()?;
-        let mut request = self.request.clone();
-        while let Some(guard) = self.lock_unless_marked(request, requested).await? {
-            let start = self.due(requested);
-            match self.mark(start).await {
-                // This process was paused for so long that another run's marker may have expired.
-                Ok(()) if self.due(start) != start => {}
-                Ok(()) => {
-                    let (period_start, marker) = (UNIX_EPOCH + start, self.marker(start));
-                    return Ok(Some(Run {
-                        guard,
-                        period_start,
-                        marker,
-                    }));
-                }
-                // No other library has a lock at a marker's key.
-                Err(LockError::Taken {
-                    resource, report, ..
-                }) if report.met_foreign_value && quorum.is_blocked_by(report.count(Vote::No)) => {
-                    return Err(LockError::NotALock { resource, report });
-                }
-                // Only a committed marker shows that the period had its run.
-                Err(error) if is_taken(&error) && self.is_marked(requested).await => break,
-                Err(error) if error.report().is_none() => return Err(error),
-                Err(error) => limits.count(error)?,
-            }
-            // Another client may have better luck with the masters.
-            drop(guard);
-            limits.pause().await;
-            request = self.request.clone().wait(limits.left());
-        }
-        Ok(None)
-    }
-
-    async fn lock_unless_marked(
-        &self,
-        request: Request<K>,
-        requested: Duration,
-    ) -> Result<Option<K::Guard>, LockError> {
-        let acquired = tokio::select! {
-            biased;
-            acquired = request.into_future() => acquired,
-            () = self.until_marked(requested) => return Ok(None),
+        let Some((guard, marker)) = self.start().await.map_err(HoldError::Lock)? else {
+            return Ok(Outcome::AlreadyRan);
         };
-        match acquired {
-            Ok(guard) => Ok(Some(guard)),
-            Err(error) if is_taken(&error) && self.is_marked(requested).await => Ok(None),
-            Err(error) => Err(error),
+        let mut guards = K::into_guards(guard);
+        let section = |lease| {
+            section(RunHandle {
+                lease,
+                marker: marker.name().into(),
+                period_start: marker.period_start(),
+            })
+        };
+        let ended = supervise(&guards, section, self.request.options.finish_on_loss).await;
+        let has_succeeded = matches!(
+            ended,
+            Ok(Ok(_))
+                | Err(HoldError::Lost {
+                    value: Some(Ok(_)),
+                    ..
+                })
+        );
+        if self.until_success && has_succeeded {
+            guards = marker.record(guards).await?;
         }
-    }
-
-    /// Writes the marker. Only the holder of the job's lock does, so there are no split votes.
-    async fn mark(&self, start: Duration) -> Result<(), LockError> {
-        let request = self.request.plain(&self.marker(start));
-        request
-            .survive_failover(false)
-            .min_hold(self.marker_life(start))
-            .try_once()
-            .await
-            .map(drop)
-    }
-
-    /// Lets a waiter leave as soon as another client starts the run, instead of when that run ends.
-    async fn until_marked(&self, requested: Duration) {
-        let longest = Duration::from_secs(1).min(self.period / 10);
-        let mut pause = SHORTEST_PERIOD / 10;
-        loop {
-            sleep(pause).await;
-            if self.is_marked(requested).await {
-                return;
-            }
-            pause = longest.min(2 * pause);
-        }
-    }
-
-    async fn is_marked(&self, requested: Duration) -> bool {
-        let marker = [self.marker(self.due(requested))];
-        match self.request.coordinator.inspect(&marker).await.pop() {
-            // Without the suffix, it is an attempt that may still fail.
-            Some(Inspection::Held(holders)) => holders
-                .iter()
-                .filter_map(|holder| Value::parse(&holder.token))
-                .any(|value| value.state == State::MinHold),
-            _ => false,
-        }
-    }
-
-    /// The nominal start of the current period, since the epoch.
-    fn current(&self) -> Duration {
-        let now = self.now().as_millis();
-        Duration::from_millis((now - now % self.period.as_millis()) as u64)
-    }
-
-    /// The period that a request competes for: its own, for as long as that period's marker is sure to exist.
-    fn due(&self, requested: Duration) -> Duration {
-        match self.current() {
-            current if current > requested + self.period => current,
-            _ => requested,
-        }
-    }
-
-    /// A marker outlives its period by two more: one for requests that had to wait, and one for hosts whose clocks are behind.
-    fn marker_life(&self, start: Duration) -> Duration {
-        (start + 3 * self.period).saturating_sub(self.now())
-    }
-
-    fn now(&self) -> Duration {
-        UNIX_EPOCH.elapsed().unwrap_or_default() + self.skew
-    }
-
-    fn marker(&self, start: Duration) -> Vec<u8> {
-        key::marker(&self.request.resource, self.period, start)
+        let released = match ended {
+            Ok(result) => release(guards, result).await,
+            stopped => stopped,
+        };
+        flatten(released).map(Outcome::Ran)
     }
 }
 
-fn is_taken(error: &LockError) -> bool {
-    matches!(error.cause(), LockError::Taken { .. })
+/// What the section of [`Once::run`] sees: the [`LeaseHandle`] of the job's lock, and which run this is.
+#[derive(Clone)]
+pub struct RunHandle {
+    lease: LeaseHandle,
+    marker: Vec<u8>,
+    period_start: Option<SystemTime>,
 }
 
-impl<K: Kind> IntoFuture for OncePer<K> {
-    type Output = Result<Option<Run<K::Guard>>, LockError>;
-    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+impl RunHandle {
+    /// The name of the run's marker. [Unlock](crate::Redlock::unlock) it to allow another run.
+    pub fn marker(&self) -> &[u8] {
+        &self.marker
+    }
 
-    fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.acquire())
+    /// The nominal start of the [period](Request::once_every), a multiple of it after the Unix epoch. `None` for a named run.
+    pub fn period_start(&self) -> Option<SystemTime> {
+        self.period_start
+    }
+}
+
+impl Deref for RunHandle {
+    type Target = LeaseHandle;
+
+    fn deref(&self) -> &LeaseHandle {
+        &self.lease
+    }
+}
+
+impl fmt::Debug for RunHandle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RunHandle")
+            .field("marker", &String::from_utf8_lossy(&self.marker))
+            .field("lease", &self.lease)
+            .finish_non_exhaustive()
     }
 }

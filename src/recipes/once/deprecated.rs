@@ -1,0 +1,111 @@
+//! `once_per`, whose results are too easy to ignore.
+
+#![allow(deprecated)]
+
+use std::pin::Pin;
+use std::time::{Duration, SystemTime};
+
+use super::Once;
+use crate::api::section::hold;
+use crate::{Fenced, Guard, HoldError, Kind, LeaseHandle, LockError, Plain, Request, Wait};
+
+impl Request<Plain> {
+    /// Like [`once_every`](Self::once_every), with which it shares its markers. Awaiting it gives `None` if the period already has its run.
+    #[deprecated(
+        note = "use `once_every(period).run(..)`: here a job runs on every host if the `None` is ignored"
+    )]
+    pub fn once_per(self, period: Duration) -> OncePer {
+        OncePer(self.once_every(period))
+    }
+}
+
+impl Request<Fenced> {
+    /// Like `once_per` of a plain request, with a fencing token.
+    #[deprecated(
+        note = "use `once_every(period).run(..)`: here a job runs on every host if the `None` is ignored"
+    )]
+    pub fn once_per(self, period: Duration) -> OncePer<Fenced> {
+        OncePer(self.once_every(period))
+    }
+}
+
+/// A request made by [`Request::once_per`]. Await it for an `Option<`[`Run`]`>`, or call [`hold`](Self::hold).
+///
+/// # Errors
+///
+/// As for a [`Request`]. The cause [`LockError::Taken`] means that an earlier run still holds the lock or, if the
+/// request does not wait, that another client is just starting this one.
+///
+/// # Cancel safety
+///
+/// Dropping the future releases the lock, and does not use up the period.
+#[derive(Clone, Debug)]
+#[must_use = "a request does nothing until it is awaited"]
+#[deprecated(note = "use `Once`")]
+pub struct OncePer<K = Plain>(Once<K>);
+
+/// The right to run a job in one period.
+#[derive(Debug)]
+#[non_exhaustive]
+#[must_use = "the lock is released as soon as the run is dropped"]
+#[deprecated(note = "use `Once::run`: a closure that captures only some fields releases the lock")]
+pub struct Run<G = Guard> {
+    /// The job's lock. Keep it until the job ends.
+    pub guard: G,
+    /// The nominal start of the period: a multiple of the period after the Unix epoch.
+    pub period_start: SystemTime,
+    /// The name of the period's marker. [Unlock](crate::Redlock::unlock) it to allow another run in this period.
+    pub marker: Vec<u8>,
+}
+
+impl<K: Kind> OncePer<K> {
+    /// See [`Once::skew`].
+    pub fn skew(self, skew: Duration) -> Self {
+        Self(self.0.skew(skew))
+    }
+
+    /// See [`Once::wait`].
+    pub fn wait(self, wait: impl Into<Wait>) -> Self {
+        Self(self.0.wait(wait))
+    }
+
+    /// See [`Once::until_success`].
+    pub fn until_success(self) -> Once<K> {
+        self.0.until_success()
+    }
+
+    /// Runs the section under the lock, or returns `None` if this period already has its run.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Request::hold`].
+    pub async fn hold<F, S>(self, section: F) -> Result<Option<S::Output>, HoldError<S::Output>>
+    where
+        F: FnOnce(LeaseHandle) -> S,
+        S: Future,
+        K::Guard: Into<Guard>,
+    {
+        let finish_on_loss = self.0.request.options.finish_on_loss;
+        match self.await? {
+            Some(run) => hold(vec![run.guard.into()], section, finish_on_loss)
+                .await
+                .map(Some),
+            None => Ok(None),
+        }
+    }
+}
+
+impl<K: Kind> IntoFuture for OncePer<K> {
+    type Output = Result<Option<Run<K::Guard>>, LockError>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move {
+            Ok(self.0.start().await?.map(|(guard, marker)| Run {
+                guard,
+                period_start: marker.period_start().expect("the schedule is periodic"),
+                marker: marker.name().into(),
+            }))
+        })
+    }
+}
