@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use redquorum::Redlock;
 use redquorum::blocking::block_on;
+use redquorum::{Outcome, Redlock, RunHandle};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let masters = std::env::var("REDQUORUM_MASTERS")?;
@@ -17,17 +17,23 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .build()?;
 
     let day = Duration::from_secs(24 * 60 * 60);
-    let Some(run) = block_on(redlock.lock("report").once_per(day))? else {
-        println!("today's report was already started");
-        block_on(redlock.settled());
-        return Ok(());
-    };
-    let lock = run.guard; // extended while the job runs
-    for page in 1..=3 {
-        lock.ensure(Duration::from_secs(1))?; // stop if the lock was lost
+    let daily = redlock.lock("report").once_every(day).until_success();
+    let outcome = block_on(daily.run(async |run| report(&run)));
+    block_on(redlock.settled());
+    match outcome? {
+        Outcome::Ran(pages) => println!("the report has {pages} pages"),
+        Outcome::AlreadyRan => println!("today's report is already there"),
+    }
+    Ok(())
+}
+
+/// The lock is extended while this runs. If it fails, the next host tries.
+fn report(run: &RunHandle) -> Result<u32, Box<dyn std::error::Error>> {
+    let pages = 3;
+    for page in 1..=pages {
+        run.ensure(Duration::from_secs(1))?; // stop if the lock was lost
         println!("page {page}");
         std::thread::sleep(Duration::from_millis(10));
     }
-    block_on(lock.release())?;
-    Ok(())
+    Ok(pages)
 }

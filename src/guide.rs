@@ -45,7 +45,7 @@ macro_rules! pages {
 pages! {
     choosing, "choosing.md", "Which kind of lock to use.";
     fencing, "fencing.md", "Tokens with which a resource rejects the late writes of former holders.";
-    jobs, "jobs.md", "Once per period, leader election, hand-over, shutdown, and listing locks.";
+    jobs, "jobs.md", "Running something once, leader election, hand-over, shutdown, and listing locks.";
     operations, "operations.md", "Deploying and monitoring the masters.";
     permissions, "permissions.md", "The ACL rules that each feature needs.";
     protocol, "protocol.md", "Keys, values and channels on the masters, and mixing with other clients.";

@@ -1,7 +1,24 @@
-async fn hourly(redlock: &redquorum::Redlock) -> Result<bool, Box<dyn std::error::Error>> {
-    let request = redlock.lock("report").once_per(std::time::Duration::from_secs(3600));
-    let ran = request.hold(|_lease| async { println!("building the report") }).await?;
-    Ok(ran.is_some())
+async fn checkout(redlock: &redquorum::Redlock, order: u64) -> Result<&'static str, Box<dyn std::error::Error>> {
+    let once = redlock.lock(format!("order:{order}")).once("charge", std::time::Duration::from_secs(86_400));
+    let outcome = once.run(async |_run| {
+        println!("charging order {order}");
+        Ok::<_, Box<dyn std::error::Error>>("thank you")
+    });
+    Ok(match outcome.await? {
+        redquorum::Outcome::Ran(receipt) => receipt,
+        redquorum::Outcome::AlreadyRan => "this order was already submitted",
+    })
+}
+
+async fn consume(redlock: &redquorum::Redlock, message: &str) -> Result<(), Box<dyn std::error::Error>> {
+    let once = redlock.lock(format!("message:{message}")).once("handle", std::time::Duration::from_secs(86_400));
+    let outcome = once.until_success().run(async |_run| {
+        println!("handling {message}");
+        Ok::<_, Box<dyn std::error::Error>>(())
+    });
+    let (redquorum::Outcome::Ran(()) | redquorum::Outcome::AlreadyRan) = outcome.await?;
+    println!("acknowledging {message}");
+    Ok(())
 }
 
 async fn lead(redlock: &redquorum::Redlock) -> Result<(), Box<dyn std::error::Error>> {

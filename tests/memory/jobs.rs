@@ -1,4 +1,5 @@
-//! Once per period, elections and listings.
+//! The deprecated `once_per`, elections and listings.
+#![allow(deprecated)]
 
 use std::time::Duration;
 
@@ -8,7 +9,6 @@ use tokio::time::{sleep, timeout};
 use crate::setup::{KEY, builder, executed, masters, ms, redlock};
 
 const HOUR: Duration = Duration::from_secs(3600);
-/// Periods go by the wall clock, which can't be paused.
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
 #[tokio::test(start_paused = true)]

@@ -16,7 +16,12 @@ async fn the_samples_run() {
     );
 
     let redlock = &redlock(&masters::<3>());
-    assert!(hourly(redlock).await.unwrap());
+    assert_eq!(checkout(redlock, 7).await.unwrap(), "thank you");
+    assert!(checkout(redlock, 7).await.unwrap().contains("already"));
+    for _delivery in 0..2 {
+        consume(redlock, "m1").await.unwrap();
+        assert_eq!(redlock.markers("message:m1").await.unwrap().len(), 1);
+    }
     lead(redlock).await.unwrap();
     work(redlock, &enqueue(redlock).await.unwrap())
         .await

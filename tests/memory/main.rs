@@ -16,6 +16,7 @@ mod jobs_guide;
 mod keeping;
 mod losing;
 mod measured;
+mod once;
 mod overload;
 mod owners;
 mod permits;

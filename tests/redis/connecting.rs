@@ -119,8 +119,11 @@ async fn the_marker_of_a_period_reaches_a_master_that_was_still_connecting() {
     // A master that the verdict does not need has the short timeout, which this sets.
     let builder = support::builder().master_timeout(2 * SECOND);
     let (_slow, redlock) = one_is_slow(&fleet, builder).await;
-    let run = redlock.lock("a").ttl(TTL).once_per(86_400 * SECOND).await;
-    let marker = run.unwrap().unwrap().marker;
+    let daily = redlock.lock("a").ttl(TTL).once_every(86_400 * SECOND);
+    let run = daily.run(async |run| Ok::<_, redquorum::HoldError>(run.marker().to_vec()));
+    let redquorum::Outcome::Ran(marker) = run.await.unwrap() else {
+        panic!("the run was skipped");
+    };
     eventually("the third has it too", 5 * SECOND, async || {
         fleet[2].get(&marker).await.is_some()
     })

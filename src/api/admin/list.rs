@@ -64,10 +64,11 @@ impl Redlock {
     /// As for [`list`](Self::list), and so are permissions, panics and cancel safety.
     pub async fn markers(&self, job: impl AsRef<[u8]>) -> Result<Vec<LockInfo>, AdminError> {
         let stem = key::marker_stem(job.as_ref());
+        // Another job's name may start with the stem too.
+        let is_own =
+            |name: &[u8]| key::job_of(name).is_some_and(|job| key::marker_stem(job) == stem);
         let masters = self.coordinator.masters(&Handle::current());
-        Reader::new(&masters)
-            .list(&stem, &|name| key::job_of(name).is_some())
-            .await
+        Reader::new(&masters).list(&stem, &is_own).await
     }
 
     /// Like [`list`](Self::list) for one exact name, and without `SCAN`. The result is empty if the name is free.

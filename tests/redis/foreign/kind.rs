@@ -69,6 +69,7 @@ impl Kind {
                 Held::Several(redlock.lock_all(names).wait(wait).await?)
             }
             Self::MinHold => Held::One(request.min_hold(Duration::from_secs(60)).await?),
+            #[allow(deprecated)]
             Self::OncePer => {
                 let run = request.once_per(PERIOD).await?;
                 Held::One(run.expect("the run is not skipped").guard)

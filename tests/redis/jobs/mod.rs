@@ -4,6 +4,7 @@ mod election;
 mod handover;
 mod listing;
 mod once;
+mod orders;
 mod process;
 mod shutdown;
 

@@ -1,4 +1,5 @@
-//! One run per period.
+//! One run per period, through the guard of the deprecated `once_per`.
+#![allow(deprecated)]
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};

@@ -81,6 +81,7 @@ impl Kind {
                 Held::Several(request.wait(wait).auto_extend().await?)
             }
             Self::MinHold => Held::One(request.min_hold(TTL / 2).await?),
+            #[allow(deprecated)]
             Self::OncePer => Held::One(request.once_per(YEAR).await?.ok_or("skipped")?.guard),
             Self::Election => Held::Leader(redlock.election(name).campaign().await?),
             Self::Resumed => {

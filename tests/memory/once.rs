@@ -1,0 +1,284 @@
+//! Runs that must not repeat.
+
+use std::cell::Cell;
+use std::future::pending;
+use std::time::Duration;
+
+use redquorum::{HoldError, InvalidRequest, LockError, MemoryMaster, Once, Outcome, Redlock, Wait};
+use tokio::time::{sleep, timeout};
+
+use crate::setup::{KEY, executed, heal, masters, ms, redlock};
+
+const DAY: Duration = Duration::from_secs(86_400);
+const MARKER: &str = "{orders:42}:once:charge:run";
+
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Lock(#[from] HoldError),
+    #[error("declined")]
+    Declined,
+}
+
+fn charge(redlock: &Redlock, until_success: bool) -> Once {
+    let once = redlock.lock(KEY).once("charge", DAY);
+    match until_success {
+        true => once.until_success(),
+        false => once,
+    }
+}
+
+async fn succeed(once: Once) -> Result<Outcome<()>, HoldError> {
+    once.run(async |_| Ok(())).await
+}
+
+async fn runs(once: Once) -> bool {
+    succeed(once).await.unwrap() == Outcome::Ran(())
+}
+
+fn copies(masters: &[MemoryMaster]) -> usize {
+    let values = masters.iter().filter_map(|master| master.get(MARKER));
+    values.filter(|value| value.ends_with("-kept")).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_any_number_of_clients_one_runs() {
+    for (clients, count, until_success) in
+        [(1, 1, false), (2, 1, true), (64, 3, false), (64, 5, true)]
+    {
+        let masters = &masters::<5>()[..count];
+        let requests = (0..clients).map(|_| runs(charge(&redlock(masters), until_success)));
+        let ran = tokio::task::JoinSet::from_iter(requests).join_all().await;
+        assert_eq!(ran.iter().filter(|ran| **ran).count(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_is_remembered_for_its_time_and_no_longer() {
+    for until_success in [false, true] {
+        let redlock = redlock(&masters::<3>());
+        assert!(runs(charge(&redlock, until_success)).await);
+        sleep(DAY - ms(1_000)).await;
+        // Either mode honours the other's marker.
+        assert!(!runs(charge(&redlock, !until_success)).await);
+        sleep(ms(1_001)).await;
+        assert!(runs(charge(&redlock, until_success)).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn periods_follow_a_paused_clock() {
+    let redlock = redlock(&masters::<1>());
+    let mut starts = Vec::new();
+    for _ in 0..3 {
+        let daily = redlock.lock(KEY).once_every(DAY);
+        let ran = daily.run(async |run| Ok::<_, Error>(run.period_start()));
+        let Outcome::Ran(Some(start)) = ran.await.unwrap() else {
+            panic!("a day was skipped");
+        };
+        starts.push(start);
+        sleep(DAY).await;
+    }
+    assert_eq!(starts[2], starts[0] + 2 * DAY);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_two_names_share_a_marker_and_all_are_listed() {
+    let redlock = redlock(&masters::<1>());
+    let names: [&[u8]; 7] = [
+        b"queue",
+        b"a:b",
+        b"a%3Ab",
+        b"1000:2000",
+        b"}{",
+        b"\xff",
+        b"b:once:c",
+    ];
+    for name in names {
+        assert!(runs(redlock.lock("a").once(name, DAY)).await, "{name:?}");
+    }
+    assert!(runs(redlock.lock("{a}:once:b").once("c", DAY)).await);
+    let markers = redlock.markers("a").await.unwrap();
+    assert_eq!(markers.len(), names.len(), "{markers:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_run_counts_unless_only_success_does() {
+    for until_success in [false, true] {
+        let redlock = redlock(&masters::<3>());
+        let failed = charge(&redlock, until_success).run(async |_| Err::<(), _>(Error::Declined));
+        assert!(matches!(failed.await, Err(Error::Declined)));
+        let dropped = charge(&redlock, until_success).run(|_| pending::<Result<(), Error>>());
+        assert_eq!(timeout(ms(100), dropped).await.is_err(), until_success);
+        assert_eq!(runs(charge(&redlock, until_success)).await, until_success);
+        assert!(!runs(charge(&redlock, until_success)).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_takes_over_from_a_failed_run_and_a_single_attempt_is_blocked() {
+    let masters = masters::<3>();
+    let failing = charge(&redlock(&masters), true).run(async |_| {
+        let blocked = succeed(charge(&redlock(&masters), true).wait(Wait::No));
+        assert!(blocked.await.unwrap_err().is_busy());
+        sleep(ms(5_000)).await;
+        Err::<(), _>(Error::Declined)
+    });
+    let waiter = async {
+        sleep(ms(1)).await;
+        runs(charge(&redlock(&masters), true)).await
+    };
+    let (failed, took_over) = tokio::join!(failing, waiter);
+    assert!(failed.is_err() && took_over);
+}
+
+/// Each round trip takes 20 ms, so the faults hit every step of a request.
+#[tokio::test(start_paused = true)]
+async fn s25_a_request_that_is_cut_off_or_dropped_never_makes_another_skip_in_vain() {
+    for (until_success, is_dropped) in [(false, false), (false, true), (true, false), (true, true)]
+    {
+        for after in (0..130).step_by(5) {
+            let masters = masters::<3>();
+            masters.iter().for_each(|master| master.delay(ms(10)));
+            let (redlock, started) = (redlock(&masters), Cell::new(0));
+            let request = || {
+                charge(&redlock, until_success).run(async |_| {
+                    started.set(started.get() + 1);
+                    Ok::<_, Error>(())
+                })
+            };
+            let outage = async {
+                if !is_dropped {
+                    sleep(ms(after)).await;
+                    masters.iter().for_each(MemoryMaster::cut_off);
+                    sleep(ms(11_000)).await;
+                }
+            };
+            let limit = if is_dropped { ms(after) } else { DAY };
+            let (first, _) = tokio::join!(timeout(limit, request()), async {
+                outage.await;
+                masters.iter().for_each(MemoryMaster::restart);
+            });
+            let case = format!("{until_success} {is_dropped} {after}: {first:?}");
+            let second = request().await.expect(&case);
+            let may_repeat = until_success && matches!(first, Ok(Err(_)));
+            assert!(
+                started.get() == 1 || may_repeat && second == Outcome::Ran(()),
+                "{case}"
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn s25_a_pending_marker_blocks_the_run_with_an_error() {
+    let masters = masters::<3>();
+    let _pending = redlock(&masters).lock(MARKER).auto_extend().await.unwrap();
+    for until_success in [false, true] {
+        let error = succeed(charge(&redlock(&masters), until_success))
+            .await
+            .unwrap_err();
+        assert!(
+            error.is_busy() && error.to_string().contains(MARKER),
+            "{error}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn s25_one_copy_of_a_marker_counts_is_listed_and_is_restored() {
+    for until_success in [false, true] {
+        let masters = masters::<5>();
+        let redlock = redlock(&masters);
+        assert!(runs(charge(&redlock, until_success)).await);
+        masters[1..].iter().for_each(MemoryMaster::wipe);
+        masters[0].delay(ms(10));
+        assert_eq!(redlock.markers(KEY).await.unwrap().len(), 1);
+        assert!(!runs(charge(&redlock, until_success)).await);
+        heal(&masters).await;
+        assert_eq!(copies(&masters), 5);
+        assert!(masters[1].expires_in(MARKER) < masters[0].expires_in(MARKER));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_marker_outlives_a_restart_of_all_masters_during_the_run() {
+    for (count, until_success, outage) in [(1, false, 0), (3, false, 4_000), (3, true, 4_000)] {
+        let masters = &masters::<3>()[..count];
+        let redlock = redlock(masters);
+        let run = charge(&redlock, until_success).run(async |_| {
+            sleep(ms(100)).await;
+            masters.iter().for_each(MemoryMaster::kill);
+            sleep(ms(outage)).await;
+            masters.iter().for_each(MemoryMaster::restart);
+            sleep(ms(1_000)).await;
+            Ok::<_, Error>(())
+        });
+        assert_eq!(run.await.unwrap(), Outcome::Ran(()));
+        sleep(DAY / 2).await;
+        assert_eq!(copies(masters), count);
+        assert!(!runs(charge(&redlock, until_success)).await);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_success_is_recorded_after_an_outage_or_else_reported() {
+    for outage in [ms(3_000), ms(30_000)] {
+        let masters = masters::<3>();
+        let run = charge(&redlock(&masters), true).run(async |_| {
+            masters.iter().for_each(MemoryMaster::cut_off);
+            Ok::<_, HoldError>(())
+        });
+        let (result, ()) = tokio::join!(run, async {
+            sleep(outage).await;
+            masters.iter().for_each(MemoryMaster::restart);
+        });
+        match outage < ms(10_000) {
+            true => assert!(result.is_ok() && copies(&masters) >= 2, "{result:?}"),
+            false => assert!(matches!(result, Err(HoldError::Unrecorded { .. }))),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_input_is_refused_before_anything_is_sent() {
+    let masters = masters::<1>();
+    let long = "n".repeat(10_000);
+    for (job, name, time, message) in [
+        (KEY, "", DAY, "name of the run is empty"),
+        ("", "a", DAY, "resource is empty"),
+        (KEY, &long, DAY, "use a hash"),
+        (KEY, "a", ms(99), "100 ms"),
+        (KEY, "a", Duration::MAX, "2^62"),
+    ] {
+        let error = succeed(redlock(&masters).lock(job).once(name, time))
+            .await
+            .unwrap_err();
+        assert!(matches!(error, HoldError::Lock(LockError::Invalid(_))));
+        assert!(error.to_string().contains(message), "{error}");
+    }
+    let skewed = redlock(&masters).lock(KEY).once_every(DAY).skew(DAY);
+    assert!(matches!(
+        succeed(skewed).await,
+        Err(HoldError::Lock(LockError::Invalid(
+            InvalidRequest::Period { .. }
+        )))
+    ));
+    assert_eq!(executed(&masters), [0]);
+}
+
+#[tokio::test(start_paused = true)]
+#[deny(unfulfilled_lint_expectations)]
+async fn the_compiler_warns_of_a_result_that_is_ignored() -> Result<(), HoldError> {
+    let redlock = redlock(&masters::<1>());
+    #[expect(unused_must_use)]
+    {
+        succeed(charge(&redlock, false)).await?;
+    }
+    #[expect(deprecated)]
+    let run = redlock.lock(KEY).once_per(DAY).await?.unwrap();
+    #[expect(deprecated)]
+    let start = run.period_start;
+    assert!(start.elapsed().unwrap_or_default() <= DAY);
+    Ok(())
+}
