@@ -169,6 +169,18 @@ impl LockError {
         }
     }
 
+    /// Names this resource in place of the lock that was acquired on its behalf.
+    pub(crate) fn for_resource(mut self, name: &[u8]) -> Self {
+        if let LockError::Taken { resource, .. }
+        | LockError::NoQuorum { resource, .. }
+        | LockError::ValidityUsedUp { resource, .. }
+        | LockError::NotALock { resource, .. } = self.cause_mut()
+        {
+            *resource = as_text(name);
+        }
+        self
+    }
+
     /// Whether this attempt lacked a quorum only because of such faults.
     pub(crate) fn is_due_to(&self, is_cause: impl Fn(&Fault) -> bool) -> bool {
         matches!(self, LockError::NoQuorum { report, needed, .. } if report.has_quorum_despite(*needed, is_cause))
@@ -276,6 +288,14 @@ pub enum InvalidRequest {
         permits: usize,
         /// How many there may be.
         most: usize,
+    },
+    /// [`some_of`](crate::Request::some_of) was asked for no permits, or for more than there are.
+    #[error("a request can't have {wanted} of {permits} permits; ask for 1 to {permits}")]
+    WantedPermits {
+        /// How many were asked for.
+        wanted: usize,
+        /// How many there are.
+        permits: usize,
     },
     /// Several locks were asked for, and none was named.
     #[error("no resource was named")]

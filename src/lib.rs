@@ -29,7 +29,7 @@
 //! | keep it, and learn of its loss | [`Request::auto_extend`], [`Guard::lost`], [`LossReason`] |
 //! | let a resource refuse the late write of a former owner | [`Request::fenced`], [`FencedGuard`] |
 //! | share it: many readers or one writer | [`Request::shared`] |
-//! | have at most so many at a time | [`Request::one_of`], [`Permit`] |
+//! | have at most so many at a time | [`Request::one_of`], [`Permit`]; [`Request::some_of`], [`Permits`] |
 //! | lock several resources together | [`Redlock::lock_all`], [`Guards`] |
 //! | handle an order or run a job once, though many hosts try | [`Request::once`], [`Request::once_every`], [`Request::min_hold`] |
 //! | elect a leader | [`Redlock::election`] |
@@ -133,6 +133,7 @@ pub use crate::{
         election::{Election, LeaderWatch, Leadership},
         handover::{DetachError, InvalidTicket, Resume, Ticket},
         once::{Once, Outcome, RunHandle},
+        permits::{Permits, SomeOf},
     },
     report::{MasterReport, RoundReport},
     settings::{InvalidRetry, InvalidTime, Retry, Wait},

@@ -12,8 +12,8 @@ use crate::kinds::exclusive::Exclusive;
 use crate::kinds::fenced::fenced;
 use crate::kinds::shared::Reader;
 
-/// What a request asks for: [`Plain`], [`Fenced`], [`Shared`], [`OneOf`](crate::OneOf), [`Resume`](crate::Resume) or
-/// [`AllOf`](crate::AllOf), and nothing else.
+/// What a request asks for: [`Plain`], [`Fenced`], [`Shared`], [`OneOf`](crate::OneOf), [`SomeOf`](crate::SomeOf),
+/// [`Resume`](crate::Resume) or [`AllOf`](crate::AllOf), and nothing else.
 pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'static {
     /// What is held then.
     type Guard: Send;

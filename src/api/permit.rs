@@ -32,18 +32,23 @@ impl Kind for OneOf {
 
     async fn acquire(request: &Request<Self>) -> Result<Permit, LockError> {
         let permits = check_count(request.kind.permits)?;
-        let name = permits::semaphore(&request.resource);
-        // The last permit has the longest key.
-        let target = request
-            .target(&permits::permit(&name, permits - 1))?
-            .with_resource(name);
-        let guard = request.acquire(&Semaphore { target, permits }).await?;
+        let guard = request.acquire(&semaphore(request, permits)?).await?;
         let number = guard.state().permit().expect("a semaphore grants permits");
         Ok(Permit { guard, number })
     }
 }
 
-pub(super) fn check_count(permits: usize) -> Result<u16, InvalidRequest> {
+/// Checks the request for a semaphore with at least one permit.
+pub(crate) fn semaphore<K>(request: &Request<K>, permits: u16) -> Result<Semaphore<'_>, LockError> {
+    let name = permits::semaphore(&request.resource);
+    // The last permit has the longest key.
+    let target = request
+        .target(&permits::permit(&name, permits - 1))?
+        .with_resource(name);
+    Ok(Semaphore { target, permits })
+}
+
+pub(crate) fn check_count(permits: usize) -> Result<u16, InvalidRequest> {
     match permits {
         1..=MOST => Ok(permits as u16),
         _ => Err(InvalidRequest::Permits {

@@ -112,7 +112,7 @@ pub(super) async fn release_all(guards: Vec<Guard>) -> Vec<ReleaseError> {
 ///
 /// It gives access to the [`Guard`] of each lock, in the order in which the resources were named, each once.
 #[must_use = "the locks are released as soon as their guards are dropped"]
-pub struct Guards(Vec<Guard>);
+pub struct Guards(pub(crate) Vec<Guard>);
 
 impl Guards {
     /// The [fencing token](crate::FencedGuard::fencing_token) of one resource. `None` if the request was not

@@ -14,6 +14,11 @@ pub(crate) fn semaphore(resource: &[u8]) -> Arc<[u8]> {
     helper_key(resource, "permit:any").into()
 }
 
+/// The lock that a request for several permits of a resource holds while it collects them.
+pub(crate) fn turnstile(resource: &[u8]) -> Arc<[u8]> {
+    helper_key(resource, "permit:turnstile").into()
+}
+
 /// The name of one permit of a [`semaphore`]. A key prefix carries over.
 pub(crate) fn permit(semaphore: &[u8], number: u16) -> Arc<[u8]> {
     let stem = semaphore.strip_suffix(ANY).unwrap_or(semaphore);

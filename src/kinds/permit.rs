@@ -12,10 +12,10 @@ use super::exclusive::Exclusive;
 use crate::coordinator::Masters;
 use crate::core::{MasterSet, Ttl};
 use crate::error::LockError;
-use crate::format::permits;
+use crate::format::{key, permits};
 use crate::lease::LeaseState;
-use crate::master::read::Query;
-use crate::round::read::{Reading, Verdict};
+use crate::master::read::{Content, Query};
+use crate::round::read::{Reading, Verdict, View};
 use crate::runtime::random;
 use crate::waiting::limits::WaitLimits;
 use crate::waiting::{Access, Contender, Cue, Place};
@@ -83,7 +83,7 @@ impl Contender for Semaphore<'_> {
 }
 
 impl Semaphore<'_> {
-    async fn try_permit(
+    pub(crate) async fn try_permit(
         &self,
         number: u16,
         place: Option<Place>,
@@ -121,8 +121,35 @@ impl Semaphore<'_> {
             && self.masters().first_in_order(self.key(), all).is_some()
     }
 
-    /// A permit that is free on a quorum. Returns as soon as the replies decide that, so a silent minority costs no time.
+    /// Whether tasks of this process or other processes wait for a permit. It is a hint, and true if the queue's master is slow.
+    pub(crate) async fn has_waiters(&self) -> bool {
+        let masters = self.masters();
+        if masters.queue().is_contended(self.key()) {
+            return true;
+        }
+        let Some(master) = masters.first_in_order(self.key(), masters.every()) else {
+            return false;
+        };
+        let query = Query {
+            keys: &[key::queue(self.key()).into()],
+            all_members: true,
+            voting_on: None,
+            timeout: masters.all[master].usual_limit(),
+        };
+        match timeout(query.timeout, masters.all[master].read(query)).await {
+            Ok(read) => read.is_ok_and(|contents| matches!(contents[..], [Content::Queue(_)])),
+            Err(_) => true,
+        }
+    }
+
     async fn find_free(&self, limits: &WaitLimits) -> Option<u16> {
+        let free = self.free_permits(1, limits).await;
+        (!free.is_empty()).then(|| free[any(free.len())])
+    }
+
+    /// The permits that are free on a quorum. Returns as soon as the replies show `wanted` of them, or that there are no more, so
+    /// a silent minority costs no time.
+    pub(crate) async fn free_permits(&self, wanted: usize, limits: &WaitLimits) -> Vec<u16> {
         let Target {
             masters,
             key,
@@ -141,16 +168,18 @@ impl Semaphore<'_> {
         };
         let mut reading = Reading::new(masters, masters.every(), query);
         let decided = reading.decide(|reading| {
-            reading.views().any(|view| view.verdict() == Verdict::Free)
-                || reading.views().all(|view| view.is_blocked())
+            let is_free = |view: &View<'_>| view.verdict() == Verdict::Free;
+            reading.views().filter(is_free).take(wanted).count() == wanted
+                || reading
+                    .views()
+                    .all(|view| view.is_blocked() || is_free(&view))
         });
         let _ = timeout(query.timeout, decided).await;
         // Masters without scripts can't say. If too few did, any permit is worth a try that none of them knows as held.
         let free = (0..)
             .zip(reading.views())
             .filter(|(_, view)| view.verdict() == Verdict::Free || view.free == view.answers);
-        let free: Vec<u16> = free.map(|(number, _)| number).collect();
-        (!free.is_empty()).then(|| free[any(free.len())])
+        free.map(|(number, _)| number).collect()
     }
 }
 

@@ -186,6 +186,9 @@ impl Progress<'_> {
             () = self.keep_others(index) => waiting.await,
         };
         self.patience = self.patience.max(2 * began.elapsed());
+        for earlier in self.held.iter().flatten() {
+            earlier.claim().restart_min_hold();
+        }
         self.held[index] = Some(won.map_err(|error| (index, error.into()))?);
         Ok(())
     }

@@ -3,3 +3,4 @@
 pub(crate) mod election;
 pub(crate) mod handover;
 pub(crate) mod once;
+pub(crate) mod permits;

@@ -54,6 +54,8 @@ struct Sent {
     /// Those of them that were sent the key over the connections of the library's thread, and not those of the takes.
     reclaimed: MasterSet,
     phase: Phase,
+    /// When a minimum hold begins.
+    hold_from: Moment,
     /// Until then, nobody else gets the lock, even if its owner releases it.
     taken_until: Moment,
     handover: Option<Box<dyn Handover>>,
@@ -113,6 +115,7 @@ impl Claim {
             has_margin,
             fence: None,
             sent: Mutex::new(Sent {
+                hold_from: takes.started(),
                 takes,
                 longest: take.ttl().expect("taking gives a time"),
                 restored: MasterSet::EMPTY,
@@ -175,7 +178,13 @@ impl Claim {
     /// The lock stays taken for this time from when it was asked for, even if its owner releases it before.
     pub(crate) fn keep_taken_for(&self, least: Duration) {
         let mut sent = self.sent();
-        sent.taken_until = sent.takes.started().after(least);
+        sent.taken_until = sent.hold_from.after(least);
+    }
+
+    /// Counts the minimum hold from now, for a lock that had to wait for the others of its request.
+    pub(crate) fn restart_min_hold(&self) {
+        let mut sent = self.sent();
+        sent.hold_from = sent.takes.now();
     }
 
     pub(crate) fn token(&self) -> &Token {
@@ -271,7 +280,7 @@ impl Claim {
     /// key is first set on those that missed the taking command. Returns the replies to both commands.
     pub(crate) fn lengthen(&self, min_hold: Duration) -> Option<(Replies, Replies)> {
         let mut sent = self.sent();
-        let ttl = Ttl::new(min_hold.saturating_sub(sent.takes.elapsed()))
+        let ttl = Ttl::new(min_hold.saturating_sub(sent.takes.now().since(sent.hold_from)))
             .ok()?
             .max(sent.longest);
         sent.longest = ttl;

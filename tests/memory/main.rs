@@ -30,6 +30,7 @@ mod several;
 mod shared;
 mod shutdown;
 mod silent;
+mod some_permits;
 mod tasks;
 mod validity;
 mod waiting;

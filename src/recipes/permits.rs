@@ -1,0 +1,351 @@
+//! Several permits of a semaphore in one request: all or none.
+//!
+//! Requests that each keep a part of what they need can wait for one another for ever. So a request holds the semaphore's
+//! turnstile, an ordinary lock, while it collects its permits. Only that request has a part, and every other holder has all it
+//! needs. The turnstile is for progress alone: each permit is still a lock of its own (S18).
+//!
+//! The request's own future extends what it has so far. One that is no longer polled blocks others for one TTL at most.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::mem;
+use std::ops::Deref;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::sleep;
+
+use crate::api::guard::Guard;
+use crate::api::kind::{Kind, sealed};
+use crate::api::permit::{check_count, semaphore};
+use crate::api::request::{Request, explain_refusal};
+use crate::api::several::Guards;
+use crate::core::{Refusal, Terms};
+use crate::error::{InvalidRequest, LockError, ReleaseError};
+use crate::format::permits;
+use crate::kinds::exclusive::Exclusive;
+use crate::kinds::permit::Semaphore;
+use crate::kinds::several::BATCH;
+use crate::lease::LeaseState;
+use crate::runtime::mutex::lock;
+use crate::waiting;
+use crate::waiting::limits::WaitLimits;
+
+/// Several of some permits; see [`Request::some_of`].
+#[derive(Clone, Copy, Debug)]
+pub struct SomeOf {
+    wanted: usize,
+    permits: usize,
+}
+
+impl Request {
+    /// Asks for `wanted` of `permits` permits: all of them or none. They are the same permits as those of
+    /// [`one_of`](Self::one_of). All clients must use the same `permits`, which may be 1 to 1 024; `wanted` may be 1 to `permits`.
+    ///
+    /// Requests for several permits take turns, so they can't deadlock. The one whose turn it is queues for each permit
+    /// beside the requests for one, and keeps those that it has until it has all, or its [wait](Self::wait) is over.
+    /// It extends them meanwhile, and replaces any that is lost. If its process dies, its turn and its permits expire.
+    /// [`try_once`](Self::try_once) succeeds if enough permits are free and it is nobody else's turn.
+    ///
+    /// The wait and the [attempts](Self::retry) are for the whole request. The TTL, [`min_hold`](Self::min_hold) and
+    /// [`max_hold`](Self::max_hold) count from when it has all permits. Don't ask while you hold permits of the same
+    /// resource: the request whose turn it is may be waiting for those.
+    ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), Box<dyn std::error::Error>> {
+    /// let gpus = redlock.lock("gpu").some_of(2, 4).await?;
+    /// println!("training on GPUs {:?}", gpus.numbers());
+    /// gpus.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// Errors and cancel safety are those of any [request](Request). Numbers that are out of range give
+    /// [`InvalidRequest::Permits`] or [`InvalidRequest::WantedPermits`].
+    pub fn some_of(self, wanted: usize, permits: usize) -> Request<SomeOf> {
+        self.of_kind(SomeOf { wanted, permits })
+    }
+}
+
+impl sealed::Sealed for SomeOf {}
+
+impl Kind for SomeOf {
+    type Guard = Permits;
+
+    fn into_guards(held: Permits) -> Vec<Guard> {
+        held.guards.0
+    }
+
+    fn guards(held: &Permits) -> &[Guard] {
+        held
+    }
+
+    async fn acquire(request: &Request<Self>) -> Result<Permits, LockError> {
+        let collector = Collector::new(request)?;
+        let mut limits = request.limits()?;
+        let acquired = collector.acquire(&mut limits).await;
+        acquired.map_err(|error| error.for_resource(&request.resource))
+    }
+}
+
+/// Several permits that are held. Dropping them releases them all in the background.
+///
+/// The methods for leases and their loss are those of [`Guards`], which has the [`Guard`] of each permit in the order of
+/// the [numbers](Self::numbers).
+#[must_use = "permits that are dropped are given up"]
+pub struct Permits {
+    guards: Guards,
+    numbers: Vec<usize>,
+}
+
+impl Permits {
+    fn new(mut guards: Vec<Guard>) -> Self {
+        guards.sort_unstable_by_key(number);
+        Self {
+            numbers: guards.iter().map(number).collect(),
+            guards: Guards(guards),
+        }
+    }
+
+    /// The numbers of the permits, from 0, in ascending order. Nobody else has one of them as long as these are valid.
+    pub fn numbers(&self) -> &[usize] {
+        &self.numbers
+    }
+
+    /// Gives up all permits: see [`Guards::release`], also for errors, panics and cancel safety.
+    pub async fn release(self) -> Result<(), ReleaseError> {
+        self.guards.release().await
+    }
+}
+
+/// The locks of the permits, without their numbers.
+impl From<Permits> for Guards {
+    fn from(permits: Permits) -> Self {
+        permits.guards
+    }
+}
+
+impl Deref for Permits {
+    type Target = Guards;
+
+    fn deref(&self) -> &Guards {
+        &self.guards
+    }
+}
+
+impl fmt::Debug for Permits {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Permits")
+            .field("numbers", &self.numbers)
+            .field("guards", &self.guards)
+            .finish()
+    }
+}
+
+/// A request that has passed its checks.
+struct Collector<'a> {
+    request: &'a Request<SomeOf>,
+    semaphore: Semaphore<'a>,
+    turnstile: Exclusive<'a>,
+    turnstile_terms: Terms,
+}
+
+/// The permits so far. The collection adds to them while the renewal reads them.
+type Held = Mutex<Vec<Guard>>;
+
+/// Why a turn at the turnstile brought no permits.
+enum Failure {
+    /// The request is over.
+    Final(LockError),
+    /// It may queue again, within its limits.
+    Retry(LockError),
+}
+
+impl<'a> Collector<'a> {
+    fn new(request: &'a Request<SomeOf>) -> Result<Self, LockError> {
+        let SomeOf { wanted, permits } = request.kind;
+        let count = check_count(permits)?;
+        if !(1..=permits).contains(&wanted) {
+            return Err(InvalidRequest::WantedPermits { wanted, permits }.into());
+        }
+        if request.resource.is_empty() {
+            return Err(InvalidRequest::EmptyResource.into());
+        }
+        let mut target = request.target(&permits::turnstile(&request.resource))?;
+        // No work depends on the turnstile, so a dead holder's key need not outlast the usual TTL.
+        let settings = &request.coordinator.settings;
+        let terms = settings.terms(request.options.ttl.min(settings.ttl));
+        target.terms = terms.map_err(InvalidRequest::from)?;
+        target.has_margin = false;
+        Ok(Self {
+            request,
+            semaphore: semaphore(request, count)?,
+            turnstile_terms: target.terms,
+            turnstile: Exclusive::new(target),
+        })
+    }
+
+    async fn acquire(&self, limits: &mut WaitLimits) -> Result<Permits, LockError> {
+        if self.request.kind.wanted == 1 {
+            // It never has a part, so it needs no turn.
+            let guard = self.request.acquire(&self.semaphore).await?;
+            return Ok(Permits::new(vec![guard]));
+        }
+        loop {
+            match self.take_turn(limits).await {
+                Ok(guards) => return Ok(Permits::new(guards)),
+                Err(Failure::Final(error)) => return Err(error),
+                Err(Failure::Retry(error)) => limits.count(error)?,
+            }
+            limits.pause().await;
+        }
+    }
+
+    /// Collects the permits under the turnstile. On failure the permits are released first, so the next request finds them free.
+    async fn take_turn(&self, limits: &mut WaitLimits) -> Result<Vec<Guard>, Failure> {
+        let turnstile = match waiting::acquire(&self.turnstile, limits).await {
+            Ok(lease) => Guard::new(lease),
+            Err(error) => {
+                let error = explain_refusal(&self.turnstile, error).await;
+                return Err(Failure::Final(error));
+            }
+        };
+        let held = Held::default();
+        tokio::select! {
+            biased;
+            collected = self.collect(&held, limits) => collected.map_err(Failure::Final)?,
+            // Another request may be collecting by now.
+            _ = turnstile.lost() => return Err(Failure::Retry(used_up(&turnstile, self.turnstile_terms))),
+            never = self.renew(&turnstile, &held) => match never {},
+        }
+        // Awaited, so that a single attempt that follows this request finds the turnstile free.
+        if let Err(error) = turnstile.release().await {
+            tracing::debug!(%error, "the release of a semaphore's turnstile");
+        }
+        let guards = mem::take(&mut *lock(&held));
+        let target = &self.semaphore.target;
+        let least = target.masters.settings.min_validity;
+        if let Some(late) = guards.iter().find(|guard| guard.remaining() <= least) {
+            return Err(Failure::Retry(used_up(late, target.terms)));
+        }
+        self.request.keep(&guards).await.map_err(Failure::Retry)?;
+        Ok(guards)
+    }
+
+    /// Acquires permits until it has enough that are valid.
+    async fn collect(&self, held: &Held, limits: &mut WaitLimits) -> Result<(), LockError> {
+        let missing = || self.request.kind.wanted - lock(held).len();
+        let may_queue = !limits.is_immediate() && !limits.counts_attempts();
+        let mut has_waited = false;
+        while missing() > 0 {
+            // A permit that looks free may have been offered to a waiter.
+            let gives_way = may_queue && self.semaphore.has_waiters().await;
+            if !gives_way && missing() > 1 {
+                self.take_free(held, missing(), limits).await;
+            }
+            if missing() > 0 {
+                let won = match gives_way {
+                    true => waiting::wait(&self.semaphore, None, None, limits).await,
+                    false => waiting::acquire(&self.semaphore, limits).await,
+                };
+                match won {
+                    Ok(lease) => self.add(held, lease),
+                    Err(error) => return Err(explain_refusal(&self.semaphore, error).await),
+                }
+                has_waited = true;
+            }
+            if missing() == 0 && has_waited {
+                self.refresh(held).await;
+            }
+            let lost: Vec<_> = lock(held)
+                .extract_if(.., |guard| !guard.is_valid())
+                .collect();
+            if let Some(guard) = lost.first() {
+                limits.count(used_up(guard, self.semaphore.target.terms))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Tries up to this many free permits at once. Refusals are not counted: the attempt that follows meets their cause.
+    async fn take_free(&self, held: &Held, most: usize, limits: &WaitLimits) {
+        let mut free = self.semaphore.free_permits(most, limits).await;
+        free.retain(|free| {
+            lock(held)
+                .iter()
+                .all(|own| number(own) != usize::from(*free))
+        });
+        free.truncate(most);
+        for batch in free.chunks(BATCH) {
+            let attempts = batch.iter().map(|number| async {
+                let won = self.semaphore.try_permit(*number, None, limits).await;
+                won.map(|lease| self.add(held, lease)).is_ok()
+            });
+            if !join_all(attempts).await.contains(&true) {
+                return;
+            }
+        }
+    }
+
+    fn add(&self, held: &Held, lease: Arc<LeaseState>) {
+        lease.monitor_if_long(self.request.options.ttl);
+        let guard = Guard::new(lease);
+        let mut held = lock(held);
+        // The masters grant a number again only if the earlier permit is lost, which may not have been noticed yet.
+        held.retain(|earlier| number(earlier) != number(&guard));
+        held.push(guard);
+    }
+
+    /// Gives the permits that came before the last one their whole TTL and minimum hold, and finds out if one is gone.
+    async fn refresh(&self, held: &Held) {
+        let mut earlier = leases(held);
+        earlier.pop();
+        for lease in &earlier {
+            lease.claim().restart_min_hold();
+        }
+        self.extend(&earlier, self.semaphore.target.terms).await;
+    }
+
+    /// Extends the turnstile and each permit when a quarter of its lease is over.
+    async fn renew(&self, turnstile: &Guard, held: &Held) -> Infallible {
+        let keep = async |terms: Terms, leases: &(dyn Fn() -> Vec<Arc<LeaseState>> + Sync)| loop {
+            sleep((terms.window() / 8).max(Duration::from_millis(1))).await;
+            let mut due = leases();
+            due.retain(|lease| lease.remaining() <= terms.window() / 4 * 3);
+            self.extend(&due, terms).await;
+        };
+        let (turnstile, permits) = (|| vec![turnstile.state().clone()], || leases(held));
+        tokio::select! {
+            biased;
+            never = keep(self.turnstile_terms, &turnstile) => never,
+            never = keep(self.semaphore.target.terms, &permits) => never,
+        }
+    }
+
+    /// The outcome is in each lease: one that is gone has ended, and an undecided one keeps its deadline.
+    async fn extend(&self, leases: &[Arc<LeaseState>], terms: Terms) {
+        let masters = &self.semaphore.target.masters;
+        let limit = masters.verdict_limit(terms.ttl().as_duration());
+        for batch in leases.chunks(BATCH) {
+            let extensions = batch
+                .iter()
+                .map(|lease| lease.extend(masters, terms, limit));
+            join_all(extensions).await;
+        }
+    }
+}
+
+fn leases(held: &Held) -> Vec<Arc<LeaseState>> {
+    lock(held).iter().map(Guard::state).cloned().collect()
+}
+
+fn number(permit: &Guard) -> usize {
+    permit.state().permit().expect("a semaphore grants permits")
+}
+
+/// The error for a lock whose lease ended before the request had all permits.
+fn used_up(guard: &Guard, terms: Terms) -> LockError {
+    let claim = guard.state().claim();
+    claim.refused(Refusal::TooLate, claim.report(), guard.resource(), terms)
+}

@@ -1,0 +1,382 @@
+//! Several permits in one request.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use crate::setup::*;
+use futures::future::join_all;
+use redquorum::{
+    Guard, HoldError, InvalidRequest, LockError, LockKind, MemoryMaster, Permits, Redlock, Request,
+    Retry, SomeOf, Wait,
+};
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
+
+const TURNSTILE: &str = "{gpu}:permit:turnstile";
+const TTL: Duration = Duration::from_secs(10);
+
+fn permit(number: usize) -> String {
+    format!("{{gpu}}:permit:{number}")
+}
+
+/// Holds this permit until it is dropped.
+async fn occupy(redlock: &Redlock, number: usize) -> Guard {
+    redlock.lock(permit(number)).auto_extend().await.unwrap()
+}
+
+fn spawn(request: Request<SomeOf>) -> JoinHandle<Result<Permits, LockError>> {
+    tokio::spawn(request.wait(Wait::Forever).into_future())
+}
+
+#[track_caller]
+fn assert_held(permits: &Permits, masters: &[MemoryMaster]) {
+    assert!(permits.is_valid());
+    for (number, guard) in permits.numbers().iter().zip(permits.iter()) {
+        let has =
+            |master: &&MemoryMaster| master.get(permit(*number)).as_deref() == Some(guard.token());
+        assert!(masters.iter().filter(has).count() > masters.len() / 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn free_permits_take_a_few_round_trips() {
+    for (wanted, of) in [
+        (1, 1),
+        (1, 4),
+        (2, 2),
+        (2, 4),
+        (64, 64),
+        (64, 1_024),
+        (1_024, 1_024),
+    ] {
+        let masters = masters::<3>();
+        delay(&masters, &[1; 3]);
+        let redlock = redlock(&masters);
+        let began = Instant::now();
+        let held = redlock.lock("gpu").some_of(wanted, of).await.unwrap();
+        assert!(began.elapsed() <= ms(14), "{:?}", began.elapsed());
+        assert_eq!(held.numbers().len(), wanted);
+        assert!(held.numbers().is_sorted_by(|a, b| a < b));
+        assert_held(&held, &masters);
+        assert_eq!(masters[0].keys().len(), wanted);
+        held.release().await.unwrap();
+        assert_no_keys(&masters);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_requests_are_refused_before_anything_is_sent() {
+    let masters = masters::<3>();
+    let redlock = redlock(&masters);
+    let refused =
+        async |name: &str, wanted, permits| match redlock.lock(name).some_of(wanted, permits).await
+        {
+            Err(LockError::Invalid(invalid)) => invalid,
+            other => panic!("{other:?}"),
+        };
+    for (wanted, permits) in [(0, 4), (5, 4), (usize::MAX, 1_024)] {
+        let expected = InvalidRequest::WantedPermits { wanted, permits };
+        assert_eq!(refused("gpu", wanted, permits).await, expected);
+    }
+    for permits in [0, 1_025] {
+        let invalid = refused("gpu", 2, permits).await;
+        assert!(matches!(invalid, InvalidRequest::Permits { .. }));
+    }
+    assert_eq!(refused("", 2, 4).await, InvalidRequest::EmptyResource);
+    let invalid = refused(&"x".repeat(9_000), 2, 4).await;
+    assert!(matches!(invalid, InvalidRequest::KeyTooLong { .. }));
+    assert_eq!(executed(&masters), [0; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_attempt_gets_all_or_none() {
+    for of in [3, 4, 64] {
+        let masters = masters::<3>();
+        let redlock = redlock(&masters);
+        let _taken = occupy(&redlock, 1).await;
+        let refused = redlock.lock("gpu").some_of(of, of).try_once().await;
+        assert!(
+            matches!(&refused, Err(LockError::Taken { resource, .. }) if resource == "gpu"),
+            "{refused:?}"
+        );
+        redlock.settled().await;
+        assert_eq!(masters[0].keys(), [permit(1).into_bytes()]);
+        let rest = redlock.lock("gpu").some_of(of - 1, of).try_once().await;
+        assert!(!rest.unwrap().numbers().contains(&1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_of_several_single_attempts_wins() {
+    for delays in [[0, 0, 0], [1, 2, 3]] {
+        let masters = masters::<3>();
+        delay(&masters, &delays);
+        let attempts = (0..6).map(|_| redlock(&masters).lock("gpu").some_of(3, 4).try_once());
+        let (won, refused): (Vec<_>, Vec<_>) = join_all(attempts)
+            .await
+            .into_iter()
+            .partition(Result::is_ok);
+        assert_eq!(won.len(), 1);
+        assert!(refused.into_iter().all(|r| r.unwrap_err().is_busy()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_wait_covers_the_turnstile_and_the_permits() {
+    let masters = masters::<3>();
+    let redlock = redlock(&masters);
+    let _taken = occupy(&redlock, 0).await;
+    let waits = async |millis| {
+        let began = Instant::now();
+        let request = redlock.lock("gpu").some_of(3, 3).wait(ms(millis));
+        let refused = request.await.unwrap_err();
+        assert_eq!(began.elapsed(), ms(millis));
+        assert!(matches!(refused, LockError::WaitedTooLong { .. }));
+        assert!(
+            refused.to_string().contains("\"gpu\" is taken"),
+            "{refused}"
+        );
+    };
+    tokio::join!(waits(2_000), waits(3_000), waits(500));
+    let request = redlock.lock("gpu").some_of(3, 3).wait(Wait::Forever);
+    let refused = request.retry(Retry::default().attempts(3)).await;
+    assert!(matches!(refused, Err(LockError::Taken { .. })));
+    redlock.settled().await;
+    assert_eq!(masters[0].keys(), [permit(0).into_bytes()]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn parts_are_extended_during_the_wait_and_afterwards_only_on_request() {
+    for auto_extend in [false, true] {
+        let masters = masters::<3>();
+        let taken = occupy(&redlock(&masters), 2).await;
+        let request = redlock(&masters).lock("gpu").some_of(3, 3);
+        let waiter = spawn(match auto_extend {
+            true => request.auto_extend(),
+            false => request,
+        });
+        sleep(ms(100)).await;
+        let tokens = || [permit(0), TURNSTILE.into()].map(|key| masters[0].get(key).unwrap());
+        let early = tokens();
+        sleep(5 * TTL + ms(1_700)).await;
+        assert_eq!(tokens(), early);
+        drop(taken);
+        let held = waiter.await.unwrap().unwrap();
+        assert_eq!(held[0].token(), early[0]);
+        assert!(held.remaining() > TTL - ms(200), "{held:?}");
+        sleep(TTL + ms(1)).await;
+        assert!(held.iter().all(|guard| guard.is_valid() == auto_extend));
+        assert_eq!(masters[0].keys().len(), 3 * usize::from(auto_extend));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_part_is_replaced() {
+    for is_taken_over in [false, true] {
+        let masters = masters::<3>();
+        let taken = occupy(&redlock(&masters), 2).await;
+        let waiter = spawn(redlock(&masters).lock("gpu").some_of(3, 3));
+        sleep(ms(100)).await;
+        for master in &masters {
+            match is_taken_over {
+                true => master.set(permit(0), "other", Some(ms(2_000))),
+                false => master.delete(permit(0)),
+            }
+        }
+        sleep(ms(400)).await;
+        assert!(!waiter.is_finished());
+        drop(taken);
+        let held = waiter.await.unwrap().unwrap();
+        assert_eq!(held.numbers(), [0, 1, 2]);
+        assert_held(&held, &masters);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_loses_the_turnstile_gives_up_its_part() {
+    let masters = masters::<3>();
+    let taken = occupy(&redlock(&masters), 2).await;
+    let waiter = spawn(redlock(&masters).lock("gpu").some_of(3, 3));
+    sleep(ms(100)).await;
+    for master in &masters {
+        master.set(TURNSTILE, "other", Some(TTL));
+    }
+    sleep(TTL / 2).await;
+    assert_eq!(masters[0].get(permit(0)), None);
+    drop(taken);
+    assert_held(&waiter.await.unwrap().unwrap(), &masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stopped_request_blocks_others_for_one_ttl_and_recovers() {
+    let masters = masters::<3>();
+    let taken = occupy(&redlock(&masters), 2).await;
+    let request = redlock(&masters).lock("gpu").some_of(3, 3);
+    let mut stopped = request.wait(Wait::Forever).into_future();
+    timeout(ms(100), &mut stopped).await.unwrap_err();
+    drop(taken);
+    let request = redlock(&masters).lock("gpu").some_of(3, 3);
+    let other = request.wait(TTL + ms(300)).await.unwrap();
+    timeout(ms(1_000), &mut stopped).await.unwrap_err();
+    assert_held(&other, &masters);
+    drop(other);
+    assert_held(&stopped.await.unwrap(), &masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_outlasts_an_outage_that_is_longer_than_its_ttl() {
+    let masters = masters::<3>();
+    let taken = occupy(&redlock(&masters), 2).await;
+    let waiter = spawn(redlock(&masters).lock("gpu").some_of(3, 3));
+    sleep(ms(100)).await;
+    masters[..2].iter().for_each(MemoryMaster::stall);
+    sleep(2 * TTL).await;
+    drop(taken);
+    heal(&masters).await;
+    assert_held(&waiter.await.unwrap().unwrap(), &masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ttl_that_is_too_short_ends_in_an_error() {
+    let masters = masters::<3>();
+    delay(&masters, &[10; 3]);
+    let request = redlock(&masters).lock("gpu").some_of(2, 4).ttl(ms(30));
+    let refused = timeout(ms(1_200), request.wait(ms(1_000))).await.unwrap();
+    let refused = refused.unwrap_err();
+    assert!(refused.to_string().contains("\"gpu\""), "{refused}");
+    heal(&masters).await;
+    assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_is_cancelled_at_any_time_leaves_nothing() {
+    let mut completed = 0;
+    for millis in 0..60 {
+        let masters = masters::<3>();
+        let redlock = redlock(&masters);
+        let taken = occupy(&redlock, 2).await;
+        delay(&masters, &[1, 1, 2]);
+        let request = redlock.lock("gpu").some_of(3, 3);
+        let (result, ()) = tokio::join!(timeout(ms(millis), request), async {
+            sleep(ms(15)).await;
+            drop(taken);
+        });
+        completed += usize::from(result.is_ok());
+        drop(result);
+        heal(&masters).await;
+        assert_no_keys(&masters);
+    }
+    assert!((1..50).contains(&completed), "{completed}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_ends_the_wait_and_releases_the_part() {
+    let masters = masters::<3>();
+    let _taken = occupy(&redlock(&masters), 2).await;
+    let redlock = redlock(&masters);
+    let waiters = [(); 2].map(|()| spawn(redlock.lock("gpu").some_of(3, 3)));
+    sleep(ms(100)).await;
+    redlock.shutdown(ms(1_000)).await.unwrap();
+    for waiter in waiters {
+        assert!(matches!(waiter.await.unwrap(), Err(LockError::Shutdown)));
+    }
+    assert_eq!(masters[0].keys(), [permit(2).into_bytes()]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_minimum_hold_counts_from_the_last_permit() {
+    for (min_hold, of) in [(TTL / 2, 2), (TTL / 2, 4), (6 * TTL, 2), (6 * TTL, 64)] {
+        let masters = masters::<3>();
+        let taken = redlock(&masters).lock("gpu").some_of(of - 1, of);
+        let taken = taken.auto_extend().await.unwrap();
+        let request = redlock(&masters).lock("gpu").some_of(of, of);
+        let waiter = spawn(request.min_hold(min_hold));
+        sleep(2 * TTL).await;
+        drop(taken);
+        waiter.await.unwrap().unwrap().release().await.unwrap();
+        for number in 0..of {
+            let left = masters[0].expires_in(permit(number)).unwrap();
+            assert!(left.abs_diff(min_hold) < ms(10), "{left:?}");
+        }
+        assert_eq!(masters[0].get(TURNSTILE), None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_minimum_hold_of_several_resources_counts_from_the_last_too() {
+    let masters = masters::<3>();
+    let redlock = redlock(&masters);
+    let taken = redlock.lock("b").await.unwrap();
+    let request = redlock.lock_all(["a", "b"]).min_hold(ms(200));
+    let waiter = tokio::spawn(request.into_future());
+    sleep(ms(300)).await;
+    drop(taken);
+    waiter.await.unwrap().unwrap().release().await.unwrap();
+    for key in ["a", "b"] {
+        assert!(masters[0].expires_in(key) > Some(ms(190)), "{key}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_loss_of_one_permit_ends_the_section() {
+    let masters = masters::<3>();
+    let request = redlock(&masters).lock("gpu").some_of(2, 4);
+    let ended = request.hold(async |lease| {
+        sleep(3 * TTL).await;
+        let last = lease.each().last().unwrap().permit().unwrap();
+        for master in &masters {
+            master.delete(permit(last));
+        }
+        sleep(TTL).await;
+    });
+    let began = Instant::now();
+    assert!(matches!(
+        ended.await,
+        Err(HoldError::Lost { value: None, .. })
+    ));
+    assert!(began.elapsed() >= 3 * TTL);
+    heal(&masters).await;
+    assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s18_workers_of_all_sizes_are_served_in_turn() {
+    let masters = masters::<3>();
+    delay(&masters, &[1, 1, 2]);
+    let redlock = redlock(&masters);
+    let is_in_use = [const { Cell::new(false) }; 4];
+    let end = Instant::now() + 2 * TTL;
+    let work = async |wanted: usize| {
+        while Instant::now() < end {
+            let request = redlock.lock("gpu").some_of(wanted, 4).wait(ms(3_000));
+            let held = request.await.unwrap();
+            for number in held.numbers() {
+                assert!(!is_in_use[*number].replace(true), "a number twice");
+            }
+            sleep(ms(50)).await;
+            for number in held.numbers() {
+                is_in_use[*number].set(false);
+            }
+        }
+    };
+    join_all([2, 2, 2, 2, 3, 4, 1, 1, 1, 1, 1].map(&work)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_turnstile_is_under_the_prefix_and_is_not_listed_as_a_permit() {
+    let masters = masters::<3>();
+    let redlock = builder(&masters).key_prefix("lock:").build().unwrap();
+    let _taken = occupy(&redlock, 1).await;
+    let _waiter = spawn(redlock.lock("gpu").some_of(2, 2));
+    sleep(ms(100)).await;
+    assert!(masters[0].get(format!("lock:{TURNSTILE}")).is_some());
+    for found in [redlock.find("gpu").await, redlock.list("gpu").await] {
+        let [semaphore] = &found.unwrap()[..] else {
+            panic!("one semaphore");
+        };
+        assert_eq!(semaphore.kind, LockKind::Permits);
+        let numbers: Vec<_> = semaphore.holders.iter().map(|held| held.permit).collect();
+        assert_eq!(numbers, [Some(0), Some(1)]);
+    }
+    drop(redlock.lock("gpu").try_once().await.unwrap());
+}
