@@ -41,7 +41,7 @@ const LONGEST_OWNER: usize = 64;
 /// | [`master_timeout`](Self::master_timeout) | 50 ms; up to 1 s if the verdict needs the master | at least 10 ms |
 /// | [`connect_timeout`](Self::connect_timeout) | 1 s | at least 10 ms |
 /// | [`counter_life`](Self::counter_life) | 1 day | at least twice the TTL |
-/// | [`owner`](Self::owner) | none | 1 to 64 bytes, no colon |
+/// | [`owner`](Self::owner) | none | 1 to 64 bytes |
 /// | [`key_prefix`](Self::key_prefix) | none | with the resource at most 8 KiB |
 #[derive(Clone)]
 #[must_use = "a builder does nothing until `build` is called"]
@@ -341,7 +341,8 @@ impl Builder {
         self
     }
 
-    /// A label for the owner of all locks that are taken with this configuration: the name of a host or a worker, say.
+    /// A label for the owner of all locks that are taken with this configuration: the name of a worker, or an
+    /// address such as `node-1:8080`. It is any text of 1 to 64 bytes, and must not contain a secret.
     /// It is part of the locks' values on the masters. [`inspect`](Redlock::inspect) shows it, and so do the errors of other
     /// clients that have a label, too.
     pub fn owner(mut self, label: impl Into<String>) -> Self {
@@ -444,11 +445,9 @@ fn check_timeout(of: &'static str, timeout: Duration) -> Result<(), ConfigError>
 
 fn check_owner(label: Option<&str>) -> Result<(), ConfigError> {
     match label {
-        Some(label) if label.is_empty() || label.len() > LONGEST_OWNER || label.contains(':') => {
-            Err(ConfigError::Owner {
-                label: as_text(label.as_bytes()),
-            })
-        }
+        Some(label) if label.is_empty() || label.len() > LONGEST_OWNER => Err(ConfigError::Owner {
+            label: as_text(label.as_bytes()),
+        }),
         _ => Ok(()),
     }
 }
@@ -469,8 +468,8 @@ pub enum ConfigError {
     /// In-process masters and real ones measure time by different clocks.
     #[error("in-process masters can't be mixed with real ones: they have another clock")]
     MixedMasters,
-    /// The owner's label would be no part of a token that can be told from the rest.
-    #[error("the owner {label:?} can't be used: give it 1 to 64 bytes without a colon")]
+    /// The owner's label is empty or too long.
+    #[error("the owner {label:?} can't be used: give it 1 to 64 bytes")]
     Owner {
         /// What was given.
         label: String,

@@ -22,7 +22,7 @@ pub(crate) fn mark_time(value: &[u8]) -> Option<Duration> {
     (micros.checked_ilog10()? == 15).then(|| Duration::from_micros(micros))
 }
 
-/// The parts of `[owner:][process]uuid[-kept|-ticket]`.
+/// The parts of `[owner:][process]uuid[-kept|-ticket]`. The owner may contain colons.
 pub(crate) struct Value<'a> {
     pub(crate) owner: Option<&'a str>,
     pub(crate) process: Option<&'a str>,
@@ -32,7 +32,7 @@ pub(crate) struct Value<'a> {
 impl<'a> Value<'a> {
     /// `None` unless some version of this library could have written the text.
     pub(crate) fn parse(text: &'a str) -> Option<Self> {
-        let (owner, rest) = match text.split_once(':') {
+        let (owner, rest) = match text.rsplit_once(':') {
             Some((owner, rest)) => (Some(owner), rest),
             None => (None, text),
         };

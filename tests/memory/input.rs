@@ -93,7 +93,7 @@ fn settings_reach_the_builder_in_both_spellings() {
         ("retry-cap", "1s", "1ms"),
         ("retry-attempts", "3", "0"),
         ("counter-life", "2d", "forever"),
-        ("owner", "", "a:b"),
+        ("owner", "", &"x".repeat(65)),
     ] {
         for key in [key.to_owned(), key.replace('-', "_")] {
             read(json!({ "masters": "redis://h", &key: good })).expect(&key);

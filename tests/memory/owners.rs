@@ -75,10 +75,50 @@ async fn errors_name_the_holder_where_owners_have_labels() {
     );
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_label_comes_back_unchanged() {
+    let (colons, token) = (":".repeat(64), "0123456789ab4".repeat(4));
+    let addresses = ["node-1:8080", "[::1]:80", "https://a.example:8443/b?c=%3A"];
+    let odd = [
+        ":",
+        "a:",
+        "redquorum:0123456789ab",
+        "a:-kept",
+        &colons,
+        &token,
+    ];
+    for label in addresses.into_iter().chain(odd) {
+        let masters = masters::<3>();
+        let (here, there) = (owned_by(&masters, label), owned_by(&masters, "b:1"));
+        let _leader = here.election(KEY).campaign().await.unwrap();
+        let _reader = here.lock("read").shared().await.unwrap();
+        let _permit = here.lock("permits").one_of(2).await.unwrap();
+        drop(here.lock("kept").min_hold(ms(5_000)).await.unwrap());
+        here.settled().await;
+
+        let leader = there.election(KEY).leader().await.unwrap();
+        assert_eq!(leader.owner.as_deref(), Some(label));
+        assert!(!leader.is_foreign());
+        for name in [KEY, "read", "kept"] {
+            let refused = there.lock(name).try_once().await.unwrap_err();
+            let LockError::Taken { holder, .. } = refused else {
+                panic!("{refused}");
+            };
+            assert_eq!(holder.as_deref(), Some(label));
+        }
+        let locks = there.list("").await.unwrap();
+        assert_eq!(locks.len(), 4);
+        for lock in locks {
+            assert_eq!(lock.holders[0].owner.as_deref(), Some(label));
+            assert_eq!(there.unlock(&lock).await.unwrap(), 1);
+        }
+    }
+}
+
 #[test]
-fn a_label_that_can_t_be_told_from_the_token_is_refused() {
+fn an_empty_or_long_label_is_refused() {
     let masters = [MemoryMaster::new("m")];
-    for label in ["", "a:b", &"x".repeat(65)] {
+    for label in ["", &"x".repeat(65)] {
         let refused = builder(&masters).owner(label).build().unwrap_err();
         assert!(matches!(refused, ConfigError::Owner { .. }), "{refused}");
     }
