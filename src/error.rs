@@ -113,7 +113,7 @@ pub enum LockError {
         /// What each master said.
         report: RoundReport,
     },
-    /// A [shutdown](crate::Redlock::shutdown) has begun.
+    /// A [shutdown](crate::Redlock::shutdown) or [drain](crate::Redlock::drain) has begun.
     #[error("no lock is granted after a shutdown has begun")]
     Shutdown,
     /// No quorum of masters confirmed the ticket that was to be [resumed](crate::Redlock::resume).
@@ -260,6 +260,15 @@ pub enum InvalidRequest {
     /// A share keeps nobody from taking another one.
     #[error("a shared lock can't have a min_hold")]
     SharedMinHold,
+    /// The timeout of the [`heartbeat`](crate::Request::heartbeat) is too short for an extension to start within it.
+    #[error("a heartbeat timeout of {timeout:?} is too short; give it at least {least:?}")]
+    #[non_exhaustive]
+    Heartbeat {
+        /// What was asked for.
+        timeout: Duration,
+        /// The least that is allowed.
+        least: Duration,
+    },
     /// The period of [`once_every`](crate::Request::once_every), or its skew, is out of range.
     #[error(
         "a period of {period:?} with a skew of {skew:?} can't be used: the period must be 100 ms to 366 days, and longer than the skew"

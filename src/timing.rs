@@ -104,6 +104,9 @@ pub(crate) const LOGIN_MAX_RETRY: Duration = secs(1);
 
 pub(crate) const DEFAULT_MAX_HOLD: Duration = secs(3600);
 
+/// An extension must start within the timeout of a heartbeat, on a busy machine too.
+pub(crate) const SHORTEST_HEARTBEAT: Duration = SCHEDULING_DELAY;
+
 /// The first pause between two early repairs of one lock. It doubles while the same masters lack the key.
 pub(crate) const REPAIR_PAUSE: Duration = ms(10);
 pub(crate) const LONGEST_REPAIR_PAUSE: Duration = DEFAULT_TTL.checked_div(4).unwrap();
@@ -126,6 +129,11 @@ pub(crate) const SUSPENSION_POLL: Duration = secs(1);
 
 /// The lease clock and the timers are not read at the same instant.
 pub(crate) const CLOCK_TOLERANCE: Duration = ms(20);
+
+/// How long before its limit a drain drops the sections that still run, to have time for their releases.
+pub(crate) fn drain_reserve(limit: Duration) -> Duration {
+    (limit / 4).min(LONGEST_TIMEOUT)
+}
 
 // Failover
 

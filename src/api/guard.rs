@@ -11,8 +11,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use crate::api::section::LeaseHandle;
 use crate::core::ReleaseVerdict;
 use crate::error::{ExtendError, LeaseTooShort, ReleaseError};
-use crate::lease::LeaseState;
-use crate::lease::LossReason;
+use crate::lease::{LeaseState, LossReason, expiring};
 use crate::report::RoundReport;
 
 /// A lock that is held, until it is released or its lease ends.
@@ -158,6 +157,30 @@ impl Guard {
     /// Dropping the future changes nothing; any number of them can wait.
     pub fn lost(&self) -> impl Future<Output = LossReason> + Send + use<> {
         self.lease.clone().lost()
+    }
+
+    /// Waits until no more than `margin` is left of the lease, or the lock is [lost](Self::lost): a warning that leaves time to
+    /// stop in good order. [`loss`](Self::loss) tells the two apart. A lock that is deleted on the masters gets no warning.
+    ///
+    /// While [automatic extensions](crate::Request::auto_extend) succeed, a lease stays above two thirds of its TTL, less the
+    /// drift and a round trip; with a TTL under 340 ms, above about two fifths. A larger margin is reached before each extension,
+    /// and one above the TTL at once. The margin does not change when the lock is extended, so a quarter or a third of the TTL
+    /// is a good choice.
+    ///
+    /// The warning ends nothing: an extension may still succeed, and then a new future waits again. Like `lost`, the future
+    /// is independent of the guard and of the runtime, has the lock watched, and is ready within a second of a suspension's end.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future changes nothing; any number of them can wait, each with its own margin.
+    pub fn expiring(&self, margin: Duration) -> impl Future<Output = ()> + Send + use<> {
+        expiring(vec![self.lease.clone()], margin)
+    }
+
+    /// Shows that the holder is making progress; see [`Request::heartbeat`](crate::Request::heartbeat). It does no I/O, and can be
+    /// called from any thread. Without a heartbeat, or after the lease has ended, it has no effect.
+    pub fn beat(&self) {
+        self.lease.beat();
     }
 
     /// A token that is cancelled when the lock is not held any more, at the same

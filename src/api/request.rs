@@ -22,6 +22,7 @@ use crate::kinds::Target;
 use crate::lease::LeaseState;
 use crate::round::explain::explain;
 use crate::settings::{InvalidTime, Retry, SurviveFailover, Wait};
+use crate::timing::SHORTEST_HEARTBEAT;
 use crate::waiting::limits::WaitLimits;
 use crate::waiting::{self, Access, Contender};
 
@@ -45,7 +46,7 @@ const LONGEST_KEY: usize = 8 * 1024;
 /// | `NotALock` | the key holds an application's data |
 /// | `Overloaded` | the process asks for more than the masters can serve; nothing was sent |
 /// | `Invalid` | the request can't be served by any attempt; nothing was sent |
-/// | `Shutdown` | a [shutdown](crate::Redlock::shutdown) has begun |
+/// | `Shutdown` | a [shutdown](crate::Redlock::shutdown) or [drain](crate::Redlock::drain) has begun |
 /// | `NoRuntime` | it was polled outside of a tokio runtime; nothing was sent |
 ///
 /// # Cancel safety
@@ -69,6 +70,8 @@ pub(crate) struct Options {
     pub(crate) retry: Retry,
     auto_extend: bool,
     max_hold: Duration,
+    /// [`Duration::MAX`] if none is needed.
+    heartbeat: Duration,
     pub(crate) min_hold: Duration,
     pub(crate) finish_on_loss: bool,
 }
@@ -85,6 +88,7 @@ impl Request {
                 retry: settings.retry,
                 auto_extend: false,
                 max_hold: settings.max_hold,
+                heartbeat: Duration::MAX,
                 min_hold: Duration::ZERO,
                 finish_on_loss: false,
             },
@@ -208,6 +212,19 @@ impl<K: Kind> Request<K> {
         self
     }
 
+    /// Extends the lock [automatically](Self::auto_extend), but only while the last [`beat`](Guard::beat) is less than `timeout`
+    /// ago. The acquisition is the first beat. The timeout must be at least 10 ms; by default no beat is needed.
+    ///
+    /// Extensions run on the library's own thread, so a holder that hangs, or whose whole runtime is blocked, would keep its lock
+    /// until [`max_hold`](Self::max_hold). With a heartbeat, its lease ends within `timeout` plus one TTL of the last beat, with
+    /// the reason [`MissedHeartbeat`](crate::LossReason::MissedHeartbeat). Beat from the work itself, not from a separate timer.
+    ///
+    /// A late beat resumes the extensions if the lease is still valid. No beat revives a lost lock, or moves `max_hold`.
+    pub fn heartbeat(mut self, timeout: Duration) -> Self {
+        self.options.heartbeat = timeout;
+        self.auto_extend()
+    }
+
     /// Keeps the lock taken for at least this time, even if it is released before: for a
     /// job that ten hosts begin at the same time, and that one of them is to run. The default is not at all.
     ///
@@ -265,6 +282,7 @@ impl<K: Kind> Request<K> {
     /// if masters said at the release that it had been; with the section's value
     /// if it has one. A release that too few masters confirmed is no error: it
     /// goes on in the background, is logged, and the value is returned.
+    /// [`HoldError::Shutdown`] if a shutdown, or a drain near its limit, dropped the section.
     ///
     /// # Cancel safety
     ///
@@ -309,7 +327,7 @@ impl<K: Kind> Request<K> {
         let _active = self.coordinator.activity.users.token();
         let result = tokio::select! {
             biased;
-            () = self.coordinator.activity.shutdown.cancelled() => Err(LockError::Shutdown),
+            () = self.coordinator.activity.closing.cancelled() => Err(LockError::Shutdown),
             result = K::acquire(self).instrument(span) => result,
         };
         #[cfg(feature = "metrics")]
@@ -397,7 +415,11 @@ impl<K> Request<K> {
         for lease in guards.iter().map(Guard::state) {
             lease.claim().keep_taken_for(min_hold);
             match self.options.auto_extend {
-                true => lease.extend_automatically(terms()?, self.options.max_hold),
+                true => lease.extend_automatically(
+                    terms()?,
+                    self.options.max_hold,
+                    self.options.heartbeat,
+                ),
                 false => lease.monitor_if_long(ttl.max(min_hold)),
             }
         }
@@ -422,6 +444,12 @@ impl<K> Request<K> {
         let Options { ttl, min_hold, .. } = self.options;
         if min_hold > ttl {
             Ttl::new(min_hold).map_err(InvalidTime::from)?;
+        }
+        if self.options.heartbeat < SHORTEST_HEARTBEAT {
+            return Err(InvalidRequest::Heartbeat {
+                timeout: self.options.heartbeat,
+                least: SHORTEST_HEARTBEAT,
+            });
         }
         Ok((key, self.coordinator.settings.terms(ttl)?))
     }

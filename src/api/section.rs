@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::Future;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -15,8 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::api::guard::Guard;
 use crate::api::several::release_all;
 use crate::error::{LeaseTooShort, LockError, ReleaseError};
-use crate::lease::LeaseState;
-use crate::lease::LossReason;
+use crate::lease::{LeaseState, LossReason, expiring};
 use crate::report::RoundReport;
 
 /// Runs the section while the lock is held, then releases it.
@@ -36,7 +36,7 @@ where
     release(guards, value).await
 }
 
-/// Runs the section until it ends, a lock is lost, or a shutdown begins.
+/// Runs the section until it ends, a lock is lost, or a shutdown or drain stops it.
 pub(crate) async fn supervise<F, S>(
     guards: &[Guard],
     section: F,
@@ -47,7 +47,7 @@ where
     S: Future,
 {
     let lease = LeaseHandle::of_all(guards);
-    let shutdown = &lease.lease.claim().coordinator().activity.shutdown;
+    let activity = &lease.lease.claim().coordinator().activity;
     let ended = {
         let mut section = pin!(section(lease.clone()));
         tokio::select! {
@@ -60,7 +60,10 @@ where
                 Some(reason) => Err((reason, Some(value))),
                 None => Ok(value),
             },
-            () = shutdown.cancelled(), if !finish_on_loss => return Err(HoldError::Shutdown),
+            () = activity.stopping.cancelled(), if !finish_on_loss => {
+                activity.stopped.fetch_add(1, Ordering::SeqCst);
+                return Err(HoldError::Shutdown);
+            }
         }
     };
     ended.map_err(|(reason, value)| HoldError::Lost { reason, value })
@@ -216,6 +219,16 @@ impl LeaseHandle {
         }))
     }
 
+    /// Waits until no more than `margin` is left of the lease, or the lock is lost; see [`Guard::expiring`], also for cancel safety.
+    pub fn expiring(&self, margin: Duration) -> impl Future<Output = ()> + Send + use<> {
+        expiring(self.leases().cloned().collect(), margin)
+    }
+
+    /// Shows that the section is making progress; see [`Guard::beat`].
+    pub fn beat(&self) {
+        self.leases().for_each(|lease| lease.beat());
+    }
+
     /// A token that is cancelled when the lock is not held any more; see
     /// [`Guard::lost_token`].
     pub fn lost_token(&self) -> CancellationToken {
@@ -273,7 +286,7 @@ pub enum HoldError<T = ()> {
         /// What the section returned; `None` if it was dropped.
         value: Option<T>,
     },
-    /// A [shutdown](crate::Redlock::shutdown) dropped the section, and then released its lock.
+    /// A [shutdown](crate::Redlock::shutdown), or a [drain](crate::Redlock::drain) near its limit, dropped the section, and then released its lock.
     #[error("the section was stopped by a shutdown")]
     Shutdown,
     /// A run [`until_success`](crate::Once::until_success) has succeeded, but no quorum confirmed its marker within one TTL, or

@@ -16,7 +16,7 @@ use crate::error::{ExtendError, InvalidRequest, LeaseTooShort, LockError, Releas
 use crate::kinds::exclusive::Exclusive;
 use crate::kinds::fenced::fenced;
 use crate::kinds::several::{self, BATCH};
-use crate::lease::LossReason;
+use crate::lease::{LossReason, expiring};
 
 /// The most resources of one request. Acquiring many more would use up a good part of the default TTL.
 const MOST: usize = 10_000;
@@ -151,6 +151,16 @@ impl Guards {
     pub fn lost(&self) -> impl Future<Output = LossReason> + Send + use<> {
         let lost = select_all(self.0.iter().map(|guard| Box::pin(guard.lost())));
         async move { lost.await.0 }
+    }
+
+    /// Waits until no more than `margin` is left of one of the leases, or one is lost: see [`Guard::expiring`], also for cancel safety.
+    pub fn expiring(&self, margin: Duration) -> impl Future<Output = ()> + Send + use<> {
+        expiring(self.0.iter().map(Guard::state).cloned().collect(), margin)
+    }
+
+    /// A heartbeat for all of the locks: see [`Guard::beat`].
+    pub fn beat(&self) {
+        self.0.iter().for_each(Guard::beat);
     }
 
     /// Extends all leases to this TTL from now: see [`Guard::extend`], also for panics and cancel safety. Returns how

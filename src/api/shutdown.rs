@@ -1,30 +1,52 @@
 //! An orderly end of the program. Only the owner of a guard ever releases its lock; a shutdown makes requests
 //! and sections drop theirs, and waits for the rest.
 
+use std::fmt;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use thiserror::Error;
 use tokio::time::timeout;
 
 use crate::Redlock;
-use crate::runtime::activity::Activity;
+use crate::timing::drain_reserve;
 
-/// [`Redlock::shutdown`] reached its time limit.
+/// [`Redlock::shutdown`] or [`Redlock::drain`] reached its time limit, or sections were dropped during a drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("the shutdown did not finish within {limit:?}: {}; what is not released expires after its TTL", match active {
-    0 => "masters have not confirmed all releases".to_owned(),
-    _ => format!("guards or requests are still alive ({active})"),
-})]
 #[non_exhaustive]
 pub struct ShutdownError {
     /// The time limit.
     pub limit: Duration,
     /// The guards that were not dropped, and the requests that were not polled.
     pub active: usize,
+    /// The sections that were dropped unfinished during a drain. Always 0 from `shutdown`, which is meant to drop them.
+    pub stopped: usize,
+    /// Whether all locks were released in time, so that `stopped` is the only failure.
+    pub is_released: bool,
+}
+
+impl fmt::Display for ShutdownError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the shutdown did not finish within {:?}: ", self.limit)?;
+        if self.stopped > 0 {
+            write!(
+                f,
+                "unfinished sections were stopped ({}), and ",
+                self.stopped
+            )?;
+        }
+        match self.active {
+            _ if self.is_released => return f.write_str("their locks were released"),
+            0 => f.write_str("masters have not confirmed all releases")?,
+            active => write!(f, "guards or requests are still alive ({active})")?,
+        }
+        f.write_str("; what is not released expires after its TTL")
+    }
 }
 
 impl Redlock {
-    /// Ends all locking through this `Redlock` and its clones, and waits up to `limit` for the releases.
+    /// Ends all locking through this `Redlock` and its clones, and waits up to `limit` for the releases. To let running
+    /// sections finish, use [`drain`](Self::drain).
     ///
     /// 1. New and waiting requests fail with [`LockError::Shutdown`](crate::LockError::Shutdown).
     /// 2. Each [`hold`](crate::Request::hold) section is dropped at its next `.await`, and then its lock is
@@ -48,26 +70,84 @@ impl Redlock {
     ///
     /// The shutdown begins at the first poll, and can't be undone.
     pub async fn shutdown(&self, limit: Duration) -> Result<(), ShutdownError> {
-        let Activity { users, shutdown } = &self.coordinator.activity;
-        shutdown.cancel();
-        users.close();
-        let released = async {
-            users.wait().await;
-            self.settled().await;
-            self.coordinator.unconfirmed().closed().await;
+        let activity = &self.coordinator.activity;
+        self.close();
+        activity.stopping.cancel();
+        timeout(limit, self.released())
+            .await
+            .map_err(|_| ShutdownError {
+                limit,
+                active: activity.users.len(),
+                stopped: 0,
+                is_released: false,
+            })
+    }
+
+    /// Like [`shutdown`](Self::shutdown), but running sections keep their locks and may finish. It returns as soon as all have,
+    /// and after `limit` at the latest.
+    ///
+    /// 1. New and waiting requests fail with [`LockError::Shutdown`](crate::LockError::Shutdown), also those that a running
+    ///    section makes, and [`shutting_down`](Self::shutting_down) is ready.
+    /// 2. The sections of [`hold`](crate::Request::hold), [`lead`](crate::Election::lead) and [`Once::run`](crate::Once::run) go
+    ///    on. Work that never ends by itself, such as a leader's, should watch `shutting_down` and return.
+    /// 3. One second before the limit, or a quarter of the limit if that is less, the remaining sections are dropped as by
+    ///    `shutdown`. The rest of the time is for their releases. A call of `shutdown` drops them at once.
+    ///
+    /// # Errors
+    ///
+    /// [`ShutdownError`] if a section was dropped during this call, or not everything was released at the limit.
+    ///
+    /// # Panics
+    ///
+    /// Outside of a tokio runtime, or in one without its timer.
+    ///
+    /// # Cancel safety
+    ///
+    /// Step 1 happens at the first poll, and can't be undone. If the future is dropped before step 3, the sections go on.
+    pub async fn drain(&self, limit: Duration) -> Result<(), ShutdownError> {
+        let activity = &self.coordinator.activity;
+        let stopped_before = activity.stopped.load(Ordering::SeqCst);
+        self.close();
+        let drained = async {
+            let grace = limit - drain_reserve(limit);
+            if timeout(grace, activity.users.wait()).await.is_err() {
+                activity.stopping.cancel();
+            }
+            self.released().await;
         };
-        timeout(limit, released).await.map_err(|_| ShutdownError {
+        let is_released = timeout(limit, drained).await.is_ok();
+        let stopped = activity.stopped.load(Ordering::SeqCst) - stopped_before;
+        if is_released && stopped == 0 {
+            return Ok(());
+        }
+        Err(ShutdownError {
             limit,
-            active: users.len(),
+            active: if is_released { 0 } else { activity.users.len() },
+            stopped,
+            is_released,
         })
     }
 
-    /// Waits until a [`shutdown`](Self::shutdown) begins. Race it with work that holds a guard.
+    /// Refuses all requests from now on.
+    fn close(&self) {
+        self.coordinator.activity.closing.cancel();
+        self.coordinator.activity.users.close();
+    }
+
+    /// Waits until no guard or request is left, and a quorum has confirmed each release.
+    async fn released(&self) {
+        self.coordinator.activity.users.wait().await;
+        self.settled().await;
+        self.coordinator.unconfirmed().closed().await;
+    }
+
+    /// Waits until a [`shutdown`](Self::shutdown) or [`drain`](Self::drain) begins. Race it with work that holds a guard, or
+    /// that should end early in a drain.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future changes nothing.
     pub async fn shutting_down(&self) {
-        self.coordinator.activity.shutdown.cancelled().await;
+        self.coordinator.activity.closing.cancelled().await;
     }
 }

@@ -14,8 +14,6 @@ use crate::timing::{EXTENSION_GRID, REPAIR_PAUSE};
 pub(super) struct AutoExtend {
     terms: Terms,
     renewal: Renewal,
-    /// No extension is sent from then on.
-    until: Moment,
     /// When an extension that was undecided is tried again.
     retry: Option<Moment>,
     /// Extensions are brought forward to a multiple of [`EXTENSION_GRID`].
@@ -23,11 +21,10 @@ pub(super) struct AutoExtend {
 }
 
 impl AutoExtend {
-    pub(super) fn new(terms: Terms, until: Moment) -> Self {
+    pub(super) fn new(terms: Terms) -> Self {
         Self {
             terms,
             renewal: Renewal::new(terms),
-            until,
             retry: None,
             is_aligned: false,
         }
@@ -38,12 +35,11 @@ impl AutoExtend {
         self.is_aligned = self.renewal.period() >= 10 * EXTENSION_GRID;
     }
 
-    /// How long until the next extension is due. `None` if none may follow: what is left of the lease
-    /// runs out.
+    /// How long until the next extension is due. `None` while none may be sent: what is left of the lease
+    /// runs out, unless a late heartbeat comes first.
     pub(super) fn due_in(&self, lease: &LeaseState) -> Option<Duration> {
         let now = lease.now();
-        let allowed = self.until.since(now);
-        if allowed.is_zero() {
+        if lease.state().limit.reached(now).is_some() {
             return None;
         }
         let mut pause = self.renewal.pause(lease.lease().validity(now));
@@ -53,16 +49,12 @@ impl AutoExtend {
             pause = pause.saturating_sub(Duration::from_nanos(past_grid as u64));
         }
         let retry = self.retry.map_or(Duration::ZERO, |retry| retry.since(now));
-        Some(pause.max(retry).min(allowed))
+        Some(pause.max(retry))
     }
 
-    /// Whether the next extension is due now. When none may follow any more, the lease learns it.
+    /// Whether the next extension is due now.
     pub(super) fn is_due(&self, lease: &LeaseState) -> bool {
-        let due = self.due_in(lease);
-        if due.is_none() {
-            lease.cap();
-        }
-        due == Some(Duration::ZERO)
+        self.due_in(lease) == Some(Duration::ZERO)
     }
 
     /// A master has returned or freed the key, so an undecided extension is worth retrying soon.

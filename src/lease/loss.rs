@@ -29,6 +29,11 @@ pub enum LossReason {
     /// Its owner released it, or dropped its guard.
     #[error("the lock was released by its owner")]
     Released,
+    /// Its [heartbeat](crate::Request::heartbeat) was overdue, so it was not extended, and came to its deadline.
+    #[error(
+        "the lock was not extended, because its holder did not call `beat` within the `heartbeat` timeout"
+    )]
+    MissedHeartbeat,
 }
 
 #[cfg(feature = "metrics")]
@@ -40,6 +45,7 @@ impl LossReason {
             Self::Expired => "expired",
             Self::Gone { .. } => "gone",
             Self::MaxHold => "max_hold",
+            Self::MissedHeartbeat => "missed_heartbeat",
         }
     }
 }

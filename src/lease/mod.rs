@@ -2,8 +2,10 @@
 //! its section and the [task that looks after it](monitor) share this.
 
 mod auto_extend;
+mod expiring;
 mod extend;
 mod grants;
+mod limit;
 mod long;
 mod loss;
 mod min_hold;
@@ -26,7 +28,9 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use self::auto_extend::AutoExtend;
+pub(crate) use self::expiring::expiring;
 use self::grants::Grants;
+use self::limit::ExtensionLimit;
 pub use self::loss::LossReason;
 pub(crate) use self::watch::Watches;
 use crate::coordinator::Masters;
@@ -42,7 +46,7 @@ pub(crate) struct LeaseState {
     claim: Box<Claim>,
     resource: Arc<[u8]>,
     state: Mutex<State>,
-    /// The lease ended, now ends earlier, or is to be extended automatically.
+    /// The lease ended, now ends earlier, or is to be extended automatically, perhaps again.
     changed: Notify,
     /// A task looks after it.
     is_monitored: AtomicBool,
@@ -59,8 +63,7 @@ struct State {
     grants: Grants,
     /// Why the lease is over. Once it is, it stays so.
     loss: Option<LossReason>,
-    /// It is not extended any more, by `max_hold`.
-    capped: bool,
+    limit: ExtensionLimit,
     /// Here until the monitor takes it.
     auto_extend: Option<Box<AutoExtend>>,
     lost_token: Option<CancellationToken>,
@@ -75,7 +78,7 @@ impl LeaseState {
                 lease,
                 grants: Grants::new(lease),
                 loss: None,
-                capped: false,
+                limit: ExtensionLimit::NONE,
                 auto_extend: None,
                 lost_token: None,
             }),
@@ -162,12 +165,33 @@ impl LeaseState {
         self.until_told().err()
     }
 
-    /// Extends the lock again and again, for this long from now.
-    pub(crate) fn extend_automatically(self: &Arc<Self>, terms: Terms, longest: Duration) {
-        let until = self.now().after(longest);
-        self.state().auto_extend = Some(Box::new(AutoExtend::new(terms, until)));
+    /// Extends the lock again and again, for `max_hold` from now, while the last beat is more recent than `heartbeat`.
+    pub(crate) fn extend_automatically(
+        self: &Arc<Self>,
+        terms: Terms,
+        max_hold: Duration,
+        heartbeat: Duration,
+    ) {
+        let mut state = self.state();
+        state.limit = ExtensionLimit::new(self.now(), max_hold, heartbeat);
+        state.auto_extend = Some(Box::new(AutoExtend::new(terms)));
+        drop(state);
         self.changed.notify_waiters();
         self.monitor();
+    }
+
+    /// The owner's heartbeat. One that comes after the deadline changes nothing, not even the reason of the loss.
+    pub(crate) fn beat(&self) {
+        if self.masters().are_foreign() || self.until_told().is_err() {
+            return;
+        }
+        let mut state = self.state();
+        // The time is read under the lock: if the monitor has found the beat overdue, so does this, and wakes it.
+        let resumes = state.limit.beat(self.now());
+        drop(state);
+        if resumes {
+            self.changed.notify_waiters();
+        }
     }
 
     /// Waits until the lease is over (S11). A task of its own finds out, however often this is polled.
@@ -254,18 +278,13 @@ impl LeaseState {
         self.claim.release_in_background();
     }
 
-    /// No extension follows: what is left of the lease runs out.
-    fn cap(&self) {
-        self.state().capped = true;
-    }
-
     /// Ends the lease since its deadline is here; says why it is over.
     fn expire(&self) -> LossReason {
-        let reason = match self.state().capped {
-            true => LossReason::MaxHold,
-            false => LossReason::Expired,
-        };
-        self.lose(reason)
+        let state = self.state();
+        // A limit that was reached only after the deadline, during a suspension, is not the cause.
+        let limit = state.limit.reached(self.now().min(state.lease.deadline()));
+        drop(state);
+        self.lose(limit.unwrap_or(LossReason::Expired))
     }
 
     /// Ends the lease, and releases what is left of the lock. Where its owner releases it just now, the

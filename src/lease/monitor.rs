@@ -37,7 +37,10 @@ pub(super) async fn run(lease: Arc<LeaseState>) {
     while lease.until_told().is_ok() {
         auto_extend = auto_extend.or_else(|| lease.state().auto_extend.take());
         if let Some(auto_extend) = auto_extend.as_mut().filter(|auto| auto.is_due(&lease)) {
-            if let Some(_turn) = upkeep::turn(&lease, &masters).await {
+            // The limit may be reached during the wait for a turn.
+            if let Some(_turn) = upkeep::turn(&lease, &masters).await
+                && auto_extend.is_due(&lease)
+            {
                 // Boxed, to keep a lease that rests small.
                 Box::pin(auto_extend.extend(&lease, &masters, &watch)).await;
             }

@@ -44,6 +44,13 @@ impl Election {
         self
     }
 
+    /// Keeps the leadership only while the leader calls [`beat`](Guard::beat) at least once per `timeout`; see
+    /// [`Request::heartbeat`]. Without it, a leader that hangs leads for as long as its process lives.
+    pub fn heartbeat(mut self, timeout: Duration) -> Self {
+        self.request = self.request.heartbeat(timeout);
+        self
+    }
+
     /// Waits until this candidate leads, however long others lead or the masters are down.
     ///
     /// # Errors
@@ -59,6 +66,9 @@ impl Election {
 
     /// Campaigns, runs `work` as the leader, then resigns. If the leadership is lost, `work` is dropped.
     /// The term is the handle's [`fencing_token`](LeaseHandle::fencing_token).
+    ///
+    /// A [drain](Redlock::drain) lets `work` go on, so that it can finish its current step. It should then return: watch
+    /// [`shutting_down`](Redlock::shutting_down). Otherwise it leads until the drain drops it near its limit.
     ///
     /// # Errors
     ///
@@ -101,7 +111,7 @@ fn leader(inspection: Inspection) -> Option<Holder> {
     }
 }
 
-/// The leader's [`Guard`]. Stop leading when it is [`lost`](Guard::lost).
+/// The leader's [`Guard`]. Stop leading when it is [`expiring`](Guard::expiring), or at the latest when it is [`lost`](Guard::lost).
 #[derive(Debug)]
 #[must_use = "dropping the leadership resigns"]
 pub struct Leadership(FencedGuard);

@@ -5,10 +5,13 @@
 
 mod auto_traits;
 mod config;
+mod drain;
 mod dropping;
+mod expiring;
 mod extension;
 mod fenced;
 mod handover;
+mod heartbeat;
 mod holding;
 mod input;
 mod jobs;

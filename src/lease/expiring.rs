@@ -1,0 +1,54 @@
+//! The warning that a lease is about to end.
+
+use std::future::{Future, poll_fn};
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::sleep;
+
+use super::LeaseState;
+use crate::timing::SUSPENSION_POLL;
+
+/// Waits until one of the leases is over, or has no more than `margin` left. It has its own timer, because a monitor is waiting
+/// for masters at just that time.
+pub(crate) async fn expiring(leases: Vec<Arc<LeaseState>>, margin: Duration) {
+    loop {
+        let mut changes: FuturesUnordered<_> = leases
+            .iter()
+            .map(|lease| lease.changed.notified())
+            .collect();
+        let Some(spare) = time_to_spare(&leases, margin) else {
+            return;
+        };
+        leases.iter().for_each(LeaseState::monitor);
+        let mut timer = pin!({
+            // The caller's executor need not have a timer.
+            let runtime = leases[0].claim.lasting_runtime();
+            let _entered = runtime.enter();
+            sleep(spare.min(SUSPENSION_POLL))
+        });
+        poll_fn(|context| {
+            // After a suspension, the lease clock knows before any timer does.
+            let is_news = time_to_spare(&leases, margin).is_none()
+                || timer.as_mut().poll(context).is_ready()
+                || changes.poll_next_unpin(context).is_ready();
+            match is_news {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            }
+        })
+        .await;
+    }
+}
+
+/// How long until the first of the leases is down to the margin; `None` if one is, or is over.
+fn time_to_spare(leases: &[Arc<LeaseState>], margin: Duration) -> Option<Duration> {
+    leases.iter().try_fold(Duration::MAX, |least, lease| {
+        let spare = lease.remaining().saturating_sub(margin);
+        (!spare.is_zero() && lease.loss().is_none()).then(|| least.min(spare))
+    })
+}

@@ -1,0 +1,157 @@
+//! `drain`.
+
+use std::future::pending;
+use std::time::Duration;
+
+use redquorum::{HoldError, LockError, MemoryMaster, Outcome};
+use tokio::spawn;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::setup::{KEY, assert_no_keys, delay, masters, ms, redlock};
+
+#[tokio::test(start_paused = true)]
+async fn sections_finish_under_their_locks_and_requests_fail() {
+    for count in [1, 2, 64] {
+        let masters = masters::<3>();
+        delay(&masters, &[0, 5, 10]);
+        let redlock = redlock(&masters);
+        let hold = |number| {
+            let request = redlock.lock(format!("k{number}"));
+            spawn(request.hold(|_| sleep(ms(25_000))))
+        };
+        let sections: Vec<_> = (0..count).map(hold).collect();
+        sleep(ms(100)).await;
+        let waiter = spawn(redlock.lock("k0").into_future());
+        sleep(ms(100)).await;
+
+        let began = Instant::now();
+        let (drained, ()) = tokio::join!(biased; redlock.drain(Duration::MAX), async {
+            redlock.shutting_down().await;
+            assert!(matches!(waiter.await.unwrap(), Err(LockError::Shutdown)));
+            assert!(matches!(redlock.lock(KEY).await, Err(LockError::Shutdown)));
+            assert_eq!(began.elapsed(), ms(0));
+        });
+        drained.unwrap();
+        assert!(began.elapsed() < ms(25_000));
+        assert_no_keys(&masters);
+        for section in sections {
+            section.await.unwrap().unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_finishes_and_its_success_is_recorded() {
+    let masters = masters::<3>();
+    delay(&masters, &[5, 5, 5]);
+    let (here, there) = (redlock(&masters), redlock(&masters));
+    let run = |redlock: &redquorum::Redlock| {
+        let once = redlock.lock(KEY).once("charge", ms(600_000));
+        once.until_success().run(async |_| {
+            sleep(ms(20_000)).await;
+            Ok::<_, HoldError>(())
+        })
+    };
+    let running = spawn(run(&here));
+    sleep(ms(1_000)).await;
+    here.drain(ms(30_000)).await.unwrap();
+    assert_eq!(running.await.unwrap().unwrap(), Outcome::Ran(()));
+    assert_eq!(run(&there).await.unwrap(), Outcome::AlreadyRan);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_finishes_its_step_and_hands_over() {
+    let masters = masters::<3>();
+    let (here, there) = (redlock(&masters), redlock(&masters));
+    let leader = here.clone();
+    let leading = spawn(async move {
+        let work = async |_| {
+            leader.shutting_down().await;
+            sleep(ms(2_000)).await;
+        };
+        leader.election(KEY).lead(work).await
+    });
+    sleep(ms(100)).await;
+    let (began, election) = (Instant::now(), there.election(KEY));
+    let (drained, successor) = tokio::join!(here.drain(ms(30_000)), election.campaign());
+    assert!(drained.is_ok() && successor.unwrap().is_valid());
+    // Memory masters wake nobody, and a waiter polls every 250 ms at most.
+    assert!((ms(2_000)..=ms(2_250)).contains(&began.elapsed()));
+    leading.await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn sections_are_dropped_in_time_for_their_releases() {
+    for (limit, grace) in [(30_000, 29_000), (400, 300)] {
+        let masters = masters::<3>();
+        delay(&masters, &[20, 20, 20]);
+        let redlock = redlock(&masters);
+        let endless = spawn(redlock.lock_all(["a", "b"]).hold(|_| pending::<()>()));
+        let short = spawn(redlock.lock("c").hold(|_| sleep(ms(300))));
+        sleep(ms(200)).await;
+        let began = Instant::now();
+        let error = redlock.drain(ms(limit)).await.unwrap_err();
+        assert!((ms(grace)..ms(limit)).contains(&began.elapsed()));
+        assert_eq!((error.stopped, error.active), (1, 0));
+        assert!(error.is_released);
+        let text = error.to_string();
+        assert!(text.ends_with("stopped (1), and their locks were released"));
+        assert_no_keys(&masters);
+        assert!(matches!(endless.await.unwrap(), Err(HoldError::Shutdown)));
+        short.await.unwrap().unwrap();
+        redlock.drain(ms(0)).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_cuts_a_drain_short() {
+    let masters = masters::<3>();
+    let redlock = redlock(&masters);
+    let section = spawn(redlock.lock(KEY).hold(|_| pending::<()>()));
+    sleep(ms(100)).await;
+    let began = Instant::now();
+    let (drained, shut_down) = tokio::join!(redlock.drain(ms(30_000)), async {
+        sleep(ms(1_000)).await;
+        redlock.shutdown(ms(1_000)).await
+    });
+    shut_down.unwrap();
+    assert_eq!(drained.unwrap_err().stopped, 1);
+    assert_eq!(began.elapsed(), ms(1_000));
+    assert!(matches!(section.await.unwrap(), Err(HoldError::Shutdown)));
+    assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_drain_stops_no_section() {
+    let masters = masters::<3>();
+    let redlock = redlock(&masters);
+    let section = spawn(redlock.lock(KEY).hold(|_| sleep(ms(60_000))));
+    sleep(ms(100)).await;
+    timeout(ms(10), redlock.drain(ms(1_000))).await.unwrap_err();
+    section.await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn guards_and_unconfirmed_releases_are_reported_at_the_limit() {
+    let masters = masters::<3>();
+    let redlock = redlock(&masters);
+    let guard = redlock.lock(KEY).await.unwrap();
+    let finishing = spawn(
+        redlock
+            .lock("b")
+            .finish_on_loss()
+            .hold(|_| sleep(ms(3_000))),
+    );
+    sleep(ms(100)).await;
+    let began = Instant::now();
+    let error = redlock.drain(ms(2_000)).await.unwrap_err();
+    assert_eq!(began.elapsed(), ms(2_000));
+    assert_eq!((error.stopped, error.active), (0, 2));
+    assert!(!error.is_released && guard.is_valid());
+    finishing.await.unwrap().unwrap();
+
+    masters.iter().for_each(MemoryMaster::stall);
+    drop(guard);
+    let error = redlock.drain(ms(2_000)).await.unwrap_err();
+    assert!(error.to_string().contains("have not confirmed"), "{error}");
+}
