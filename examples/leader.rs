@@ -1,10 +1,10 @@
 //! Leader election. Start several of these, then kill the leader or press Ctrl-C in its terminal.
 //!
-//!     REDQUORUM_MASTERS=redis://127.0.0.1:6379 cargo run --example leader -- node-1
+//!     REDQUORUM_MASTERS=redis://127.0.0.1:6379 cargo run --example leader -- node-1:8080
 
 use std::time::Duration;
 
-use redquorum::{Election, LockError, Redlock};
+use redquorum::{Election, Leadership, LockError, Redlock};
 use tokio::signal::unix::{SignalKind, signal};
 
 #[tokio::main]
@@ -16,7 +16,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .restart_quarantine(false) // only to try it on a new server: remove it in production
         .owner(name)
         .build()?;
-    let election = redlock.election("scheduler");
+    let election = redlock
+        .election("scheduler")
+        .heartbeat(Duration::from_secs(5));
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         _ = terminate.recv() => {}
@@ -34,15 +36,19 @@ async fn stand(election: &Election) -> Result<(), LockError> {
         let leadership = election.campaign().await?;
         tokio::select! {
             biased; // after a pause, notice the loss before doing more work
-            reason = leadership.lost() => println!("no longer leading: {reason}"),
-            () = schedule(leadership.term()) => {}
+            () = leadership.expiring(Duration::from_secs(3)) => match leadership.loss() {
+                Some(reason) => println!("no longer leading: {reason}"),
+                None => println!("no longer leading: the lease is about to end"),
+            },
+            () = schedule(&leadership) => {}
         }
     }
 }
 
-async fn schedule(term: u64) {
+async fn schedule(leadership: &Leadership) {
     loop {
-        println!("scheduling in term {term}");
+        println!("scheduling in term {}", leadership.term());
+        leadership.beat(); // a leader that hangs is replaced
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }

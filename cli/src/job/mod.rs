@@ -163,19 +163,21 @@ impl Job {
         signals: &mut Signals,
     ) -> Result<WaitStatus, String> {
         let mut cleanup_ends = None;
+        let margin = ttl / 4;
         loop {
             self.reap();
             let left = lease.remaining();
             if let Some(reason) = lease.loss() {
                 return Err(reason.to_string());
             }
-            if left <= ttl / 4 {
+            // Checked after `reap`: a job that the watchdog has killed must not count as finished.
+            if left <= margin {
                 return Err(format!(
                     "it could not be extended, and expires in {left:.1?}"
                 ));
             }
             self.watchdog.allow(time_allowed(lease, ttl));
-            let mut pause = (left - ttl / 4).min(ttl / 10).min(Duration::from_secs(1));
+            let mut pause = (ttl / 10).min(Duration::from_secs(1));
             match self.status {
                 Some(status) => {
                     if self.clean_up(status, &mut cleanup_ends).await {
@@ -188,7 +190,7 @@ impl Job {
             tokio::select! {
                 _ = self.child_changed.recv() => {}
                 signal = signals.next() => self.forward(signal, lease),
-                _ = lease.lost() => {}
+                () = lease.expiring(margin) => {}
                 () = sleep(pause) => {}
             }
         }
