@@ -238,3 +238,36 @@ async fn a_script_that_traps_an_interrupt_leaves_no_worker() {
     assert_eq!(run.status().await, Some(1));
     assert!(!runs(pid));
 }
+
+#[tokio::test]
+async fn the_job_gets_sigterm_with_a_quarter_of_the_ttl_left() {
+    let (host, mut fleet) = Host::with_masters(1).await;
+    host.write("job", "trap 'echo cleaned >log; exit' TERM; . ./idle");
+    let run = host.start("redquorum run a --ttl 4s -- sh job 2>err");
+    host.pid("pid").await;
+    fleet[0].stop();
+    assert_eq!(run.status().await, Some(74));
+    assert_eq!(host.read("log"), "cleaned\n");
+    host.wait_for("err", "could not be extended, and expires in")
+        .await;
+}
+
+#[tokio::test]
+async fn a_label_with_colons_is_shown_and_selects_its_holder() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    let label = "http://[::1]:80/a";
+    let run = host.start(&format!(
+        "redquorum run a --owner '{label}' -- sh idle 2>err"
+    ));
+    host.pid("pid").await;
+    host.run("redquorum who a").await.gave(0, label);
+    let listed = host.run("redquorum list --json").await.json();
+    assert_eq!(listed["locks"][0]["holders"][0]["owner"], label);
+    host.run("redquorum run a --wait 0s -- true")
+        .await
+        .gave(75, label);
+    host.run(&format!("redquorum unlock a -y --holder '{label}'"))
+        .await
+        .gave(0, "removed 1 holder");
+    assert_eq!(run.status().await, Some(74));
+}

@@ -2,6 +2,7 @@
 
 mod election;
 mod handover;
+mod leases;
 mod listing;
 mod once;
 mod orders;
