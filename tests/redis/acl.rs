@@ -82,6 +82,26 @@ async fn the_documented_line_is_enough_for_everything() {
     assert_eq!(denied(&server).await, 0);
 }
 
+#[tokio::test]
+async fn the_documented_line_is_enough_to_wait_for_several_permits() {
+    let server = Server::start().await;
+    set_user(&server, &documented()).await;
+    let all = || redlock(server.addr()).lock("a").some_of(2, 2);
+    let held = all().await.unwrap();
+    let waiters =
+        [all(), all()].map(|request| tokio::spawn(async { drop(request.await.unwrap()) }));
+    eventually("both queue", 5 * SECOND, async || {
+        let keys = server.keys().await;
+        let has = |key: &str| keys.contains(&key.into());
+        has("lock:{a}:permit:any:queue") && has("lock:{a}:permit:turnstile:queue")
+    })
+    .await;
+    held.release().await.unwrap();
+    for waiter in waiters {
+        waiter.await.unwrap();
+    }
+}
+
 /// Takes and extends a lock, if that is allowed. Somebody waits for it, and is woken.
 async fn hand_on(redlock: &Redlock, server: &Server) {
     let Ok(lock) = redlock.lock("a").try_once().await else {

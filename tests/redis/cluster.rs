@@ -65,7 +65,7 @@ async fn each_lock_has_a_key_on_each_of_three_shards() {
     let lock = timeout(SECOND / 2, waiting).await.expect("it is woken");
     println!("woken {:?} after the release", released.elapsed());
     lock.unwrap().unwrap().release().await.unwrap();
-    for kind in ["fenced", "shared", "permit", "several"] {
+    for kind in ["fenced", "shared", "permit", "permits", "several"] {
         let held = match kind {
             "fenced" => here
                 .lock("b")
@@ -74,6 +74,7 @@ async fn each_lock_has_a_key_on_each_of_three_shards() {
                 .map(|lock| lock.fencing_token() > 0),
             "shared" => here.lock("b").shared().await.map(|lock| lock.is_valid()),
             "permit" => here.lock("b").one_of(2).await.map(|lock| lock.number() < 2),
+            "permits" => here.lock("b").some_of(2, 2).await.map(|all| all.is_valid()),
             _ => here
                 .lock_all(["b", "c"])
                 .await

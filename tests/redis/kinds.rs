@@ -23,6 +23,8 @@ enum Kind {
     Fenced,
     Shared,
     OneOf(usize),
+    /// All of so many permits.
+    SomeOf(usize),
     AllOf(usize),
 }
 
@@ -36,6 +38,7 @@ impl Kind {
             Self::Fenced => Box::new(request.fenced().await?),
             Self::Shared => Box::new(request.shared().await?),
             Self::OneOf(permits) => Box::new(request.one_of(permits).await?),
+            Self::SomeOf(permits) => Box::new(request.some_of(permits, permits).await?),
             Self::AllOf(count) => {
                 let names = (1..=count).rev().map(|length| "a".repeat(length));
                 Box::new(redlock.lock_all(names).ttl(TTL).wait(wait).await?)
@@ -59,7 +62,7 @@ impl Kind {
 
     fn queue(self) -> &'static str {
         match self {
-            Self::OneOf(_) => "{a}:permit:any",
+            Self::OneOf(_) | Self::SomeOf(_) => "{a}:permit:any",
             _ => "a",
         }
     }
@@ -108,7 +111,7 @@ impl Scene {
 
     fn key(&self) -> &'static str {
         match self.kind {
-            Kind::OneOf(_) => "{a}:permit:0",
+            Kind::OneOf(_) | Kind::SomeOf(_) => "{a}:permit:0",
             _ => "a",
         }
     }
@@ -297,6 +300,31 @@ for_all_kinds!(
     s19_silent_waiters_lose_their_places,
     a_hung_minority_does_not_refuse_a_new_client
 );
+
+/// Only the request whose turn it is waits in the semaphore's queue, so the tests that count several waiters there don't apply.
+mod some_of_3 {
+    use super::Kind::SomeOf;
+
+    #[tokio::test]
+    async fn a_release_wakes_the_waiter() {
+        super::a_release_wakes_the_waiter(SomeOf(3)).await;
+    }
+
+    #[tokio::test]
+    async fn a_release_by_another_library_wakes_the_waiter() {
+        super::a_release_by_another_library_wakes_the_waiter(SomeOf(3)).await;
+    }
+
+    #[tokio::test]
+    async fn tasks_are_served_in_order() {
+        super::tasks_are_served_in_order(SomeOf(3)).await;
+    }
+
+    #[tokio::test]
+    async fn a_hung_minority_does_not_refuse_a_new_client() {
+        super::a_hung_minority_does_not_refuse_a_new_client(SomeOf(3)).await;
+    }
+}
 
 #[tokio::test]
 async fn a_reader_that_tries_once_gives_way_to_a_writer_of_its_own_process() {

@@ -20,6 +20,7 @@ mod resizing;
 mod runtimes;
 mod several;
 mod shared;
+mod some_permits;
 mod threads;
 mod ties;
 mod turns;

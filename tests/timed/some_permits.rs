@@ -1,0 +1,199 @@
+//! Requests for several permits, on real servers.
+
+use crate::support;
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use redquorum::{Guard, Redlock};
+use support::crowd::{LONG, connected};
+use support::fleet::Fleet;
+use support::server::{Server, random};
+use support::wait::eventually;
+use tokio::time::{sleep, timeout};
+
+const PERMITS: usize = 4;
+
+/// What a worker needs, and how it has fared.
+struct Worker {
+    redlock: Redlock,
+    wanted: usize,
+    turns: Cell<usize>,
+    longest_wait: Cell<Duration>,
+}
+
+/// Workers that ask again as soon as they have released their permits.
+struct Crew {
+    workers: Vec<Worker>,
+    is_in_use: [Cell<bool>; PERMITS],
+    most_in_use: Cell<usize>,
+}
+
+impl Crew {
+    async fn new(fleet: &Fleet, processes: usize, wanted: &[usize]) -> Self {
+        let processes = join_all((0..processes).map(|_| connected(fleet))).await;
+        let workers = wanted.iter().zip(processes.iter().cycle());
+        let workers = workers.map(|(wanted, redlock)| Worker {
+            redlock: redlock.clone(),
+            wanted: *wanted,
+            turns: Cell::default(),
+            longest_wait: Cell::default(),
+        });
+        Self {
+            workers: workers.collect(),
+            is_in_use: Default::default(),
+            most_in_use: Cell::default(),
+        }
+    }
+
+    async fn work_during(&self, scenario: impl Future<Output = ()>) {
+        let work = async |worker: &Worker| loop {
+            let (request, began) = (worker.redlock.lock("gpu"), Instant::now());
+            let (numbers, _held): (_, Box<dyn Send>) = match worker.wanted {
+                1 => {
+                    let permit = request.one_of(PERMITS).await.unwrap();
+                    (vec![permit.number()], Box::new(permit))
+                }
+                wanted => {
+                    let permits = request.some_of(wanted, PERMITS).await.unwrap();
+                    assert!(permits.iter().all(Guard::is_valid));
+                    (permits.numbers().to_vec(), Box::new(permits))
+                }
+            };
+            worker.longest_wait.update(|wait| wait.max(began.elapsed()));
+            assert_eq!(numbers.len(), worker.wanted);
+            for number in &numbers {
+                assert!(!self.is_in_use[*number].replace(true), "a number twice");
+            }
+            let in_use = self.is_in_use.iter().filter(|used| used.get()).count();
+            self.most_in_use.update(|most| most.max(in_use));
+            sleep(Duration::from_millis(5 + random() % 10)).await;
+            for number in numbers {
+                self.is_in_use[number].set(false);
+            }
+            worker.turns.update(|turns| turns + 1);
+        };
+        tokio::select! {
+            _ = join_all(self.workers.iter().map(&work)) => unreachable!("the workers never end"),
+            () = scenario => {}
+        }
+        for worker in &self.workers {
+            let (turns, wait) = (worker.turns.get(), worker.longest_wait.get());
+            println!(
+                "needs {}: {turns} turns, longest wait {wait:?}",
+                worker.wanted
+            );
+        }
+        println!("at most {} permits in use", self.most_in_use.get());
+    }
+
+    /// After two more turns each, no permit that was granted before is still held.
+    async fn all_are_served(&self) {
+        let turns = || self.workers.iter().map(|worker| worker.turns.get());
+        let before: Vec<usize> = turns().collect();
+        let are_served = async || turns().zip(&before).all(|(now, then)| now >= then + 2);
+        eventually("each worker is served", 3 * LONG, are_served).await;
+    }
+}
+
+/// Six workers that need two permits and three that need one, each with connections of its own. In each round, a random minority
+/// of masters is killed or stopped.
+async fn pairs_and_singles(masters: usize, rounds: usize) {
+    let _peace = support::machine::busy().await;
+    let mut fleet = Fleet::start(masters).await;
+    let crew = Crew::new(&fleet, 9, &[2, 2, 2, 2, 2, 2, 1, 1, 1]).await;
+    let faults = async {
+        for round in 0..rounds {
+            crew.all_are_served().await;
+            let mut victims: Vec<&mut Server> = fleet.iter_mut().collect();
+            victims.sort_by_cached_key(|_| random());
+            victims.truncate(1 + random() as usize % (masters / 2));
+            let is_killed = |victim: usize| (round + victim).is_multiple_of(2);
+            for (victim, master) in victims.iter_mut().enumerate() {
+                sleep(Duration::from_millis(random() % 50)).await;
+                match is_killed(victim) {
+                    true => master.kill(),
+                    false => master.stop(),
+                }
+            }
+            crew.all_are_served().await;
+            for (victim, master) in victims.iter_mut().enumerate() {
+                match is_killed(victim) {
+                    true => master.restart().await,
+                    false => master.cont(),
+                }
+            }
+        }
+    };
+    crew.work_during(faults).await;
+}
+
+#[tokio::test]
+async fn s18_workers_that_need_two_permits_are_served_while_masters_fail() {
+    pairs_and_singles(3, 2).await;
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_s18_workers_that_need_two_permits_are_served_while_masters_fail() {
+    pairs_and_singles(5, 100).await;
+}
+
+#[tokio::test]
+async fn neither_large_nor_small_requests_starve() {
+    let _peace = support::machine::busy().await;
+    let fleet = Fleet::start(3).await;
+    let crews: [&[usize]; 2] = [&[4, 4, 4, 1], &[4, 1, 1, 1, 1, 1, 1, 1, 1]];
+    for wanted in crews {
+        for processes in [1, 2, wanted.len()] {
+            let crew = Crew::new(&fleet, processes, wanted).await;
+            let scenario = async {
+                crew.all_are_served().await;
+                crew.all_are_served().await;
+            };
+            crew.work_during(scenario).await;
+            let turns = || crew.workers.iter().map(|worker| worker.turns.get());
+            let (least, most) = (turns().min().unwrap(), turns().max().unwrap());
+            assert!(most <= 20 * least, "{least} and {most} turns");
+            join_all(crew.workers.iter().map(|worker| worker.redlock.settled())).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn all_of_many_permits_pass_from_one_process_to_the_next() {
+    let _peace = support::machine::busy().await;
+    let fleet = Fleet::start(3).await;
+    let (here, there) = (connected(&fleet).await, connected(&fleet).await);
+    for permits in [64, 1_024] {
+        let all = |redlock: &Redlock| redlock.lock("gpu").some_of(permits, permits);
+        let held = all(&here).await.unwrap();
+        let waiter = tokio::spawn(all(&there).into_future());
+        fleet.wait_until_queued("{gpu}:permit:any", 1).await;
+        let released = Instant::now();
+        drop(held);
+        let held = timeout(3 * LONG, waiter).await.unwrap().unwrap().unwrap();
+        println!("{permits} permits passed in {:?}", released.elapsed());
+        assert_eq!(held.numbers(), Vec::from_iter(0..permits));
+        drop(held);
+        there.settled().await;
+    }
+}
+
+#[tokio::test]
+async fn one_of_several_single_attempts_wins() {
+    let _peace = support::machine::busy().await;
+    let fleet = Fleet::start(3).await;
+    let processes = join_all((0..6).map(|_| connected(&fleet))).await;
+    for round in 0..30 {
+        let attempt = |redlock: &Redlock| {
+            let request = redlock.lock(format!("gpu{round}"));
+            request.some_of(3, PERMITS).try_once()
+        };
+        let results = join_all(processes.iter().map(attempt)).await;
+        let (won, refused): (Vec<_>, Vec<_>) = results.into_iter().partition(Result::is_ok);
+        assert_eq!(won.len(), 1, "{refused:?}");
+        assert!(refused.into_iter().all(|lost| lost.unwrap_err().is_busy()));
+    }
+}
