@@ -23,6 +23,8 @@ async fn main() {
     let redlock = builder.build().unwrap();
     let mut plain: Option<Guard> = None;
     let mut fenced: Option<FencedGuard> = None;
+    #[cfg(feature = "read-locks")]
+    let mut permit = None;
     for line in std::io::stdin().lines() {
         let order: String = serde_json::from_str(&line.unwrap()).unwrap();
         let request = redlock.lock(&resource);
@@ -34,6 +36,10 @@ async fn main() {
             },
             #[cfg(feature = "read-locks")]
             "share" => plain = Some(request.shared().await.unwrap()),
+            #[cfg(feature = "read-locks")]
+            "permit" => permit = Some(request.one_of(2).await.unwrap()),
+            #[cfg(feature = "read-locks")]
+            "release permit" => _ = permit.take().unwrap().release().await.unwrap(),
             "fence" => fenced = Some(request.fenced().await.unwrap()),
             "extend" => {
                 let guard = plain.as_ref().or(fenced.as_deref()).unwrap();

@@ -147,6 +147,26 @@ async fn released_read_locks_are_recognised() {
 }
 
 #[tokio::test]
+async fn a_request_for_several_permits_shares_them_with_a_released_client() {
+    let fleet = Fleet::start(3).await;
+    let mut old = Client::start("ca9a13c", &fleet);
+    let both = current(&fleet).lock(RESOURCE).some_of(2, 2).auto_extend();
+    let queue = format!("{{{RESOURCE}}}:permit:any");
+    old.does("permit").await;
+    assert!(both.clone().try_once().await.unwrap_err().is_busy());
+    let waiter = tokio::spawn(both.into_future());
+    fleet.wait_until_queued(&queue, 1).await;
+    old.does("release permit").await;
+    let held = waiter.await.unwrap().unwrap();
+    fleet.wait_until_queued(&queue, 0).await;
+    old.0.tell(&"permit").await;
+    fleet.wait_until_queued(&queue, 1).await;
+    held.release().await.unwrap();
+    let _: Option<u64> = old.0.answer().await;
+    old.does("release permit").await;
+}
+
+#[tokio::test]
 async fn a_current_waiter_joins_a_released_queue() {
     for release in WITH_READ_LOCKS_AND_QUEUES {
         let fleet = Fleet::start(3).await;
