@@ -28,6 +28,7 @@ interop: ## Run the tests against released versions and other libraries on the s
 	target/python/bin/pip install --quiet --disable-pip-version-check -r benches/tests/python/requirements.txt
 	scripts/build-released
 	cargo $(UNOPTIMISED) test -p redquorum-benches
+	cargo test --test commands -- interop_ --ignored
 
 tls: ## Take locks over TLS, with each TLS feature alone
 	scripts/test-tls

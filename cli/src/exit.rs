@@ -17,7 +17,7 @@ Exit status:
   65   invalid configuration or request, or the key holds data that is not a lock
   69   no quorum of masters is available
   74   the lock was lost while the program ran
-  75   the lock is held by someone else, or the job already ran in this period
+  75   the lock is held by someone else, or the job already ran for this name or period
   126  the program can't be executed
   127  the program was not found";
 
@@ -27,6 +27,9 @@ pub const USE_PREFIX: &str =
 
 pub const UNAVAILABLE: u8 = 69;
 pub const TAKEN: u8 = 75;
+
+/// The `reason` in JSON of a job that has not run, and that no other host has just started.
+pub const BLOCKED: &str = "blocked";
 
 #[derive(Debug, Error)]
 pub enum Exit {
@@ -40,10 +43,14 @@ pub enum Exit {
         "{0:?} is held by the `redquorum run` that started this one, so waiting would deadlock; locks are not reentrant"
     )]
     Nested(String),
-    #[error(
-        "{0:?} has already run in this period, or is running; `redquorum who` shows its marker"
-    )]
-    AlreadyRan(String),
+    /// The lock, and which run.
+    #[error("{0:?} has already run {1}, or is running; `redquorum who` shows its marker")]
+    AlreadyRan(String, String),
+    /// The lock, which run, and its owner.
+    #[error("{0:?} is running {1} on {2}, and has not succeeded yet")]
+    Running(String, String, String),
+    #[error("{0}")]
+    Blocked(String),
     #[error(transparent)]
     Admin(#[from] AdminError),
     #[error("nothing was removed: not confirmed (--yes skips the question)")]
@@ -64,6 +71,16 @@ impl Exit {
         Exit::Program { program, error }
     }
 
+    /// Why a job with `--once` or `--once-per` exits with 75, for JSON.
+    pub fn reason(&self) -> Option<&'static str> {
+        match self {
+            Exit::AlreadyRan(..) => Some("already_ran"),
+            Exit::Running(..) => Some("running"),
+            Exit::Blocked(_) => Some(BLOCKED),
+            _ => None,
+        }
+    }
+
     pub fn status(&self) -> u8 {
         match self {
             Exit::Output(_) | Exit::Unconfirmed => 1,
@@ -74,7 +91,7 @@ impl Exit {
                 _ => UNAVAILABLE,
             },
             Exit::Admin(_) => UNAVAILABLE,
-            Exit::Nested(_) | Exit::AlreadyRan(_) => TAKEN,
+            Exit::Nested(_) | Exit::AlreadyRan(..) | Exit::Running(..) | Exit::Blocked(_) => TAKEN,
             Exit::Lost { .. } => 74,
             Exit::Program { error, .. } if error.kind() == io::ErrorKind::NotFound => 127,
             Exit::Program { .. } => 126,

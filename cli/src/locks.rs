@@ -1,5 +1,6 @@
 //! `who`, `list` and `unlock`.
 
+use std::cmp::Reverse;
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
@@ -8,11 +9,17 @@ use redquorum::{Holder, HolderInfo, HolderState, Inspection, LockInfo, MasterSta
 use serde_json::{Value, json};
 
 use crate::exit::{Exit, USE_PREFIX};
+use crate::once::label::untagged;
+use crate::once::marker;
 use crate::output::{Output, escape};
+use crate::quote::quote;
 use crate::settings::Settings;
 
 /// Stands in for a value that this library did not write, which may be private.
 pub const FOREIGN: &str = "another library's lock or an application's value";
+
+/// A job can have thousands of markers. JSON has all of them.
+const MARKERS_SHOWN: usize = 10;
 
 pub async fn who(redlock: &Redlock, name: &str, output: Output) -> Result<u8, Exit> {
     let mut json = json!({ "lock": name, "state": "held", "holders": [] });
@@ -57,12 +64,17 @@ pub async fn who(redlock: &Redlock, name: &str, output: Output) -> Result<u8, Ex
         lines.push(fault.to_owned());
         (json["state"], json["fault"]) = ("unclear".into(), fault.into());
     }
-    let markers = describe(&find_markers(redlock, name, &mut json, output).await);
-    lines.extend(
-        markers
-            .iter()
-            .map(|line| format!("marker of a run: {line}")),
-    );
+    let mut markers = find_markers(redlock, name, &mut json, output).await;
+    markers.sort_by_key(|marker| Reverse(time_left(marker)));
+    let older = markers.split_off(markers.len().min(MARKERS_SHOWN)).len();
+    let markers = describe(&markers).into_iter();
+    lines.extend(markers.map(|line| format!("marker of a run: {line}")));
+    if older > 0 {
+        let name = quote(name.as_bytes());
+        lines.push(format!(
+            "and {older} more that expire sooner; `redquorum list {name}` shows all"
+        ));
+    }
     output.result(json, lines).map(|()| 0)
 }
 
@@ -79,7 +91,7 @@ async fn find_markers(
             markers
         }
         Err(error) => {
-            output.notice(format!("can't look for --once-per markers, which needs a quorum and the permission +scan: {error}"));
+            output.notice(format!("can't look for the markers of runs, which needs a quorum and the permission +scan: {error}"));
             (json["markers"], json["markers_fault"]) = (Value::Null, error.to_string().into());
             Vec::new()
         }
@@ -87,16 +99,40 @@ async fn find_markers(
 }
 
 pub async fn list(redlock: &Redlock, prefix: &str, output: Output) -> Result<u8, Exit> {
-    let locks = redlock.list(prefix).await?;
+    let mut locks = redlock.list(prefix).await?;
     let mut json = json!({});
     json["locks"] = locks.iter().map(lock_json).collect();
-    output.result(json, table(&locks)).map(|()| 0)
+    // A year of markers would bury the locks.
+    let all = locks.len();
+    locks.retain(|lock| !prefix.is_empty() || !is_named_run(lock));
+    let hidden = all - locks.len();
+    let mut lines = table(&locks);
+    if hidden > 0 {
+        lines.push(format!(
+            "markers of --once runs: {hidden}; `redquorum list JOB` shows those of a job"
+        ));
+    }
+    output.result(json, lines).map(|()| 0)
+}
+
+/// Whether it is the committed marker of a `--once` run.
+fn is_named_run(lock: &LockInfo) -> bool {
+    let is_committed = |holder: &HolderInfo| holder.state == HolderState::MinHold;
+    marker::run_name(&lock.resource).is_some() && lock.holders.iter().any(is_committed)
+}
+
+fn time_left(lock: &LockInfo) -> Duration {
+    let remaining = lock.holders.iter().map(|holder| holder.remaining);
+    remaining.max().unwrap_or_default()
 }
 
 #[derive(Args)]
 pub struct Unlock {
     /// Name of the lock, as `list` shows it.
     name: String,
+    /// Remove the marker of this --once run instead of the lock, so that the job can run again for that name.
+    #[arg(long, value_name = "RUN")]
+    once: Option<String>,
     /// Remove only the holder with this label or token.
     #[arg(long)]
     holder: Option<String>,
@@ -112,8 +148,8 @@ impl Unlock {
         settings: &Settings,
         output: Output,
     ) -> Result<u8, Exit> {
-        let name = &self.name;
-        let locks = self.find(redlock).await?;
+        let name = &self.target()?;
+        let locks = self.find(redlock, name).await?;
         if !locks.is_empty() {
             self.confirm(&locks, output)?;
         }
@@ -134,18 +170,35 @@ impl Unlock {
         };
         let shown: Value = holders(&locks).map(holder_json).collect();
         let mut json = json!({ "lock": name, "holders": shown, "removed": removed });
-        let markers = find_markers(redlock, name, &mut json, output).await;
-        let advice = markers.iter().map(|marker| {
+        let markers = find_markers(redlock, &self.name, &mut json, output).await;
+        let (named, others): (Vec<_>, Vec<_>) = markers.into_iter().partition(is_named_run);
+        let mut lines = vec![line];
+        lines.extend(others.iter().map(|marker| {
             let command = settings.unlock_command(&marker.resource);
-            format!("the marker of a run stays; to allow another run in its period: {command}")
-        });
-        output
-            .result(json, [line].into_iter().chain(advice))
-            .map(|()| 0)
+            format!("the marker of a run stays; to allow another in its place: {command}")
+        }));
+        if !named.is_empty() {
+            let command = settings.unlock_command(self.name.as_bytes());
+            lines.push(format!(
+                "markers of --once runs stay: {}; to allow one of them again: {command} --once RUN",
+                named.len()
+            ));
+        }
+        output.result(json, lines).map(|()| 0)
     }
 
-    async fn find(&self, redlock: &Redlock) -> Result<Vec<LockInfo>, Exit> {
-        let name = &self.name;
+    /// The name of the lock or marker to remove.
+    fn target(&self) -> Result<String, Exit> {
+        match self.once.as_deref() {
+            None => Ok(self.name.clone()),
+            Some("") => Err(Exit::Usage(
+                "the name of the run is empty; nothing was removed".to_owned(),
+            )),
+            Some(run) => Ok(String::from_utf8_lossy(&marker::named(&self.name, run)).into_owned()),
+        }
+    }
+
+    async fn find(&self, redlock: &Redlock, name: &str) -> Result<Vec<LockInfo>, Exit> {
         let mut locks = redlock.find(name).await?;
         if locks.is_empty()
             && matches!(
@@ -230,7 +283,7 @@ fn holders(locks: &[LockInfo]) -> impl Iterator<Item = &HolderInfo> {
 fn label(holder: &HolderInfo) -> &str {
     match holder.is_foreign() {
         true => "unknown",
-        false => holder.owner.as_ref().unwrap_or(&holder.token),
+        false => holder.owner.as_deref().map_or(&holder.token, untagged),
     }
 }
 
@@ -269,7 +322,7 @@ fn describe_inspected(name: &str, holder: &Holder) -> String {
             "the key {name:?} holds {FOREIGN} for another {left} at least; {USE_PREFIX}"
         );
     }
-    let owner = holder.owner.as_ref().unwrap_or(&holder.token);
+    let owner = holder.owner.as_deref().map_or(&*holder.token, untagged);
     format!("{owner} has {name:?} for another {left} at least")
 }
 
@@ -291,13 +344,7 @@ fn table(locks: &[LockInfo]) -> Vec<String> {
             lock.kind.to_string(),
             lock.holders.len().to_string(),
             lock.waiters.to_string(),
-            time(
-                lock.holders
-                    .iter()
-                    .map(|holder| holder.remaining)
-                    .max()
-                    .unwrap_or_default(),
-            ),
+            time(time_left(lock)),
             holder_names(&lock.holders),
         ]
     }));
@@ -323,12 +370,13 @@ fn lock_json(lock: &LockInfo) -> Value {
         "kind": lock.kind.to_string(),
         "holders": lock.holders.iter().map(holder_json).collect::<Value>(),
         "waiters": lock.waiters,
+        "run": marker::run_name(&lock.resource),
     })
 }
 
 fn holder_json(holder: &HolderInfo) -> Value {
     json!({
-        "owner": holder.owner,
+        "owner": holder.owner.as_deref().map(untagged),
         "token": holder.token,
         "remaining_seconds": holder.remaining.as_secs_f64(),
         "permit": holder.permit,
@@ -338,7 +386,7 @@ fn holder_json(holder: &HolderInfo) -> Value {
 
 fn foreign_json(holder: &Holder) -> Value {
     json!({
-        "owner": holder.owner,
+        "owner": holder.owner.as_deref().map(untagged),
         "token": holder.token,
         "remaining_seconds": holder.remaining.as_secs_f64(),
         "permit": null,

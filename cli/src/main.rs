@@ -5,6 +5,7 @@ mod events;
 mod exit;
 mod job;
 mod locks;
+mod once;
 mod output;
 mod quote;
 mod run;
@@ -49,14 +50,15 @@ enum Command {
     Run(Run),
     /// Check the masters. Exits with 0 if a lock can be acquired, otherwise 69.
     Status,
-    /// Show who holds a lock or its permits, and the markers of its --once-per runs.
+    /// Show who holds a lock or its permits, and the markers of its --once and --once-per runs.
     Who {
         /// Name of the lock.
         name: String,
     },
     /// List the locks that are held.
     ///
-    /// Uses SCAN. Other keys, including the locks of other libraries, are not shown.
+    /// Uses SCAN. Other keys, including the locks of other libraries, are not shown. The markers of --once runs are
+    /// only counted, unless a prefix is given.
     List {
         /// Only list locks whose name starts with this.
         prefix: Option<String>,
@@ -64,6 +66,7 @@ enum Command {
     /// Remove a lock's holders or its minimum hold, and wake the next waiter.
     ///
     /// Shows the holders and asks for confirmation. A holder may still be working, so stop it first if you can.
+    /// The markers of a job's runs stay; --once removes one.
     Unlock(locks::Unlock),
     /// Print a shell completion script.
     Completions {
@@ -83,7 +86,8 @@ fn main() -> ExitCode {
     arguments.output.start_log();
     ExitCode::from(arguments.execute().unwrap_or_else(|exit| {
         if !matches!(&arguments.command, Command::Run(run) if run.silences(&exit)) {
-            arguments.output.message("error", &exit);
+            let output = arguments.output;
+            output.message_with_reason("error", &exit, exit.reason());
         }
         exit.status()
     }))

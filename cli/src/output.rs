@@ -65,8 +65,17 @@ impl Output {
 
     /// Prints a line on stderr. `field` is its name in JSON.
     pub fn message(self, field: &str, text: impl Display) {
+        self.message_with_reason(field, text, None);
+    }
+
+    /// Like `message`, with the field `reason` in JSON.
+    pub fn message_with_reason(self, field: &str, text: impl Display, reason: Option<&str>) {
+        let mut json = json!({ field: text.to_string() });
+        if let Some(reason) = reason {
+            json["reason"] = reason.into();
+        }
         let line = match self.json {
-            true => json_line(&json!({ field: text.to_string() })),
+            true => json_line(&json),
             false => format!("redquorum: {}\n", escape(&text.to_string())),
         };
         // There is nowhere left to report a failure.

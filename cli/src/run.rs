@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use clap::Args;
 use redquorum::{
-    Config, Fault, FencedGuard, Guard, LockError, LockKind, Redlock, RoundReport, Wait,
+    Config, Fault, Guard, LeaseHandle, LockError, LockKind, Redlock, ReleaseError, RoundReport,
+    Wait,
 };
 
 use crate::events;
 use crate::exit::{Exit, TAKEN};
-use crate::job::{Finished, Job};
+use crate::job::{FENCING_TOKEN, Finished, Job, PERMIT};
+use crate::once::{OnceFlags, OnceJob, Started};
 use crate::output::Output;
 use crate::settings::{Settings, duration, limit};
 use crate::signals::Signals;
@@ -38,23 +40,19 @@ pub struct Run {
     /// Keep the lock for at least this long, even if the program exits earlier.
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
     min_hold: Duration,
-    /// Run at most once per period across all hosts. The others exit with 75.
-    ///
-    /// Periods count from the Unix epoch, so 1d is a UTC day. A failed run also uses up its period.
-    #[arg(long, value_name = "PERIOD", value_parser = duration, conflicts_with_all = ["shared", "permits", "min_hold"])]
-    once_per: Option<Duration>,
-    /// Begin each period this much earlier, for hosts that start early. Default: 30s, or half the period if that is less.
-    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "once_per")]
-    skew: Option<Duration>,
+    #[command(flatten)]
+    once: OnceFlags,
     /// Acquire a read lock: other --shared holders may run at the same time.
     #[arg(long, conflicts_with_all = ["permits", "min_hold"])]
     shared: bool,
     /// Allow up to N concurrent holders (a semaphore).
     #[arg(long, value_name = "N")]
     permits: Option<usize>,
-    /// Print nothing if the lock is held or the job already ran in this period. Faults are still reported.
+    /// Print nothing if the lock is held or the job already ran. Faults are still reported, and so is a job with --once or
+    /// --once-per that an earlier run blocks.
     ///
-    /// Also hides warnings about the masters, except that they can evict the key of --once-per or --min-hold.
+    /// Also hides warnings, except that masters can evict the key of --once, --once-per or --min-hold, and that a period
+    /// does not follow the calendar.
     #[arg(long, short)]
     quiet: bool,
     /// The program and its arguments.
@@ -62,26 +60,31 @@ pub struct Run {
     program: Vec<OsString>,
 }
 
-struct Held {
-    guard: Guard,
-    /// For the program's environment.
-    variables: Vec<(&'static str, String)>,
-    /// The lock that records this period's run.
-    marker: Option<Vec<u8>>,
+enum Held<'a> {
+    Lock(Guard),
+    Once(Started<'a>),
 }
 
-impl Held {
-    fn new(guard: impl Into<Guard>, variable: Option<(&'static str, String)>) -> Self {
-        Self {
-            guard: guard.into(),
-            variables: Vec::from_iter(variable),
-            marker: None,
+impl Held<'_> {
+    fn lease(&self) -> LeaseHandle {
+        match self {
+            Held::Lock(guard) => guard.lease(),
+            Held::Once(started) => LeaseHandle::clone(&started.run),
         }
     }
 
-    fn fenced(guard: FencedGuard) -> Self {
-        let token = guard.fencing_token().to_string();
-        Self::new(guard, Some(("REDQUORUM_FENCING_TOKEN", token)))
+    /// The program has done its work, so its status stands. At worst the key stays until it expires.
+    async fn release(self, status: Option<u8>, output: Output) {
+        match self {
+            Held::Once(started) => started.finish(status, output).await,
+            Held::Lock(guard) => match guard.release().await {
+                Err(error @ ReleaseError::NotHeld { .. }) if status.is_some() => {
+                    output.notice(error)
+                }
+                Err(error) => tracing::debug!(%error, "release"),
+                Ok(_) => {}
+            },
+        }
     }
 }
 
@@ -94,38 +97,53 @@ impl Run {
     ) -> Result<u8, Exit> {
         let mut signals =
             Signals::listen().map_err(|error| Exit::program(&self.program[0], error))?;
-        let redlock = self.redlock(config)?;
+        let once = OnceJob::new(&self.name, &self.once, settings);
+        let once = once.as_ref();
+        let redlock = self.redlock(config, once)?;
         let wait = match self.wait.or(config.wait) {
             None | Some(Duration::MAX) => Wait::Forever,
             Some(limit) => Wait::For(limit),
         };
         let wanted = self.wanted(&redlock);
+        let blocked = async {
+            match once.filter(|_| wait == Wait::Forever) {
+                Some(once) => once.report_blocked(&redlock, output).await,
+                None => std::future::pending().await,
+            }
+        };
         let held = tokio::select! {
-            held = self.acquire(&redlock, wait) => held,
+            held = self.acquire(&redlock, once, wait) => held,
+            never = blocked => match never {},
             () = wanted.until_deadlocked() => Err(Exit::Nested(self.name.clone())),
             never = wanted.report(wait, self.quiet, output) => match never {},
             signal = signals.next_fatal() => Err(Exit::Signal(signal)),
         };
         let is_held = held.is_ok();
-        self.warn(is_held, output);
+        // With --quiet only the host that runs the job warns, because cron mails all output.
+        if let Some(warning) = once.and_then(OnceJob::calendar_warning)
+            && (is_held || !self.quiet)
+        {
+            output.notice(format!("warning: {warning}"));
+        }
+        let leaves_key = is_held && (once.is_some() || !self.min_hold.is_zero());
+        self.warn(leaves_key, output);
         let finished = match held {
-            Ok(held) => self.run_under(held, &mut signals, settings, output).await,
+            Ok(held) => self.run_under(held, &mut signals, output).await,
             Err(exit) => Err(exit),
         };
         // A refused or cancelled attempt has keys to release too.
         redlock.settled().await;
         // A quorum may have answered before the other masters were connected.
-        self.warn(is_held, output);
+        self.warn(leaves_key, output);
         finished.map(Finished::exit)
     }
 
     /// Prints the new warnings about masters. `--quiet` leaves those about a key that outlives the run, because nobody
     /// would notice its eviction; and only on the host that runs the job, because cron mails all output.
-    fn warn(&self, is_held: bool, output: Output) {
-        let leaves_key = self.once_per.is_some() || !self.min_hold.is_zero();
+    fn warn(&self, leaves_key: bool, output: Output) {
         // With --verbose they are in the log.
         for risk in events::take_risks().iter().filter(|_| !output.verbose) {
-            if is_held && leaves_key && risk.is_eviction {
+            if leaves_key && risk.is_eviction {
                 output.notice(format!("warning: {}, or the job may run twice", risk.text));
             } else if !self.quiet {
                 output.notice(format!("warning: {}", risk.text));
@@ -137,13 +155,16 @@ impl Run {
     pub fn silences(&self, exit: &Exit) -> bool {
         let is_ordinary = match exit {
             Exit::Lock(error) => !error.report().is_some_and(RoundReport::met_foreign_value),
-            exit => !matches!(exit, Exit::Nested(_)),
+            exit => !matches!(exit, Exit::Nested(_) | Exit::Blocked(_)),
         };
         self.quiet && exit.status() == TAKEN && is_ordinary
     }
 
-    fn redlock(&self, config: &Config) -> Result<Redlock, Exit> {
+    fn redlock(&self, config: &Config, once: Option<&OnceJob>) -> Result<Redlock, Exit> {
         let mut config = config.clone();
+        if let Some(once) = once {
+            config.owner = once.owner(config.owner);
+        }
         if self.survive_failover {
             config.survive_failover = Some(true);
         }
@@ -177,18 +198,34 @@ impl Run {
         }
     }
 
-    /// A short wait can end before a new process has connected. That deserves one more attempt.
-    async fn acquire(&self, redlock: &Redlock, wait: Wait) -> Result<Held, Exit> {
-        match self.request(redlock, wait).await {
+    async fn acquire<'a>(
+        &self,
+        redlock: &Redlock,
+        once: Option<&'a OnceJob<'a>>,
+        wait: Wait,
+    ) -> Result<Held<'a>, Exit> {
+        let result = match self.request(redlock, once, wait).await {
+            // A short wait can end before a new process has connected. That deserves one more attempt.
             Err(Exit::Lock(error)) if may_be_connecting(&error) => {
                 redlock.masters().await;
-                self.request(redlock, Wait::No).await
+                self.request(redlock, once, Wait::No).await
             }
             result => result,
+        };
+        match (result, once) {
+            (Err(Exit::Lock(error)), Some(once)) if error.is_busy() => {
+                Err(once.explain(redlock, error).await)
+            }
+            (result, _) => result,
         }
     }
 
-    async fn request(&self, redlock: &Redlock, wait: Wait) -> Result<Held, Exit> {
+    async fn request<'a>(
+        &self,
+        redlock: &Redlock,
+        once: Option<&'a OnceJob<'a>>,
+        wait: Wait,
+    ) -> Result<Held<'a>, Exit> {
         let mut request = redlock
             .lock(&self.name)
             .wait(wait)
@@ -197,67 +234,36 @@ impl Run {
         if let Some(ttl) = self.ttl {
             request = request.ttl(ttl);
         }
-        if self.shared {
-            return Ok(Held::new(request.shared().await?, None));
-        }
-        if let Some(permits) = self.permits {
-            let permit = request.one_of(permits).await?;
-            let number = permit.number().to_string();
-            return Ok(Held::new(permit, Some(("REDQUORUM_PERMIT", number))));
-        }
-        let Some(period) = self.once_per else {
-            return Ok(Held::fenced(request.fenced().await?));
-        };
-        let mut once = request.fenced().once_per(period);
-        if let Some(skew) = self.skew {
-            once = once.skew(skew);
-        }
-        let run = once
-            .await?
-            .ok_or_else(|| Exit::AlreadyRan(self.name.clone()))?;
-        Ok(Held {
-            marker: Some(run.marker),
-            ..Held::fenced(run.guard)
+        Ok(match (once, self.permits) {
+            (Some(once), _) => Held::Once(once.start(request.fenced()).await?),
+            (_, Some(permits)) => Held::Lock(request.one_of(permits).await?.into()),
+            _ if self.shared => Held::Lock(request.shared().await?),
+            _ => Held::Lock(request.fenced().await?.into()),
         })
     }
 
     async fn run_under(
         &self,
-        held: Held,
+        held: Held<'_>,
         signals: &mut Signals,
-        settings: &Settings,
         output: Output,
     ) -> Result<Finished, Exit> {
-        let Held {
-            guard,
-            mut variables,
-            marker,
-        } = held;
-        variables.extend([
+        let lease = held.lease();
+        let mut variables = vec![
             ("REDQUORUM_LOCK", self.name.clone()),
-            waiting::held_variable(guard.token()),
-        ]);
+            waiting::held_variable(lease.token()),
+        ];
+        let (token, permit) = (lease.fencing_token(), lease.permit());
+        variables.extend(token.map(|token| (FENCING_TOKEN, token.to_string())));
+        variables.extend(permit.map(|number| (PERMIT, number.to_string())));
         // A new lease is nearly a whole TTL, wherever that was set.
-        let ttl = guard.remaining();
+        let ttl = lease.remaining();
         let finished = match Job::spawn(&self.program, &variables, output) {
-            Ok(job) => job.supervise(&guard.lease(), ttl, signals).await,
+            Ok(job) => job.supervise(&lease, ttl, signals).await,
             Err(error) => Err(Exit::program(&self.program[0], error)),
         };
-        // The program has done its work, so its status stands. At worst the key stays until it expires.
-        match guard.release().await {
-            Err(error @ redquorum::ReleaseError::NotHeld { .. }) if finished.is_ok() => {
-                output.notice(error)
-            }
-            Err(error) => tracing::debug!(%error, "release"),
-            Ok(_) => {}
-        }
-        if let Some(marker) = marker.filter(|_| !matches!(finished, Ok(Finished { status: 0, .. })))
-        {
-            let command = settings.unlock_command(&marker);
-            output.notice(format!(
-                "the run failed; to allow another in this period: {command}"
-            ));
-        }
+        let status = finished.as_ref().ok().map(|finished| finished.status);
+        held.release(status, output).await;
         finished
     }
 }

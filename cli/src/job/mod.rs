@@ -40,6 +40,10 @@ const MARGIN: Duration = Duration::from_millis(200);
 /// How often to check on processes whose exit sends no SIGCHLD to this one.
 const POLL: Duration = Duration::from_millis(20);
 
+/// Variables that only some kinds of lock set. The program must not inherit those of an enclosing `run`.
+pub const FENCING_TOKEN: &str = "REDQUORUM_FENCING_TOKEN";
+pub const PERMIT: &str = "REDQUORUM_PERMIT";
+
 pub struct Job {
     program: Pid,
     /// The program's process group.
@@ -103,6 +107,8 @@ impl Job {
         command
             .arg("--")
             .args(program)
+            .env_remove(FENCING_TOKEN)
+            .env_remove(PERMIT)
             .envs(variables.iter().cloned());
         let (program, group) = launch::spawn_in_new_group(command)?;
         watchdog.watch(program, group);

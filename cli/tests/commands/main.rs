@@ -6,6 +6,8 @@ mod foreign;
 mod input;
 mod locks;
 mod markers;
+mod once;
+mod periods;
 mod progress;
 mod released;
 mod shell;

@@ -1,4 +1,4 @@
-//! The markers of `--once-per`, and the printed commands that remove them.
+//! The markers of `--once` and `--once-per`, and the printed commands that remove them.
 
 use crate::shell::{Host, Ran};
 use crate::support::{fleet::Fleet, inspect};
@@ -110,4 +110,32 @@ async fn who_and_unlock_work_without_scan() {
     host.run("redquorum unlock job -y")
         .await
         .gave(0, "removed 1");
+}
+
+#[tokio::test]
+async fn named_markers_are_summarised_and_removed_one_at_a_time() {
+    let (host, _fleet) = Host::with_masters(3).await;
+    let run = async |command: &str| host.run(&format!("redquorum {command}")).await;
+    for hour in 10..22 {
+        let job = format!("run job --owner h1 --once {hour}:00 --remember {hour}h -- true");
+        run(&job).await.gave(0, "");
+    }
+    let who = run("who job").await.gave(0, "and 2 more");
+    who.gave(0, "h1 has \"{job}:once:21%3A00:run\"")
+        .without("11%3A00");
+    let list = run("list").await.gave(0, "markers of --once runs: 12");
+    list.without("{job}");
+    run("list job").await.gave(0, "{job}:once:10%3A00:run");
+    assert_eq!(run("list --json").await.json()["locks"][0]["run"], "10:00");
+
+    let unlock = run("unlock job -y").await.gave(0, "runs stay: 12");
+    assert_eq!(unlock.out.lines().count(), 2, "{unlock:?}");
+    run("unlock job --once 10:00")
+        .await
+        .gave(1, "not confirmed");
+    run("run job --once 10:00 -- true").await.gave(75, "");
+    let unlock = run("unlock job --once 10:00 -y").await;
+    unlock.gave(0, "removed 1").gave(0, "runs stay: 11");
+    run("run job --once 10:00 -- true").await.gave(0, "");
+    run("run job --once 11:00 -- true").await.gave(75, "");
 }

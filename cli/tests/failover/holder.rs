@@ -43,6 +43,8 @@ impl Holder {
                 lock("shared").shared().await.unwrap(),
                 lock("permit").one_of(1).await.unwrap().into(),
                 lock("min-hold").min_hold(5 * SECOND).await.unwrap(),
+                // Only the deprecated form hands out its guard.
+                #[allow(deprecated)]
                 lock("once").once_per(YEAR).await.unwrap().unwrap().guard,
             ]);
         }

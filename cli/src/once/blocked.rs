@@ -1,0 +1,134 @@
+//! Tells a job that another host has just started from one that is blocked, which `--quiet` must not hide.
+//!
+//! Both find the lock held and no marker. But the winner of a simultaneous start commits its marker within a few round trips, or
+//! with `--until-success` has a [`label`] for this run. Everything here only reads.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::time::Duration;
+
+use redquorum::{AdminError, HolderInfo, HolderState, LockError, LockKind, Redlock};
+use tokio::time::{Instant, sleep};
+
+use super::{OnceJob, label};
+use crate::exit::{BLOCKED, Exit};
+use crate::locks::holder_names;
+use crate::output::Output;
+
+/// How long the winner of a start may take to commit its marker. Beside a hung master it needs about a second.
+const COMMIT_TIME: Duration = Duration::from_secs(3);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+enum State {
+    AlreadyRan,
+    /// A host that started with this one is running the job until it succeeds.
+    Running(String),
+    /// The holders of a marker that is not committed.
+    Pending(Vec<HolderInfo>),
+    /// The holders of the job's lock.
+    Held(Vec<HolderInfo>),
+    Free,
+}
+
+impl OnceJob<'_> {
+    /// Finds out why the lock or the marker was taken.
+    pub async fn explain(&self, redlock: &Redlock, error: LockError) -> Exit {
+        let deadline = Instant::now() + COMMIT_TIME;
+        // The run that refused this one may have failed by the time of a query.
+        if let LockError::Taken {
+            holder: Some(holder),
+            ..
+        } = error.cause()
+            && let Some(owner) = self.running_on(holder)
+        {
+            return Exit::Running(self.lock.to_owned(), self.scope(), owner);
+        }
+        let advice = loop {
+            let is_last = Instant::now() >= deadline;
+            match self.state(redlock).await {
+                Ok(State::AlreadyRan) => return self.already_ran(),
+                Ok(State::Running(owner)) => {
+                    return Exit::Running(self.lock.to_owned(), self.scope(), owner);
+                }
+                _ if !is_last => sleep(POLL_INTERVAL).await,
+                Ok(state) => break self.obstacle(&state),
+                Err(error) => break Some(format!("can't tell by what: {error}")),
+            }
+        };
+        let advice = advice.map(|text| format!("; {text}")).unwrap_or_default();
+        let (lock, scope, error) = (self.lock, self.scope(), Exit::Lock(error));
+        Exit::Blocked(format!(
+            "{lock:?} is blocked, and has not run {scope}: {error}{advice}"
+        ))
+    }
+
+    /// For a wait without a limit, which never ends in an error: says once that the job is blocked.
+    pub async fn report_blocked(&self, redlock: &Redlock, output: Output) -> Infallible {
+        let mut earlier = Vec::new();
+        sleep(POLL_INTERVAL).await;
+        loop {
+            // `Wanted::report` reports masters that don't answer.
+            let state = self.state(redlock).await.unwrap_or(State::Free);
+            let tokens = match &state {
+                State::Pending(holders) | State::Held(holders) => {
+                    holders.iter().map(|holder| holder.token.clone()).collect()
+                }
+                _ => Vec::new(),
+            };
+            if tokens.iter().any(|token| earlier.contains(token))
+                && let Some(obstacle) = self.obstacle(&state)
+            {
+                let (lock, scope) = (self.lock, self.scope());
+                let text = format!("{lock:?} is blocked, and waits to run {scope}; {obstacle}");
+                output.message_with_reason("notice", text, Some(BLOCKED));
+                return pending().await;
+            }
+            earlier = tokens;
+            sleep(COMMIT_TIME).await;
+        }
+    }
+
+    async fn state(&self, redlock: &Redlock) -> Result<State, AdminError> {
+        let holders = async |name: &[u8]| -> Result<Vec<_>, AdminError> {
+            let locks = redlock.find(name).await?.into_iter();
+            let locks = locks.filter(|lock| lock.kind != LockKind::Permits);
+            Ok(locks.flat_map(|lock| lock.holders).collect())
+        };
+        let name = self.marker();
+        let (lock, marker) = tokio::try_join!(holders(self.lock.as_bytes()), holders(&name))?;
+        let is_committed = |holder: &HolderInfo| holder.state == HolderState::MinHold;
+        let mut owners = lock.iter().filter_map(|holder| holder.owner.as_deref());
+        Ok(if marker.iter().any(is_committed) {
+            State::AlreadyRan
+        } else if !marker.is_empty() {
+            State::Pending(marker)
+        } else if let Some(owner) = owners.find_map(|owner| self.running_on(owner)) {
+            State::Running(owner)
+        } else if !lock.is_empty() {
+            State::Held(lock)
+        } else {
+            State::Free
+        })
+    }
+
+    fn running_on(&self, holder: &str) -> Option<String> {
+        label::is_same_start(holder, &self.marker(), self.requested)
+            .then(|| label::untagged(holder).to_owned())
+    }
+
+    fn obstacle(&self, state: &State) -> Option<String> {
+        match state {
+            State::Pending(holders) => Some(format!(
+                "{} left its marker half-written; to remove that: {}",
+                holder_names(holders),
+                self.settings.unlock_command(&self.marker())
+            )),
+            State::Held(holders) => Some(format!(
+                "an earlier run on {} still holds the lock; stop it if it hangs",
+                holder_names(holders)
+            )),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! `run --once` and `run --once-per`.
+
+pub mod blocked;
+pub mod label;
+pub mod marker;
+
+use std::pin::Pin;
+use std::time::{Duration, UNIX_EPOCH};
+
+use clap::Args;
+use redquorum::{Fenced, HoldError, Once, Outcome, Request, RunHandle};
+use tokio::sync::oneshot;
+
+use crate::exit::Exit;
+use crate::output::Output;
+use crate::settings::{Settings, duration};
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// clap waives a flag's requirement if that conflicts with another flag, so each flag lists its conflicts.
+const OTHER_KINDS: [&str; 3] = ["shared", "permits", "min_hold"];
+
+#[derive(Args)]
+pub struct OnceFlags {
+    /// Run at most once for this name across all hosts, as in --once "$(date +%Y-%m)". The others exit with 75.
+    ///
+    /// A failed run also uses up its name, unless --until-success is set. Runs under one lock don't overlap, even with
+    /// different names.
+    #[arg(long, value_name = "RUN", group = "schedule", conflicts_with_all = OTHER_KINDS)]
+    once: Option<String>,
+    /// How long the masters remember a run of --once.
+    #[arg(long, value_name = "DURATION", default_value = "366d", value_parser = duration, requires = "once")]
+    #[arg(conflicts_with = "once_per", conflicts_with_all = OTHER_KINDS)]
+    remember: Duration,
+    /// Run at most once per period across all hosts. The others exit with 75.
+    ///
+    /// Periods count from the Unix epoch, so 1d is a UTC day and weeks begin on Thursday. For months, years and local days, use
+    /// --once. A failed run also uses up its period, unless --until-success is set.
+    #[arg(long, value_name = "PERIOD", value_parser = Period::parse, group = "schedule", conflicts_with_all = OTHER_KINDS)]
+    once_per: Option<Period>,
+    /// Begin each period this much earlier, for hosts that start early. Default: 30s, or half the period if that is less.
+    #[arg(long, value_name = "DURATION", value_parser = duration, requires = "once_per")]
+    #[arg(conflicts_with = "once")]
+    skew: Option<Duration>,
+    /// With --once or --once-per, count a run only if the program exits with 0.
+    ///
+    /// If it fails or is killed, a host that is waiting or starts later runs it again. So it must be safe to repeat.
+    #[arg(long, requires = "schedule", conflicts_with_all = OTHER_KINDS)]
+    until_success: bool,
+}
+
+#[derive(Clone, Copy)]
+struct Period {
+    length: Duration,
+    /// Whether the user probably means a calendar month or year.
+    is_calendar: bool,
+}
+
+impl Period {
+    fn parse(text: &str) -> Result<Self, String> {
+        let (length, text) = (duration(text)?, text.to_ascii_lowercase());
+        let mut units = text.split(|c: char| !c.is_alphabetic());
+        Ok(Self {
+            length,
+            is_calendar: (28 * DAY..=31 * DAY).contains(&length)
+                || units.any(|unit| unit.starts_with("mo") || unit.starts_with('y')),
+        })
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Schedule<'a> {
+    Named(&'a str),
+    Periodic(Period),
+}
+
+/// One request for a job that must not repeat.
+pub struct OnceJob<'a> {
+    lock: &'a str,
+    schedule: Schedule<'a>,
+    flags: &'a OnceFlags,
+    settings: &'a Settings,
+    /// Since the Unix epoch.
+    requested: Duration,
+}
+
+impl<'a> OnceJob<'a> {
+    /// `None` without `--once` and `--once-per`.
+    pub fn new(lock: &'a str, flags: &'a OnceFlags, settings: &'a Settings) -> Option<Self> {
+        let named = flags.once.as_deref().map(Schedule::Named);
+        Some(Self {
+            lock,
+            schedule: named.or(flags.once_per.map(Schedule::Periodic))?,
+            flags,
+            settings,
+            requested: wall_time(),
+        })
+    }
+
+    /// The owner's label for this request; see [`label`].
+    pub fn owner(&self, owner: Option<String>) -> Option<String> {
+        match self.flags.until_success {
+            true => Some(label::tagged(owner, &self.marker(), self.requested)),
+            false => owner,
+        }
+    }
+
+    pub fn calendar_warning(&self) -> Option<&'static str> {
+        self.flags.once_per.filter(|period| period.is_calendar)?;
+        Some(
+            "--once-per counts fixed periods from 1970 (a month is 30.44 days), so a monthly or yearly job can be skipped \
+             or run twice; use --once \"$(date +%Y-%m)\" or --once \"$(date +%Y)\"",
+        )
+    }
+
+    /// Acquires the lock, unless the job has already run. Dropping the future does not use up the run.
+    pub async fn start(&'a self, request: Request<Fenced>) -> Result<Started<'a>, Exit> {
+        let (start, started) = oneshot::channel();
+        let (end, ended) = oneshot::channel();
+        let mut section = Box::pin(self.request(request).run(async move |run| {
+            start.send(run).expect("the receiver outlives the section");
+            match ended.await {
+                Ok(true) => Ok(()),
+                Ok(false) | Err(_) => Err(Failure::NotCounted),
+            }
+        }));
+        // Biased, so that the poll which uses up the run also returns it.
+        tokio::select! {
+            biased;
+            result = &mut section => Err(match result {
+                Ok(Outcome::AlreadyRan) => self.already_ran(),
+                Err(Failure::Hold(HoldError::Lock(error))) => error.into(),
+                _ => unreachable!("the section has not ended, and there is no shutdown"),
+            }),
+            Ok(run) = started => Ok(Started { job: self, run, end, section }),
+        }
+    }
+
+    fn request(&self, request: Request<Fenced>) -> Once<Fenced> {
+        // The supervisor ends the program when the lock is lost.
+        let request = request.finish_on_loss();
+        let mut once = match self.schedule {
+            Schedule::Named(name) => request.once(name, self.flags.remember),
+            Schedule::Periodic(period) => request.once_every(period.length),
+        };
+        if let Some(skew) = self.flags.skew {
+            once = once.skew(skew);
+        }
+        match self.flags.until_success {
+            true => once.until_success(),
+            false => once,
+        }
+    }
+
+    /// The marker that this request competes for now.
+    fn marker(&self) -> Vec<u8> {
+        match self.schedule {
+            Schedule::Named(name) => marker::named(self.lock, name),
+            Schedule::Periodic(Period { length, .. }) => {
+                let skew = self.flags.skew;
+                marker::periodic(self.lock, length, skew, self.requested, wall_time())
+            }
+        }
+    }
+
+    /// Which run this is, for messages.
+    fn scope(&self) -> String {
+        match self.schedule {
+            Schedule::Named(name) => format!("for {name:?}"),
+            Schedule::Periodic(_) => "in this period".to_owned(),
+        }
+    }
+
+    fn already_ran(&self) -> Exit {
+        Exit::AlreadyRan(self.lock.to_owned(), self.scope())
+    }
+}
+
+fn wall_time() -> Duration {
+    UNIX_EPOCH.elapsed().unwrap_or_default()
+}
+
+enum Failure {
+    /// The program failed, and only success counts.
+    NotCounted,
+    Hold(HoldError),
+}
+
+impl From<HoldError> for Failure {
+    fn from(error: HoldError) -> Self {
+        Self::Hold(error)
+    }
+}
+
+/// A call of [`Once::run`] whose section has begun, and waits for the program's result.
+pub struct Started<'a> {
+    job: &'a OnceJob<'a>,
+    pub run: RunHandle,
+    /// Tells the section whether the run counts.
+    end: oneshot::Sender<bool>,
+    section: Pin<Box<dyn Future<Output = Result<Outcome<()>, Failure>>>>,
+}
+
+impl Started<'_> {
+    /// Records the run if that is due, and releases the lock. `status` is `None` if the program did not start or lost its lock.
+    pub async fn finish(self, status: Option<u8>, output: Output) {
+        let (job, has_succeeded) = (self.job, status == Some(0));
+        let counts = has_succeeded || !job.flags.until_success;
+        self.end.send(counts).expect("the section is waiting");
+        match self.section.await {
+            // Not `notice`, which --json hides: the exit status says nothing about this.
+            Err(Failure::Hold(error @ HoldError::Unrecorded { .. })) => {
+                output.message("notice", error)
+            }
+            Err(Failure::Hold(HoldError::Lost { reason, .. })) if status.is_some() => {
+                output.notice(format!(
+                    "the lock was lost before its release, so the job may have overlapped with another: {reason}"
+                ))
+            }
+            Err(Failure::Hold(error)) => tracing::debug!(%error, "release"),
+            Ok(_) | Err(Failure::NotCounted) => {}
+        }
+        if counts && !has_succeeded {
+            let command = job.settings.unlock_command(self.run.marker());
+            let scope = job.scope();
+            output.notice(format!(
+                "the run failed; to allow another {scope}: {command}"
+            ));
+        }
+    }
+}
