@@ -37,9 +37,11 @@ impl OnceJob<'_> {
         let deadline = Instant::now() + COMMIT_TIME;
         // The run that refused this one may have failed by the time of a query.
         if let LockError::Taken {
+            resource,
             holder: Some(holder),
             ..
         } = error.cause()
+            && resource == self.lock
             && let Some(owner) = self.running_on(holder)
         {
             return Exit::Running(self.lock.to_owned(), self.scope(), owner);

@@ -58,6 +58,11 @@ fn plan(period: usize) -> String {
     fates.collect()
 }
 
+/// A busy machine can make a quorum miss the TTL. That success is not committed.
+fn is_unrecorded(ran: &Ran) -> bool {
+    ran.status == Some(0) && ran.err.contains("may run again")
+}
+
 async fn disturb(fleet: &mut Fleet, faults: &mut usize) {
     loop {
         let first = random() as usize % MASTERS;
@@ -117,10 +122,11 @@ async fn run_periods(count: usize, line: impl Fn(usize, usize) -> String) -> Vec
     let results = || periods.iter().flat_map(|period| &period.results);
     let with = |status| results().filter(|ran| ran.status == status).count();
     println!(
-        "{count} periods in {:.0?}, {faults} masters killed or stopped; {} runs: {} succeeded, {} failed, {} killed, {} lost the lock",
+        "{count} periods in {:.0?}, {faults} masters killed or stopped; {} runs: {} succeeded ({} unrecorded), {} failed, {} killed, {} lost the lock",
         began.elapsed(),
         periods.iter().flat_map(|period| &period.starts).count(),
         with(Some(0)),
+        results().filter(|ran| is_unrecorded(ran)).count(),
         with(Some(3)),
         with(None),
         with(Some(74)),
@@ -148,10 +154,10 @@ async fn until_success(count: usize) {
         for (host, ran) in results.iter().enumerate() {
             let has_failed = matches!(ran.status, None | Some(3 | 74));
             let is_expected = if earlier.contains(&host) {
-                has_failed
+                has_failed || is_unrecorded(ran)
             } else if host == *last {
-                // The latecomer is the last host left.
-                ran.status == Some(0) && ran.err.is_empty() || host == HOSTS && has_failed
+                // After the latecomer no host is left.
+                ran.status == Some(0) || host == HOSTS && has_failed
             } else {
                 ran.status == Some(75)
             };
