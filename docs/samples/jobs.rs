@@ -22,12 +22,17 @@ async fn consume(redlock: &redquorum::Redlock, message: &str) -> Result<(), Box<
 }
 
 async fn lead(redlock: &redquorum::Redlock) -> Result<(), Box<dyn std::error::Error>> {
-    let leadership = redlock.election("scheduler").campaign().await?;
-    tokio::select! {
-        biased;
-        reason = leadership.lost() => return Err(reason.into()),
-        () = redlock.shutting_down() => {}
-        () = async { println!("scheduling in term {}", leadership.term()) } => {}
+    use std::time::Duration;
+    let election = redlock.election("scheduler").heartbeat(Duration::from_secs(5));
+    let leadership = election.campaign().await?;
+    loop {
+        tokio::select! {
+            biased;
+            () = leadership.expiring(Duration::from_secs(3)) => break,
+            () = redlock.shutting_down() => break,
+            () = tokio::time::sleep(Duration::from_secs(1)) => println!("scheduling in term {}", leadership.term()),
+        }
+        leadership.beat();
     }
     Ok(leadership.resign().await?)
 }

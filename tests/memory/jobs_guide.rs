@@ -22,11 +22,17 @@ async fn the_samples_run() {
         consume(redlock, "m1").await.unwrap();
         assert_eq!(redlock.markers("message:m1").await.unwrap().len(), 1);
     }
-    lead(redlock).await.unwrap();
     work(redlock, &enqueue(redlock).await.unwrap())
         .await
         .unwrap();
     let ticket = enqueue(redlock).await.unwrap();
     free_exports(redlock).await.unwrap();
     work(redlock, &ticket).await.unwrap_err();
+    let minute = std::time::Duration::from_secs(60);
+    let (led, drained) = tokio::join!(lead(redlock), async {
+        tokio::time::sleep(minute).await;
+        assert!(redlock.election("scheduler").leader().await.is_some());
+        redlock.drain(minute).await
+    });
+    assert!(led.is_ok() && drained.is_ok());
 }

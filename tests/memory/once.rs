@@ -202,6 +202,21 @@ async fn s25_one_copy_of_a_marker_counts_is_listed_and_is_restored() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stopped_master_gets_the_marker_when_it_goes_on() {
+    for until_success in [false, true] {
+        let masters = masters::<3>();
+        let redlock = redlock(&masters);
+        masters[0].stall();
+        drop(redlock.lock("finds it silent").await.unwrap());
+        sleep(ms(1_000)).await;
+        assert!(runs(charge(&redlock, until_success)).await);
+        sleep(ms(60_000)).await;
+        heal(&masters).await;
+        assert_eq!(copies(&masters), 3);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_marker_outlives_a_restart_of_all_masters_during_the_run() {
     for (count, until_success, outage) in [(1, false, 0), (3, false, 4_000), (3, true, 4_000)] {
         let masters = &masters::<3>()[..count];

@@ -121,7 +121,7 @@ async fn on_a_busy_lock_tokens_increase_and_no_version_starves() {
 }
 
 fn current(fleet: &Fleet) -> Redlock {
-    let builder = support::builder().masters(fleet.urls());
+    let builder = support::builder().masters(fleet.urls()).owner("[::1]:80");
     builder.build().unwrap()
 }
 

@@ -135,10 +135,13 @@ impl Marker {
 
     /// Commits it before the run. Wherever the job's lock is repaired from now on, the marker is restored with it.
     pub(super) fn commit(&self, pending: Guard, job: &Guard) {
-        let value = pending.state().claim().token().min_hold_value();
-        let (key, clock) = (self.key.clone(), job.state().masters().clock);
+        let claim = pending.state().claim();
+        let (masters, value) = (claim.masters().clone(), claim.token().min_hold_value());
+        let missed = masters.select(|master| claim.granted_at(master).is_none());
+        let (key, clock) = (self.key.clone(), masters.clock);
         let until = clock.now().after(self.life());
         drop(pending);
+        restore(&masters, missed, &key, &value, self.life());
         job.state().on_repair(move |masters, master| {
             let life = until.since(clock.now());
             restore(masters, MasterSet::only(master), &key, &value, life);
@@ -156,13 +159,12 @@ impl Marker {
     /// Tries for one TTL, unless the lock is lost before. A master in quarantine counts, because a marker is no lease.
     async fn write(&self, job: &Guard) -> Result<(), HoldError> {
         let (claim, began) = (job.state().claim(), Instant::now());
-        let value = Token::stored(&claim.token().min_hold_value(), false);
+        let value = claim.token().min_hold_value();
         // Nobody competes for a period whose marker has expired.
         while let Ok(life) = Ttl::new(self.life()) {
             let masters = claim.live_masters();
             let (quorum, limit) = (masters.settings.quorum, masters.verdict_limit(self.ttl));
-            let command = Command::new(Action::Restore(life), self.key.clone(), value.clone());
-            let mut sets = Replies::send(&masters, &command);
+            let mut sets = set(&masters, masters.every(), &self.key, &value, life);
             let mut round = AcquireRound::new(quorum, self.terms(), sets.started());
             round::run(&mut round, &mut sets, limit, &mut Replies::vote).await;
             let (is_confirmed, report) = (quorum.is_met_by(sets.agreed().len()), sets.report());
@@ -182,12 +184,25 @@ impl Marker {
     }
 }
 
-/// Sets a committed marker on those of these masters where its key is free.
+/// Sets a committed marker on those of these masters where its key is free. A stopped server does that when it goes on.
+fn set(
+    masters: &Arc<Masters>,
+    some: MasterSet,
+    key: &Arc<[u8]>,
+    value: &str,
+    life: Ttl,
+) -> Replies {
+    let value = Token::stored(value, false);
+    let command = Command::new(Action::Restore(life), key.clone(), value);
+    let mut sets = Replies::send_to(some, masters, &command);
+    sets.ask_skipped(sets.silent());
+    sets
+}
+
+/// The same in the background.
 fn restore(masters: &Arc<Masters>, some: MasterSet, key: &Arc<[u8]>, value: &str, life: Duration) {
-    if let Ok(life) = Ttl::new(life) {
-        let value = Token::stored(value, false);
-        let command = Command::new(Action::Restore(life), key.clone(), value);
-        settle_in_background(Replies::send_to(some, masters, &command));
+    if let Some(life) = Ttl::new(life).ok().filter(|_| !some.is_empty()) {
+        settle_in_background(set(masters, some, key, value, life));
     }
 }
 

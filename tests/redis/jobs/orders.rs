@@ -53,7 +53,7 @@ async fn shop() {
     }
 }
 
-/// Two masters at a time are stopped. With `restarts` they may be killed instead, and come back empty.
+/// Two masters at a time are stopped. With `restarts` they may be killed instead.
 async fn fail_at_random(fleet: &mut Fleet, restarts: bool, faults: &mut usize) {
     let observer = builder(fleet.urls()).restart_quarantine(restarts);
     let observer = observer.build().unwrap();
@@ -80,17 +80,16 @@ async fn fail_at_random(fleet: &mut Fleet, restarts: bool, faults: &mut usize) {
     }
 }
 
-/// Two processes get each order at the same time, and the third a tenth of the run later.
-async fn three_processes(orders: usize, restarts: bool) {
-    let mut fleet = Fleet::start(5).await;
+/// Two processes get each order at the same time, and the third this many batches later.
+async fn three_processes(mut fleet: Fleet, orders: usize, lag: usize, restarts: bool) {
     let mut shops = [(); 3].map(|()| Process::start("orders::shop", &fleet.urls()));
     let (batches, mut charges, mut faults) = (orders / BATCH, vec![0; orders], 0);
     let selling = async {
         for shop in &mut shops {
             shop.send(&restarts.to_string()).await;
         }
-        for step in 0..batches + batches / 10 {
-            let due = [step, step, step.wrapping_sub(batches / 10)].into_iter();
+        for step in 0..batches + lag {
+            let due = [step, step, step.wrapping_sub(lag)].into_iter();
             let mut due: Vec<_> = due
                 .zip(&mut shops)
                 .filter(|(batch, _)| *batch < batches)
@@ -122,13 +121,21 @@ async fn three_processes(orders: usize, restarts: bool) {
 
 #[tokio::test]
 async fn each_order_is_charged_once() {
-    three_processes(400, false).await;
+    three_processes(Fleet::start(5).await, 400, 2, false).await;
 }
 
 #[tokio::test]
 #[ignore = "long: make test-long"]
 async fn long_each_of_ten_thousand_orders_is_charged_once() {
-    three_processes(10_000, true).await;
+    let fleet = Fleet::start_with(5, &["--appendonly", "yes"]).await;
+    three_processes(fleet, 10_000, 100, true).await;
+}
+
+/// Each restart erases markers, so the third copy of an order must arrive before more masters have restarted.
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_prompt_duplicates_are_refused_without_persistence() {
+    three_processes(Fleet::start(5).await, 10_000, 2, true).await;
 }
 
 #[tokio::test]
