@@ -118,6 +118,14 @@ impl Run {
             never = wanted.report(wait, self.quiet, output) => match never {},
             signal = signals.next_fatal() => Err(Exit::Signal(signal)),
         };
+        let held = match (held, once) {
+            (Err(Exit::Lock(error)), Some(once)) if error.is_busy() => Err(tokio::select! {
+                exit = once.explain(&redlock, error) => exit,
+                () = wanted.until_deadlocked() => Exit::Nested(self.name.clone()),
+                signal = signals.next_fatal() => Exit::Signal(signal),
+            }),
+            (held, _) => held,
+        };
         let is_held = held.is_ok();
         // With --quiet only the host that runs the job warns, because cron mails all output.
         if let Some(warning) = once.and_then(OnceJob::calendar_warning)
@@ -198,25 +206,19 @@ impl Run {
         }
     }
 
+    /// A short wait can end before a new process has connected. That deserves one more attempt.
     async fn acquire<'a>(
         &self,
         redlock: &Redlock,
         once: Option<&'a OnceJob<'a>>,
         wait: Wait,
     ) -> Result<Held<'a>, Exit> {
-        let result = match self.request(redlock, once, wait).await {
-            // A short wait can end before a new process has connected. That deserves one more attempt.
+        match self.request(redlock, once, wait).await {
             Err(Exit::Lock(error)) if may_be_connecting(&error) => {
                 redlock.masters().await;
                 self.request(redlock, once, Wait::No).await
             }
             result => result,
-        };
-        match (result, once) {
-            (Err(Exit::Lock(error)), Some(once)) if error.is_busy() => {
-                Err(once.explain(redlock, error).await)
-            }
-            (result, _) => result,
         }
     }
 
