@@ -26,6 +26,7 @@
 //! | [`Contact`] | whether a sentinel would have heard of a failover |
 //! | [`Grant`], [`Takeover`] | whether a holder keeps the vote of a master that restarted |
 //! | [`ExtendStep`], [`ExtendReply`] | what an extension sends to one master, and what its reply counts for |
+//! | [`TicketCopies`] | whether a ticket may be resumed after restarts |
 //!
 //! The algorithm is that of <https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/>.
 
@@ -45,6 +46,7 @@ mod renewal;
 mod repair;
 mod round;
 mod tally;
+mod ticket;
 mod time;
 
 pub use backoff::{Backoff, InvalidBackoff};
@@ -69,4 +71,5 @@ pub use round::{
     LeaseLoss, Operation, Refusal, Release, ReleaseRound, ReleaseVerdict, Round,
 };
 pub use tally::{Tally, Vote};
+pub use ticket::TicketCopies;
 pub use time::{InvalidTtl, Moment, Ttl};

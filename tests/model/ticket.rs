@@ -1,23 +1,28 @@
 //! Handing a lock over by a ticket, on three masters: a holder detaches, two processes resume, and a rival acquires.
 //!
-//! Both steps swap one token for another, once on each master, and are judged by the core's `AcquireRound`. Commands and
-//! replies take any time. A master may restart, empty or with the key from before its last swap.
+//! Each step swaps one token for another, once on each master, and is judged by the core's `AcquireRound`. Commands and
+//! replies take any time. A master may restart: empty, cleanly, or with the key from before its last swap. A resumer first
+//! counts the ticket's copies on any quorum, and the core's `TicketCopies` says whether it may go on.
 
-use redquorum::core::{AcquireRound, Age, Quarantine, Quorum, Vote};
+use redquorum::core::{AcquireRound, Age, Quarantine, Quorum, TicketCopies, Vote};
 use stateright::{Model, Property};
 
 use crate::small::{Explore, NOW, ago, count_down, left, terms, ticks};
 
 const ONE_GUARD: &str = "never two valid guards";
 const ONE_RESUME: &str = "a ticket is resumed at most once";
+/// The rival's fencing token would be above the resumer's.
 const NO_GAP: &str = "nobody holds the lock between the holder and the resumer";
+const SURVIVES: &str = "a ticket is resumed with the vote of a master that restarted";
 
-/// A token, and the party that uses it. The ticket's round is the detach.
+/// A token, and the party that uses it. The rounds of `PENDING` and `TICKET` are the detach.
 type Party = usize;
 const HOLDER: Party = 0;
-const TICKET: Party = 1;
-const RESUMERS: [Party; 2] = [2, 3];
-const RIVAL: Party = 4;
+const PENDING: Party = 1;
+const TICKET: Party = 2;
+const RESUMERS: [Party; 2] = [3, 4];
+const RIVAL: Party = 5;
+const PARTIES: usize = 6;
 const MASTERS: usize = 3;
 
 #[derive(Clone, Copy, Debug)]
@@ -29,6 +34,9 @@ struct HandOver {
     /// A take or a restore (S9, S20) may put a guard's token on a free master at any time.
     restores: bool,
     checks_gap: bool,
+    checks_reuse: bool,
+    /// With one, longer times fit into a quick test.
+    resumers: usize,
     mistake: Option<Mistake>,
 }
 
@@ -37,14 +45,22 @@ enum Mistake {
     ResumeKeepsTicketToken,
     SwapsAbsentKey,
     DetachKeepsLease,
+    /// The ticket also goes to masters that have not confirmed the first swap.
+    TicketToAllMasters,
+    /// Any quorum that has the ticket will do.
+    TrustsRestartedMasters,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Hash)]
 struct State {
     /// Sorted, since masters are interchangeable.
     masters: [Master; MASTERS],
-    phases: [Phase; 5],
+    phases: [Phase; PARTIES],
     restarts: u8,
+    /// What would be left of the holder's lease.
+    old_lease: u8,
+    /// To how many masters the ticket was sent.
+    written: usize,
     had_gap: bool,
 }
 
@@ -55,7 +71,11 @@ struct Master {
     key: Option<(Party, u8)>,
     snapshot: Option<(Party, u8)>,
     /// Whom it has said yes to.
-    agreed: [bool; 5],
+    agreed: [bool; PARTIES],
+    /// Whose swap is on its way, and would count.
+    inbox: [bool; PARTIES],
+    /// It has restarted with the ticket.
+    is_doubtful: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Hash)]
@@ -70,6 +90,11 @@ enum Phase {
 enum Action {
     Tick,
     Begin(Party),
+    /// A resumer hears from all masters but this one, and sends its swap.
+    Check {
+        party: Party,
+        without: Option<usize>,
+    },
     Execute(Party, usize),
     Decide(Party),
     /// The rival's whole round, on all masters but this one.
@@ -82,8 +107,19 @@ enum Action {
     Release(usize),
     Restart {
         master: usize,
-        empty: bool,
+        with: Data,
     },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Data {
+    Empty,
+    Stale,
+    Current,
+}
+
+fn is_detach(party: Party) -> bool {
+    party == PENDING || party == TICKET
 }
 
 impl State {
@@ -101,8 +137,56 @@ impl HandOver {
         self.mistake == Some(mistake)
     }
 
-    fn ttl_of(&self, party: Party) -> u8 {
+    fn votes(&self, master: &Master) -> bool {
+        let age = Age::known(ticks(master.age), NOW);
+        Quarantine::of(ticks(self.ttl))
+            .remaining(terms(self.ttl, 0).ttl(), age, NOW)
+            .is_zero()
+    }
+
+    fn begin_detach(&self, state: &mut State, party: Party) {
+        state.phases[party] = Phase::Asking { elapsed: 0 };
+        if !self.makes(Mistake::DetachKeepsLease) {
+            state.phases[HOLDER] = Phase::Won { left: 0 };
+        }
+        for master in &mut state.masters {
+            master.inbox[party] = party == PENDING
+                || std::mem::take(&mut master.agreed[PENDING])
+                || self.makes(Mistake::TicketToAllMasters);
+            state.written += usize::from(master.inbox[TICKET]);
+        }
         if party == TICKET {
+            state.phases[PENDING] = Phase::Lost;
+        }
+    }
+
+    fn check(&self, state: &mut State, party: Party, without: Option<usize>) -> Option<()> {
+        let quorum = Quorum::majority(MASTERS).unwrap();
+        let count = |wanted: &dyn Fn(&Master) -> bool| {
+            let heard = (0..MASTERS).filter(|master| Some(*master) != without);
+            heard
+                .map(|master| &state.masters[master])
+                .filter(|master| matches!(master.key, Some((TICKET, _))) && wanted(master))
+                .count()
+        };
+        let copies = TicketCopies {
+            written: state.written,
+            found: count(&|_| true),
+            intact: count(&|master| !master.is_doubtful),
+        };
+        let is_unused = copies.allow_resume(quorum) || self.makes(Mistake::TrustsRestartedMasters);
+        if !is_unused || !quorum.is_met_by(count(&|master| self.votes(master))) {
+            return None;
+        }
+        state.phases[party] = Phase::Asking { elapsed: 0 };
+        for master in &mut state.masters {
+            master.inbox[party] = self.votes(master);
+        }
+        Some(())
+    }
+
+    fn ttl_of(&self, party: Party) -> u8 {
+        if is_detach(party) {
             self.ticket_ttl
         } else {
             self.ttl
@@ -113,20 +197,21 @@ impl HandOver {
         let master = &mut state.masters[master];
         let (expected, token) = match party {
             RIVAL => (None, RIVAL),
-            TICKET => (Some(HOLDER), TICKET),
+            PENDING => (Some(HOLDER), PENDING),
+            TICKET => (Some(PENDING), TICKET),
             _ if self.makes(Mistake::ResumeKeepsTicketToken) => (Some(TICKET), TICKET),
             _ => (Some(TICKET), party),
         };
         let found = master.key.map(|(token, _)| token);
         let matches = found == expected || found.is_none() && self.makes(Mistake::SwapsAbsentKey);
-        let age = Age::known(ticks(master.age), NOW);
-        let quarantine =
-            Quarantine::of(ticks(self.ttl)).remaining(terms(self.ttl, 0).ttl(), age, NOW);
-        // A detach yields no lease, so masters in quarantine take part.
-        let votes = quarantine.is_zero() || party == TICKET;
-        if !matches || !votes || master.agreed[party] {
+        let is_asked = match party {
+            RIVAL => self.votes(master),
+            _ => std::mem::take(&mut master.inbox[party]),
+        };
+        if !matches || !is_asked {
             return None;
         }
+        master.is_doubtful &= party != TICKET;
         master.snapshot = master.key.replace((token, self.ttl_of(party)));
         master.agreed[party] = true;
         Some(())
@@ -139,16 +224,22 @@ impl HandOver {
             if master.agreed[party] {
                 round.vote(number, Vote::Yes, NOW);
             }
-            // Only the detach relies on being sent once.
-            master.agreed[party] &= party == TICKET;
+            master.agreed[party] &= party == PENDING;
         }
-        let outcome = round.close(NOW).outcome();
+        let mut outcome = round.close(NOW).outcome().ok();
+        if party == PENDING {
+            let old_lease = std::mem::take(&mut state.old_lease);
+            outcome = outcome.filter(|_| old_lease > 0);
+        }
         state.phases[party] = outcome.map_or(Phase::Lost, |lease| Phase::Won { left: left(lease) });
-        state.had_gap |=
-            self.checks_gap && RESUMERS.contains(&party) && outcome.is_ok() && state.has_won(RIVAL);
+        state.had_gap |= self.checks_gap
+            && RESUMERS.contains(&party)
+            && outcome.is_some()
+            && state.has_won(RIVAL);
     }
 
     fn tick(&self, state: &mut State) {
+        count_down(&mut state.old_lease);
         for master in &mut state.masters {
             master.age = self.ttl.min(master.age + 1);
             for key in [&mut master.key, &mut master.snapshot] {
@@ -176,12 +267,16 @@ impl Model for HandOver {
             age: self.ttl,
             key: Some((HOLDER, self.ttl)),
             snapshot: None,
-            agreed: [false; 5],
+            agreed: [false; PARTIES],
+            inbox: [false; PARTIES],
+            is_doubtful: false,
         };
         let mut all = State {
             masters: [master; MASTERS],
-            phases: [Phase::Idle; 5],
+            phases: [Phase::Idle; PARTIES],
             restarts: self.restarts,
+            old_lease: self.ttl,
+            written: 0,
             had_gap: false,
         };
         all.phases[HOLDER] = Phase::Won { left: self.ttl };
@@ -194,15 +289,22 @@ impl Model for HandOver {
         actions.push(Action::Tick);
         let [first, second] = RESUMERS;
         for (party, may_begin) in [
-            (TICKET, state.is_valid(HOLDER)),
+            (PENDING, state.is_valid(HOLDER)),
+            (TICKET, state.is_valid(PENDING)),
             (first, state.has_won(TICKET)),
-            (second, state.phases[first] != Phase::Idle),
+            (
+                second,
+                self.resumers > 1 && state.phases[first] != Phase::Idle,
+            ),
         ] {
             if state.phases[party] != Phase::Idle {
                 actions.push(Action::Decide(party));
                 actions.extend((0..MASTERS).map(|master| Action::Execute(party, master)));
-            } else if may_begin {
+            } else if may_begin && is_detach(party) {
                 actions.push(Action::Begin(party));
+            } else if may_begin {
+                let unheard = (0..MASTERS).map(Some).chain([None]);
+                actions.extend(unheard.map(|without| Action::Check { party, without }));
             }
         }
         let guards = [first, second, RIVAL].into_iter();
@@ -216,8 +318,12 @@ impl Model for HandOver {
             match state.masters[master].key {
                 Some((party, _)) => {
                     let is_over = match state.phases[party] {
-                        Phase::Won { .. } if party == TICKET => {
-                            state.has_won(first) || state.has_won(second)
+                        Phase::Won { .. } if party == TICKET => state.phases[first] != Phase::Idle,
+                        // The guard is dropped only when the detach is over.
+                        _ if party == HOLDER
+                            && matches!(state.phases[PENDING], Phase::Asking { .. }) =>
+                        {
+                            false
                         }
                         phase => matches!(phase, Phase::Lost | Phase::Won { left: 0 }),
                     };
@@ -234,7 +340,8 @@ impl Model for HandOver {
                 None => {}
             }
             if state.restarts > 0 {
-                actions.extend([true, false].map(|empty| Action::Restart { master, empty }));
+                let data = [Data::Empty, Data::Stale, Data::Current];
+                actions.extend(data.map(|with| Action::Restart { master, with }));
             }
         }
     }
@@ -243,16 +350,13 @@ impl Model for HandOver {
         let mut next = *state;
         match action {
             Action::Tick => self.tick(&mut next),
-            Action::Begin(party) => {
-                next.phases[party] = Phase::Asking { elapsed: 0 };
-                if !self.makes(Mistake::DetachKeepsLease) {
-                    next.phases[HOLDER] = Phase::Won { left: 0 };
-                }
-            }
+            Action::Begin(party) => self.begin_detach(&mut next, party),
+            Action::Check { party, without } => self.check(&mut next, party, without)?,
             Action::Execute(party, master) => {
                 self.execute(&mut next, party, master)?;
                 let is_awaited = matches!(next.phases[party], Phase::Asking { .. });
-                next.masters[master].agreed[party] = is_awaited || party == TICKET;
+                next.masters[master].agreed[party] =
+                    is_awaited || party == PENDING && next.is_valid(PENDING);
             }
             Action::Decide(party) => match next.phases[party] {
                 Phase::Asking { elapsed } => self.decide(&mut next, party, elapsed),
@@ -267,9 +371,19 @@ impl Model for HandOver {
             Action::DropGuard(party) => next.phases[party] = Phase::Won { left: 0 },
             Action::Restore(party, master) => next.masters[master].key = Some((party, self.ttl)),
             Action::Release(master) => next.masters[master].key = None,
-            Action::Restart { master, empty } => {
+            Action::Restart { master, with } => {
                 let master = &mut next.masters[master];
-                (master.age, master.key) = (0, master.snapshot.filter(|_| !empty));
+                master.key = match with {
+                    Data::Empty => None,
+                    Data::Stale => master.snapshot,
+                    Data::Current => master.key,
+                };
+                master.is_doubtful = matches!(master.key, Some((TICKET, _)));
+                // A detach yields no lease, so its swaps may wait for the new connection, and count in quarantine.
+                RESUMERS
+                    .iter()
+                    .for_each(|party| master.inbox[*party] = false);
+                master.age = 0;
                 next.restarts -= 1;
             }
         }
@@ -283,21 +397,34 @@ impl Model for HandOver {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        vec![
+        let mut properties = vec![
             Property::<Self>::always(ONE_GUARD, |_, state| {
                 (HOLDER..=RIVAL)
-                    .filter(|party| *party != TICKET && state.is_valid(*party))
+                    .filter(|party| !is_detach(*party) && state.is_valid(*party))
                     .count()
                     <= 1
             }),
-            Property::<Self>::always(ONE_RESUME, |_, state| {
-                !RESUMERS.iter().all(|party| state.has_won(*party))
-            }),
             Property::<Self>::always(NO_GAP, |_, state| !state.had_gap),
-            Property::<Self>::sometimes("the later resumer wins", |_, state| {
-                state.is_valid(RESUMERS[1])
+            Property::<Self>::sometimes("the last resumer wins", |model, state| {
+                state.is_valid(RESUMERS[model.resumers - 1])
             }),
-        ]
+        ];
+        if self.checks_reuse {
+            properties.push(Property::<Self>::always(ONE_RESUME, |_, state| {
+                !RESUMERS.iter().all(|party| state.has_won(*party))
+            }));
+        }
+        if self.restarts > 0 && self.ticket_ttl > self.ttl {
+            properties.push(Property::<Self>::sometimes(SURVIVES, |_, state| {
+                let mut masters = state.masters.iter();
+                state.is_valid(RESUMERS[0])
+                    && masters.any(|master| {
+                        master.is_doubtful
+                            && master.key.is_some_and(|(token, _)| token == RESUMERS[0])
+                    })
+            }));
+        }
+        properties
     }
 }
 
@@ -306,8 +433,27 @@ const HAND_OVER: HandOver = HandOver {
     ticket_ttl: 1,
     restarts: 0,
     restores: true,
-    checks_gap: false,
+    checks_gap: true,
+    checks_reuse: true,
+    resumers: 2,
     mistake: None,
+};
+
+/// The ticket outlives the quarantine.
+const LONG_TICKET: HandOver = HandOver {
+    ticket_ttl: 2,
+    restarts: 1,
+    restores: false,
+    checks_gap: false,
+    ..HAND_OVER
+};
+
+/// Time can pass during a round.
+const SLOW: HandOver = HandOver {
+    ttl: 2,
+    ticket_ttl: 2,
+    resumers: 1,
+    ..HAND_OVER
 };
 
 #[test]
@@ -336,13 +482,13 @@ fn a_hand_over_must_end_the_lease_and_swap_an_existing_token() {
 fn deep_a_ticket_gives_at_most_one_guard() {
     HandOver {
         restarts: 2,
+        checks_gap: false,
         ..HAND_OVER
     }
     .holds();
     HandOver {
-        ttl: 2,
-        ticket_ttl: 2,
-        ..HAND_OVER
+        resumers: 2,
+        ..SLOW
     }
     .holds();
     HandOver {
@@ -354,33 +500,42 @@ fn deep_a_ticket_gives_at_most_one_guard() {
     .holds();
 }
 
+/// If the holder's key is gone from one master, a rival can come and go before that master executes the holder's delayed
+/// restore and swaps.
 #[test]
 #[ignore = "deep: make model"]
-fn deep_a_ticket_must_not_outlive_the_quarantine() {
+fn deep_s16_a_ticket_must_go_only_to_masters_that_confirmed_in_time() {
+    SLOW.holds();
     HandOver {
-        ticket_ttl: 2,
-        restarts: 1,
-        restores: false,
-        ..HAND_OVER
+        mistake: Some(Mistake::TicketToAllMasters),
+        ..SLOW
+    }
+    .violates(NO_GAP);
+}
+
+#[test]
+#[ignore = "deep: make model"]
+fn deep_s26_a_long_ticket_is_resumed_once_if_a_minority_restarts() {
+    LONG_TICKET.holds();
+    HandOver {
+        mistake: Some(Mistake::TrustsRestartedMasters),
+        ..LONG_TICKET
     }
     .violates(ONE_RESUME);
 }
 
-/// A limit of the protocol: if the holder's key is gone from one master, a rival can come and go before another master
-/// executes the holder's delayed restore and swap. The resumer then has an outdated fencing token, but is the only holder.
+/// A limit of any protocol: a quorum that has forgotten the resume looks like one that restarted cleanly.
 #[test]
 #[ignore = "deep: make model"]
-fn deep_only_a_late_take_lets_a_rival_come_between() {
-    let late = HandOver {
-        ttl: 2,
-        ticket_ttl: 2,
-        checks_gap: true,
-        ..HAND_OVER
+fn deep_s26_a_quorum_of_old_snapshots_revives_a_long_ticket_but_gives_no_second_holder() {
+    let forgetful = HandOver {
+        restarts: 2,
+        ..LONG_TICKET
     };
-    late.violates(NO_GAP);
+    forgetful.violates(ONE_RESUME);
     HandOver {
-        restores: false,
-        ..late
+        checks_reuse: false,
+        ..forgetful
     }
     .holds();
 }
