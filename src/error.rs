@@ -192,7 +192,10 @@ impl LockError {
             LockError::NoQuorum { report, needed, .. } => {
                 !report.has_quorum_despite(*needed, |fault| !matches!(fault, Fault::Counter { .. }))
             }
-            other => matches!(other, LockError::NotALock { .. }),
+            other => matches!(
+                other,
+                LockError::NotALock { .. } | LockError::TicketGone { .. }
+            ),
         }
     }
 

@@ -43,9 +43,7 @@ impl<'a> Exclusive<'a> {
             limits.for_masters(),
         )
         .await?;
-        let enter = || Place::enter(&target.masters, &target.key, Access::Exclusive).0;
-        place.take().unwrap_or_else(enter).keep_with(&claim, lease);
-        Ok(LeaseState::new(claim, target.resource.clone(), lease))
+        Ok(target.hold(claim, lease, place.take()))
     }
 }
 

@@ -9,9 +9,11 @@ pub(crate) mod shared;
 use std::sync::Arc;
 
 use crate::coordinator::{Coordinator, Masters};
-use crate::core::Terms;
+use crate::core::{Lease, Terms};
+use crate::lease::LeaseState;
 use crate::master::Action;
 use crate::round::claim::Claim;
+use crate::waiting::{Access, Place};
 
 /// A resource to lock, and on which masters and terms.
 pub(crate) struct Target<'a> {
@@ -38,8 +40,20 @@ impl Target<'_> {
         }
     }
 
+    /// Makes the lease of an exclusive claim that has won. Its holder heads the lock's line until it releases the lock.
+    pub(crate) fn hold(
+        &self,
+        claim: Box<Claim>,
+        lease: Lease,
+        place: Option<Place>,
+    ) -> Arc<LeaseState> {
+        let enter = || Place::enter(&self.masters, &self.key, Access::Exclusive).0;
+        place.unwrap_or_else(enter).keep_with(&claim, lease);
+        LeaseState::new(claim, self.resource.clone(), lease)
+    }
+
     /// Starts a round. Dropping the claim releases the key on all masters.
-    fn claim(&self, take: Action) -> Box<Claim> {
+    pub(crate) fn claim(&self, take: Action) -> Box<Claim> {
         Claim::send(
             self.coordinator,
             &self.masters,

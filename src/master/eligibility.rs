@@ -27,7 +27,7 @@ impl Eligibility {
     pub(crate) fn refusal(&self, action: Action, term: Term, now: Moment) -> Option<Fault> {
         match action {
             Action::Take(ttl) | Action::TakeShared(ttl, _) => self.quarantined(ttl, term, now),
-            Action::Swap(ttl, Swap::Resume(_)) => self.quarantined(ttl, term, now),
+            Action::Swap(ttl, Swap::Resume(..)) => self.quarantined(ttl, term, now),
             Action::TakeFenced(ask) => self.quarantined(ask.ttl, term, now),
             _ => None,
         }

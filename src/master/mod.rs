@@ -75,6 +75,9 @@ pub(crate) trait Master: Send + Sync {
     /// When the server of the latest connection took over (S20). `None` without a quarantine, or if it is not known.
     fn takeover(&self) -> Option<Takeover>;
 
+    /// Whether the server of the latest connection has had the same data for this time, and is out of quarantine (S13).
+    fn has_kept_data_for(&self, time: Ttl) -> bool;
+
     /// How many commands it has yet to answer.
     fn backlog(&self) -> usize;
 

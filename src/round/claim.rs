@@ -88,6 +88,14 @@ enum Phase {
     Released,
 }
 
+/// How long the taking command lets the key live, without a margin.
+fn key_life(take: Action) -> Ttl {
+    match take {
+        Action::Swap(ttl, swap) => swap.life(ttl),
+        _ => take.ttl().expect("taking gives a time"),
+    }
+}
+
 impl Claim {
     /// Asks all masters for the key, with a fresh token (S4).
     pub(crate) fn send(
@@ -117,7 +125,7 @@ impl Claim {
             sent: Mutex::new(Sent {
                 hold_from: takes.started(),
                 takes,
-                longest: take.ttl().expect("taking gives a time"),
+                longest: key_life(take),
                 restored: MasterSet::EMPTY,
                 reclaimed: MasterSet::EMPTY,
                 phase: Phase::Asked,
@@ -146,7 +154,6 @@ impl Claim {
     }
 
     /// When it was asked for.
-    #[cfg(feature = "metrics")]
     pub(crate) fn asked_at(&self) -> Moment {
         self.sent().takes.started()
     }
@@ -276,10 +283,14 @@ impl Claim {
         extensions.ask_skipped(extensions.skipped());
     }
 
-    /// Asks all masters to keep the key for this time from when it was asked for; `None` if that time is over. As in an extension, the
-    /// key is first set on those that missed the taking command. Returns the replies to both commands.
+    /// Asks all masters to keep the key for this time from when it was asked for; `None` if that time is over, or the taking command
+    /// covers it. As in an extension, the key is first set on those that missed that command. Returns the replies to both commands.
     pub(crate) fn lengthen(&self, min_hold: Duration) -> Option<(Replies, Replies)> {
         let mut sent = self.sent();
+        let is_covered = Ttl::new(min_hold).is_ok_and(|hold| hold <= key_life(self.take));
+        if is_covered && sent.hold_from == sent.takes.started() {
+            return None;
+        }
         let ttl = Ttl::new(min_hold.saturating_sub(sent.takes.now().since(sent.hold_from)))
             .ok()?
             .max(sent.longest);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redquorum::{DetachError, Fault, Guard, HolderState, LockError, MemoryMaster, Ticket};
+use redquorum::{DetachError, Fault, Guard, HolderState, LockError, MemoryMaster, Retry, Ticket};
 use tokio::time::{sleep, timeout};
 
 use crate::setup::{
@@ -215,9 +215,166 @@ async fn s13_a_master_that_restarts_just_before_the_swap_has_no_vote() {
     masters[0].save();
     // The turn and the check take 20 ms each.
     delay(&masters, &[10]);
-    tokio::join!(assert_gone(&masters, &ticket), async {
+    let worker = redlock(&masters);
+    let (resumed, ()) = tokio::join!(worker.resume(&ticket).try_once(), async {
         sleep(ms(35)).await;
-        masters[0].kill();
-        masters[0].restart();
+        reboot(&masters[0]);
     });
+    assert!(
+        matches!(resumed, Err(LockError::NoQuorum { .. })),
+        "{resumed:?}"
+    );
+    assert_backed(&worker.resume(&ticket).await.unwrap(), &masters);
+}
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// Stops the master, and starts it with its last snapshot.
+fn reboot(master: &MemoryMaster) {
+    master.kill();
+    master.restart();
+}
+
+fn restart_cleanly(master: &MemoryMaster) {
+    master.save();
+    reboot(master);
+}
+
+/// Master 1 stalls for 1.2 s at some point of the detach. Master 2 gets all commands late, the acquisition too.
+#[tokio::test(start_paused = true)]
+async fn s16_late_commands_do_not_revive_a_ticket_after_the_lock_was_free() {
+    let mut were_free = 0;
+    for stalls_at in 0..8 {
+        let masters = masters::<3>();
+        masters[2].stall();
+        let guard = redlock(&masters).lock(KEY).fenced().await.unwrap();
+        delay(&masters, &[1, 1]);
+        let (ticket, ()) = tokio::join!(guard.detach(ms(2000)), async {
+            sleep(ms(stalls_at)).await;
+            masters[1].stall();
+            sleep(ms(1200)).await;
+            masters[1].resume();
+            sleep(ms(1300)).await;
+        });
+        // Another client can acquire the lock on masters 0 and 2, with a higher fencing token.
+        let was_free = masters[0].get(KEY).is_none();
+        were_free += usize::from(was_free);
+        heal(&masters).await;
+        let resumed = redlock(&masters).resume(&ticket.unwrap()).await;
+        match resumed {
+            Err(LockError::TicketGone { .. }) => assert!(was_free, "{stalls_at} ms"),
+            resumed => assert!(resumed.is_ok() && !was_free, "{stalls_at} ms: {resumed:?}"),
+        }
+    }
+    assert!(were_free > 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_ticket_survives_clean_restarts_without_a_long_quarantine() {
+    for (count, restarts) in [(1, 1), (2, 1), (2, 2), (5, 2), (5, 3), (5, 5), (64, 64)] {
+        let masters = &masters::<64>()[..count];
+        let client = || builder(masters).max_ttl(ms(10_000)).build().unwrap();
+        let guard = client().lock(KEY).await.unwrap();
+        let ticket = guard.detach(HOUR).await.unwrap();
+        sleep(HOUR / 2).await;
+        masters[..restarts].iter().for_each(restart_cleanly);
+        drop(client().lock("other").await.unwrap());
+        assert_backed(&client().resume(&ticket).await.unwrap(), masters);
+        assert_gone(masters, &ticket).await;
+    }
+}
+
+/// All but one of the masters that executed the resume crash, and the others have missed it.
+#[tokio::test(start_paused = true)]
+async fn s26_a_used_ticket_stays_gone_while_one_master_remembers() {
+    for count in [3, 4, 5, 64] {
+        let masters = &masters::<64>()[..count];
+        let (ticket, quorum) = (detached(masters).await, count / 2 + 1);
+        let value = masters[0].get(KEY).unwrap();
+        masters.iter().for_each(MemoryMaster::save);
+        drop(redlock(masters).resume(&ticket).await.unwrap());
+        sleep(ms(100)).await;
+        for master in &masters[quorum..] {
+            master.set(KEY, &value, Some(TTL - ms(100)));
+        }
+        masters[1..quorum].iter().for_each(reboot);
+        sleep(ms(11_000)).await;
+        masters[0].cut_off();
+        let error = redlock(masters).resume(&ticket).await.unwrap_err();
+        assert!(
+            matches!(error.cause(), LockError::NoQuorum { .. }),
+            "{error}"
+        );
+        masters[0].resume();
+        assert_gone(masters, &ticket).await;
+        heal(masters).await;
+        assert_no_keys(masters);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn restarts_before_the_detach_do_not_make_a_long_ticket_need_all_masters() {
+    let masters = masters::<3>();
+    masters.iter().for_each(reboot);
+    let guard = redlock(&masters).lock(KEY).await.unwrap();
+    let ticket = guard.detach(HOUR).await.unwrap();
+    sleep(HOUR / 2).await;
+    masters[2].kill();
+    let worker = redlock(&masters);
+    assert_backed(&worker.resume(&ticket).try_once().await.unwrap(), &masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_during_a_resume_spends_the_ticket_only_with_ticket_gone() {
+    let mut outcomes = std::collections::BTreeSet::new();
+    for cut_at in 0..16 {
+        let masters = masters::<3>();
+        let (ticket, worker) = (detached(&masters).await, redlock(&masters));
+        delay(&masters, &[2, 2, 2]);
+        let request = worker.resume(&ticket).min_hold(HOUR);
+        let (resumed, ()) = tokio::join!(request.retry(Retry::default().attempts(1)), async {
+            sleep(ms(cut_at)).await;
+            masters.iter().for_each(MemoryMaster::cut_off);
+            sleep(ms(50)).await;
+            heal(&masters).await;
+        });
+        outcomes.insert(match resumed {
+            Ok(guard) => {
+                assert!(guard.remaining() < ms(10_000));
+                guard.release().await.unwrap();
+                assert!(masters[0].expires_in(KEY) > Some(HOUR - TTL));
+                "resumed"
+            }
+            Err(LockError::TicketGone { .. }) => {
+                assert_no_keys(&masters);
+                "gone"
+            }
+            Err(error) => {
+                let again = worker.resume(&ticket).await;
+                assert!(again.is_ok(), "{cut_at} ms: {error}, then {again:?}");
+                "usable"
+            }
+        });
+    }
+    assert_eq!(outcomes.len(), 3, "{outcomes:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn s17_a_dropped_resume_leaves_the_whole_ticket_or_no_key() {
+    let mut released = 0;
+    for dropped_at in 0..6 {
+        let masters = masters::<3>();
+        let (ticket, worker) = (detached(&masters).await, redlock(&masters));
+        let value = masters[0].get(KEY).unwrap();
+        delay(&masters, &[1, 1]);
+        masters[2].cut_off();
+        let request = worker.resume(&ticket).min_hold(HOUR);
+        timeout(ms(dropped_at), request).await.unwrap_err();
+        heal(&masters).await;
+        if having(&masters, &value) < 3 {
+            assert_no_keys(&masters);
+            released += 1;
+        }
+    }
+    assert!(released > 0);
 }

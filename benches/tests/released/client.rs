@@ -1,5 +1,6 @@
 //! A client that `scripts/build-released` compiles against every release. Its arguments are a resource and the masters.
 //! It reads one order a line, and answers with the fencing token (0 for a plain lock), or `null` if it holds no lock.
+//! The answer to `detach` is the ticket.
 
 use std::time::Duration;
 
@@ -49,6 +50,22 @@ async fn main() {
                 Some(guard) => _ = guard.release().await.unwrap(),
                 None => _ = fenced.take().unwrap().release().await.unwrap(),
             },
+            #[cfg(feature = "tickets")]
+            "detach" => {
+                let ticket = fenced.take().unwrap().detach(LONG).await.unwrap();
+                println!("{}", serde_json::json!(ticket.to_string()));
+                continue;
+            }
+            #[cfg(feature = "tickets")]
+            ticket if ticket.starts_with("rq1.") => {
+                plain = match redlock.resume(&ticket.parse().unwrap()).await {
+                    Err(LockError::TicketGone { .. }) => None,
+                    resumed => Some(resumed.unwrap()),
+                };
+                let token = plain.as_ref().map(|guard| guard.lease().fencing_token());
+                println!("{}", serde_json::json!(token));
+                continue;
+            }
             _ => panic!("no such order: {order}"),
         }
         let token = fenced.as_ref().map(FencedGuard::fencing_token);

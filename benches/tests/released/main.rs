@@ -191,3 +191,27 @@ async fn a_current_waiter_joins_a_released_queue() {
         .await;
     }
 }
+
+#[tokio::test]
+async fn either_version_resumes_the_tickets_of_both_and_only_one_resumer_wins() {
+    let fleet = Fleet::start(4).await;
+    let versions = ["ca9a13c", CURRENT];
+    let mut resumers = versions.map(|version| Client::start(version, &fleet));
+    for version in versions {
+        let mut holder = Client::start(version, &fleet);
+        for racing in [0..1, 1..2].into_iter().chain(vec![0..2; 20]) {
+            let fence = holder.does("fence").await.unwrap();
+            holder.0.tell(&"detach").await;
+            let ticket: String = holder.0.answer().await;
+            let racers = &mut resumers[racing];
+            let tokens = join_all(racers.iter_mut().map(|racer| racer.does(&ticket))).await;
+            let won: Vec<_> = tokens.iter().flatten().collect();
+            assert_eq!(won, [&fence], "a ticket of {version}");
+            let winner = tokens.iter().position(Option::is_some).unwrap();
+            racers[winner].does("release").await;
+            for resumer in &mut resumers {
+                assert_eq!(resumer.does(&ticket).await, None, "a ticket of {version}");
+            }
+        }
+    }
+}

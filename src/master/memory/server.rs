@@ -182,7 +182,7 @@ impl Memory {
                 if held.and_then(Entry::text) != Some(&old) {
                     return Ok(Answer::No);
                 }
-                self.set(&command.key, &new, ttl, now);
+                self.set(&command.key, &new, swap.life(ttl), now);
             }
             _ if held.and_then(Entry::text) != Some(command.token.as_str()) => {
                 return Ok(Answer::No);

@@ -114,6 +114,13 @@ impl Master for MemoryMasterView {
         self.term().takeover(self.eligibility.quarantine)
     }
 
+    fn has_kept_data_for(&self, time: Ttl) -> bool {
+        let now = self.eligibility.clock.now();
+        self.eligibility
+            .quarantined(time, self.term(), now)
+            .is_none()
+    }
+
     fn backlog(&self) -> usize {
         self.master.memory().inbox.len()
     }

@@ -52,7 +52,14 @@ impl Comparing {
             Action::KeepFor(ttl) => (command.token.min_hold_value(), ttl),
             Action::Swap(ttl, swap) => {
                 let (old, new) = swap.values(&command.token);
-                let arguments = (&*key, new, "IFEQ", old, "PX", command.key_life(ttl));
+                let arguments = (
+                    &*key,
+                    new,
+                    "IFEQ",
+                    old,
+                    "PX",
+                    command.key_life(swap.life(ttl)),
+                );
                 return Some(cmd("SET").arg(arguments).take());
             }
             _ => return None,

@@ -14,7 +14,7 @@ use super::backlog::Backlog;
 use super::route::{Dialer, Discovery, Route};
 use super::server_info::ServerRecord;
 use super::session::{Queued, Session};
-use crate::core::{Moment, Takeover, Term};
+use crate::core::{Moment, Takeover, Term, Ttl};
 use crate::master::{
     Caller, Command, Fault, Need, Origin, ReplyTo, UnconfirmedRelease, UnconfirmedReleases,
 };
@@ -307,6 +307,12 @@ impl Link {
     /// When the server of the latest connection took over (S20).
     pub(super) fn takeover(&self) -> Option<Takeover> {
         lock(&self.term).and_then(|term| term.takeover(self.record.eligibility.quarantine))
+    }
+
+    pub(super) fn has_kept_data_for(&self, time: Ttl) -> bool {
+        let (eligibility, term) = (&self.record.eligibility, *lock(&self.term));
+        let now = eligibility.clock.now();
+        term.is_some_and(|term| eligibility.quarantined(time, term, now).is_none())
     }
 
     /// The last connection that was ready for commands.

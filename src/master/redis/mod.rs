@@ -133,6 +133,10 @@ impl Master for RedisMaster {
         self.link.takeover()
     }
 
+    fn has_kept_data_for(&self, time: Ttl) -> bool {
+        self.link.has_kept_data_for(time)
+    }
+
     fn backlog(&self) -> usize {
         self.link.backlog.len()
     }

@@ -173,7 +173,7 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
             script.arg(1).arg(&*command.key_on_server());
             script
                 .arg(swap.values(&command.token))
-                .arg(command.key_life(ttl));
+                .arg(command.key_life(swap.life(ttl)));
         }
         Action::Join(join, silent) => {
             script

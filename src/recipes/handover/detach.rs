@@ -6,9 +6,12 @@ use thiserror::Error;
 use tokio::time::{sleep, timeout};
 
 use super::{Cleanup, Ticket, decide};
+use crate::core::{Terms, Ttl};
 use crate::format::swap::{Swap, TicketId};
+use crate::format::token::Token;
 use crate::master::{Action, Command};
 use crate::round::replies::Replies;
+use crate::settings::Settings;
 use crate::timing::{REPAIR_PAUSE, SWAP_TIMEOUT};
 use crate::{FencedGuard, Guard, InvalidTime, LossReason, Permit, RoundReport};
 
@@ -42,8 +45,13 @@ impl Guard {
     /// Gives up the guard but keeps the lock taken for `ttl`, so that another process can
     /// [resume](crate::Redlock::resume) it with the ticket. Plain locks, fenced locks and permits support this.
     ///
-    /// `ttl` has the bounds of [`Request::ttl`](crate::Request::ttl). Automatic extension and a minimum hold end
-    /// here, and the [handles](Self::lease) of this guard report [`LossReason::Released`].
+    /// `ttl` has the bounds of [`Request::ttl`](crate::Request::ttl), but may exceed [`max_ttl`](crate::Builder::max_ttl),
+    /// and does not lengthen the quarantine. Automatic extension and a minimum hold end here, and the
+    /// [handles](Self::lease) of this guard report [`LossReason::Released`].
+    ///
+    /// A master that restarts or fails over takes part in a resume only after its quarantine, so `ttl` must cover that. In
+    /// return, a ticket that outlasts the quarantine can be resumed a second time if *all* masters that executed the resume
+    /// return to a state from before it. No client can tell that from a clean restart. It never gives two holders at once.
     ///
     /// # Errors
     ///
@@ -61,7 +69,7 @@ impl Guard {
         if claim.token().is_shared() {
             return Err(DetachError::Shared { guard: self });
         }
-        let terms = match lease.masters().settings.terms(ttl) {
+        let terms = match ticket_terms(&lease.masters().settings, ttl) {
             Ok(terms) => terms,
             Err(cause) => return Err(DetachError::Invalid { cause, guard: self }),
         };
@@ -81,31 +89,50 @@ impl Guard {
         }
         // Dropping the guard then deletes the old token from masters that missed the swap.
         claim.keep_taken_for(Duration::ZERO);
-        let id = TicketId::fresh();
-        let mut cleanup = Cleanup {
-            coordinator: claim.coordinator().clone(),
-            masters: masters.clone(),
-            key: claim.key().clone(),
-            ttl: terms.ttl(),
-            ticket: Some(id),
+        let (key, pending) = (claim.key(), TicketId::random());
+        let swap = |among, from: &Token, to| {
+            let action = Action::Swap(terms.ttl(), Swap::Detach(to));
+            let command = Command::new(action, key.clone(), from.clone());
+            let mut swaps = Replies::send_to(among, &masters, &command);
+            swaps.ask_skipped(swaps.silent());
+            (swaps, Cleanup::new(claim, key, to, terms.ttl()))
         };
-        let swap = Action::Swap(terms.ttl(), Swap::Detach(id));
-        let mut swaps = Replies::send(
-            &masters,
-            &Command::new(swap, claim.key().clone(), claim.token().clone()),
-        );
-        swaps.ask_skipped(swaps.silent());
-        let decided = decide(&mut swaps, terms, Replies::vote).await;
-        // After the old deadline, another client may have held the lock in between.
-        if decided.is_err() || !old.is_valid(swaps.now()) {
-            let report = swaps.report();
-            return Err(DetachError::Lost { report });
-        }
+        let lost = |swaps: &Replies| DetachError::Lost {
+            report: swaps.report(),
+        };
         // Nobody repairs a ticket, so it should reach more than a bare quorum before this process exits.
-        swaps
-            .settle_within(masters.time_limit().min(ttl / 10))
-            .await;
-        cleanup.ticket = None;
+        let grace = masters.time_limit().min(ttl / 10);
+
+        let (mut first, _removes_pending) = swap(masters.every(), claim.token(), pending);
+        let decided = decide(
+            &mut first,
+            masters.every(),
+            terms,
+            SWAP_TIMEOUT,
+            Replies::vote,
+        )
+        .await;
+        // After the old deadline, another client may have held the lock in between.
+        let Some(occupied) = decided.ok().filter(|_| old.is_valid(first.now())) else {
+            return Err(lost(&first));
+        };
+        first.settle_within(grace).await;
+        let confirmed = first.agreed();
+        if !occupied.is_valid(first.now()) {
+            return Err(lost(&first));
+        }
+
+        let id = TicketId::new(terms.ttl(), confirmed.len());
+        let (mut second, removes_ticket) = swap(confirmed, &pending.token(), id);
+        let limit = SWAP_TIMEOUT.saturating_sub(first.elapsed());
+        if decide(&mut second, confirmed, terms, limit, Replies::vote)
+            .await
+            .is_err()
+        {
+            return Err(lost(&second));
+        }
+        second.settle_within(grace).await;
+        removes_ticket.cancel();
         Ok(Ticket {
             resource: self.resource().to_vec(),
             id,
@@ -113,6 +140,15 @@ impl Guard {
             permit: lease.permit(),
         })
     }
+}
+
+/// Nobody works under a ticket, so it is no lease, and `max_ttl` does not apply.
+fn ticket_terms(settings: &Settings, ttl: Duration) -> Result<Terms, InvalidTime> {
+    Ok(Terms::new(
+        Ttl::new(ttl)?,
+        settings.drift,
+        settings.min_validity,
+    )?)
 }
 
 impl FencedGuard {

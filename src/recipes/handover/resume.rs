@@ -3,20 +3,23 @@
 use std::slice;
 use std::sync::Arc;
 
+use super::check::Check;
 use super::{Cleanup, Ticket, decide};
 use crate::api::kind::sealed;
-use crate::api::request::explain_refusal;
-use crate::core::{Terms, Vote};
+use crate::coordinator::Masters;
+use crate::core::Ttl;
 use crate::error::as_text;
 use crate::format::key;
 use crate::format::swap::Swap;
-use crate::format::token::Token;
+use crate::kinds::Target;
 use crate::kinds::exclusive::Exclusive;
 use crate::lease::LeaseState;
-use crate::master::{Action, Command};
-use crate::round::claim::Claim;
+use crate::master::Action;
 use crate::round::replies::Replies;
-use crate::{Guard, Kind, LockError, Redlock, Request, waiting};
+use crate::timing::SWAP_TIMEOUT;
+use crate::waiting::limits::WaitLimits;
+use crate::waiting::{Access, Contender, Cue, Place};
+use crate::{Guard, Kind, LockError, Redlock, Request};
 
 impl Redlock {
     /// Takes over a lock that was [detached](Guard::detach) on the same masters, with the same key prefix.
@@ -24,9 +27,17 @@ impl Redlock {
     /// The request has the usual options, and the lease starts anew. The fencing token and the permit number stay
     /// the same; read them from [`Guard::lease`].
     ///
-    /// At most one request for a ticket ever succeeds. The others fail with [`LockError::TicketGone`]. The
-    /// [wait](Request::wait) is for a quorum of masters, and for other resumers to finish; if it runs out, the
-    /// ticket stays usable. Dropping the request may release the lock, as dropping its guard would.
+    /// At most one request for a ticket succeeds, and only if nobody has held the lock since the detach; see
+    /// [`Guard::detach`] for the one exception. The [wait](Request::wait) is for masters, and for other resumers to finish.
+    ///
+    /// # Errors
+    ///
+    /// [`LockError::TicketGone`] if the ticket has expired or is spent, or the quorum failed during the swap itself. After any
+    /// other error of a [request](Request) the ticket stays usable, except that a shutdown acts like dropping the request.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the request leaves the ticket as it was, or else releases the lock on all masters, as dropping its guard would.
     pub fn resume(&self, ticket: &Ticket) -> Request<Resume> {
         self.lock(ticket.resource()).of_kind(Resume(ticket.clone()))
     }
@@ -50,92 +61,101 @@ impl Kind for Resume {
     }
 
     async fn acquire(request: &Request<Self>) -> Result<Guard, LockError> {
-        let (ticket, coordinator) = (&request.kind.0, &request.coordinator);
-        let (key, terms) = request.check(&request.resource)?;
-        // Safety does not depend on this lock. Without it, resumers A and B could each swap two of four masters,
-        // and nobody would run the job.
-        let turn = key::resume_turn(ticket.id);
-        let turn = Exclusive::new(request.target(&turn.into())?);
-        let mut limits = request.limits()?;
-        let turn = loop {
-            let turn = match waiting::acquire(&turn, &mut limits).await {
-                Ok(lease) => Guard::new(lease),
-                Err(error) => return Err(explain_refusal(&turn, error).await),
-            };
-            match confirm(turn.state().claim(), &key, ticket, terms).await {
-                Ok(()) => break turn,
-                Err(gone @ LockError::TicketGone { .. }) => return Err(gone),
-                Err(undecided) => limits.count(undecided)?,
-            }
-            drop(turn);
-            limits.pause().await;
+        let (ticket, target) = (&request.kind.0, request.target(&request.resource)?);
+        let turn = request.target(&key::resume_turn(ticket.id).into())?;
+        let resumer = Resumer {
+            ticket,
+            target,
+            turn: Exclusive::new(turn),
+            min_hold: Ttl::new(request.options.min_hold).ok(),
         };
-        let masters = turn.state().masters();
-
-        let swap = Action::Swap(terms.ttl(), Swap::Resume(ticket.id));
-        let mut claim = Claim::send(
-            coordinator,
-            masters,
-            key.clone(),
-            swap,
-            request.has_margin(),
-        );
-        let Ok(lease) = decide(claim.takes(), terms, Replies::vote).await else {
-            let (resource, report) = (as_text(&request.resource), claim.report());
-            return Err(LockError::TicketGone { resource, report });
-        };
-        // A master that missed the swap would otherwise refuse this lock until the ticket expires.
-        drop(Cleanup {
-            coordinator: coordinator.clone(),
-            masters: masters.clone(),
-            key,
-            ttl: terms.ttl(),
-            ticket: Some(ticket.id),
-        });
-        if let Some(fence) = ticket.fence {
-            claim.set_fencing_token(fence);
-        }
-        let lease = LeaseState::new(claim, request.resource.clone(), lease);
-        if let Some(number) = ticket.permit {
-            lease.set_permit(number);
-        }
-        let guard = Guard::new(lease);
-        request.keep(slice::from_ref(&guard)).await?;
-        Ok(guard)
+        request.acquire(&resumer).await
     }
 }
 
-/// Checks that a quorum has the ticket, because a swap that fails spends it. A master in quarantine would refuse the swap,
-/// so only those count that granted the turn.
-async fn confirm(
-    turn: &Claim,
-    key: &Arc<[u8]>,
-    ticket: &Ticket,
-    terms: Terms,
-) -> Result<(), LockError> {
-    let masters = turn.masters();
-    let value = Token::stored(&ticket.id.value(), false);
-    let mut replies = Replies::send(masters, &Command::new(Action::Check, key.clone(), value));
-    let count = |replies: &Replies, master| match turn.granted_at(master) {
-        Some(_) => replies.vote(master),
-        None => Vote::Absent,
-    };
-    if decide(&mut replies, terms, count).await.is_ok() {
-        return Ok(());
-    }
-    replies.settle().await;
-    let (quorum, resource, report) = (
-        masters.settings.quorum,
-        as_text(ticket.resource()),
-        replies.report().with_faults_of(&turn.report()),
-    );
-    Err(match quorum.is_blocked_by(replies.refused().len()) {
-        true => LockError::TicketGone { resource, report },
-        false => LockError::NoQuorum {
+/// A request for the lock of a ticket. It queues for the turn, and not behind those who wait for the ticket to end.
+struct Resumer<'a> {
+    ticket: &'a Ticket,
+    target: Target<'a>,
+    /// A lock among the resumers of this ticket. Without it, two of them could each swap two of four masters, and nobody would
+    /// run the job.
+    turn: Exclusive<'a>,
+    min_hold: Option<Ttl>,
+}
+
+impl Resumer<'_> {
+    /// Replaces the ticket by a fresh token. Once any master may have done that, the ticket is spent.
+    async fn swap(&self, check: &Check<'_>) -> Result<Arc<LeaseState>, LockError> {
+        let (ticket, target) = (self.ticket, &self.target);
+        let Target {
+            masters,
+            key,
             resource,
-            needed: quorum.needed(),
-            elapsed: replies.elapsed(),
-            report,
-        },
-    })
+            terms,
+            ..
+        } = target;
+        let swap = Swap::Resume(ticket.id, self.min_hold);
+        let mut claim = target.claim(Action::Swap(terms.ttl(), swap));
+        // A master that misses the swap would otherwise refuse this lock until the ticket expires. This is dropped before the
+        // claim, whose release wakes the next waiter.
+        let cleanup = Cleanup::new(&claim, key, ticket.id, terms.ttl());
+        let (swaps, count) = (claim.takes(), |swaps: &Replies, master| {
+            check.vote_on_swap(swaps, master)
+        });
+        let lease = match decide(swaps, masters.every(), *terms, SWAP_TIMEOUT, count).await {
+            Ok(lease) => lease,
+            Err(refusal) if swaps.may_have_agreed().union(swaps.refused()).is_empty() => {
+                cleanup.cancel();
+                return Err(claim.refused(refusal, claim.report(), resource, *terms));
+            }
+            Err(_) => {
+                let (resource, report) = (as_text(resource), claim.report());
+                return Err(LockError::TicketGone { resource, report });
+            }
+        };
+        if let Some(fence) = ticket.fence {
+            claim.set_fencing_token(fence);
+        }
+        let lease = target.hold(claim, lease, None);
+        if let Some(number) = ticket.permit {
+            lease.set_permit(number);
+        }
+        Ok(lease)
+    }
+}
+
+impl Contender for Resumer<'_> {
+    type Won = Arc<LeaseState>;
+
+    fn masters(&self) -> &Arc<Masters> {
+        self.turn.masters()
+    }
+
+    fn key(&self) -> &Arc<[u8]> {
+        self.turn.key()
+    }
+
+    fn access(&self) -> Access {
+        self.turn.access()
+    }
+
+    fn ttl(&self) -> Ttl {
+        self.turn.ttl()
+    }
+
+    async fn attempt(
+        &self,
+        cue: Cue,
+        place: &mut Option<Place>,
+        limits: &WaitLimits,
+    ) -> Result<Self::Won, LockError> {
+        let turn = Guard::new(self.turn.attempt(cue, place, limits).await?);
+        let check = Check {
+            target: &self.target,
+            ticket: self.ticket.id,
+            turn: turn.state().claim(),
+        };
+        check.run().await?;
+        self.swap(&check).await
+    }
 }

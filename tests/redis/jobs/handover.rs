@@ -1,9 +1,11 @@
 //! Tickets between processes.
 
-use redquorum::LockError;
+use std::time::Duration;
+
+use redquorum::{LockError, Redlock};
 
 use super::process::{self, Process};
-use super::{MINUTE, builder};
+use super::{MINUTE, PATIENCE, builder};
 use crate::support;
 use crate::support::fleet::Fleet;
 use crate::support::shards::Shards;
@@ -80,4 +82,83 @@ async fn a_permit_is_handed_over_on_a_cluster_past_a_waiter() {
     assert!(!waiter.is_finished());
     guard.release().await.unwrap();
     assert!(waiter.await.unwrap().unwrap().is_valid());
+}
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// A client whose quarantine is one second.
+fn with_quarantine(fleet: &Fleet) -> Redlock {
+    let second = Duration::from_secs(1);
+    let builder = support::pin_timeout(builder(fleet.urls())).restart_quarantine(true);
+    builder
+        .ttl(second)
+        .max_ttl(second)
+        .wait(PATIENCE)
+        .build()
+        .unwrap()
+}
+
+#[tokio::test]
+async fn a_long_ticket_survives_a_restart_of_all_masters_with_snapshots() {
+    let mut fleet = Fleet::start(3).await;
+    let web = with_quarantine(&fleet);
+    let guard = web.lock("export").auto_extend().await.unwrap();
+    let ticket = guard.detach(HOUR).await.unwrap();
+    for server in fleet.iter_mut() {
+        server.run("SAVE").await;
+        server.restart().await;
+    }
+    let worker = with_quarantine(&fleet);
+    drop(worker.lock("other").await.unwrap());
+    let request = worker.resume(&ticket).auto_extend().min_hold(HOUR);
+    let _guard = request.await.unwrap();
+    let mut long_keys = 0;
+    for server in fleet.iter() {
+        long_keys += usize::from(server.ask::<i64>("TTL export").await > 3000);
+    }
+    assert!(long_keys >= 2);
+    let again = web.resume(&ticket).await;
+    assert!(
+        matches!(again, Err(LockError::TicketGone { .. })),
+        "{again:?}"
+    );
+}
+
+/// Masters 0 and 1 execute the resume. Only master 0 remembers it.
+#[tokio::test]
+async fn s26_an_old_snapshot_of_one_master_does_not_revive_a_used_ticket() {
+    let mut fleet = Fleet::start(3).await;
+    // A long master timeout lets the ticket reach all masters on a busy machine.
+    let web = support::pin_timeout(builder(fleet.urls())).build().unwrap();
+    let ticket = web
+        .lock("export")
+        .await
+        .unwrap()
+        .detach(HOUR)
+        .await
+        .unwrap();
+    fleet[1].run("SAVE").await;
+    let proxies = fleet.proxies().await;
+    let mut urls = fleet.urls();
+    urls[2] = proxies[2].url();
+    proxies[2].refuse().await;
+    let worker = builder(urls).build().unwrap();
+    worker
+        .resume(&ticket)
+        .await
+        .unwrap()
+        .release()
+        .await
+        .unwrap();
+    fleet[1].restart().await;
+    let copies = fleet.get("export").await;
+    assert!(copies[1].is_some() && copies[1] == copies[2], "{copies:?}");
+
+    let late = with_quarantine(&fleet);
+    let again = late.resume(&ticket).await;
+    assert!(
+        matches!(again, Err(LockError::TicketGone { .. })),
+        "{again:?}"
+    );
+    fleet.assert_free("export", PATIENCE).await;
 }

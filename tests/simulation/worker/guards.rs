@@ -96,12 +96,12 @@ impl Worker {
                 .iter()
                 .all(|master| master.holds(&key, guard.token(), began, began));
         let ticket = match self
-            .in_time("detach", ms(4000) + self.rounds(1), guard.detach(ttl))
+            .in_time("detach", ms(4000) + self.rounds(2), guard.detach(ttl))
             .await
         {
             Ok(ticket) => ticket,
             Err(error) if is_intact => {
-                return results::unanswered(view, began, 2, format!("P4: detach: {error}"));
+                return results::unanswered(view, began, 3, format!("P4: detach: {error}"));
             }
             Err(_) => return,
         };

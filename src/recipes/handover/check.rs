@@ -1,0 +1,168 @@
+//! Checks a ticket before it is resumed, because a swap that fails spends it, and a swap alone can't tell whether a master has
+//! forgotten an earlier resume (S26).
+
+use std::slice;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::timeout;
+
+use super::{Cleanup, decide};
+use crate::core::{Age, MasterSet, TicketCopies, Ttl, Vote};
+use crate::error::{LockError, as_text};
+use crate::format::swap::TicketId;
+use crate::kinds::Target;
+use crate::master::read::{Content, Query};
+use crate::master::{Action, Command};
+use crate::round::claim::Claim;
+use crate::round::replies::Replies;
+use crate::timing::SWAP_TIMEOUT;
+
+/// One check, by the resumer that has the turn.
+pub(super) struct Check<'a> {
+    pub(super) target: &'a Target<'a>,
+    pub(super) ticket: TicketId,
+    pub(super) turn: &'a Claim,
+}
+
+impl Check<'_> {
+    /// What a reply to the swap counts for. The master must have been out of quarantine before the check: any resume that it has
+    /// forgotten was over by then, so the check has seen it.
+    pub(super) fn vote_on_swap(&self, replies: &Replies, master: usize) -> Vote {
+        let (now, quarantine) = (replies.now(), self.target.masters.settings.quarantine());
+        let quarantine = quarantine.remaining(self.target.terms.ttl(), Age::since(now), now);
+        let needed = quarantine.saturating_add(now.since(self.turn.asked_at()));
+        match self.has_kept_data(master, needed) {
+            true => replies.vote(master),
+            false => Vote::Absent,
+        }
+    }
+
+    /// What a reply to the check counts for. The turn shows that the master accepts writes.
+    fn vote(&self, replies: &Replies, master: usize) -> Vote {
+        match self.turn.granted_at(master) {
+            Some(_) => self.vote_on_swap(replies, master),
+            None => Vote::Absent,
+        }
+    }
+
+    fn has_kept_data(&self, master: usize, time: Duration) -> bool {
+        let time = Ttl::new(time.max(Duration::from_millis(1))).unwrap_or(Ttl::MAX);
+        self.target.masters.all[master].has_kept_data_for(time)
+    }
+
+    /// Succeeds if a quorum has the ticket, and it is unused. Only `TicketGone` is final.
+    pub(super) async fn run(&self) -> Result<(), LockError> {
+        let Target {
+            masters,
+            key,
+            terms,
+            ..
+        } = self.target;
+        let quorum = masters.settings.quorum;
+        let command = Command::new(Action::Check, key.clone(), self.ticket.token());
+        let mut replies = Replies::send(masters, &command);
+        let count = |replies: &Replies, master| self.vote(replies, master);
+        let decided = decide(&mut replies, masters.every(), *terms, SWAP_TIMEOUT, count).await;
+        if decided.is_err() {
+            replies.settle().await;
+            return Err(match quorum.is_blocked_by(replies.refused().len()) {
+                true => self.gone(&replies),
+                false => self.no_quorum(&replies, quorum.needed()),
+            });
+        }
+        match self.ticket.ttl_and_copies() {
+            Some((ttl, written)) => self.count_copies(replies, ttl, written).await,
+            // An older client wrote it, so only the quarantine protects it.
+            None => Ok(()),
+        }
+    }
+
+    /// Finds out as much about the copies as the core needs to accept the ticket.
+    async fn count_copies(
+        &self,
+        mut replies: Replies,
+        ttl: Ttl,
+        written: usize,
+    ) -> Result<(), LockError> {
+        let masters = &self.target.masters;
+        let allow = |found: MasterSet, intact: MasterSet| {
+            let (found, intact) = (found.len(), intact.len());
+            TicketCopies {
+                written,
+                found,
+                intact,
+            }
+            .allow_resume(masters.settings.quorum)
+        };
+        let limit = masters.verdict_limit(self.target.terms.ttl().as_duration());
+        let (mut intact, mut restarted) = (MasterSet::EMPTY, MasterSet::EMPTY);
+        for waits_for_all in [false, true] {
+            if waits_for_all {
+                replies.settle_within(limit).await;
+            }
+            let found = replies.agreed();
+            let is_old = masters.select(|master| masters.all[master].has_kept_data_for(ttl));
+            intact = intact.union(found.intersection(is_old));
+            if allow(found, intact) {
+                return Ok(());
+            }
+            let unknown = found.without(intact.union(restarted)).iter();
+            let ages = unknown.map(async |master| (master, self.age(master, ttl, limit).await));
+            for (master, age) in join_all(ages).await {
+                let Some(age) = age else { continue };
+                if self.has_kept_data(master, age) {
+                    intact.insert(master);
+                } else if self.vote(&replies, master) == Vote::Yes {
+                    restarted.insert(master);
+                }
+            }
+            if allow(found, intact) {
+                return Ok(());
+            }
+        }
+        let may_have_it = masters.every().without(replies.refused());
+        if allow(may_have_it, may_have_it.without(restarted)) {
+            return Err(self.no_quorum(&replies, written));
+        }
+        // Nobody can resume it, so it must not keep the lock taken.
+        drop(Cleanup::new(self.turn, &self.target.key, self.ticket, ttl));
+        Err(self.gone(&replies))
+    }
+
+    /// For how long this master has had a ticket with this TTL, at most. `None` if it doesn't say.
+    async fn age(&self, master: usize, ttl: Ttl, limit: Duration) -> Option<Duration> {
+        let masters = &self.target.masters;
+        let query = Query {
+            keys: slice::from_ref(&self.target.key),
+            all_members: false,
+            voting_on: None,
+            timeout: limit,
+        };
+        let asked = masters.clock.now();
+        let read = timeout(limit, masters.all[master].read(query)).await;
+        match read.ok()?.ok()?.first()? {
+            Content::Exclusive(copy) if copy.token == self.ticket.value() => {
+                let then = ttl.as_duration().saturating_sub(copy.remaining);
+                Some(then + masters.clock.now().since(asked))
+            }
+            _ => None,
+        }
+    }
+
+    fn gone(&self, replies: &Replies) -> LockError {
+        LockError::TicketGone {
+            resource: as_text(&self.target.resource),
+            report: replies.report().with_faults_of(&self.turn.report()),
+        }
+    }
+
+    fn no_quorum(&self, replies: &Replies, needed: usize) -> LockError {
+        LockError::NoQuorum {
+            resource: as_text(&self.target.resource),
+            needed,
+            elapsed: replies.elapsed(),
+            report: replies.report().with_faults_of(&self.turn.report()),
+        }
+    }
+}
