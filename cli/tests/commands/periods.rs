@@ -159,7 +159,8 @@ async fn until_success(count: usize) {
                 // After the latecomer no host is left.
                 ran.status == Some(0) || host == HOSTS && has_failed
             } else {
-                ran.status == Some(75)
+                // A stalled host can lose the lock before its program has logged its start.
+                matches!(ran.status, Some(74 | 75))
             };
             assert!(is_expected, "host {host} in {context}");
         }
