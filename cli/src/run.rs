@@ -20,6 +20,9 @@ use crate::waiting::{self, Wanted};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// How long the exit waits for a quorum to confirm the releases.
+const RELEASE_TIME: Duration = Duration::from_secs(1);
+
 #[derive(Args)]
 pub struct Run {
     /// Name of the lock.
@@ -139,8 +142,10 @@ impl Run {
             Ok(held) => self.run_under(held, &mut signals, output).await,
             Err(exit) => Err(exit),
         };
-        // A refused or cancelled attempt has keys to release too.
-        redlock.settled().await;
+        // A refused or cancelled attempt has keys to release too, perhaps over a connection that is just being replaced.
+        if let Err(error) = redlock.shutdown(RELEASE_TIME).await {
+            tracing::debug!(%error, "release");
+        }
         // A quorum may have answered before the other masters were connected.
         self.warn(leaves_key, output);
         finished.map(Finished::exit)

@@ -39,7 +39,7 @@ async fn lead(redlock: &redquorum::Redlock) -> Result<(), Box<dyn std::error::Er
 
 async fn enqueue(redlock: &redquorum::Redlock) -> Result<String, Box<dyn std::error::Error>> {
     let guard = redlock.lock("export:7").fenced().await?;
-    let ticket = guard.detach(std::time::Duration::from_secs(10)).await?;
+    let ticket = guard.detach(std::time::Duration::from_secs(3600)).await?;
     Ok(ticket.to_string()) // put this into the job's message
 }
 
