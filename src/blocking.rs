@@ -1,32 +1,97 @@
-//! For programs that are not async: everything that is awaited can be waited for.
+//! For programs that are not async.
 //!
 //! ```no_run
-//! use std::time::Duration;
-//! use redquorum::Redlock;
-//! use redquorum::blocking::block_on;
+//! use std::error::Error;
+//! use redquorum::{Redlock, blocking};
 //!
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # fn main() -> Result<(), Box<dyn Error>> {
 //! let redlock = Redlock::builder().masters(["redis://10.0.0.1"]).key_prefix("lock:").build()?;
 //!
-//! // It is extended on the library's own thread, however long the work takes.
-//! let lock = block_on(redlock.lock("report:daily").auto_extend())?;
-//! std::thread::sleep(Duration::from_secs(60)); // … the work …
-//! lock.ensure(Duration::from_secs(1))?;
-//! block_on(lock.release())?;
+//! // The lock is extended on the library's own thread, however long the work takes.
+//! let report = blocking::run(redlock.lock("report"), |_lease| -> Result<_, Box<dyn Error>> {
+//!     Ok(std::fs::read("report.csv")?)
+//! })?;
+//! blocking::block_on(redlock.settled());
 //! # Ok(())
 //! # }
 //! ```
 
-use std::future::IntoFuture;
+use std::cell::Cell;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake};
+use std::thread::{self, Thread};
+
+use tokio::task::unconstrained;
 
 use crate::runtime::background;
+use crate::{HoldError, Kind, LeaseHandle, Request};
 
-/// Waits for a request, a release, or anything else that this library has you await. It needs no runtime of yours.
+/// [`Request::run`] with a plain closure, with the same errors. A closure can't be stopped when its lock is lost, so call
+/// [`ensure`](LeaseHandle::ensure) before each step that matters.
 ///
 /// # Panics
 ///
-/// In async code: await it there. Also if the system has no room for one more thread.
+/// As for [`block_on`].
+pub fn run<K: Kind, T, E: From<HoldError>>(
+    request: Request<K>,
+    section: impl FnOnce(LeaseHandle) -> Result<T, E>,
+) -> Result<T, E> {
+    block_on(request.run(|lease| async { section(lease) }))
+}
+
+/// [`Request::hold`] with a plain closure, with the same errors; otherwise like [`run`].
+pub fn hold<K: Kind, T>(
+    request: Request<K>,
+    section: impl FnOnce(LeaseHandle) -> T,
+) -> Result<T, HoldError<T>> {
+    block_on(request.hold(|lease| async { section(lease) }))
+}
+
+/// Waits for a request, a release, or anything else that this library has you await. It needs no runtime of yours, and a
+/// section that it runs may call it again.
+///
+/// # Panics
+///
+/// In a task of a runtime: await it there. Also if the system has no room for one more thread.
 pub fn block_on<F: IntoFuture>(future: F) -> F::Output {
+    let future = future.into_future();
+    if IS_BLOCKED.replace(true) {
+        // Tokio would panic, and its budget is only renewed by the outer call.
+        return park_until(unconstrained(future));
+    }
+    let _outermost = Outermost;
     let runtime = background::runtime().expect("there is room for the library's thread");
-    runtime.block_on(future.into_future())
+    runtime.block_on(future)
+}
+
+thread_local! {
+    static IS_BLOCKED: Cell<bool> = const { Cell::new(false) };
+}
+
+struct Outermost;
+
+impl Drop for Outermost {
+    fn drop(&mut self) {
+        IS_BLOCKED.set(false);
+    }
+}
+
+/// The library's thread drives timers and connections meanwhile.
+fn park_until<F: Future>(future: F) -> F::Output {
+    let (mut future, waker) = (pin!(future), Arc::new(Unpark(thread::current())).into());
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => thread::park(),
+        }
+    }
+}
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
 }

@@ -396,7 +396,7 @@ pub enum ReleaseError {
 
 /// Less is left of the lease than was asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("{remaining:?} is left of the lease, and {wanted:?} is needed; extend it, or stop")]
+#[error("{remaining:?} is left of the lease, and {wanted:?} is needed; stop, or use a longer TTL")]
 pub struct LeaseTooShort {
     /// How much is left.
     pub remaining: Duration,

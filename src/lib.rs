@@ -25,7 +25,8 @@
 //! | read how it is used, what it promises, and how to run it | [`guide`] |
 //! | configure it | [`Builder`] |
 //! | ask for a lock | [`Redlock::lock`], [`Request`] |
-//! | use it | [`Guard`] |
+//! | run a section under it | [`Request::run`], [`Request::run_spawned`], [`LeaseHandle`] |
+//! | hold it by hand | [`Guard`] |
 //! | keep it, and learn of its loss | [`Request::auto_extend`], [`Guard::lost`], [`LossReason`] |
 //! | let a resource refuse the late write of a former owner | [`Request::fenced`], [`FencedGuard`] |
 //! | share it: many readers or one writer | [`Request::shared`] |
@@ -36,7 +37,6 @@
 //! | hand a lock to another process | [`Guard::detach`], [`Redlock::resume`] |
 //! | end the program | [`Redlock::shutdown`] |
 //! | see who has a lock | [`Redlock::inspect`], [`Redlock::list`], [`Builder::owner`] |
-//! | run a section under it | [`Request::hold`], [`LeaseHandle`] |
 //! | see how the masters are, and what locks survive there | [`Redlock::masters`], [`MasterStates`] |
 //! | find out why a lock was not taken, extended or released | [`LockError`], [`ExtendError`], [`ReleaseError`], [`HoldError`], each with a [`RoundReport`] |
 //! | use it in a program that is not async | [`blocking`] |
@@ -97,10 +97,18 @@ mod timing;
 #[cfg(feature = "redis")]
 mod waiting;
 
+#[cfg(feature = "redis")]
+#[doc(no_inline)]
+pub use tokio_util::sync::CancellationToken;
+
 #[cfg(feature = "serde")]
 pub use crate::api::config::{Cluster, Config, Sentinel};
 #[cfg(feature = "testing")]
 pub use crate::master::MemoryMaster;
+/// The version of the redis crate whose clients [`Builder::redis_clients`] takes.
+#[cfg(feature = "redis")]
+#[doc(no_inline)]
+pub use crate::master::client_crate as redis;
 #[cfg(feature = "redis")]
 #[allow(deprecated)]
 pub use crate::recipes::once::{OncePer, Run};
@@ -113,12 +121,13 @@ pub use crate::{
         admin::{AdminError, HolderInfo, HolderState, LockInfo, LockKind},
         builder::{Builder, ConfigError},
         guard::{Guard, Released},
+        handle::LeaseHandle,
         inspection::{Holder, Inspection},
         kind::{Fenceable, Fenced, FencedGuard, Kind, Plain, Shared},
         permit::{OneOf, Permit},
         redlock::Redlock,
         request::Request,
-        section::{HoldError, LeaseHandle},
+        section::HoldError,
         several::{AllOf, Guards},
         shutdown::ShutdownError,
     },

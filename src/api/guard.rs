@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use crate::api::section::LeaseHandle;
+use crate::api::handle::LeaseHandle;
 use crate::core::ReleaseVerdict;
 use crate::error::{ExtendError, LeaseTooShort, ReleaseError};
 use crate::lease::{LeaseState, LossReason, expiring};

@@ -5,6 +5,7 @@ pub(crate) mod builder;
 #[cfg(feature = "serde")]
 pub(crate) mod config;
 pub(crate) mod guard;
+pub(crate) mod handle;
 pub(crate) mod inspection;
 pub(crate) mod kind;
 pub(crate) mod permit;

@@ -14,7 +14,6 @@ use tracing::Instrument;
 use crate::api::guard::Guard;
 use crate::api::kind::{Fenceable, Kind, Plain, Shared};
 use crate::api::permit::OneOf;
-use crate::api::section::{HoldError, LeaseHandle, hold};
 use crate::coordinator::Coordinator;
 use crate::core::{Terms, Ttl, is_helper_key};
 use crate::error::{InvalidRequest, LockError, as_text};
@@ -32,10 +31,12 @@ const LONGEST_KEY: usize = 8 * 1024;
 
 /// A request for a lock, made by [`Redlock::lock`](crate::Redlock::lock).
 ///
-/// Await it to wait for the lock within its [wait](Self::wait) and
-/// [retry](Self::retry), or call [`try_once`](Self::try_once).
+/// Call [`run`](Self::run) or [`run_spawned`](Self::run_spawned) with a section, or await it for a guard. It waits for the lock
+/// within its [wait](Self::wait) and [retry](Self::retry); [`try_once`](Self::try_once) does not wait.
 ///
 /// # Errors
+///
+/// [`LockError::is_busy`] tells a lock that others hold from every other failure.
 ///
 /// | variant of [`LockError`] | when |
 /// |---|---|
@@ -239,63 +240,11 @@ impl<K: Kind> Request<K> {
         self
     }
 
-    /// Lets a section that is [held](Self::hold) run to its end even if the lock
+    /// Lets a [section](Self::run) run to its end even if the lock
     /// is lost before. The default is to drop it then.
     pub fn finish_on_loss(mut self) -> Self {
         self.options.finish_on_loss = true;
         self
-    }
-
-    /// Takes the lock, runs the section under it, and releases it. The lock is
-    /// [extended](Self::auto_extend) while the section runs, for up to [`max_hold`](Self::max_hold). That is done on the
-    /// library's own thread: the section may block its thread, and keeps the lock.
-    ///
-    /// If the lock is lost before the section has ended, the section's future is
-    /// dropped at the await where it stands, unless
-    /// [`finish_on_loss`](Self::finish_on_loss) lets it go on. What it does
-    /// between two awaits can't be stopped: a section that computes for long
-    /// should [`ensure`](LeaseHandle::ensure) what it needs.
-    ///
-    /// ```no_run
-    /// # use std::time::Duration;
-    /// # async fn build_report() -> std::io::Result<u32> { Ok(7) }
-    /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), Box<dyn std::error::Error>> {
-    /// let pages = redlock
-    ///     .lock("report:daily")
-    ///     .ttl(Duration::from_secs(10))
-    ///     .hold(|lease| async move {
-    ///         lease.ensure(Duration::from_secs(1))?;
-    ///         build_report().await.map_err(Box::<dyn std::error::Error>::from)
-    ///     })
-    ///     .await??; // the lock's error, and the section's own
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// The lock is released whatever becomes of the section: when it returns,
-    /// fails, panics, or is cancelled. Of [several locks](crate::Redlock::lock_all), the loss of one ends the section.
-    ///
-    /// # Errors
-    ///
-    /// [`HoldError::Lock`] if the lock was not taken: the section was not begun.
-    /// [`HoldError::Lost`] if the lock was lost before the section had ended, or
-    /// if masters said at the release that it had been; with the section's value
-    /// if it has one. A release that too few masters confirmed is no error: it
-    /// goes on in the background, is logged, and the value is returned.
-    /// [`HoldError::Shutdown`] if a shutdown, or a drain near its limit, dropped the section.
-    ///
-    /// # Cancel safety
-    ///
-    /// The future can be dropped at any time: the section is dropped, then the
-    /// lock is released on all masters in the background.
-    pub async fn hold<F, S>(self, section: F) -> Result<S::Output, HoldError<S::Output>>
-    where
-        F: FnOnce(LeaseHandle) -> S,
-        S: Future,
-    {
-        let finish_on_loss = self.options.finish_on_loss;
-        let guard = self.auto_extend().get().await?;
-        hold(K::into_guards(guard), section, finish_on_loss).await
     }
 
     /// Makes one attempt, without waiting for others to release the lock. If several
@@ -318,7 +267,7 @@ impl<K: Kind> Request<K> {
     }
 
     /// Waits for what is asked for. It is a span for those who trace the program.
-    async fn get(&self) -> Result<K::Guard, LockError> {
+    pub(super) async fn get(&self) -> Result<K::Guard, LockError> {
         let span =
             tracing::debug_span!("lock", resource = as_text(&self.resource), kind = ?self.kind);
         #[cfg(feature = "metrics")]

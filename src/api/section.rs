@@ -1,23 +1,123 @@
 //! A section that runs under a lock.
 
 use std::fmt;
-use std::future::Future;
+use std::panic::resume_unwind;
 use std::pin::pin;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use futures::StreamExt;
-use futures::future::Either;
-use futures::stream::FuturesUnordered;
 use thiserror::Error;
-use tokio_util::sync::CancellationToken;
+use tracing::Instrument;
 
 use crate::api::guard::Guard;
+use crate::api::handle::LeaseHandle;
+use crate::api::kind::Kind;
+use crate::api::request::Request;
 use crate::api::several::release_all;
-use crate::error::{LeaseTooShort, LockError, ReleaseError};
-use crate::lease::{LeaseState, LossReason, expiring};
+use crate::error::{LockError, ReleaseError};
+use crate::lease::LossReason;
 use crate::report::RoundReport;
+
+impl<K: Kind> Request<K> {
+    /// Acquires the lock, runs the section under it, and releases it. The lock is [extended](Self::auto_extend) meanwhile, on
+    /// the library's own thread, so the section may block its thread.
+    ///
+    /// The section's error type must convert from [`HoldError`]: `anyhow::Error`, `Box<dyn Error>`, or your own with
+    /// `#[from] HoldError`. For a section that can't fail, there is [`hold`](Self::hold).
+    ///
+    /// ```no_run
+    /// # use std::error::Error;
+    /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), Box<dyn Error>> {
+    /// let section = async |_lease| -> Result<_, Box<dyn Error>> { Ok(tokio::fs::read("report.csv").await?) };
+    /// let report = redlock.lock("report").run(section).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// If a lock is lost, the section is dropped at its next `.await`, unless [`finish_on_loss`](Self::finish_on_loss) lets it go
+    /// on. Code between two awaits can't be stopped, so call [`ensure`](LeaseHandle::ensure) before a step that matters.
+    ///
+    /// # Errors
+    ///
+    /// The section's own error, or else one of [`hold`](Self::hold). A release that is not confirmed is no error.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future **stops the section halfway**, and releases the lock. A web framework does that when a client
+    /// disconnects, so handlers should use [`run_spawned`](Self::run_spawned).
+    pub async fn run<F, S, T, E>(self, section: F) -> Result<T, E>
+    where
+        F: FnOnce(LeaseHandle) -> S,
+        S: Future<Output = Result<T, E>>,
+        E: From<HoldError>,
+    {
+        let (guards, finish_on_loss) = self.begin().await?;
+        flatten(hold(guards, section, finish_on_loss).await)
+    }
+
+    /// Like [`run`](Self::run), also for errors, but once the lock is acquired, the section is a task of its own. It finishes
+    /// under the lock even if the caller is dropped. [`drain`](crate::Redlock::drain) waits for it. The loss of the lock and a
+    /// [`shutdown`](crate::Redlock::shutdown) stop it like any other section.
+    ///
+    /// # Panics
+    ///
+    /// If the section panics. The lock is released then.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future while it waits for the lock withdraws the request. After that it only discards the result, so log
+    /// errors inside the section if nobody else would see them.
+    pub async fn run_spawned<F, S, T, E>(self, section: F) -> Result<T, E>
+    where
+        F: FnOnce(LeaseHandle) -> S + Send + 'static,
+        S: Future<Output = Result<T, E>> + Send + 'static,
+        T: Send + 'static,
+        E: From<HoldError> + Send + 'static,
+    {
+        let (guards, finish_on_loss) = self.begin().await?;
+        spawn(async move { flatten(hold(guards, section, finish_on_loss).await) }).await
+    }
+
+    /// Like [`run`](Self::run), also for cancel safety, for a section that returns any value.
+    ///
+    /// # Errors
+    ///
+    /// [`HoldError::Lock`] if the lock was not acquired: the section did not start. [`HoldError::Lost`] if the lock was lost
+    /// before the section had ended, or if masters said at the release that it had been; with the section's value if it has
+    /// one. [`HoldError::Shutdown`] if a shutdown, or a drain near its limit, dropped the section. A release that too few
+    /// masters confirmed is no error: it goes on in the background.
+    pub async fn hold<F, S>(self, section: F) -> Result<S::Output, HoldError<S::Output>>
+    where
+        F: FnOnce(LeaseHandle) -> S,
+        S: Future,
+    {
+        let (guards, finish_on_loss) = self.begin().await?;
+        let section = |lease: LeaseHandle| section(lease.with_first_token());
+        hold(guards, section, finish_on_loss).await
+    }
+
+    /// Acquires the locks of a section. Also returns whether it may finish after their loss.
+    async fn begin<T>(self) -> Result<(Vec<Guard>, bool), HoldError<T>> {
+        let finish_on_loss = self.options.finish_on_loss;
+        let guard = self.auto_extend().get().await?;
+        Ok((K::into_guards(guard), finish_on_loss))
+    }
+}
+
+/// Runs a section that has its locks in a task of the caller's runtime.
+pub(crate) async fn spawn<T, E>(
+    section: impl Future<Output = Result<T, E>> + Send + 'static,
+) -> Result<T, E>
+where
+    T: Send + 'static,
+    E: From<HoldError> + Send + 'static,
+{
+    match tokio::spawn(section.in_current_span()).await {
+        Ok(result) => result,
+        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+        // Nobody can abort the task, so its runtime is shutting down.
+        Err(_) => Err(HoldError::Shutdown.into()),
+    }
+}
 
 /// Runs the section while the lock is held, then releases it.
 ///
@@ -47,7 +147,7 @@ where
     S: Future,
 {
     let lease = LeaseHandle::of_all(guards);
-    let activity = &lease.lease.claim().coordinator().activity;
+    let activity = &guards[0].state().claim().coordinator().activity;
     let ended = {
         let mut section = pin!(section(lease.clone()));
         tokio::select! {
@@ -103,171 +203,7 @@ pub(crate) async fn release<T>(guards: Vec<Guard>, value: T) -> Result<T, HoldEr
     Ok(value)
 }
 
-/// What a section sees of its lock: how long it may rely on it. A handle can't release
-/// the lock.
-///
-/// Clones see the same lease. A handle can outlive the lock, and then says that
-/// it was [released](LossReason::Released).
-///
-/// Under [several locks](crate::Redlock::lock_all), it is valid while all of them are. Its resource and tokens are those of
-/// the first; [`each`](Self::each) gives the others.
-#[derive(Clone)]
-pub struct LeaseHandle {
-    lease: Arc<LeaseState>,
-    group: Option<Arc<Group>>,
-}
-
-/// The leases of a section that holds more than one lock.
-struct Group {
-    leases: Vec<Arc<LeaseState>>,
-    lost_token: OnceLock<CancellationToken>,
-}
-
-impl LeaseHandle {
-    pub(crate) fn new(lease: Arc<LeaseState>) -> Self {
-        Self { lease, group: None }
-    }
-
-    fn of_all(guards: &[Guard]) -> Self {
-        let group = || Group {
-            leases: guards.iter().map(Guard::state).cloned().collect(),
-            lost_token: OnceLock::new(),
-        };
-        Self {
-            lease: guards[0].state().clone(),
-            group: (guards.len() > 1).then(group).map(Arc::new),
-        }
-    }
-
-    fn leases(&self) -> impl Iterator<Item = &Arc<LeaseState>> {
-        match &self.group {
-            Some(group) => group.leases.iter(),
-            None => std::slice::from_ref(&self.lease).iter(),
-        }
-    }
-
-    /// A handle for each lock, in the order in which the resources were named.
-    pub fn each(&self) -> impl Iterator<Item = LeaseHandle> {
-        self.leases().cloned().map(Self::new)
-    }
-
-    /// What is locked, as it was asked for: without the key prefix.
-    pub fn resource(&self) -> &[u8] {
-        self.lease.resource()
-    }
-
-    /// The value that the lock has on its masters: unique to this owner.
-    pub fn token(&self) -> &str {
-        self.lease.claim().token().as_str()
-    }
-
-    /// The fencing token, of a lock that was asked for as
-    /// [`fenced`](crate::Request::fenced); see
-    /// [`FencedGuard::fencing_token`](crate::FencedGuard::fencing_token).
-    pub fn fencing_token(&self) -> Option<u64> {
-        self.lease.fence()
-    }
-
-    /// The number of the permit, if the lock is one of [some permits](crate::Request::one_of).
-    pub fn permit(&self) -> Option<usize> {
-        self.lease.permit()
-    }
-
-    /// How much is left of the lease; zero when it is over. An extension may
-    /// make it more.
-    pub fn remaining(&self) -> Duration {
-        self.leases()
-            .map(|lease| lease.remaining())
-            .min()
-            .unwrap_or_default()
-    }
-
-    /// Whether any of the lease is left, and the lock was not found lost.
-    pub fn is_valid(&self) -> bool {
-        !self.remaining().is_zero()
-    }
-
-    /// Makes sure that at least this much is left of the lease. Call it right before
-    /// a step that matters, with the longest time that the step can take.
-    ///
-    /// # Errors
-    ///
-    /// [`LeaseTooShort`] if less is left.
-    pub fn ensure(&self, wanted: Duration) -> Result<(), LeaseTooShort> {
-        self.leases().try_for_each(|lease| lease.ensure(wanted))
-    }
-
-    /// Waits until the lock is not held any more, and says why; see
-    /// [`Guard::lost`].
-    ///
-    /// # Cancel safety
-    ///
-    /// Dropping the future changes nothing; any number of them can wait.
-    pub fn lost(&self) -> impl Future<Output = LossReason> + Send + use<> {
-        if self.group.is_none() {
-            return Either::Left(self.lease.clone().lost());
-        }
-        let mut losses: FuturesUnordered<_> =
-            self.leases().cloned().map(LeaseState::lost).collect();
-        let handle = self.clone();
-        Either::Right(std::future::poll_fn(move |context| match handle.loss() {
-            // After a pause of the process, the clock knows before any task has run.
-            Some(reason) => std::task::Poll::Ready(reason),
-            None => losses
-                .poll_next_unpin(context)
-                .map(|loss| loss.expect("a group has leases")),
-        }))
-    }
-
-    /// Waits until no more than `margin` is left of the lease, or the lock is lost; see [`Guard::expiring`], also for cancel safety.
-    pub fn expiring(&self, margin: Duration) -> impl Future<Output = ()> + Send + use<> {
-        expiring(self.leases().cloned().collect(), margin)
-    }
-
-    /// Shows that the section is making progress; see [`Guard::beat`].
-    pub fn beat(&self) {
-        self.leases().for_each(|lease| lease.beat());
-    }
-
-    /// A token that is cancelled when the lock is not held any more; see
-    /// [`Guard::lost_token`].
-    pub fn lost_token(&self) -> CancellationToken {
-        let Some(group) = &self.group else {
-            return self.lease.lost_token();
-        };
-        let token = group.lost_token.get_or_init(|| {
-            let token = CancellationToken::new();
-            let (lost, cancelled) = (self.lost(), token.clone());
-            self.lease.claim().lasting_runtime().spawn(async move {
-                lost.await;
-                cancelled.cancel();
-            });
-            token
-        });
-        if self.loss().is_some() {
-            token.cancel();
-        }
-        token.clone()
-    }
-
-    /// Why the lock is not held any more; `None` while it is.
-    pub fn loss(&self) -> Option<LossReason> {
-        self.leases().find_map(|lease| lease.loss())
-    }
-}
-
-impl fmt::Debug for LeaseHandle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LeaseHandle")
-            .field("resource", &String::from_utf8_lossy(self.resource()))
-            .field("token", &self.token())
-            .field("remaining", &self.remaining())
-            .finish_non_exhaustive()
-    }
-}
-
-/// Why [`Request::hold`](crate::Request::hold) has no value that was made under
-/// the lock.
+/// Why a section did not run to its end under its lock. `T` is the value of a section of [`Request::hold`].
 #[derive(Error)]
 #[non_exhaustive]
 pub enum HoldError<T = ()> {
@@ -283,7 +219,7 @@ pub enum HoldError<T = ()> {
     Lost {
         /// Why.
         reason: LossReason,
-        /// What the section returned; `None` if it was dropped.
+        /// What the section returned; `None` if it was dropped. From [`Request::run`], `Some(())` means that it returned `Ok`.
         value: Option<T>,
     },
     /// A [shutdown](crate::Redlock::shutdown), or a [drain](crate::Redlock::drain) near its limit, dropped the section, and then released its lock.

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, select_all};
+use tokio_util::sync::CancellationToken;
 
 use crate::api::guard::Guard;
+use crate::api::handle::LeaseHandle;
 use crate::api::kind::{Fenceable, Kind, sealed};
 use crate::api::request::{Request, explain_refusal};
 use crate::error::{ExtendError, InvalidRequest, LeaseTooShort, LockError, ReleaseError};
@@ -57,7 +59,7 @@ impl Kind for AllOf {
     type Guard = Guards;
 
     fn into_guards(held: Guards) -> Vec<Guard> {
-        held.0
+        held.guards
     }
 
     fn guards(held: &Guards) -> &[Guard] {
@@ -89,7 +91,7 @@ impl Kind for AllOf {
                 Err((index, error)) => return Err(explain_refusal(&locks[index], *error).await),
             };
             match request.keep(&guards).await {
-                Ok(()) => return Ok(Guards(guards)),
+                Ok(()) => return Ok(Guards::new(guards)),
                 Err(unconfirmed) => limits.count(unconfirmed)?,
             }
             drop(guards);
@@ -112,9 +114,33 @@ pub(super) async fn release_all(guards: Vec<Guard>) -> Vec<ReleaseError> {
 ///
 /// It gives access to the [`Guard`] of each lock, in the order in which the resources were named, each once.
 #[must_use = "the locks are released as soon as their guards are dropped"]
-pub struct Guards(pub(crate) Vec<Guard>);
+pub struct Guards {
+    guards: Vec<Guard>,
+    lease: LeaseHandle,
+}
 
 impl Guards {
+    /// There must be at least one.
+    pub(crate) fn new(guards: Vec<Guard>) -> Self {
+        let lease = LeaseHandle::of_all(&guards);
+        Self { guards, lease }
+    }
+
+    /// A handle that shows all leases and can't release the locks: see [`Guard::lease`].
+    pub fn lease(&self) -> LeaseHandle {
+        self.lease.clone()
+    }
+
+    /// Why one of the locks is not held any more; `None` while all are.
+    pub fn loss(&self) -> Option<LossReason> {
+        self.lease.loss()
+    }
+
+    /// A token that is cancelled when one of the locks is not held any more: see [`Guard::lost_token`].
+    pub fn lost_token(&self) -> CancellationToken {
+        self.lease.lost_token()
+    }
+
     /// The [fencing token](crate::FencedGuard::fencing_token) of one resource. `None` if the request was not
     /// [fenced](Request::fenced), or did not name the resource.
     pub fn fencing_token(&self, resource: impl AsRef<[u8]>) -> Option<u64> {
@@ -125,7 +151,7 @@ impl Guards {
 
     /// How much is left of the lease that ends first.
     pub fn remaining(&self) -> Duration {
-        let remaining = self.0.iter().map(Guard::remaining);
+        let remaining = self.guards.iter().map(Guard::remaining);
         remaining.min().unwrap_or_default()
     }
 
@@ -140,7 +166,9 @@ impl Guards {
     ///
     /// [`LeaseTooShort`] if less is left of one of them.
     pub fn ensure(&self, wanted: Duration) -> Result<(), LeaseTooShort> {
-        self.0.iter().try_for_each(|guard| guard.ensure(wanted))
+        self.guards
+            .iter()
+            .try_for_each(|guard| guard.ensure(wanted))
     }
 
     /// Waits until one of the locks is not held any more, and says why: see [`Guard::lost`].
@@ -149,18 +177,21 @@ impl Guards {
     ///
     /// Dropping the future changes nothing; any number of them can wait.
     pub fn lost(&self) -> impl Future<Output = LossReason> + Send + use<> {
-        let lost = select_all(self.0.iter().map(|guard| Box::pin(guard.lost())));
+        let lost = select_all(self.guards.iter().map(|guard| Box::pin(guard.lost())));
         async move { lost.await.0 }
     }
 
     /// Waits until no more than `margin` is left of one of the leases, or one is lost: see [`Guard::expiring`], also for cancel safety.
     pub fn expiring(&self, margin: Duration) -> impl Future<Output = ()> + Send + use<> {
-        expiring(self.0.iter().map(Guard::state).cloned().collect(), margin)
+        expiring(
+            self.guards.iter().map(Guard::state).cloned().collect(),
+            margin,
+        )
     }
 
     /// A heartbeat for all of the locks: see [`Guard::beat`].
     pub fn beat(&self) {
-        self.0.iter().for_each(Guard::beat);
+        self.guards.iter().for_each(Guard::beat);
     }
 
     /// Extends all leases to this TTL from now: see [`Guard::extend`], also for panics and cancel safety. Returns how
@@ -171,7 +202,7 @@ impl Guards {
     /// Of the first lock that was not extended. Others may have been.
     pub async fn extend(&self, ttl: Duration) -> Result<Duration, ExtendError> {
         let mut extended = Vec::new();
-        for batch in self.0.chunks(BATCH) {
+        for batch in self.guards.chunks(BATCH) {
             extended.extend(join_all(batch.iter().map(|guard| guard.extend(ttl))).await);
         }
         extended.into_iter().collect::<Result<Vec<_>, _>>()?;
@@ -184,7 +215,7 @@ impl Guards {
     ///
     /// Of the first lock whose release has an error. All are released.
     pub async fn release(self) -> Result<(), ReleaseError> {
-        let errors = release_all(self.0).await;
+        let errors = release_all(self.guards).await;
         errors.into_iter().next().map_or(Ok(()), Err)
     }
 }
@@ -193,12 +224,12 @@ impl Deref for Guards {
     type Target = [Guard];
 
     fn deref(&self) -> &[Guard] {
-        &self.0
+        &self.guards
     }
 }
 
 impl fmt::Debug for Guards {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(&self.0).finish()
+        f.debug_list().entries(&self.guards).finish()
     }
 }

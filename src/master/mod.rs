@@ -29,6 +29,7 @@ use crate::core::{Moment, Takeover, Ttl};
 use crate::format::token::ProcessName;
 
 pub(crate) use self::eligibility::Eligibility;
+pub use self::redis::client_crate;
 pub(crate) use self::redis::{CredentialSources, Network, RedisClient, Route, Timeouts, TlsFiles};
 pub use self::redis::{Credentials, CredentialsRequest, InvalidUrl};
 pub(crate) use command::{Action, Ask, Command, ForServer};

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use crate::timing::LEADER_POLL;
 use crate::{
     Fenced, FencedGuard, Guard, HoldError, Holder, Inspection, LeaseHandle, LockError, Redlock,
-    ReleaseError, Request, Wait,
+    ReleaseError, Released, Request, Wait,
 };
 
 impl Redlock {
@@ -128,7 +128,19 @@ impl Leadership {
     ///
     /// As for [`Guard::release`], and so are panics and cancel safety.
     pub async fn resign(self) -> Result<(), ReleaseError> {
-        self.0.release().await.map(drop)
+        self.release().await.map(drop)
+    }
+
+    /// The same as [`resign`](Self::resign), under the name that every guard has.
+    pub async fn release(self) -> Result<Released, ReleaseError> {
+        self.0.release().await
+    }
+}
+
+/// The lock, without its term.
+impl From<Leadership> for Guard {
+    fn from(leadership: Leadership) -> Self {
+        leadership.0.into()
     }
 }
 

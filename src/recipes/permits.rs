@@ -20,7 +20,7 @@ use crate::api::guard::Guard;
 use crate::api::kind::{Kind, sealed};
 use crate::api::permit::{check_count, semaphore};
 use crate::api::request::{Request, explain_refusal};
-use crate::api::several::Guards;
+use crate::api::several::{AllOf, Guards};
 use crate::core::{Refusal, Terms};
 use crate::error::{InvalidRequest, LockError, ReleaseError};
 use crate::format::permits;
@@ -74,7 +74,7 @@ impl Kind for SomeOf {
     type Guard = Permits;
 
     fn into_guards(held: Permits) -> Vec<Guard> {
-        held.guards.0
+        AllOf::into_guards(held.guards)
     }
 
     fn guards(held: &Permits) -> &[Guard] {
@@ -104,7 +104,7 @@ impl Permits {
         guards.sort_unstable_by_key(number);
         Self {
             numbers: guards.iter().map(number).collect(),
-            guards: Guards(guards),
+            guards: Guards::new(guards),
         }
     }
 

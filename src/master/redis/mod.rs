@@ -70,6 +70,7 @@ pub(crate) use self::route::{CredentialSources, Route, TlsFiles};
 pub use self::route::{Credentials, CredentialsRequest};
 pub(crate) use self::timeouts::Timeouts;
 pub use self::url::InvalidUrl;
+pub use ::redis as client_crate;
 pub(crate) use ::redis::{Client as RedisClient, Cmd};
 
 pub(crate) struct RedisMaster {

@@ -15,8 +15,9 @@ use std::time::{Duration, SystemTime};
 
 #[allow(deprecated)]
 pub use self::deprecated::{OncePer, Run};
+use self::marker::Marker;
 use self::schedule::Schedule;
-use crate::api::section::{flatten, release, supervise};
+use crate::api::section::{flatten, release, spawn, supervise};
 use crate::{Fenced, HoldError, Kind, LeaseHandle, Plain, Request, Wait};
 
 impl Request<Plain> {
@@ -107,7 +108,7 @@ impl<K: Kind> Once<K> {
         self
     }
 
-    /// Runs the section under the lock, as [`Request::hold`] does, unless the job has already run.
+    /// Runs the section under the lock, as [`Request::run`] does, unless the job has already run.
     ///
     /// # Errors
     ///
@@ -123,16 +124,46 @@ impl<K: Kind> Once<K> {
     /// # Cancel safety
     ///
     /// Dropping the future drops the section and releases the lock. Before the section starts, that does not count as a run.
-    /// Once the section has succeeded, that is recorded in the background.
+    /// Once the section has succeeded, that is recorded in the background. Web handlers should use
+    /// [`run_spawned`](Self::run_spawned).
     pub async fn run<F, S, T, E>(self, section: F) -> Result<Outcome<T>, E>
     where
         F: FnOnce(RunHandle) -> S,
         S: Future<Output = Result<T, E>>,
         E: From<HoldError>,
     {
-        let Some((guard, marker)) = self.start().await.map_err(HoldError::Lock)? else {
-            return Ok(Outcome::AlreadyRan);
-        };
+        match self.start().await.map_err(HoldError::Lock)? {
+            Some((guard, marker)) => self.finish(guard, marker, section).await,
+            None => Ok(Outcome::AlreadyRan),
+        }
+    }
+
+    /// Like [`run`](Self::run), also for errors, but a section that has started finishes even if the caller is dropped. Panics
+    /// and cancel safety are those of [`Request::run_spawned`].
+    pub async fn run_spawned<F, S, T, E>(self, section: F) -> Result<Outcome<T>, E>
+    where
+        F: FnOnce(RunHandle) -> S + Send + 'static,
+        S: Future<Output = Result<T, E>> + Send + 'static,
+        T: Send + 'static,
+        E: From<HoldError> + Send + 'static,
+    {
+        match self.start().await.map_err(HoldError::Lock)? {
+            Some((guard, marker)) => spawn(self.finish(guard, marker, section)).await,
+            None => Ok(Outcome::AlreadyRan),
+        }
+    }
+
+    async fn finish<F, S, T, E>(
+        self,
+        guard: K::Guard,
+        marker: Marker,
+        section: F,
+    ) -> Result<Outcome<T>, E>
+    where
+        F: FnOnce(RunHandle) -> S,
+        S: Future<Output = Result<T, E>>,
+        E: From<HoldError>,
+    {
         let mut guards = K::into_guards(guard);
         let section = |lease| {
             section(RunHandle {
