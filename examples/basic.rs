@@ -1,35 +1,25 @@
-//! Takes a lock, works under it, and releases it.
+//! The program of the README: runs a section under a lock.
 //!
 //!     REDQUORUM_MASTERS=redis://127.0.0.1:6379 cargo run --example basic
 
 use std::time::Duration;
 
-use redquorum::{LockError, Redlock};
-
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let masters = std::env::var("REDQUORUM_MASTERS")?;
-    let redlock = Redlock::builder()
+async fn main() -> anyhow::Result<()> {
+    // In production, list three or five masters. Build this once, and share clones.
+    let masters = std::env::var("REDQUORUM_MASTERS").unwrap_or("redis://127.0.0.1:6379".into());
+    let redlock = redquorum::Redlock::builder()
         .masters(masters.split(','))
-        .key_prefix("lock:") // keeps locks apart from the application's keys
-        .restart_quarantine(false) // only to try it on a new server: remove it in production
+        .key_prefix("lock:") // keeps locks apart from your other keys
         .build()?;
 
-    let lock = redlock
-        .lock("orders:42")
-        .ttl(Duration::from_secs(10))
-        .await?;
-    println!("locked for {:?}", lock.remaining());
+    // Waits for the lock, extends it while the section runs, and stops the section if the lock is lost.
+    let updating = redlock.lock("stock:42").run(async |lease| {
+        lease.ensure(Duration::from_secs(1))?; // enough of the lease is left for the write
+        anyhow::Ok("the stock is updated")
+    });
+    println!("{}", updating.await?);
 
-    // Nobody else gets it now.
-    match redlock.lock("orders:42").try_once().await {
-        Err(LockError::Taken { .. }) => println!("others are refused"),
-        other => panic!("{other:?}"),
-    }
-
-    lock.ensure(Duration::from_secs(5))?; // an error if less than 5 s are left
-    println!("… the critical section …");
-    let released = lock.release().await?;
-    println!("released on {} masters", released.removed);
+    redlock.drain(Duration::from_secs(5)).await?;
     Ok(())
 }

@@ -1,7 +1,7 @@
-//! A shop with several instances, which must not sell more than it has.
+//! A shop with several instances, which must not sell more than it has. On masters that have just started, it is healthy after 11 s.
 //!
 //!     REDQUORUM_MASTERS=redis://127.0.0.1:6379 STORE=redis://127.0.0.1:6379 cargo run --example web
-//!     curl -X POST localhost:8080/orders/book
+//!     curl -X POST localhost:8080/orders/book/alice
 
 use std::time::Duration;
 
@@ -10,48 +10,51 @@ use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Router, serve};
 use redis::{AsyncCommands, aio::MultiplexedConnection};
-use redquorum::{Redlock, ReleaseError};
+use redquorum::Redlock;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio_util::task::TaskTracker;
-
-type AnyError = Box<dyn std::error::Error + Send + Sync>;
 
 #[derive(Clone)]
 struct Shop {
     redlock: Redlock,
     store: MultiplexedConnection,
-    orders: TaskTracker,
 }
 
-impl Shop {
-    /// Takes one piece from the stock; says how many are left, or `None` if it is sold out.
-    async fn order(mut self, item: String) -> Result<Option<u32>, AnyError> {
-        let wait = Duration::from_secs(2); // The client does not wait for longer either.
-        let name = format!("stock:{item}");
-        let lock = self.redlock.lock(name).wait(wait).await?;
-        let stock: Option<u32> = self.store.get(format!("{item}:stock")).await?;
+#[derive(Debug, thiserror::Error)]
+enum SaleError {
+    #[error(transparent)]
+    Lock(#[from] redquorum::HoldError),
+    #[error(transparent)]
+    Lease(#[from] redquorum::LeaseTooShort),
+    #[error(transparent)]
+    Store(#[from] redis::RedisError),
+}
+
+/// Sells one piece, and returns how many are left. `None` if it is sold out.
+async fn sell(shop: Shop, item: String, buyer: String) -> Result<Option<u32>, SaleError> {
+    let (request, mut store) = (shop.redlock.lock(format!("stock:{item}")), shop.store);
+    let sale = request.run_spawned(async move |lease| {
+        let stock: Option<u32> = store.get(format!("{item}:stock")).await?;
         let Some(left) = stock.unwrap_or(0).checked_sub(1) else {
             return Ok(None);
         };
-        lock.ensure(Duration::from_secs(1))?; // for the two writes
-        let () = self.store.set(format!("{item}:stock"), left).await?;
-        let () = self.store.incr(format!("{item}:orders"), 1).await?;
-        match lock.release().await {
-            // The order is done, and the release goes on in the background.
-            Ok(_) | Err(ReleaseError::Unconfirmed { .. }) => {}
-            // It is done, too. Another one may have been made at the same time: somebody should count the stock.
-            Err(lost) => eprintln!("{item}: {lost}"),
-        }
+        lease.ensure(Duration::from_secs(1))?; // for both writes
+        let () = store.set(format!("{item}:stock"), left).await?;
+        let () = store.rpush(format!("{item}:orders"), buyer).await?;
         Ok(Some(left))
-    }
+    });
+    sale.await
 }
 
-/// If the client disconnects, this future is dropped. The order goes on: it is a task of its own, and has the lock.
-async fn order(State(shop): State<Shop>, Path(item): Path<String>) -> (StatusCode, String) {
-    let order = shop.orders.spawn(shop.clone().order(item));
-    match order.await.unwrap_or_else(|panicked| Err(panicked.into())) {
+async fn order(
+    State(shop): State<Shop>,
+    Path((item, buyer)): Path<(String, String)>,
+) -> (StatusCode, String) {
+    match sell(shop, item, buyer).await {
         Ok(Some(left)) => (StatusCode::OK, format!("{left} left")),
         Ok(None) => (StatusCode::CONFLICT, "sold out".to_owned()),
+        Err(SaleError::Lock(error)) if error.is_busy() => {
+            (StatusCode::TOO_MANY_REQUESTS, "too many buyers".to_owned())
+        }
         Err(error) => unavailable(error),
     }
 }
@@ -74,36 +77,28 @@ fn unavailable(cause: impl std::fmt::Display) -> (StatusCode, String) {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), AnyError> {
-    let masters = std::env::var("REDQUORUM_MASTERS")?;
+async fn main() -> anyhow::Result<()> {
     let redlock = Redlock::builder()
+        .masters(std::env::var("REDQUORUM_MASTERS")?.split(','))
         .key_prefix("lock:")
-        .masters(masters.split(','));
-    // Only to try it on new servers: remove this in production.
-    let redlock = redlock.restart_quarantine(false).build()?;
+        .build()?;
     let store = redis::Client::open(std::env::var("STORE")?)?;
     let shop = Shop {
         redlock: redlock.clone(),
         store: store.get_multiplexed_async_connection().await?,
-        orders: TaskTracker::new(),
     };
     let routes = Router::new()
-        .route("/orders/{item}", post(order))
+        .route("/orders/{item}/{buyer}", post(order))
         .route("/health", get(health));
     let address = std::env::var("ADDRESS").unwrap_or_else(|_| "127.0.0.1:8080".to_owned());
     let listener = tokio::net::TcpListener::bind(address).await?;
     println!("listening on {}", listener.local_addr()?);
     let mut end = signal(SignalKind::terminate())?;
-    let shutdown = async move {
-        end.recv().await;
-    };
-    serve(listener, routes.with_state(shop.clone()))
-        .with_graceful_shutdown(shutdown)
+    serve(listener, routes.with_state(shop))
+        .with_graceful_shutdown(async move { _ = end.recv().await })
         .await?;
 
-    // No client is left. Orders go on whose clients have disconnected, and then the locks are released.
-    shop.orders.close();
-    shop.orders.wait().await;
-    redlock.shutdown(Duration::from_secs(5)).await?;
+    // No client is left, but the sales of those who disconnected may still be running.
+    redlock.drain(Duration::from_secs(5)).await?;
     Ok(())
 }

@@ -20,7 +20,6 @@ macro_rules! pages {
         /// [guarded_set.lua]: crate::guide::samples
         /// [guarded_set.rs]: crate::guide::samples
         /// [guarded_update.rs]: crate::guide::samples
-        /// [guide: waiting for a lock]: crate::guide::usage#waiting-for-a-lock
         /// [guide]: crate::guide::usage
         /// [jobs: shut down]: crate::guide::jobs#shut-down
         /// [jobs]: crate::guide::jobs
@@ -52,7 +51,7 @@ pages! {
     runbook, "runbook.md", "Procedures for maintenance and incidents.";
     safety, "safety.md", "The guarantees, their assumptions, and what happens when one fails.";
     settings, "settings.md", "All settings, with their defaults.";
-    usage, "guide.md", "Using locks: waiting, long work, web services, errors, tests.";
+    usage, "guide.md", "Using locks: sections, web services, errors, guards, tests.";
 }
 
 /// The samples of the guides, which the tests run.

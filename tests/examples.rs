@@ -6,11 +6,11 @@ mod support;
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
 
 use support::fleet::Fleet;
-use support::inspect;
 use support::server::{Server, random};
 use support::wait::eventually;
 
@@ -47,9 +47,26 @@ fn output(command: &mut Command) -> String {
 async fn basic() {
     let fleet = Fleet::start(3).await;
     let said = output(example("basic").env("REDQUORUM_MASTERS", fleet.urls().join(",")));
-    // A release does not wait long for the masters beyond its quorum.
-    let is_released_on = |count| said.ends_with(&format!("released on {count} masters\n"));
-    assert!(is_released_on(2) || is_released_on(3), "{said}");
+    assert_eq!(said, "the stock is updated\n");
+}
+
+#[test]
+fn the_readme_and_the_guide_show_the_examples() {
+    for (page, fence, example) in [
+        (
+            include_str!("../README.md"),
+            "```rust,no_run\n",
+            include_str!("../examples/basic.rs"),
+        ),
+        (
+            include_str!("../docs/guide.md"),
+            "```rust,ignore\n",
+            include_str!("../examples/web.rs"),
+        ),
+    ] {
+        let sample = page.split(fence).nth(1).unwrap().split("```").next();
+        assert!(example.contains(sample.unwrap()), "{sample:?}");
+    }
 }
 
 #[test]
@@ -115,52 +132,61 @@ impl Drop for Shop {
     }
 }
 
+/// Each fifth buyer hangs up, some before their sale, some during it. A master is killed after a quarter of the buyers.
 #[tokio::test(flavor = "multi_thread")]
-async fn stock_and_orders_agree_though_clients_disconnect_and_a_master_is_killed() {
-    const STOCK: u64 = 1_000;
+async fn stock_and_orders_add_up_though_buyers_hang_up_and_a_master_is_killed() {
+    const STOCK: usize = 1_500;
+    const BUYERS: usize = 2_000;
+    const PATIENCE: Duration = Duration::from_secs(60);
     let (mut fleet, store) = (Fleet::start(3).await, Server::start().await);
-    let _: () = inspect::ask(&store.url(), redis::cmd("SET").arg("book:stock").arg(STOCK)).await;
+    store.run(&format!("SET book:stock {STOCK}")).await;
     let mut shops = [Shop::open(&fleet, &store), Shop::open(&fleet, &store)];
-    assert_eq!(
-        shops[0].ask("GET", "health", Duration::from_secs(5)),
-        Some((200, "ok".to_owned()))
+    for shop in &shops {
+        let is_healthy = async || shop.ask("GET", "health", PATIENCE).unwrap().0 == 200;
+        eventually("the quarantine is over", PATIENCE, is_healthy).await;
+    }
+    let (next, answers, fleet) = (
+        AtomicUsize::new(0),
+        Mutex::new(Vec::new()),
+        Mutex::new(&mut fleet),
     );
-    let number = async |key: &str| -> u64 {
-        let number: Option<u64> = inspect::ask(&store.url(), redis::cmd("GET").arg(key)).await;
-        number.unwrap_or(0)
-    };
-    std::thread::scope(|scope| {
-        for client in 0..8 {
-            let shop = &shops[client % 2];
-            scope.spawn(move || {
-                for request in 0..100 {
-                    // Most clients give up so soon that some have the answer by then, and some have not.
-                    let patience = match request % 5 {
-                        0 => Duration::from_secs(20),
-                        _ => Duration::from_micros(500 + random() % 40_000),
-                    };
-                    shop.ask("POST", "orders/book", patience);
-                }
-            });
+    let buy = || {
+        while let buyer @ ..BUYERS = next.fetch_add(1, Ordering::Relaxed) {
+            if buyer == BUYERS / 4 {
+                fleet.lock().unwrap()[0].kill();
+            }
+            let patience = match buyer % 5 {
+                0 => Duration::from_micros(500 + random() % 60_000),
+                _ => PATIENCE,
+            };
+            let answer = shops[buyer % 2].ask("POST", &format!("orders/book/{buyer}"), patience);
+            assert!(answer.is_some() || buyer % 5 == 0, "{buyer} got no answer");
+            answers
+                .lock()
+                .unwrap()
+                .extend(answer.map(|answer| (buyer, answer)));
         }
-        std::thread::sleep(Duration::from_millis(200));
-        fleet[0].kill();
-    });
+    };
+    std::thread::scope(|scope| (0..16).for_each(|_| drop(scope.spawn(buy))));
     for shop in &shops {
         let id = rustix::process::Pid::from_child(&shop.0);
         rustix::process::kill_process(id, rustix::process::Signal::TERM).unwrap();
     }
-    // Orders go on after the listener has closed, so the two numbers agree only once the processes have exited.
-    let ended = async || {
-        shops
-            .iter_mut()
-            .all(|shop| shop.0.try_wait().unwrap().is_some())
-    };
-    eventually("they have ended", Duration::from_secs(20), ended).await;
-    let (stock, orders) = (number("book:stock").await, number("book:orders").await);
-    println!("{orders} orders, {stock} of {STOCK} left");
-    assert_eq!(stock + orders, STOCK);
-    assert!(orders > 100, "{orders}");
+    // Sales go on after the listener has closed, so the numbers agree only once the processes have exited.
+    for shop in &mut shops {
+        assert!(shop.0.wait().unwrap().success());
+    }
+    let orders: Vec<usize> = store.ask("LRANGE book:orders 0 -1").await;
+    assert_eq!(
+        (store.ask("GET book:stock").await, orders.len()),
+        (0, STOCK)
+    );
+    let answers = answers.into_inner().unwrap();
+    println!("{} of {BUYERS} buyers hung up", BUYERS - answers.len());
+    for (buyer, (status, body)) in answers {
+        let expected = if orders.contains(&buyer) { 200 } else { 409 };
+        assert_eq!(status, expected, "buyer {buyer}: {body}");
+    }
 }
 
 #[tokio::test]
@@ -168,7 +194,7 @@ async fn customers_learn_nothing_about_the_masters() {
     let (mut fleet, store) = (Fleet::start(1).await, Server::start().await);
     let shop = Shop::open(&fleet, &store);
     fleet[0].stop();
-    for (method, path) in [("POST", "orders/book"), ("GET", "health")] {
+    for (method, path) in [("POST", "orders/book/alice"), ("GET", "health")] {
         let answer = shop.ask(method, path, Duration::from_secs(20));
         assert_eq!(answer, Some((503, "try again later".to_owned())));
     }

@@ -1,8 +1,14 @@
-async fn checkout(redlock: &redquorum::Redlock, order: u64) -> Result<&'static str, Box<dyn std::error::Error>> {
+async fn report(redlock: &redquorum::Redlock) -> anyhow::Result<String> {
+    let request = redlock.lock("report").wait(std::time::Duration::from_secs(2));
+    let report = request.run(async |_lease| anyhow::Ok(tokio::fs::read_to_string("Cargo.toml").await?)).await?;
+    Ok(report)
+}
+
+async fn checkout(redlock: &redquorum::Redlock, order: u64) -> anyhow::Result<&'static str> {
     let once = redlock.lock(format!("order:{order}")).once("charge", std::time::Duration::from_secs(86_400));
-    let outcome = once.run(async |_run| {
+    let outcome = once.run_spawned(async move |_run| {
         println!("charging order {order}");
-        Ok::<_, Box<dyn std::error::Error>>("thank you")
+        anyhow::Ok("thank you")
     });
     Ok(match outcome.await? {
         redquorum::Outcome::Ran(receipt) => receipt,
@@ -10,18 +16,18 @@ async fn checkout(redlock: &redquorum::Redlock, order: u64) -> Result<&'static s
     })
 }
 
-async fn consume(redlock: &redquorum::Redlock, message: &str) -> Result<(), Box<dyn std::error::Error>> {
+async fn consume(redlock: &redquorum::Redlock, message: &str) -> anyhow::Result<()> {
     let once = redlock.lock(format!("message:{message}")).once("handle", std::time::Duration::from_secs(86_400));
     let outcome = once.until_success().run(async |_run| {
         println!("handling {message}");
-        Ok::<_, Box<dyn std::error::Error>>(())
+        anyhow::Ok(())
     });
     let (redquorum::Outcome::Ran(()) | redquorum::Outcome::AlreadyRan) = outcome.await?;
     println!("acknowledging {message}");
     Ok(())
 }
 
-async fn lead(redlock: &redquorum::Redlock) -> Result<(), Box<dyn std::error::Error>> {
+async fn lead(redlock: &redquorum::Redlock) -> anyhow::Result<()> {
     use std::time::Duration;
     let election = redlock.election("scheduler").heartbeat(Duration::from_secs(5));
     let leadership = election.campaign().await?;
@@ -37,17 +43,18 @@ async fn lead(redlock: &redquorum::Redlock) -> Result<(), Box<dyn std::error::Er
     Ok(leadership.resign().await?)
 }
 
-async fn enqueue(redlock: &redquorum::Redlock) -> Result<String, Box<dyn std::error::Error>> {
+async fn enqueue(redlock: &redquorum::Redlock) -> anyhow::Result<String> {
     let guard = redlock.lock("export:7").fenced().await?;
     let ticket = guard.detach(std::time::Duration::from_secs(3600)).await?;
     Ok(ticket.to_string()) // put this into the job's message
 }
 
-async fn work(redlock: &redquorum::Redlock, ticket: &str) -> Result<(), Box<dyn std::error::Error>> {
-    let guard = redlock.resume(&ticket.parse()?).auto_extend().await?;
-    println!("exporting with token {:?}", guard.lease().fencing_token());
-    guard.release().await?;
-    Ok(())
+async fn work(redlock: &redquorum::Redlock, ticket: &str) -> anyhow::Result<()> {
+    let export = redlock.resume(&ticket.parse()?).run(async |lease| {
+        println!("exporting with token {:?}", lease.fencing_token());
+        Ok(())
+    });
+    export.await
 }
 
 async fn free_exports(redlock: &redquorum::Redlock) -> Result<(), redquorum::AdminError> {

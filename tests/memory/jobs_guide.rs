@@ -1,4 +1,4 @@
-//! Runs the samples of `docs/jobs.md`.
+//! Runs the samples of `docs/jobs.md` and `docs/guide.md`.
 
 use crate::setup::{masters, redlock};
 
@@ -6,9 +6,13 @@ include!("../../docs/samples/jobs.rs");
 
 #[tokio::test(start_paused = true)]
 async fn the_samples_run() {
-    let blocks = include_str!("../../docs/jobs.md").split("```");
-    let blocks: Vec<_> = blocks
-        .filter_map(|block| block.strip_prefix("rust\n"))
+    let samples = |page: &'static str| {
+        page.split("```")
+            .filter_map(|block| block.strip_prefix("rust\n"))
+    };
+    let guide = samples(include_str!("../../docs/guide.md")).take(1);
+    let blocks: Vec<_> = guide
+        .chain(samples(include_str!("../../docs/jobs.md")))
         .collect();
     assert_eq!(
         blocks.join("\n"),
@@ -16,6 +20,7 @@ async fn the_samples_run() {
     );
 
     let redlock = &redlock(&masters::<3>());
+    assert!(report(redlock).await.unwrap().contains("redquorum"));
     assert_eq!(checkout(redlock, 7).await.unwrap(), "thank you");
     assert!(checkout(redlock, 7).await.unwrap().contains("already"));
     for _delivery in 0..2 {

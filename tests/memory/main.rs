@@ -28,6 +28,7 @@ mod reclaiming;
 mod releasing;
 mod repairing;
 mod rounds;
+mod sections;
 mod setup;
 mod several;
 mod shared;
