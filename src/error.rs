@@ -381,7 +381,7 @@ pub enum ReleaseError {
         /// What each master said.
         report: RoundReport,
     },
-    /// Too few masters answered in the master time-out, or a release that was repeated on a new connection found no key, which
+    /// Too few masters answered in the long master timeout, or a release that was repeated on a new connection found no key, which
     /// the first may have deleted. It is repeated in the background where needed. On a master that can't be reached, the key
     /// stays until its TTL ends.
     #[error(

@@ -313,8 +313,8 @@ impl Builder {
     }
 
     /// How long one round waits for a master. By default a round goes on without a slow master after 50 ms if a quorum has
-    /// answered. Otherwise it waits for a tenth of the TTL, between 50 ms and 1 s, and within a nonzero [wait](Self::wait). This
-    /// setting replaces both times.
+    /// answered: the *short* timeout. Otherwise it waits for the *long* one: a tenth of the TTL, between 50 ms and 1 s, and within
+    /// a nonzero [wait](Self::wait). This setting replaces both.
     ///
     /// The client measures the round trip to each master (`PING`) when it connects, and
     /// after a master was silent. If two round trips and 10 ms are more than this
@@ -327,7 +327,7 @@ impl Builder {
 
     /// The limit for each step of making a connection: TCP, TLS and login together; each of the two steps of the
     /// handshake; a query to a sentinel or cluster node.
-    /// A round waits for a connection only within the [master timeout](Self::master_timeout).
+    /// A round waits for a connection only within the long [master timeout](Self::master_timeout).
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self

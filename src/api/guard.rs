@@ -92,8 +92,8 @@ impl Guard {
     /// The masters keep the lock for as long as before, so that nobody else gets it
     /// sooner: [release](Self::release) it for that.
     ///
-    /// It waits for masters within the [master timeout](crate::Builder::master_timeout), twice if it finds them restarted, and
-    /// never longer than what is left of the lease.
+    /// It waits for masters within the long [master timeout](crate::Builder::master_timeout) (1 s by default), twice if it finds
+    /// them restarted, and never longer than what is left of the lease.
     ///
     /// # Errors
     ///
@@ -131,8 +131,8 @@ impl Guard {
     /// A loss is told 5 ms before the deadline at the latest, so that a timer that
     /// is late does no harm. If the key is deleted, expires or is overwritten on so
     /// many masters that no quorum has it, the loss is told within a few round
-    /// trips. Masters that can't tell of such changes (see [permissions](crate::guide::permissions)) are
-    /// found out when the lock is next extended. If this guard is released or
+    /// trips, once this future has been polled. For a read lock, and on masters that can't report such changes (see
+    /// [permissions](crate::guide::permissions)), it is found out when the lock is next extended. If this guard is released or
     /// dropped, the reason is [`LossReason::Released`].
     ///
     /// The future is independent of the guard: move it to another task, or race
@@ -200,17 +200,16 @@ impl Guard {
         LeaseHandle::new(self.lease.clone())
     }
 
-    /// Why the lock is not held any more; `None` while it is. See
-    /// [`lost`](Self::lost).
+    /// Why the lock is not held any more; `None` while it is. It asks no master, so a deleted key may go unnoticed unless
+    /// the lock is auto-extended or watched: see [`lost`](Self::lost).
     pub fn loss(&self) -> Option<LossReason> {
         self.lease.loss()
     }
 
     /// Releases the lock on all masters, and says on how many it was removed.
     ///
-    /// It returns when all masters have answered, or when a quorum has and the others
-    /// had as long again. That takes at most the
-    /// [master time-out](crate::Builder::master_timeout). If a master has not answered
+    /// It waits for a quorum within the long [master timeout](crate::Builder::master_timeout), 1 s by default. The other masters
+    /// then get as long again as the quorum took, within the short timeout. If a master has not answered
     /// by then, the release is repeated in the background until it has.
     ///
     /// # Errors

@@ -65,10 +65,12 @@ impl Redlock {
     /// second without progress (later twice the longest wait) those are released, so there is no deadlock, whatever order others use.
     ///
     /// ```no_run
-    /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), Box<dyn std::error::Error>> {
-    /// let accounts = redlock.lock_all(["account:7", "account:9"]).await?;
-    /// // … move money from one to the other …
-    /// accounts.release().await?;
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let transfer = redlock.lock_all(["account:7", "account:9"]).run(async |_lease| {
+    ///     // … move money from one to the other …
+    ///     anyhow::Ok(())
+    /// });
+    /// transfer.await?;
     /// # Ok(())
     /// # }
     /// ```

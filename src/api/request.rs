@@ -229,8 +229,8 @@ impl<K: Kind> Request<K> {
     /// Keeps the lock taken for at least this time, even if it is released before: for a
     /// job that ten hosts begin at the same time, and that one of them is to run. The default is not at all.
     ///
-    /// It may be longer than the TTL and `max_ttl`, up to 2^62 ms. That costs one more round trip, which waits up to a master
-    /// timeout for slow masters, and the attempt fails if no quorum confirms it. It does not lengthen the lease or the
+    /// It may be longer than the TTL and `max_ttl`, up to 2^62 ms. That costs one more round trip, which waits up to the short
+    /// master timeout for slow masters, and the attempt fails if no quorum confirms it. It does not lengthen the lease or the
     /// quarantine. So masters that restart without persistence after the release forget the hold.
     ///
     /// The release says that the lock is given up, as usual, and the masters keep it until the time is over. The first
@@ -250,8 +250,8 @@ impl<K: Kind> Request<K> {
     /// Makes one attempt, without waiting for others to release the lock. If several
     /// clients ask for a free lock at the same moment, one of them gets it.
     ///
-    /// Each round waits for masters within the [master timeout](crate::Builder::master_timeout). If nobody wins a split vote, or a
-    /// connection breaks, it tries again for one such timeout. A permit takes two more round trips
+    /// Each round waits for masters within the long [master timeout](crate::Builder::master_timeout). If nobody wins a split
+    /// vote, or a connection breaks, it tries again for one such timeout. A permit takes two more round trips
     /// for each one that turns out to be taken. Several resources take a few more if only some of them are free.
     /// A refusal takes one more, to find out whether the key is a lock; that is remembered for a second.
     ///

@@ -49,7 +49,7 @@ impl Redlock {
     /// sections finish, use [`drain`](Self::drain).
     ///
     /// 1. New and waiting requests fail with [`LockError::Shutdown`](crate::LockError::Shutdown).
-    /// 2. Each [`hold`](crate::Request::hold) section is dropped at its next `.await`, and then its lock is
+    /// 2. Each [section](crate::Request::run) is dropped at its next `.await`, and then its lock is
     ///    released. A section with [`finish_on_loss`](crate::Request::finish_on_loss) may finish.
     /// 3. It waits until all guards are released or dropped, and then until a quorum has confirmed each release, or the
     ///    key has expired.
@@ -88,7 +88,7 @@ impl Redlock {
     ///
     /// 1. New and waiting requests fail with [`LockError::Shutdown`](crate::LockError::Shutdown), also those that a running
     ///    section makes, and [`shutting_down`](Self::shutting_down) is ready.
-    /// 2. The sections of [`hold`](crate::Request::hold), [`lead`](crate::Election::lead) and [`Once::run`](crate::Once::run) go
+    /// 2. [Sections](crate::Request::run), also those of [`lead`](crate::Election::lead) and [`Once::run`](crate::Once::run), go
     ///    on. Work that never ends by itself, such as a leader's, should watch `shutting_down` and return.
     /// 3. One second before the limit, or a quarter of the limit if that is less, the remaining sections are dropped as by
     ///    `shutdown`. The rest of the time is for their releases. A call of `shutdown` drops them at once.

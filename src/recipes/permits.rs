@@ -56,7 +56,9 @@ impl Request {
     /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), Box<dyn std::error::Error>> {
     /// let gpus = redlock.lock("gpu").some_of(2, 4).await?;
     /// println!("training on GPUs {:?}", gpus.numbers());
-    /// gpus.release().await?;
+    /// if let Err(error) = gpus.release().await {
+    ///     eprintln!("the work is done, but: {error}");
+    /// }
     /// # Ok(())
     /// # }
     /// ```

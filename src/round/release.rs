@@ -111,9 +111,8 @@ impl Release {
         &self.replies
     }
 
-    /// Waits until the masters have decided, within the master time-out, and
-    /// for as long again for the stragglers among those that may have the
-    /// token.
+    /// Waits until the masters have decided, within the long timeout. The stragglers among those that may have the token get as
+    /// long again, within the short timeout.
     pub(crate) async fn confirm(&mut self) -> ReleaseVerdict {
         let (masters, replies, holders) = (&self.masters, &mut self.replies, self.holders);
         let started = Instant::now();
