@@ -11,6 +11,7 @@ macro_rules! pages {
         ///
         /// [README]: crate
         /// [choosing]: crate::guide::choosing
+        /// [cli]: crate::guide
         /// [fencing: how it works]: crate::guide::fencing#how-it-works
         /// [fencing: what is guaranteed]: crate::guide::fencing#what-is-guaranteed
         /// [fencing: what the resource must do]: crate::guide::fencing#what-the-resource-must-do
