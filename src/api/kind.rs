@@ -18,6 +18,10 @@ pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'sta
     /// What is held then.
     type Guard: Send;
 
+    /// Whether `acquire` decides by itself when a drain ends it.
+    #[doc(hidden)]
+    const HANDLES_DRAIN: bool = false;
+
     #[doc(hidden)]
     fn acquire(
         request: &Request<Self>,

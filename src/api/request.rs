@@ -273,10 +273,15 @@ impl<K: Kind> Request<K> {
         #[cfg(feature = "metrics")]
         let began = std::time::Instant::now();
         // It outlives the acquisition, so that a shutdown sees the releases of an attempt that it cancels.
-        let _active = self.coordinator.activity.users.token();
+        let activity = &self.coordinator.activity;
+        let _active = activity.users.token();
+        let ending = match K::HANDLES_DRAIN {
+            true => &activity.stopping,
+            false => &activity.closing,
+        };
         let result = tokio::select! {
             biased;
-            () = self.coordinator.activity.closing.cancelled() => Err(LockError::Shutdown),
+            () = ending.cancelled() => Err(LockError::Shutdown),
             result = K::acquire(self).instrument(span) => result,
         };
         #[cfg(feature = "metrics")]

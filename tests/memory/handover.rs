@@ -378,3 +378,63 @@ async fn s17_a_dropped_resume_leaves_the_whole_ticket_or_no_key() {
     }
     assert!(released > 0);
 }
+
+/// Each round trip takes 20 ms, so the drain begins at every step.
+#[tokio::test(start_paused = true)]
+async fn a_drain_runs_the_job_of_a_ticket_or_leaves_the_ticket_usable() {
+    let mut results = Vec::new();
+    for after in (0..90).step_by(5) {
+        let masters = masters::<3>();
+        let (ticket, worker) = (detached(&masters).await, redlock(&masters));
+        delay(&masters, &[10; 3]);
+        let job = worker.resume(&ticket).hold(|_| sleep(ms(500)));
+        let (ran, drained) = tokio::join!(job, async {
+            sleep(ms(after)).await;
+            worker.drain(ms(5_000)).await
+        });
+        drained.unwrap();
+        let again = redlock(&masters).resume(&ticket).await;
+        assert_ne!(ran.is_ok(), again.is_ok(), "{after}: {ran:?} {again:?}");
+        results.push(ran.is_ok());
+    }
+    results.dedup();
+    assert_eq!(results, [false, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ticket_that_is_gone_leaves_no_copy() {
+    let masters = masters::<5>();
+    let ticket = detached(&masters).await;
+    masters[..3].iter().for_each(MemoryMaster::wipe);
+    assert_gone(&masters, &ticket).await;
+    heal(&masters).await;
+    assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_dies_before_it_writes_the_ticket_blocks_others_for_one_ttl() {
+    let masters = masters::<3>();
+    let guard = redlock(&masters).lock(KEY).await.unwrap();
+    let token = guard.token().to_owned();
+    delay(&masters, &[10; 3]);
+    let mut detaching = std::pin::pin!(guard.detach(60 * TTL));
+    while having(&masters, &token) > 0 {
+        timeout(ms(1), &mut detaching).await.unwrap_err();
+    }
+    // It is never polled again.
+    assert!(redlock(&masters).lock(KEY).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resumer_that_has_to_wait_is_told_the_name_of_the_resource() {
+    let masters = masters::<3>();
+    let ticket = detached(&masters).await;
+    delay(&masters, &[10; 3]);
+    let [first, second] = [(); 2].map(|()| redlock(&masters).resume(&ticket).try_once());
+    let (first, second) = tokio::join!(first, second);
+    let error = first.and(second).unwrap_err();
+    assert!(
+        error.is_busy() && error.to_string().contains(KEY),
+        "{error}"
+    );
+}

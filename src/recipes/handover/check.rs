@@ -125,8 +125,6 @@ impl Check<'_> {
         if allow(may_have_it, may_have_it.without(restarted)) {
             return Err(self.no_quorum(&replies, written));
         }
-        // Nobody can resume it, so it must not keep the lock taken.
-        drop(Cleanup::new(self.turn, &self.target.key, self.ticket, ttl));
         Err(self.gone(&replies))
     }
 
@@ -150,7 +148,11 @@ impl Check<'_> {
         }
     }
 
+    /// Nobody can resume the ticket, so this also removes what is left of it.
     fn gone(&self, replies: &Replies) -> LockError {
+        let ttl = self.ticket.ttl_and_copies().map(|(ttl, _)| ttl);
+        let ttl = ttl.unwrap_or(self.target.terms.ttl());
+        drop(Cleanup::new(self.turn, &self.target.key, self.ticket, ttl));
         LockError::TicketGone {
             resource: as_text(&self.target.resource),
             report: replies.report().with_faults_of(&self.turn.report()),

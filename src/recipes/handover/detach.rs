@@ -90,7 +90,7 @@ impl Guard {
         // Dropping the guard then deletes the old token from masters that missed the swap.
         claim.keep_taken_for(Duration::ZERO);
         let (key, pending) = (claim.key(), TicketId::random());
-        let swap = |among, from: &Token, to| {
+        let swap = |among, from: &Token, to, terms: Terms| {
             let action = Action::Swap(terms.ttl(), Swap::Detach(to));
             let command = Command::new(action, key.clone(), from.clone());
             let mut swaps = Replies::send_to(among, &masters, &command);
@@ -103,11 +103,16 @@ impl Guard {
         // Nobody repairs a ticket, so it should reach more than a bare quorum before this process exits.
         let grace = masters.time_limit().min(ttl / 10);
 
-        let (mut first, _removes_pending) = swap(masters.every(), claim.token(), pending);
+        // If this process dies between the swaps, nobody has a ticket, so the pending value must not last as long as one.
+        let swaps_take = 2 * SWAP_TIMEOUT.max(masters.time_limit());
+        let brief = ttl.min(masters.settings.ttl.max(swaps_take));
+        let brief = ticket_terms(&masters.settings, brief).unwrap_or(terms);
+
+        let (mut first, _removes_pending) = swap(masters.every(), claim.token(), pending, brief);
         let decided = decide(
             &mut first,
             masters.every(),
-            terms,
+            brief,
             SWAP_TIMEOUT,
             Replies::vote,
         )
@@ -123,7 +128,7 @@ impl Guard {
         }
 
         let id = TicketId::new(terms.ttl(), confirmed.len());
-        let (mut second, removes_ticket) = swap(confirmed, &pending.token(), id);
+        let (mut second, removes_ticket) = swap(confirmed, &pending.token(), id, terms);
         let limit = SWAP_TIMEOUT.saturating_sub(first.elapsed());
         if decide(&mut second, confirmed, terms, limit, Replies::vote)
             .await

@@ -3,6 +3,8 @@
 use std::slice;
 use std::sync::Arc;
 
+use tokio::sync::watch;
+
 use super::check::Check;
 use super::{Cleanup, Ticket, decide};
 use crate::api::kind::sealed;
@@ -33,7 +35,8 @@ impl Redlock {
     /// # Errors
     ///
     /// [`LockError::TicketGone`] if the ticket has expired or is spent, or the quorum failed during the swap itself. After any
-    /// other error of a [request](Request) the ticket stays usable, except that a shutdown acts like dropping the request.
+    /// other error of a [request](Request) the ticket stays usable, except that a shutdown acts like dropping the request. A
+    /// [drain](Self::drain) grants a request whose swap has begun.
     ///
     /// # Cancel safety
     ///
@@ -52,6 +55,8 @@ impl sealed::Sealed for Resume {}
 impl Kind for Resume {
     type Guard = Guard;
 
+    const HANDLES_DRAIN: bool = true;
+
     fn into_guards(held: Guard) -> Vec<Guard> {
         vec![held]
     }
@@ -68,8 +73,18 @@ impl Kind for Resume {
             target,
             turn: Exclusive::new(turn),
             min_hold: Ttl::new(request.options.min_hold).ok(),
+            is_swapping: watch::Sender::new(false),
         };
-        request.acquire(&resumer).await
+        // A swap spends the ticket, so a drain lets it finish.
+        let drained = async {
+            request.coordinator.activity.closing.cancelled().await;
+            let _ = resumer.is_swapping.subscribe().wait_for(|is| !is).await;
+        };
+        tokio::select! {
+            biased;
+            () = drained => Err(LockError::Shutdown),
+            resumed = request.acquire(&resumer) => resumed.map_err(|error| error.for_resource(&request.resource)),
+        }
     }
 }
 
@@ -81,6 +96,7 @@ struct Resumer<'a> {
     /// run the job.
     turn: Exclusive<'a>,
     min_hold: Option<Ttl>,
+    is_swapping: watch::Sender<bool>,
 }
 
 impl Resumer<'_> {
@@ -156,6 +172,9 @@ impl Contender for Resumer<'_> {
             turn: turn.state().claim(),
         };
         check.run().await?;
-        self.swap(&check).await
+        self.is_swapping.send_replace(true);
+        let swapped = self.swap(&check).await;
+        self.is_swapping.send_replace(swapped.is_ok());
+        swapped
     }
 }

@@ -30,7 +30,7 @@ pub struct Ticket {
 pub struct InvalidTicket;
 
 impl Ticket {
-    /// What is locked, without the key prefix.
+    /// What is locked, without the key prefix. For a permit it is the name of that permit's lock, such as `{gpu}:permit:0`.
     pub fn resource(&self) -> &[u8] {
         &self.resource
     }
