@@ -288,7 +288,9 @@ pub enum InvalidRequest {
     )]
     EmptyRunName,
     /// The time for which [`once`](crate::Request::once) remembers a run is out of range.
-    #[error("a run can't be remembered for {remember_for:?}: the time must be 100 ms to 2^62 ms")]
+    #[error(
+        "a run can't be remembered for {remember_for:?}: the time must be at least 100 ms, and less than 2^62 ms"
+    )]
     RememberFor {
         /// The time that was asked for.
         remember_for: Duration,

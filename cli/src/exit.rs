@@ -28,7 +28,7 @@ pub const USE_PREFIX: &str =
 pub const UNAVAILABLE: u8 = 69;
 pub const TAKEN: u8 = 75;
 
-/// The `reason` in JSON of a job that has not run, and that no other host has just started.
+/// The `reason` in JSON of a job that has no committed marker, and that no other host has just started.
 pub const BLOCKED: &str = "blocked";
 
 #[derive(Debug, Error)]

@@ -157,6 +157,20 @@ impl Unlock {
         for lock in &locks {
             removed += redlock.unlock(lock).await?;
         }
+        // One copy of a marker counts, so a quorum is not enough to remove it.
+        if !locks.is_empty() && marker::is_marker(name) {
+            let states = redlock.masters().await;
+            if states
+                .masters()
+                .iter()
+                .any(|master| master.latency.is_none())
+            {
+                output.notice(format!(
+                    "warning: a master that did not answer may bring the marker back; unlock it again when all do: {}",
+                    master_faults(&states)
+                ));
+            }
+        }
         let line = match removed {
             0 if locks.is_empty() => match redlock.inspect(name).await {
                 Inspection::Free => format!("nobody has {name:?}"),

@@ -61,7 +61,7 @@ impl OnceJob<'_> {
         let advice = advice.map(|text| format!("; {text}")).unwrap_or_default();
         let (lock, scope, error) = (self.lock, self.scope(), Exit::Lock(error));
         Exit::Blocked(format!(
-            "{lock:?} is blocked, and has not run {scope}: {error}{advice}"
+            "{lock:?} is blocked, and did not start {scope}: {error}{advice}"
         ))
     }
 
@@ -122,7 +122,7 @@ impl OnceJob<'_> {
     fn obstacle(&self, state: &State) -> Option<String> {
         match state {
             State::Pending(holders) => Some(format!(
-                "{} left its marker half-written; to remove that: {}",
+                "{} left its marker half-written, so check whether the job ran there; to remove that: {}",
                 holder_names(holders),
                 self.settings.unlock_command(&self.marker())
             )),

@@ -28,7 +28,7 @@ pub struct OnceFlags {
     /// different names.
     #[arg(long, value_name = "RUN", group = "schedule", conflicts_with_all = OTHER_KINDS)]
     once: Option<String>,
-    /// How long the masters remember a run of --once.
+    /// How long the masters remember a run of --once: from its start, or with --until-success from its end.
     #[arg(long, value_name = "DURATION", default_value = "366d", value_parser = duration, requires = "once")]
     #[arg(conflicts_with = "once_per", conflicts_with_all = OTHER_KINDS)]
     remember: Duration,

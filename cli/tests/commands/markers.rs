@@ -139,3 +139,18 @@ async fn named_markers_are_summarised_and_removed_one_at_a_time() {
     run("run job --once 10:00 -- true").await.gave(0, "");
     run("run job --once 11:00 -- true").await.gave(75, "");
 }
+
+#[tokio::test]
+async fn unlock_warns_of_a_master_that_may_keep_the_marker() {
+    let (host, mut fleet) = Host::with_masters(3).await;
+    for (run, is_stopped) in [("a", false), ("b", true)] {
+        let job = format!("redquorum run job --once {run} -- true");
+        host.run(&job).await.gave(0, "");
+        if is_stopped {
+            fleet[0].stop();
+        }
+        let unlock = format!("redquorum unlock job --once {run} -y");
+        let unlock = host.run(&unlock).await.gave(0, "removed 1");
+        assert_eq!(unlock.err.contains("bring the marker back"), is_stopped);
+    }
+}

@@ -24,8 +24,11 @@ impl Request<Plain> {
     /// Runs a section under this lock once for `name`, among all clients: for an order, a message, or a month such as `2027-03`.
     ///
     /// Runs under one lock don't overlap, so give independent work different locks: `lock("order:42").once("charge", ..)`.
-    /// The name must not be empty. The masters remember the run for `remember_for`, from 100 ms to 2^62 ms, unless they
-    /// [lose their data](crate::guide::jobs#how-long-the-masters-remember).
+    /// The name must not be empty, and the locks `j` and `{j}` share their names.
+    ///
+    /// The masters remember the run for `remember_for` from when it [counts](Once::until_success), unless they
+    /// [lose their data](crate::guide::jobs#how-long-the-masters-remember). It must be at least 100 ms and less than 2^62 ms,
+    /// and should be longer than the run.
     pub fn once(self, name: impl AsRef<[u8]>, remember_for: Duration) -> Once {
         Once::new(self, Schedule::named(name.as_ref(), remember_for))
     }
