@@ -150,16 +150,25 @@ impl Coordinator {
     /// The runtime for what must outlive the caller's: that of the library's own thread.
     pub(crate) fn lasting_runtime(&self, masters: &Masters) -> Handle {
         match self.clock {
-            Clock::System => background::runtime().unwrap_or_else(|| masters.runtime.clone()),
-            // Time is that of the caller's runtime.
+            // Paused time exists only on the caller's runtime.
             #[cfg(feature = "testing")]
-            Clock::Tokio(_) => masters.runtime.clone(),
+            Clock::Tokio { is_simulated, .. }
+                if is_simulated || !crate::runtime::clock::is_real_time(&masters.runtime) =>
+            {
+                masters.runtime.clone()
+            }
+            _ => background::runtime().unwrap_or_else(|| masters.runtime.clone()),
         }
     }
 
     /// The masters, over the connections that are there whatever becomes of the caller's runtime.
     pub(crate) fn lasting_masters(&self, masters: &Masters) -> Arc<Masters> {
-        self.masters_over(&self.lasting_runtime(masters))
+        match self.clock {
+            Clock::System => self.masters_over(&self.lasting_runtime(masters)),
+            // In-memory masters answer on any thread.
+            #[cfg(feature = "testing")]
+            Clock::Tokio { .. } => self.masters_over(&masters.runtime),
+        }
     }
 
     fn open(&self, runtime: &Handle, process: &Process) -> Masters {

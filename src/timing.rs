@@ -118,6 +118,10 @@ pub(crate) const LOSS_MARGIN: Duration = ms(5);
 /// much as taking it.
 pub(crate) const MONITOR_DELAY: Duration = ms(10);
 
+/// With in-memory masters, a monitor notices within this time that a test has paused the clock.
+#[cfg(feature = "testing")]
+pub(crate) const PAUSE_POLL: Duration = ms(10);
+
 /// A long lease is monitored after this time. Most locks are released before, and so never cost a task or a command.
 pub(crate) const LONG_LEASE_DELAY: Duration = ms(250);
 

@@ -42,7 +42,7 @@ impl Source {
                 let eligibility = eligibility.clone();
                 Box::new(move |caller| {
                     let master = master.clone();
-                    Arc::new(master.seen_by(eligibility.clone(), caller.runtime))
+                    Arc::new(master.seen_by(eligibility.clone(), caller))
                 })
             }
         }
@@ -60,8 +60,13 @@ pub(super) fn clock_for(sources: &[Source]) -> Result<Clock, ConfigError> {
     let origins: Vec<_> = in_process.collect();
     match origins.first() {
         None => Ok(Clock::System),
-        Some(origin) if origins.len() == sources.len() => Ok(Clock::Tokio(*origin)),
-        Some(_) => Err(ConfigError::MixedMasters),
+        Some(_) if origins.len() < sources.len() => Err(ConfigError::MixedMasters),
+        Some(origin) => Ok(Clock::Tokio {
+            origin: *origin,
+            is_simulated: sources
+                .iter()
+                .any(|source| matches!(source, Source::Redis(_))),
+        }),
     }
 }
 

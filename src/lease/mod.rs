@@ -213,6 +213,20 @@ impl LeaseState {
     /// Sees to it that a task looks after the lease.
     fn monitor(self: &Arc<Self>) {
         if !self.is_monitored.swap(true, Ordering::AcqRel) {
+            #[cfg(feature = "testing")]
+            if let crate::runtime::clock::Clock::Tokio { .. } = self.masters().clock {
+                let lease = Arc::downgrade(self);
+                return crate::runtime::pause::spawn_movable(
+                    self.masters().runtime.clone(),
+                    &self.claim.lasting_runtime(),
+                    monitor::run(self.clone()),
+                    move || {
+                        if let Some(lease) = lease.upgrade() {
+                            lease.changed.notify_waiters();
+                        }
+                    },
+                );
+            }
             self.spawn(monitor::run(self.clone()));
         }
     }

@@ -14,7 +14,11 @@ pub(crate) enum Clock {
     System,
     /// tokio's clock, which tests can pause and advance.
     #[cfg(feature = "testing")]
-    Tokio(tokio::time::Instant),
+    Tokio {
+        origin: tokio::time::Instant,
+        /// A simulation never uses the library's thread.
+        is_simulated: bool,
+    },
 }
 
 impl Clock {
@@ -22,7 +26,7 @@ impl Clock {
         Moment::from_origin(match self {
             Clock::System => since_boot(),
             #[cfg(feature = "testing")]
-            Clock::Tokio(origin) => tokio::time::Instant::now() - origin,
+            Clock::Tokio { origin, .. } => tokio::time::Instant::now() - origin,
         })
     }
 
@@ -33,7 +37,7 @@ impl Clock {
             Clock::System => now,
             // It is as far ahead or behind as tokio's clock is.
             #[cfg(feature = "testing")]
-            Clock::Tokio(_) => {
+            Clock::Tokio { .. } => {
                 let (real, paused) = (
                     std::time::Instant::now(),
                     tokio::time::Instant::now().into_std(),
@@ -42,6 +46,26 @@ impl Clock {
             }
         }
     }
+}
+
+/// Whether the clock of this runtime agrees with that of every other thread: it was never paused.
+#[cfg(feature = "testing")]
+pub(crate) fn is_real_time(runtime: &tokio::runtime::Handle) -> bool {
+    use std::time::Instant;
+
+    // No runtime can be entered in the destructor of a thread-local.
+    if tokio::runtime::Handle::try_current().is_err_and(|error| error.is_thread_local_destroyed()) {
+        return true;
+    }
+    let _entered = runtime.enter();
+    // tokio has no call that tells. A paused clock can lie within one interval by chance, but not within two disjoint ones.
+    (0..2).all(|_| {
+        let (before, read, after) = (Instant::now(), tokio::time::Instant::now(), Instant::now());
+        while Instant::now() == after {
+            std::hint::spin_loop();
+        }
+        (before..=after).contains(&read.into_std())
+    })
 }
 
 #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]

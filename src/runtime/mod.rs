@@ -5,6 +5,8 @@ pub(crate) mod background;
 pub(crate) mod clock;
 pub(crate) mod gate;
 pub(crate) mod mutex;
+#[cfg(feature = "testing")]
+pub(crate) mod pause;
 pub(crate) mod random;
 pub(crate) mod recent;
 #[cfg(feature = "testing")]

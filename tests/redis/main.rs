@@ -36,6 +36,7 @@ mod membership;
 mod order;
 mod outliving;
 mod owed;
+mod parity;
 mod peers;
 mod replaced;
 mod restarts;

@@ -1,6 +1,7 @@
 //! An in-process master for tests: those of this library, and those of the
 //! services that use it.
 
+mod clients;
 mod counter;
 mod server;
 mod view;
@@ -12,14 +13,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures::future::Either;
-use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use self::clients::Client;
 use self::server::{Entry, Given, Memory, Reach, Value};
 use self::view::MemoryMasterView;
 use super::read::Content;
-use super::{Action, Command, Eligibility, Fault, Reply};
+use super::{Action, Caller, Command, Eligibility, Fault, Reply};
 use crate::runtime::mutex::lock;
 
 /// A master in the memory of this process, whose keys expire by tokio's clock,
@@ -30,6 +31,16 @@ use crate::runtime::mutex::lock;
 /// and [`restart`](Self::restart) it is young, and has no vote before the
 /// [quarantine](crate::Builder::restart_quarantine) is over. It comes back empty,
 /// or with what it had when it was last [saved](Self::save).
+///
+/// As on real masters, a holder notices at once when its key is deleted, a release wakes the next waiter, and a lock is
+/// extended while its section blocks the thread. These things differ:
+///
+/// - Once time has been paused, locks are extended on the test's runtime, and so not while that is blocked.
+///   [`blocking`](crate::blocking) always runs in real time.
+/// - There is no queue on the master. A waiter finds an expired lock, or a key that is no lock, at its next
+///   [retry](crate::Retry). [`list`](crate::Redlock::list) shows no waiters. A new request can overtake a waiter of another
+///   `Redlock` that has been woken and has not run yet.
+/// - There are no replicas, failovers, ACLs or evictions.
 ///
 /// Clones are the same master: keep one, and give the other to the builder. To pause
 /// time, as here, tokio needs its feature `test-util`.
@@ -113,7 +124,9 @@ impl MemoryMaster {
     pub fn resume(&self) {
         {
             let mut memory = self.memory();
-            memory.reach = Reach::Healthy;
+            if mem::replace(&mut memory.reach, Reach::Healthy) != Reach::Healthy {
+                memory.clients.all_changed();
+            }
             memory.resumed = Instant::now();
             memory.silent = None;
             if std::mem::take(&mut memory.killed) {
@@ -125,7 +138,9 @@ impl MemoryMaster {
 
     /// Deletes all keys, as `FLUSHALL` does.
     pub fn wipe(&self) {
-        self.memory().keys.clear();
+        let mut memory = self.memory();
+        memory.keys.clear();
+        memory.clients.all_changed();
     }
 
     /// Delays each command and each answer by this much.
@@ -201,12 +216,16 @@ impl MemoryMaster {
             value,
             expires: ttl.map(|ttl| Instant::now() + ttl),
         };
-        self.memory().keys.insert(key.to_vec(), entry);
+        let mut memory = self.memory();
+        memory.keys.insert(key.to_vec(), entry);
+        memory.clients.changed(key);
     }
 
     /// Deletes a key, as an operator could.
     pub fn delete(&self, key: impl AsRef<[u8]>) {
-        self.memory().keys.remove(key.as_ref());
+        let mut memory = self.memory();
+        memory.keys.remove(key.as_ref());
+        memory.clients.changed(key.as_ref());
     }
 
     /// The keys that it has.
@@ -217,14 +236,15 @@ impl MemoryMaster {
         memory.keys.keys().filter(live).cloned().collect()
     }
 
-    /// How many commands it has executed.
+    /// How many commands it has executed. The checks with which a holder watches its key are not counted here, nor by
+    /// [`lose_requests`](Self::lose_requests) and [`lose_replies`](Self::lose_replies).
     pub fn executed(&self) -> usize {
         self.memory().executed
     }
 
     /// It, as one coordinator sees it.
-    pub(crate) fn seen_by(self, eligibility: Eligibility, runtime: Handle) -> MemoryMasterView {
-        MemoryMasterView::new(self, eligibility, runtime)
+    pub(crate) fn seen_by(self, eligibility: Eligibility, caller: Caller) -> MemoryMasterView {
+        MemoryMasterView::new(self, eligibility, caller)
     }
 
     pub(crate) fn origin(&self) -> Instant {
@@ -260,13 +280,20 @@ impl MemoryMaster {
     }
 
     /// What it answers: now, or else later.
-    fn send(&self, command: &Arc<Command>) -> Either<Reply, impl Future<Output = Reply> + use<>> {
+    fn send(
+        &self,
+        client: &Client,
+        command: &Arc<Command>,
+    ) -> Either<Reply, impl Future<Output = Reply> + use<>> {
         let mut memory = self.memory();
-        let (mut reply, arrives) = memory.post(command);
-        let delay = memory.delay;
+        let (mut reply, arrives) = memory.post(client, command);
+        let (delay, wake_ups) = (memory.delay, memory.clients.wake_ups);
         memory.catch_up(Instant::now());
+        // The sender yields to a waiter that it has woken, or it could take the lock again before that one runs.
+        let has_woken = memory.clients.wake_ups != wake_ups;
         drop(memory);
         if delay.is_zero()
+            && !has_woken
             && let Ok((answer, _)) = reply.try_recv()
         {
             return Either::Left(answer);

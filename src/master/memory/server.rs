@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::clients::{Client, Clients};
 use super::counter::{self, Fields};
 use crate::core::Ttl;
 use crate::format::token::ProcessName;
@@ -33,6 +34,7 @@ pub(super) struct Memory {
     lost: Vec<oneshot::Sender<Given>>,
     /// Releases that it has not confirmed.
     pub(super) owed: Vec<UnconfirmedRelease>,
+    pub(super) clients: Clients,
     pub(super) reach: Reach,
     /// Nothing is executed before this.
     pub(super) resumed: Instant,
@@ -80,6 +82,7 @@ impl Entry {
 
 pub(super) struct Letter {
     arrives: Instant,
+    client: Client,
     command: Arc<Command>,
     answer: oneshot::Sender<Given>,
 }
@@ -98,6 +101,11 @@ fn wants_it_free(action: Action) -> bool {
     )
 }
 
+/// Whether a test can count or lose this command. Checks are sent in the background, at times that it does not choose.
+fn is_counted(command: &Command) -> bool {
+    command.action != Action::Check
+}
+
 impl Memory {
     /// A healthy one, which comes up now.
     pub(super) fn new(now: Instant) -> Self {
@@ -111,6 +119,7 @@ impl Memory {
             inbox: VecDeque::new(),
             lost: Vec::new(),
             owed: Vec::new(),
+            clients: Clients::default(),
             reach: Reach::Healthy,
             resumed: now,
             came_up: None,
@@ -134,8 +143,8 @@ impl Memory {
             && let Some(letter) = self.inbox.pop_front()
         {
             let executed = letter.arrives.max(self.resumed);
-            let answer = self.reply(&letter.command, executed);
-            if self.replies_to_lose > 0 {
+            let answer = self.reply(&letter.client, &letter.command, executed);
+            if self.replies_to_lose > 0 && is_counted(&letter.command) {
                 self.replies_to_lose -= 1;
                 self.lost.push(letter.answer);
             } else {
@@ -145,17 +154,37 @@ impl Memory {
         }
     }
 
-    fn reply(&mut self, command: &Command, now: Instant) -> Reply {
+    fn reply(&mut self, client: &Client, command: &Command, now: Instant) -> Reply {
         if self.rejects {
             return Err(Fault::Rejected {
                 cause: "ERR it rejects everything".into(),
             });
         }
-        self.execute(command, now)
+        let answer = if self.clients.is_behind_writer(client, command, now) {
+            self.executed += 1;
+            Answer::OthersWait
+        } else {
+            self.execute(command, now)?
+        };
+        self.clients.record(client, command, answer, now);
+        Ok(answer)
     }
 
+    /// Executes a command, and notifies the clients if it frees a lock.
     pub(super) fn execute(&mut self, command: &Command, now: Instant) -> Reply {
-        self.executed += 1;
+        self.executed += usize::from(is_counted(command));
+        let answer = self.apply(command, now)?;
+        if command.action.is_release()
+            && answer == Answer::Yes
+            && self.live(&command.key, now).is_none()
+        {
+            self.clients.changed(&command.key);
+            self.clients.wake_first(&command.key);
+        }
+        Ok(answer)
+    }
+
+    fn apply(&mut self, command: &Command, now: Instant) -> Reply {
         if command.token.is_shared() && !matches!(command.action, Action::Join(..)) {
             return Ok(self.share(command, now));
         }
@@ -359,15 +388,20 @@ impl Memory {
     }
 
     /// Puts the command on its way; says when it arrives.
-    pub(super) fn post(&mut self, command: &Arc<Command>) -> (oneshot::Receiver<Given>, Instant) {
+    pub(super) fn post(
+        &mut self,
+        client: &Client,
+        command: &Arc<Command>,
+    ) -> (oneshot::Receiver<Given>, Instant) {
         let (answer, reply) = oneshot::channel();
         let arrives = Instant::now() + self.delay;
-        if self.requests_to_lose > 0 {
+        if self.requests_to_lose > 0 && is_counted(command) {
             self.requests_to_lose -= 1;
             self.lost.push(answer);
         } else {
             self.inbox.push_back(Letter {
                 arrives,
+                client: client.clone(),
                 command: command.clone(),
                 answer,
             });

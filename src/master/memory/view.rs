@@ -12,29 +12,38 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use super::MemoryMaster;
+use super::clients::Client;
 use super::server::Reach;
 use crate::core::{Age, Moment, Takeover, Term, Ttl};
 use crate::master::read::{Content, Page, Pending, Query};
 use crate::master::{
-    Command, Eligibility, Fault, Master, MasterState, Need, Origin, ReplyTo, Setup,
-    UnconfirmedRelease,
+    Caller, Command, Eligibility, Fault, Listener, Master, MasterState, Need, Origin, ReplyTo,
+    Setup, UnconfirmedRelease,
 };
 use crate::timing::PAGE_TIMEOUT;
 
 pub(crate) struct MemoryMasterView {
     master: MemoryMaster,
     eligibility: Eligibility,
-    /// Where answers are waited for that take their time.
+    /// Where late answers are awaited if the command was sent outside a runtime.
     runtime: Handle,
+    listener: Arc<dyn Listener>,
 }
 
 impl MemoryMasterView {
-    pub(super) fn new(master: MemoryMaster, eligibility: Eligibility, runtime: Handle) -> Self {
+    pub(super) fn new(master: MemoryMaster, eligibility: Eligibility, caller: Caller) -> Self {
+        let listener = Arc::from(caller.listener);
+        master.memory().clients.connect(Arc::downgrade(&listener));
         Self {
             master,
             eligibility,
-            runtime,
+            runtime: caller.runtime,
+            listener,
         }
+    }
+
+    fn client(&self) -> Client {
+        Arc::downgrade(&self.listener)
     }
 
     fn refusal(&self, need: Need) -> Option<Fault> {
@@ -67,10 +76,15 @@ impl Master for MemoryMasterView {
             let answer = eligibility.mark_quarantine(action, answer, term, now);
             reply.answer(answer, eligibility.clock.now());
         };
-        match self.master.send(command) {
+        match self.master.send(&self.client(), command) {
             Either::Left(answer) => give(answer),
             Either::Right(later) => {
-                self.runtime.spawn(async move { give(later.await) });
+                // The library's thread must get its answers while the caller's runtime is blocked.
+                let current = Handle::try_current();
+                current
+                    .as_ref()
+                    .unwrap_or(&self.runtime)
+                    .spawn(async move { give(later.await) });
             }
         }
     }
@@ -92,7 +106,7 @@ impl Master for MemoryMasterView {
     fn send_blindly(&self, release: &Arc<Command>) {
         let mut memory = self.master.memory();
         if let Some(Fault::Silent { .. }) = memory.refusal() {
-            memory.post(release);
+            memory.post(&self.client(), release);
         }
     }
 
@@ -130,10 +144,10 @@ impl Master for MemoryMasterView {
     }
 
     fn tracks(&self) -> bool {
-        false
+        true
     }
 
-    /// Those who wait for its locks look again from time to time.
+    /// It keeps no queue: waiters poll, and a release ends their pause.
     fn queue_server(&self) -> Option<u64> {
         None
     }

@@ -1,0 +1,129 @@
+//! What an in-process master tells its clients: that a key has changed, and that a lock is free.
+//!
+//! Waiters poll with backoff and join no queue. The order in which they were refused stands in for it, and decides who is
+//! woken first.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use tokio::time::Instant;
+
+use crate::format::permits;
+use crate::format::token::ProcessName;
+use crate::master::{Action, Answer, Command, Listener};
+use crate::timing::POLL_INTERVAL;
+
+/// One connection. It is closed when its view is dropped.
+pub(super) type Client = Weak<dyn Listener>;
+
+#[derive(Default)]
+pub(super) struct Clients {
+    all: Vec<Client>,
+    /// By lock or semaphore, in the order of their first refusal.
+    refused: HashMap<Vec<u8>, Vec<Refused>>,
+    /// How often a waiter was woken.
+    pub(super) wake_ups: usize,
+}
+
+/// A client that may be waiting. Only the client itself knows whether it still is.
+struct Refused {
+    client: Client,
+    is_reader: bool,
+    last_attempt: Instant,
+}
+
+impl Clients {
+    pub(super) fn connect(&mut self, client: Client) {
+        self.all.retain(|client| client.strong_count() > 0);
+        self.all.push(client);
+    }
+
+    pub(super) fn changed(&self, key: &[u8]) {
+        self.listeners().for_each(|client| client.changed(key));
+    }
+
+    pub(super) fn all_changed(&self) {
+        self.listeners().for_each(|client| client.all_changed());
+    }
+
+    fn listeners(&self) -> impl Iterator<Item = Arc<dyn Listener>> {
+        self.all.iter().filter_map(Weak::upgrade)
+    }
+
+    /// Whether this is a request for a read lock, and another client came first and still waits for the exclusive lock.
+    pub(super) fn is_behind_writer(
+        &self,
+        client: &Client,
+        command: &Command,
+        now: Instant,
+    ) -> bool {
+        let refused = self.refused.get(&*command.key).into_iter().flatten();
+        matches!(command.action, Action::TakeShared(_, Some(_)))
+            && refused
+                .take_while(|other| !other.client.ptr_eq(client))
+                .filter(|other| !other.is_reader && now <= other.last_attempt + POLL_INTERVAL)
+                .filter_map(|writer| writer.client.upgrade())
+                .any(|writer| writer.wanted(&command.key))
+    }
+
+    /// Records the result of an attempt. Other commands are ignored.
+    pub(super) fn record(
+        &mut self,
+        client: &Client,
+        command: &Command,
+        answer: Answer,
+        now: Instant,
+    ) {
+        let is_reader = match command.action {
+            // The client's entry is that of its writer.
+            Action::TakeShared(_, Some(ProcessName::NOBODY)) => return,
+            Action::TakeShared(..) => true,
+            Action::Take(_) | Action::TakeFenced(_) => false,
+            _ => return,
+        };
+        let queue = queue_of(&command.key);
+        let mut refused = self.refused.remove(&queue).unwrap_or_default();
+        let position = refused.iter().position(|other| other.client.ptr_eq(client));
+        if let Some(position) = position {
+            refused.remove(position);
+        }
+        if answer.is_no() {
+            let entry = Refused {
+                client: client.clone(),
+                is_reader,
+                last_attempt: now,
+            };
+            refused.insert(position.unwrap_or(refused.len()), entry);
+        }
+        let Some(first) = refused.first() else {
+            return;
+        };
+        let admits_next = is_reader && first.is_reader && !answer.is_no();
+        self.refused.insert(queue, refused);
+        if admits_next {
+            self.wake_first(&command.key);
+        }
+    }
+
+    /// Wakes the first client that still waits for this key, and forgets those ahead of it.
+    pub(super) fn wake_first(&mut self, key: &[u8]) {
+        let queue = queue_of(key);
+        let mut refused = self.refused.remove(&queue).unwrap_or_default();
+        let wake = |entry: &Refused| {
+            entry
+                .client
+                .upgrade()
+                .is_some_and(|client| client.woken(key))
+        };
+        if let Some(first) = refused.iter().position(wake) {
+            self.wake_ups += 1;
+            refused.drain(..first);
+            self.refused.insert(queue, refused);
+        }
+    }
+}
+
+/// All permits of a semaphore have one queue.
+fn queue_of(key: &[u8]) -> Vec<u8> {
+    permits::of(key).map_or_else(|| key.to_vec(), |(semaphore, _)| semaphore.to_vec())
+}

@@ -1,0 +1,350 @@
+//! What the test of a service can see, on real servers and on in-memory masters, with the clock running and paused.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+use redquorum::{
+    HoldError, Inspection, LockError, LossReason, MemoryMaster, Outcome, Redlock, Retry, blocking,
+};
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{sleep, timeout};
+
+use crate::support;
+use crate::support::fleet::Fleet;
+
+/// With this TTL or backoff, no extension, expiry or retry comes in time to pass a test that needs a notification.
+const HOUR: Duration = Duration::from_secs(3_600);
+const PATIENCE: Duration = Duration::from_secs(20);
+const KEY: &str = "stock";
+
+enum Masters {
+    Real(Fleet),
+    Memory([MemoryMaster; 3]),
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    Delete,
+    Overwrite,
+    Flush,
+    StoreData,
+    Kill,
+    Restart,
+    Stop,
+    Continue,
+}
+
+impl Masters {
+    fn memory() -> Self {
+        Self::Memory(["a", "b", "c"].map(MemoryMaster::new))
+    }
+
+    /// Another instance of the service. It is connected to all masters, so that it queues on the same one as the others.
+    async fn redlock(&self) -> Redlock {
+        let builder = match self {
+            Self::Real(fleet) => support::builder().masters(fleet.urls()),
+            Self::Memory(masters) => support::builder().memory_masters(masters),
+        };
+        let retry = Retry::default().base(HOUR).cap(HOUR);
+        let builder = support::pin_timeout(builder).ttl(HOUR).wait(HOUR);
+        let redlock = builder.retry(retry).build().unwrap();
+        redlock.masters().await;
+        redlock
+    }
+
+    async fn redlocks<const N: usize>(&self) -> [Redlock; N] {
+        let redlocks = join_all([(); N].map(|()| self.redlock())).await;
+        redlocks.try_into().unwrap()
+    }
+
+    async fn apply(&mut self, event: Event, indices: impl IntoIterator<Item = usize>) {
+        for index in indices {
+            match self {
+                Self::Real(fleet) => {
+                    let server = &mut fleet[index];
+                    match event {
+                        Event::Delete => server.run(&format!("DEL {KEY}")).await,
+                        Event::Overwrite => server.run(&format!("SET {KEY} other EX 3600")).await,
+                        Event::Flush => server.wipe().await,
+                        Event::StoreData => server.run(&format!("SET {KEY} 7")).await,
+                        Event::Kill => server.kill(),
+                        Event::Restart => server.restart().await,
+                        Event::Stop => server.stop(),
+                        Event::Continue => server.cont(),
+                    }
+                }
+                Self::Memory(masters) => {
+                    let master = &masters[index];
+                    match event {
+                        Event::Delete => master.delete(KEY),
+                        Event::Overwrite => master.set(KEY, "other", Some(HOUR)),
+                        Event::Flush => master.wipe(),
+                        Event::StoreData => master.set(KEY, "7", None),
+                        Event::Kill => master.kill(),
+                        Event::Restart => master.restart(),
+                        Event::Stop => master.stall(),
+                        Event::Continue => master.resume(),
+                    }
+                }
+            }
+        }
+    }
+
+    /// Starts a request, and returns when `count` instances wait for the lock or semaphore.
+    async fn start_waiter<T: Send + 'static>(
+        &self,
+        count: usize,
+        request: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        let waiter = tokio::spawn(request);
+        match self {
+            Self::Real(fleet) => fleet.wait_until_queued(KEY, count).await,
+            // The request runs on this thread, until it is refused.
+            Self::Memory(_) => sleep(Duration::from_millis(1)).await,
+        }
+        assert!(!waiter.is_finished());
+        waiter
+    }
+}
+
+async fn soon<T>(future: impl IntoFuture<Output = T>) -> T {
+    timeout(PATIENCE, future).await.expect("it is notified")
+}
+
+async fn a_holder_notices_that_its_key_is_gone(mut masters: Masters) {
+    let redlock = masters.redlock().await;
+    for event in [Event::Delete, Event::Flush, Event::Overwrite] {
+        let guard = redlock.lock(KEY).auto_extend().await.unwrap();
+        // Let the watch begin, so that its first check is not what finds the change.
+        sleep(Duration::from_millis(100)).await;
+        masters.apply(event, 0..3).await;
+        let loss = soon(guard.lost()).await;
+        assert!(matches!(loss, LossReason::Gone { .. }), "{event:?}: {loss}");
+    }
+}
+
+async fn waiters_are_woken_in_order(masters: Masters) {
+    let [holder, shared] = masters.redlocks().await;
+    for is_one_instance in [false, true] {
+        let guard = holder.lock(KEY).await.unwrap();
+        let order = Arc::new(Mutex::new(Vec::new()));
+        let mut waiters = Vec::new();
+        for number in 0..4 {
+            let (redlock, queued) = match is_one_instance {
+                true => (shared.clone(), 1),
+                false => (masters.redlock().await, number + 1),
+            };
+            let order = order.clone();
+            let section = redlock.lock(KEY).hold(move |_| async move {
+                order.lock().unwrap().push(number);
+            });
+            waiters.push(masters.start_waiter(queued, section).await);
+        }
+        guard.release().await.unwrap();
+        for waiter in waiters {
+            soon(waiter).await.unwrap().unwrap();
+        }
+        assert_eq!(*order.lock().unwrap(), [0, 1, 2, 3]);
+    }
+}
+
+async fn a_waiter_that_gave_up_is_skipped(masters: Masters) {
+    let [holder, quitter, patient] = masters.redlocks().await;
+    let guard = holder.lock(KEY).await.unwrap();
+    let first = masters
+        .start_waiter(1, quitter.lock(KEY).into_future())
+        .await;
+    let second = masters
+        .start_waiter(2, patient.lock(KEY).into_future())
+        .await;
+    first.abort();
+    assert!(first.await.unwrap_err().is_cancelled());
+    drop(guard);
+    assert!(soon(second).await.unwrap().unwrap().is_valid());
+}
+
+async fn a_waiting_writer_goes_before_later_readers(masters: Masters) {
+    let [reader, writer, second, third] = masters.redlocks().await;
+    let read = reader.lock(KEY).shared().await.unwrap();
+    let write = masters
+        .start_waiter(1, writer.lock(KEY).into_future())
+        .await;
+    let mut reads = Vec::new();
+    for redlock in [second, third] {
+        let request = redlock.lock(KEY).shared().into_future();
+        reads.push(masters.start_waiter(2 + reads.len(), request).await);
+    }
+    read.release().await.unwrap();
+    let written = soon(write).await.unwrap().unwrap();
+    assert!(reads.iter().all(|read| !read.is_finished()));
+    written.release().await.unwrap();
+    for read in soon(join_all(reads)).await {
+        assert!(read.unwrap().unwrap().is_valid());
+    }
+}
+
+async fn a_released_permit_goes_to_a_waiter(masters: Masters) {
+    let [holder, other] = masters.redlocks().await;
+    let first = holder.lock(KEY).one_of(2).await.unwrap();
+    let _second = holder.lock(KEY).one_of(2).await.unwrap();
+    let request = other.lock(KEY).one_of(2);
+    assert!(request.clone().try_once().await.unwrap_err().is_busy());
+    let mut waiter = tokio::spawn(request.into_future());
+    timeout(Duration::from_millis(100), &mut waiter)
+        .await
+        .unwrap_err();
+    let number = first.lease().permit();
+    first.release().await.unwrap();
+    let permit = soon(waiter).await.unwrap().unwrap();
+    assert_eq!(permit.lease().permit(), number);
+}
+
+async fn a_minority_may_fail_and_a_majority_may_not(mut masters: Masters) {
+    let redlock = masters.redlock().await;
+    for (fault, repair) in [
+        (Event::Kill, Event::Restart),
+        (Event::Stop, Event::Continue),
+    ] {
+        masters.apply(fault, [0]).await;
+        soon(redlock.lock(KEY).hold(|_| async {})).await.unwrap();
+        masters.apply(fault, [1]).await;
+        let refused = redlock.lock(KEY).try_once().await.unwrap_err();
+        assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
+        let waiter = tokio::spawn(redlock.lock(KEY).hold(|_| async {}));
+        sleep(Duration::from_millis(10)).await;
+        masters.apply(repair, 0..2).await;
+        soon(waiter).await.unwrap().unwrap();
+    }
+}
+
+async fn an_operator_finds_and_unlocks_a_lock(masters: Masters) {
+    let [service, operator] = masters.redlocks().await;
+    assert_eq!(operator.inspect(KEY).await, Inspection::Free);
+    let guard = service.lock(KEY).auto_extend().await.unwrap();
+    sleep(Duration::from_millis(100)).await;
+    let inspection = operator.inspect(KEY).await;
+    assert!(matches!(inspection, Inspection::Held(holders) if holders[0].token == guard.token()));
+    let listed = operator.list("").await.unwrap();
+    assert_eq!(listed.len(), 1);
+    assert_eq!(listed[0].resource, KEY.as_bytes());
+    operator.unlock(&listed[0]).await.unwrap();
+    assert!(matches!(soon(guard.lost()).await, LossReason::Gone { .. }));
+}
+
+async fn a_job_runs_once_and_a_ticket_is_resumed_once(masters: Masters) {
+    let [web, worker] = masters.redlocks().await;
+    let job = |redlock: &Redlock| {
+        let once = redlock.lock("mail").once("order-1", HOUR);
+        once.run(|_| async { Ok::<_, HoldError>(()) })
+    };
+    assert!(matches!(job(&web).await, Ok(Outcome::Ran(()))));
+    assert!(matches!(job(&worker).await, Ok(Outcome::AlreadyRan)));
+
+    let guard = web.lock(KEY).fenced().await.unwrap();
+    let fence = guard.fencing_token();
+    let ticket = guard.detach(HOUR).await.unwrap();
+    assert!(web.lock(KEY).try_once().await.unwrap_err().is_busy());
+    let resumed = worker.resume(&ticket).await.unwrap();
+    assert_eq!(resumed.lease().fencing_token(), Some(fence));
+    let again = web.resume(&ticket).await.unwrap_err();
+    assert!(matches!(again, LockError::TicketGone { .. }), "{again}");
+}
+
+async fn an_applications_key_is_no_lock(mut masters: Masters) {
+    masters.apply(Event::StoreData, 0..3).await;
+    let redlock = masters.redlock().await;
+    let refused = soon(redlock.lock(KEY).retry(Retry::default()))
+        .await
+        .unwrap_err();
+    assert!(matches!(refused, LockError::NotALock { .. }), "{refused}");
+    assert_eq!(redlock.inspect(KEY).await, Inspection::NotALock);
+}
+
+async fn a_section_that_blocks_its_thread_keeps_its_lock(masters: Masters) {
+    let ttl = Duration::from_secs(2);
+    let outlast = move || std::thread::sleep(ttl + ttl / 10);
+    let redlock = masters.redlock().await;
+    let request = redlock.lock("plain").ttl(ttl);
+    let plain = spawn_blocking(move || blocking::hold(request, |_| outlast()));
+    let section = redlock.lock(KEY).ttl(ttl).hold(|_| async { outlast() });
+    section.await.unwrap();
+    plain.await.unwrap().unwrap();
+}
+
+async fn a_section_that_blocks_its_thread_notices_a_loss(masters: Masters) {
+    let [service, operator] = masters.redlocks().await;
+    let section = service.lock(KEY).hold(|lease| async move {
+        let unlocking = std::thread::spawn(move || {
+            blocking::block_on(async { operator.unlock(&operator.list("").await?[0]).await })
+        });
+        unlocking.join().unwrap().unwrap();
+        let began = Instant::now();
+        while lease.is_valid() {
+            assert!(began.elapsed() < PATIENCE, "the loss goes unnoticed");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    });
+    assert!(matches!(section.await, Err(HoldError::Lost { .. })));
+}
+
+#[tokio::test]
+async fn a_held_lock_is_still_extended_after_the_clock_is_paused() {
+    let redlock = Masters::memory().redlock().await;
+    let request = redlock.lock(KEY).ttl(Duration::from_secs(10));
+    let guard = request.auto_extend().await.unwrap();
+    sleep(Duration::from_millis(50)).await;
+    tokio::time::pause();
+    sleep(Duration::from_secs(60)).await;
+    assert!(guard.is_valid());
+    guard.release().await.unwrap();
+}
+
+/// On real servers, who is first depends on which master confirms the release last.
+#[tokio::test(start_paused = true)]
+async fn an_instance_that_locks_in_a_loop_lets_another_go_first() {
+    let masters = Masters::memory();
+    let [busy, other] = masters.redlocks().await;
+    let guard = busy.lock(KEY).await.unwrap();
+    let waiter = masters
+        .start_waiter(1, other.lock(KEY).hold(|_| async {}))
+        .await;
+    guard.release().await.unwrap();
+    let _again = soon(busy.lock(KEY)).await.unwrap();
+    soon(waiter).await.unwrap().unwrap();
+}
+
+macro_rules! suite {
+    ($module:ident, $paused:literal, $masters:expr, [$($scenario:ident),* $(,)?]) => {
+        mod $module {
+            use super::*;
+            $(
+                #[tokio::test(start_paused = $paused)]
+                async fn $scenario() {
+                    super::$scenario($masters).await;
+                }
+            )*
+        }
+    };
+    (any_clock: $($any:ident),*; running_clock: $($running:ident),*;) => {
+        suite!(real, false, Masters::Real(Fleet::start(3).await), [$($any,)* $($running),*]);
+        suite!(memory, false, Masters::memory(), [$($any,)* $($running),*]);
+        suite!(paused, true, Masters::memory(), [$($any),*]);
+    };
+}
+
+suite! {
+    any_clock:
+        a_holder_notices_that_its_key_is_gone,
+        waiters_are_woken_in_order,
+        a_waiter_that_gave_up_is_skipped,
+        a_waiting_writer_goes_before_later_readers,
+        a_released_permit_goes_to_a_waiter,
+        a_minority_may_fail_and_a_majority_may_not,
+        an_operator_finds_and_unlocks_a_lock,
+        a_job_runs_once_and_a_ticket_is_resumed_once,
+        an_applications_key_is_no_lock;
+    running_clock:
+        a_section_that_blocks_its_thread_keeps_its_lock,
+        a_section_that_blocks_its_thread_notices_a_loss;
+}
