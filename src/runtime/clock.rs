@@ -21,6 +21,17 @@ pub(crate) enum Clock {
     },
 }
 
+#[cfg(feature = "testing")]
+thread_local! {
+    static WALL_TIME: std::cell::Cell<Option<Duration>> = const { std::cell::Cell::new(None) };
+}
+
+/// Sets the time since the Unix epoch that clients of simulated masters read on this thread. `None` restores the real one.
+#[cfg(feature = "testing")]
+pub fn set_wall_time(time: Option<Duration>) {
+    WALL_TIME.set(time);
+}
+
 impl Clock {
     pub(crate) fn now(self) -> Moment {
         Moment::from_origin(match self {
@@ -37,13 +48,13 @@ impl Clock {
             Clock::System => now,
             // It is as far ahead or behind as tokio's clock is.
             #[cfg(feature = "testing")]
-            Clock::Tokio { .. } => {
+            Clock::Tokio { .. } => WALL_TIME.get().unwrap_or_else(|| {
                 let (real, paused) = (
                     std::time::Instant::now(),
                     tokio::time::Instant::now().into_std(),
                 );
                 (now + (paused - real)).saturating_sub(real - paused)
-            }
+            }),
         }
     }
 }

@@ -8,6 +8,7 @@ use std::pin::Pin;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
+pub use crate::runtime::clock::set_wall_time;
 pub use crate::runtime::random::seed;
 
 /// A stream to a master, as TCP would be.

@@ -10,6 +10,7 @@ use rustix::time::{ClockId, clock_gettime};
 use super::failover;
 use super::progress::RULES;
 use super::run::{self, Outcome};
+use super::runs;
 use super::setting::Planted;
 use super::sightings::Sightings;
 
@@ -100,9 +101,10 @@ impl Campaign {
 
     /// A rule that never applies can't fail. Each must have applied, during a fault, in a fifth of its seeds.
     pub(crate) fn assert_rules_applied(&self) {
-        let ordinary = RULES.map(|rule| (rule, self.runs - self.failovers));
+        let ordinary = RULES.into_iter().chain(runs::RULES);
+        let ordinary = ordinary.map(|rule| (rule, self.runs - self.failovers));
         let in_failovers = failover::checks::RULES.map(|rule| (rule, self.failovers));
-        for (rule, runs) in ordinary.into_iter().chain(in_failovers) {
+        for (rule, runs) in ordinary.chain(in_failovers) {
             let count = self.sightings.count(rule);
             assert!(
                 count * 5 >= runs,

@@ -68,6 +68,7 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
         workers.spawn_local(worker(number).run());
     }
     workers.spawn_local(worker(world.setting.workers).hold_uncontended());
+    workers.spawn_local(worker(world.setting.workers + 1).receive_tickets());
     tokio::select! {
         biased;
         () = async { while workers.join_next().await.is_some() {} } => {}
@@ -84,6 +85,7 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
     }
     redlock.settled().await;
     main.take_each().await;
+    main.finish_a_job().await;
     world.served.update(|count| count + 1);
     main.share_until_all_are_served().await;
     main.reach_all().await;

@@ -4,7 +4,6 @@ use std::fmt;
 
 use super::clock::now;
 use super::frame::Reply;
-use super::tie;
 
 pub(crate) struct Journal(Option<Vec<String>>);
 
@@ -30,18 +29,15 @@ pub(crate) struct Exchange<'a>(pub(crate) &'a [Vec<u8>], pub(crate) &'a Reply);
 impl fmt::Display for Exchange<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(words, reply) = self;
-        // The life of a period's marker goes by the wall clock, and would differ in a replay.
-        let is_of_marker = words.iter().any(|word| tie::is_marker(word));
         for word in *words {
             if word.contains(&b'\n') {
                 f.write_str("… ")?;
-            } else if !(is_of_marker && word.iter().all(u8::is_ascii_digit)) {
+            } else {
                 write!(f, "{} ", String::from_utf8_lossy(word))?;
             }
         }
         match reply {
             Reply::Text(_) | Reply::Map(_) => Ok(()),
-            Reply::Array(_) if is_of_marker => Ok(()),
             _ => write!(
                 f,
                 "-> {}",

@@ -11,6 +11,7 @@ use super::master::Master;
 use super::nemesis::Event;
 use super::progress::holding;
 use super::progress::results::Released;
+use super::tickets;
 use super::wish::{Kind, Wish};
 use super::world::World;
 
@@ -30,6 +31,13 @@ pub(crate) struct Ledger {
     keys: HashMap<Vec<u8>, Vec<u8>>,
     /// The masters and tokens whose last extension was answered with an error. It may be resent, even behind a release (S7).
     refused: BTreeSet<(usize, Vec<u8>)>,
+    /// The client of each process that is alive, by the name with which its tokens begin.
+    processes: HashMap<String, usize>,
+    dead: BTreeSet<String>,
+    /// The keys that processes held when they ended.
+    abandoned: Vec<String>,
+    /// The tokens that were given to `unlock`.
+    unlocked: BTreeSet<Vec<u8>>,
     broken: Option<String>,
 }
 
@@ -100,6 +108,7 @@ impl Relied {
                 handle.fencing_token().expect("it is fenced"),
             );
         }
+        tickets::granted(world, &lease);
         world.ledger.borrow_mut().grant(wish, lease.clone(), handle);
         check_deadline(world, &lease);
         world.event(Event::Grant, client);
@@ -243,6 +252,8 @@ impl Ledger {
         {
             self.breaks(format!("S4: the token {token} was used twice"));
         }
+        self.processes
+            .insert(process(token).to_owned(), lease.client);
         if let Kind::OneOf(permits) = wish.kind
             && handle.permit().is_none_or(|number| number >= permits)
         {
@@ -324,6 +335,10 @@ impl Ledger {
 
     /// A master has executed the release of a token, which it has until then; says whether it had before.
     pub(crate) fn released(&mut self, master: usize, token: &[u8], until: Duration) -> bool {
+        // An unlocked holder may go on, and a marker may be restored.
+        if self.unlocked.contains(token) {
+            return false;
+        }
         let on = self.released.entry(token.to_vec()).or_default();
         let before = on.get(&master).copied();
         on.insert(master, before.unwrap_or(until).min(until));
@@ -358,6 +373,53 @@ impl Ledger {
     pub(crate) fn broken(&self) -> Option<&str> {
         self.broken.as_deref()
     }
+}
+
+/// What `unlock` needs.
+impl Ledger {
+    pub(crate) fn exited(&mut self, client: usize, held: impl Iterator<Item = String>) {
+        let ended = self.processes.extract_if(|_, of| *of == client);
+        self.dead.extend(ended.map(|(name, _)| name));
+        self.abandoned.extend(held);
+    }
+
+    pub(crate) fn is_dead(&self, token: &str) -> bool {
+        self.dead.contains(process(token))
+    }
+
+    pub(crate) fn take_abandoned(&mut self) -> Option<String> {
+        self.abandoned.pop()
+    }
+
+    /// The keys whose minimum hold lasts.
+    pub(crate) fn minimum_holds(&self) -> impl Iterator<Item = &String> {
+        let lasting = self.stay.iter().filter(|(_, until)| **until > now());
+        lasting.map(|(key, _)| key)
+    }
+
+    pub(crate) fn valid_leases(&self) -> impl Iterator<Item = &Lease> {
+        let leases = self.holdings.iter().map(|holding| &holding.lease);
+        leases.filter(|lease| lease.until > now())
+    }
+
+    /// Ends all promises to this holder, and to no other. Call it before `unlock` sends anything.
+    pub(crate) fn unlock(&mut self, key: &str, token: &str) {
+        self.unlocked.insert(token.into());
+        self.stay.remove(key);
+        for holding in &mut self.holdings {
+            if holding.lease.token == token {
+                (holding.lease.until, holding.auto_extends) = (Duration::ZERO, false);
+            }
+        }
+    }
+
+    pub(crate) fn is_unlocked(&self, token: &str) -> bool {
+        self.unlocked.contains(token.as_bytes())
+    }
+}
+
+fn process(token: &str) -> &str {
+    &token[..12]
 }
 
 fn text(token: &[u8]) -> String {

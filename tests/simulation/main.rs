@@ -10,6 +10,7 @@ mod dice;
 mod failover;
 mod faithful;
 mod frame;
+mod job;
 mod journal;
 mod ledger;
 mod liveness;
@@ -19,6 +20,7 @@ mod network;
 mod planted;
 mod progress;
 mod run;
+mod runs;
 mod script;
 mod server;
 mod setting;
@@ -29,6 +31,7 @@ mod sorted_set;
 mod store;
 #[path = "../support/mod.rs"]
 mod support;
+mod tickets;
 mod tie;
 mod timeline;
 mod wish;
@@ -91,6 +94,24 @@ const WANTED: &[&str] = &[
     "several locks were taken",
     "the quarantine refused a vote",
     "there was no quorum",
+    // Jobs, tickets and `unlock`.
+    "P2 applied to a job",
+    "a job ran",
+    "a job ran again after a failure",
+    "a job ran again after an unlock",
+    "a job ran again after its marker expired",
+    "a job ran again after masters lost its marker",
+    "a marker came back with its job's lock",
+    "a run was skipped for a minority of markers",
+    "a ticket was resumed by another client",
+    "a ticket was refused after another holder",
+    "a ticket was refused after it was resumed",
+    "a ticket kept its fencing token",
+    "a dead holder was unlocked",
+    "a marker was unlocked",
+    "a minimum hold was unlocked",
+    "a paused holder was unlocked",
+    "a ticket was unlocked",
     // Failovers.
     "a fenced lock was kept through a failover",
     "a leader was kept through a failover",

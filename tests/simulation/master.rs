@@ -9,10 +9,10 @@ use redquorum::core::is_helper_key;
 use super::clock::{ms, now};
 use super::failover::sentinel;
 use super::frame::{self, Reply};
+use super::job::is_marker;
 use super::network::{Flaw, Health, Packet, Payload};
 use super::server::{Call, DAY, Next, Server};
 use super::setting::{ENDPOINT_OVERLAP, Planted, Setting};
-use super::tie;
 use super::world::World;
 
 /// How often a server looks for keys that have expired, in milliseconds.
@@ -298,6 +298,16 @@ impl Master {
         self.always(key, from, to, |tokens| tokens.contains(&token.as_bytes()))
     }
 
+    /// When a key first had the token, at this time or later.
+    pub(crate) fn first_holds(&self, key: &str, token: &str, from: Duration) -> Option<Duration> {
+        let server = self.server.borrow();
+        let mut history = server.store.history(key.as_bytes())?.during(from, now());
+        history.find_map(|(start, _, entry)| {
+            let tokens = entry.as_ref()?.tokens(self.skew.read(start));
+            tokens.contains(&token.as_bytes()).then_some(start)
+        })
+    }
+
     pub(crate) fn was_promoted(&self, from: Duration, to: Duration) -> bool {
         let promotions = self.promotions.borrow();
         promotions.iter().any(|time| (from..=to).contains(time))
@@ -313,7 +323,7 @@ impl Master {
         let now = self.skew.read(now());
         let server = self.server.borrow();
         let living = server.store.living(now);
-        let living = living.filter(|(key, _)| !is_helper_key(key) && !tie::is_marker(key));
+        let living = living.filter(|(key, _)| !is_helper_key(key) && !is_marker(key));
         living
             .map(|(key, entry)| {
                 let left = entry.expires.map(|expires| expires - now);

@@ -78,6 +78,11 @@ fn holders_that_are_named_too_late() {
 }
 
 #[test]
+fn s25_a_refused_marker_that_counts_as_a_run() {
+    is_found(Planted::RefusalMeansRan, "but no run has started");
+}
+
+#[test]
 fn p1_keys_that_are_not_repaired() {
     is_found(Planted::NoRepair, "P1");
 }

@@ -162,6 +162,20 @@ impl View<'_> {
         (span.worst.health != Health::Down && !span.broke && is_fast).then_some(span)
     }
 
+    /// Whether the master answers within the timeout all that time, on one connection.
+    pub(crate) fn is_steady(self, master: &Master, from: Duration, to: Duration) -> bool {
+        self.answers(master, from, to).is_some_and(|span| {
+            span.worst.is_connected && !span.worst.is_half_open && span.stalled.is_zero()
+        })
+    }
+
+    /// Whether it also answers within the short timeout, and has done so for long enough that the client knows.
+    pub(crate) fn is_prompt(self, master: &Master, from: Duration, to: Duration) -> bool {
+        let from = from.saturating_sub(self.timeout() + REDIAL);
+        self.is_steady(master, from, to)
+            && self.span(master, from, to).worst.round_trip + ROUNDING <= ms(50)
+    }
+
     /// Counts this seed for a rule whose condition held, if a fault affected the client at that time.
     pub(crate) fn applied(self, rule: &'static str, from: Duration, to: Duration) {
         let is_faulty = |master| {

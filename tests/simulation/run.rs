@@ -42,6 +42,7 @@ pub(crate) fn run(seed: u64, planted: Planted, logs: bool) -> Outcome {
     let (broken, simulated) = (result.err(), now());
 
     redquorum::simulation::seed(None);
+    redquorum::simulation::set_wall_time(None);
     let mut log = vec![format!("{:?}", world.setting)];
     log.extend(world.journal.borrow_mut().take());
     Outcome {

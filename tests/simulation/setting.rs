@@ -85,6 +85,8 @@ pub(crate) enum Planted {
     HastyRelease,
     /// So is a shutdown that did not wait.
     HastyShutdown,
+    /// A job counts as done whenever masters refuse its marker.
+    RefusalMeansRan,
     /// Clients turn `survive_failover` off.
     NoMargin,
     /// An old primary behind an endpoint is never demoted, and needs no replica.
@@ -227,6 +229,11 @@ impl Setting {
 
     pub(crate) fn longest_ttl(&self) -> Duration {
         self.ttls.iter().copied().max().unwrap_or_default()
+    }
+
+    pub(crate) fn masters_can_restart(&self) -> bool {
+        let mut faults = self.faults.iter().chain(&self.rolling);
+        faults.any(|kind| matches!(kind, Kind::Kill | Kind::Replace | Kind::Promote))
     }
 
     /// Whether those who wait for a lock have it in order. Old servers wake nobody.

@@ -87,6 +87,7 @@ impl Sim {
 impl Process {
     fn tick(&mut self, world: &World, client: usize) {
         let paused_for = now() - self.clock;
+        redquorum::simulation::set_wall_time(Some(clock::wall_time(client, now())));
         self.tasks.block_on(&self.runtime, async {
             // As after SIGCONT, the timers fire before the sockets are read.
             if !paused_for.is_zero() {

@@ -4,21 +4,19 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use redquorum::{Guard, LockError, Redlock, Wait};
+use redquorum::{HoldError, LeaseHandle, LockError, Redlock, Wait};
 use tokio::sync::broadcast::Receiver;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::clock::{ms, now};
 use super::dice::Dice;
+use super::job::{Failure, Job, Schedule};
 use super::ledger::{self, Relied};
 use super::master::Master;
 use super::nemesis::Event;
 use super::wish::{Kind, Wish};
 use super::world::World;
-
-/// Periods go by the wall clock, which is not simulated. The longest one does not end during a run.
-const PERIOD: Duration = Duration::from_secs(366 * 24 * 60 * 60);
 
 /// What a tie takes beyond a single attempt: round trips, and time to go on without a silent master.
 const TIE_TRIPS: u32 = 4;
@@ -27,7 +25,8 @@ const TIE_BREAK: Duration = ms(100);
 pub(crate) struct Tie {
     wish: Wish,
     wait: Wait,
-    is_once: bool,
+    /// If there is one, `wish` is its lock.
+    job: Option<Job>,
     /// A client is listed once for each of its requests.
     clients: Vec<usize>,
     attempts: RefCell<Vec<Attempt>>,
@@ -47,10 +46,6 @@ enum Outcome {
     Won,
     AlreadyRan,
     Failed(String),
-}
-
-pub(crate) fn is_marker(key: &[u8]) -> bool {
-    key.starts_with(b"{t") && key.windows(6).any(|part| part == b":once:")
 }
 
 /// Starts ties, the first as a new client, and takes part in those of others.
@@ -85,10 +80,22 @@ impl Tie {
     fn new(world: &World, client: usize, dice: &mut Dice) -> Self {
         let Wish { kind, ttl, .. } = Wish::any(dice, &world.setting);
         let others = *dice.pick(&[0, 0, 1, 2, 2, 3]);
+        let resource = format!("t{client}-{}", now().as_millis());
+        let job = (kind == Kind::Alone && dice.chance(40)).then(|| match dice.chance(70) {
+            true => Job::named(resource.clone(), "n".to_owned(), dice, &world.setting),
+            false => Job::new(
+                resource.clone(),
+                Schedule::Every(ms(60_000)),
+                dice,
+                &world.setting,
+            ),
+        });
         Self {
-            wish: Wish::of(format!("t{client}-{}", now().as_millis()), kind, ttl),
+            wish: job
+                .as_ref()
+                .map_or(Wish::of(resource, kind, ttl), |job| job.lock.clone()),
+            job,
             wait: *dice.pick(&[Wait::No, Wait::For(Duration::ZERO)]),
-            is_once: kind == Kind::Alone && dice.chance(30),
             clients: (0..=others)
                 .map(|next| (client + next) % world.setting.clients)
                 .collect(),
@@ -103,43 +110,43 @@ impl Tie {
             began: now(),
             outcome: Outcome::Pending,
         });
-        let result = self.acquire(&redlock).await;
-        let outcome = match &result {
-            Ok(Some(_)) => Outcome::Won,
-            Ok(None) => Outcome::AlreadyRan,
-            Err(LockError::Shutdown) => return,
-            Err(error) => Outcome::Failed(error.to_string()),
+        let hold = async |lease: LeaseHandle| {
+            self.end(&world, index, Outcome::Won);
+            let _relied = Relied::on(&world, client, &self.wish, lease.clone());
+            ledger::check_quarantine(&world, &lease, self.attempts.borrow()[index].began);
+            sleep(world.setting.timeout(self.wish.ttl)).await;
+            Ok(())
         };
-        world.tell(format_args!(
-            "c{client} tried {}: {outcome:?}",
-            self.wish.resource
-        ));
-        self.attempts.borrow_mut()[index].outcome = outcome;
-        let (tie, timeout) = (self.clone(), world.setting.timeout(self.wish.ttl));
-        world.at(now() + 2 * timeout, move |world| tie.judge(world));
-        if let Ok(Some(guard)) = result {
-            let _relied = Relied::on(&world, client, &self.wish, guard.lease());
-            // A job's lock can be lost while its marker is written.
-            if !self.is_once || guard.is_valid() {
-                ledger::check_quarantine(
-                    &world,
-                    &guard.lease(),
-                    self.attempts.borrow()[index].began,
-                );
+        let error = if let Some(job) = &self.job {
+            match job
+                .request((&world, &redlock, client), self.wait, hold)
+                .await
+            {
+                Ok(redquorum::Outcome::AlreadyRan) => {
+                    return self.end(&world, index, Outcome::AlreadyRan);
+                }
+                Err(Failure::Hold(HoldError::Lock(error))) => error,
+                _ => return,
             }
-            sleep(timeout).await;
+        } else {
+            let request = redlock.lock(&self.wish.resource).ttl(self.wish.ttl);
+            match self.wish.kind.acquire(request.wait(self.wait)).await {
+                Ok(guard) => return drop(hold(guard.lease()).await),
+                Err(error) => error,
+            }
+        };
+        if !matches!(error, LockError::Shutdown) {
+            self.end(&world, index, Outcome::Failed(error.to_string()));
         }
     }
 
-    async fn acquire(&self, redlock: &Redlock) -> Result<Option<Guard>, LockError> {
-        let request = redlock
-            .lock(&self.wish.resource)
-            .ttl(self.wish.ttl)
-            .wait(self.wait);
-        match self.is_once {
-            true => Ok(request.once_per(PERIOD).await?.map(|run| run.guard)),
-            false => self.wish.kind.acquire(request).await.map(Some),
-        }
+    fn end(self: &Rc<Self>, world: &World, index: usize, outcome: Outcome) {
+        let attempt = &mut self.attempts.borrow_mut()[index];
+        let (client, resource) = (attempt.client, &self.wish.resource);
+        world.tell(format_args!("c{client} tried {resource}: {outcome:?}"));
+        attempt.outcome = outcome;
+        let (tie, timeout) = (self.clone(), world.setting.timeout(self.wish.ttl));
+        world.at(now() + 2 * timeout, move |world| tie.judge(world));
     }
 
     fn judge(&self, world: &World) {
@@ -155,15 +162,12 @@ impl Tie {
         if any(Outcome::Pending) || now() < last.began + 2 * timeout {
             return;
         }
-        if any(Outcome::AlreadyRan) {
-            world.saw("a run was skipped");
-            if !any(Outcome::Won) {
-                world.breaks(format!(
-                    "P4: {resource} is said to have run, but nobody ran it: {attempts:?}"
-                ));
-            }
-        }
-        let trips = if self.is_once { 3 } else { kind.trips() };
+        // A job's marker is read, acquired, and lengthened unless only success counts.
+        let marker_trips = self
+            .job
+            .as_ref()
+            .map_or(0, |job| 3 - u32::from(job.until_success));
+        let trips = kind.trips() + marker_trips;
         let (trips, extra) = match attempts.len() {
             1 if trips == 1 || timeout <= *ttl / 3 => (trips, Duration::ZERO),
             // An explicit timeout is also how long a tie or a second round waits for a silent master, and that is charged to the lease.
@@ -171,7 +175,7 @@ impl Tie {
             _ => (trips + TIE_TRIPS, TIE_BREAK),
         };
         // A master that fails between two rounds costs a timeout, and then the request starts again.
-        let timeouts = if kind.trips() > 1 || self.is_once {
+        let timeouts = if kind.trips() + marker_trips > 1 {
             2
         } else {
             1
@@ -188,6 +192,9 @@ impl Tie {
             world
                 .view(last.client, *ttl)
                 .applied("P2", last.began, last.began + timeout);
+            if self.job.is_some() {
+                world.saw("P2 applied to a job");
+            }
             if !any(Outcome::Won) {
                 let count = attempts.len();
                 world.breaks(format!("P2: none of {count} got {resource} ({kind:?}), though masters {quorum:?} worked: {attempts:?}"));

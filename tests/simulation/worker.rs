@@ -2,9 +2,12 @@
 
 mod checks;
 mod guards;
+mod jobs;
 mod queries;
 mod recovery;
 mod sections;
+mod tickets;
+mod unlock;
 
 use std::fmt;
 use std::rc::Rc;
@@ -55,7 +58,10 @@ impl Worker {
         while now() < self.world.setting.chaos {
             let mut wish = Wish::any(&mut self.dice, &self.world.setting);
             wish.resource = format!("u{}-{}", self.client, now().as_millis());
-            self.hold(wish).await;
+            match self.dice.chance(35) {
+                true => self.run_new_job(wish).await,
+                false => self.hold(wish).await,
+            }
             sleep(self.dice.millis(1, 100)).await;
         }
     }
@@ -63,7 +69,7 @@ impl Worker {
     pub(crate) async fn run(mut self) {
         while now() < self.world.setting.chaos {
             let wish = Wish::any(&mut self.dice, &self.world.setting);
-            match self.dice.below(14) {
+            match self.dice.below(18) {
                 0..=3 => self.cancellable(wish, Self::lock).await,
                 4 => self.cancellable(wish, Self::try_once).await,
                 5 | 6 => self.cancellable(wish, Self::extend).await,
@@ -72,6 +78,8 @@ impl Worker {
                 10 => self.inspect(wish).await,
                 11 => self.cancellable(wish, Self::lead).await,
                 12 => self.cancellable(wish, Self::hand_over).await,
+                13..=15 => self.cancellable(wish, Self::request_job).await,
+                16 => self.cancellable(wish, Self::unlock).await,
                 _ => self.look_at_masters().await,
             }
             let idle = *self.dice.pick(&[1, 10, 100]);

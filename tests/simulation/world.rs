@@ -20,8 +20,10 @@ use super::network::{Network, Packet};
 use super::progress::View;
 use super::progress::results::Released;
 use super::progress::waiting::Waiters;
+use super::runs::Runs;
 use super::setting::Setting;
 use super::sightings::Sightings;
+use super::tickets::{Issued, Tickets};
 use super::tie::Tie;
 
 /// What the names of processes in queues begin with.
@@ -42,6 +44,10 @@ pub(crate) struct World {
     pub(crate) journal: RefCell<Journal>,
     pub(crate) ledger: RefCell<Ledger>,
     pub(crate) waiters: RefCell<Waiters>,
+    pub(crate) runs: RefCell<Runs>,
+    pub(crate) tickets: RefCell<Tickets>,
+    /// Passes each new ticket to all clients.
+    pub(crate) issued: broadcast::Sender<Rc<Issued>>,
     pub(crate) ties: broadcast::Sender<Rc<Tie>>,
     /// What has happened to which client in this tick, for the nemesis.
     pub(crate) events: RefCell<Vec<(Event, usize)>>,
@@ -93,6 +99,9 @@ impl World {
                 .map(|index| Master::new(index, &setting))
                 .collect(),
             waiters: RefCell::default(),
+            runs: RefCell::default(),
+            tickets: RefCell::default(),
+            issued: broadcast::Sender::new(256),
             ties: broadcast::Sender::new(256),
             events: RefCell::default(),
             resumed_at: vec![Cell::default(); setting.clients],
@@ -166,7 +175,11 @@ impl World {
 
     /// A client's process has ended.
     pub(crate) fn exited(&self, client: usize) {
-        self.given_up[client].take();
+        let given_up = self.given_up[client].take().into_iter();
+        let held = given_up
+            .filter(|lock| lock.at == now())
+            .map(|lock| lock.key);
+        self.ledger.borrow_mut().exited(client, held);
         let mut under_way = self.under_way.borrow_mut();
         under_way.retain(|(of, _), _| *of != client);
     }

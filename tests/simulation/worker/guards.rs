@@ -1,4 +1,4 @@
-//! Acquires, extends, hands over and releases guards.
+//! Acquires, extends and releases guards.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use redquorum::{ExtendError, Guard, ReleaseError, Wait};
 use tokio::time::{sleep, timeout};
 
 use super::{Worker, outcome};
-use crate::clock::{ms, now};
+use crate::clock::now;
 use crate::ledger::{self, Relied};
 use crate::nemesis::Event;
 use crate::progress::results::{self, Released};
@@ -70,55 +70,6 @@ impl Worker {
             }
         }
         self.give_back(relied, guard).await;
-    }
-
-    /// Detaches a lock, and resumes it.
-    pub(super) async fn hand_over(&mut self, wish: Wish) {
-        let kind = if wish.kind == Kind::Shared {
-            Kind::Alone
-        } else {
-            wish.kind
-        };
-        let (mut wish, wait) = (Wish::of(wish.resource, kind, wish.ttl), self.wait());
-        let Some((relied, guard)) = self.take(&wish, Wait::For(wait)).await else {
-            return;
-        };
-        sleep(self.dice.millis(0, 100)).await;
-        drop(relied);
-        self.world.event(Event::Release, self.client);
-        let (began, ttl) = (now(), wish.ttl.min(ms(2000)));
-        let view = self.world.view(self.client, ttl);
-        let key = String::from_utf8_lossy(guard.resource());
-        let is_intact = guard.remaining() > 2 * view.timeout()
-            && self
-                .world
-                .masters
-                .iter()
-                .all(|master| master.holds(&key, guard.token(), began, began));
-        let ticket = match self
-            .in_time("detach", ms(4000) + self.rounds(2), guard.detach(ttl))
-            .await
-        {
-            Ok(ticket) => ticket,
-            Err(error) if is_intact => {
-                return results::unanswered(view, began, 3, format!("P4: detach: {error}"));
-            }
-            Err(_) => return,
-        };
-        sleep(self.dice.millis(0, 100)).await;
-        let resuming = self.redlock.resume(&ticket).ttl(wish.ttl).wait(ttl);
-        match resuming.await {
-            Ok(guard) => {
-                self.world.saw("a ticket was resumed");
-                self.tell(format_args!("resumed {}: {}", wish.resource, guard.token()));
-                // It has no new fencing token.
-                wish.kind = Kind::Alone;
-                let relied = Relied::on(&self.world, self.client, &wish, guard.lease());
-                sleep(self.dice.millis(0, 1000)).await;
-                self.give_back(relied, guard).await;
-            }
-            Err(error) => self.tell(format_args!("did not resume: {error}")),
-        }
     }
 
     /// Two locks at once, or one that is named twice.

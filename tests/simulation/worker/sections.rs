@@ -64,8 +64,12 @@ impl Worker {
         self.world.waiters.borrow_mut().served(&self.world, &waiter);
         drop(waiter);
         wish.auto_extend = true;
+        self.work(&wish, lease, length).await;
+    }
+
+    pub(super) async fn work(&self, wish: &Wish, lease: LeaseHandle, length: Duration) {
         self.tell(format_args!("holds {wish:?}: {}", lease.token()));
-        let _relied = Relied::on(&self.world, self.client, &wish, lease.clone());
+        let _relied = Relied::on(&self.world, self.client, wish, lease.clone());
         let end = now() + length.min(self.time_left());
         while now() < end {
             sleep(STEP.max(lease.remaining() / 2).min(end - now())).await;
@@ -78,11 +82,11 @@ impl Worker {
         }
     }
 
-    fn section_length(&mut self) -> Duration {
+    pub(super) fn section_length(&mut self) -> Duration {
         self.dice.up_to(3 * self.world.setting.time_scale())
     }
 
-    fn see_end(&self, held: Result<(), HoldError<()>>) {
+    pub(super) fn see_end(&self, held: Result<(), HoldError<()>>) {
         self.tell(format_args!("held it: {}", outcome(&held)));
         match held {
             Ok(()) => self.world.saw("a section ran to its end"),

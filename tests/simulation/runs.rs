@@ -1,0 +1,291 @@
+//! S25: a job runs once, and is never skipped without a run.
+//!
+//! A run *counts* from the start of its section or, with `until_success`, when `run` returns `Ran`. Its marker must then be on
+//! a quorum, for `remember_for` or until the following period ends. Another run may start only
+//!
+//! - after `remember_for`,
+//! - after an `unlock` of the marker, or
+//! - if so many of those masters have lost data that the others don't block a quorum.
+//!
+//! Even then it must not start while a master that answers promptly has a committed copy.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use redquorum::RunHandle;
+
+use super::clock::{TICK, ms, now, wall_time};
+use super::job::{Job, Marker, Schedule};
+use super::master::Master;
+use super::world::World;
+
+/// Counted in seeds, like the progress rules.
+pub(crate) const RULES: [&str; 2] = [TRUE_SKIP, NO_REPEAT];
+const TRUE_SKIP: &str = "S25: a skip is true";
+const NO_REPEAT: &str = "S25: no second run";
+
+#[derive(Default)]
+pub(crate) struct Runs {
+    /// The named jobs that workers have requested, in order.
+    pub(crate) named: Vec<Job>,
+    by_marker: BTreeMap<String, History>,
+}
+
+#[derive(Default)]
+struct History {
+    has_started: bool,
+    has_succeeded: bool,
+    /// Of the latest run that counts.
+    record: Option<Record>,
+    unlocked_at: Option<Duration>,
+}
+
+#[derive(Clone)]
+struct Record {
+    asked: Duration,
+    expires: Duration,
+    masters: Vec<usize>,
+}
+
+impl Record {
+    /// Why another run may start now, if it may.
+    fn excuse(&self, world: &World) -> Option<&'static str> {
+        let has_forgotten = |master: &Master| {
+            !self.masters.contains(&master.index) || master.lost_data_at.get() >= Some(self.asked)
+        };
+        if now() >= self.expires {
+            return Some("a job ran again after its marker expired");
+        }
+        world
+            .quorum(has_forgotten)
+            .map(|_| "a job ran again after masters lost its marker")
+    }
+}
+
+impl Runs {
+    fn of(&mut self, marker: &str) -> &mut History {
+        self.by_marker.entry(marker.to_owned()).or_default()
+    }
+
+    pub(crate) fn markers(&self) -> impl Iterator<Item = &String> {
+        self.by_marker.keys()
+    }
+
+    /// Call it before `unlock` sends anything.
+    pub(crate) fn unlock(&mut self, marker: &str) {
+        let history = self.of(marker);
+        (history.record, history.unlocked_at) = (None, Some(now()));
+    }
+}
+
+/// A section that runs until this is dropped.
+pub(crate) struct Run {
+    world: Rc<World>,
+    client: usize,
+    /// Of the job's lock.
+    token: String,
+    started: Duration,
+    request: Request,
+}
+
+#[derive(Clone)]
+struct Request {
+    job: Job,
+    marker: Marker,
+    asked: Duration,
+}
+
+/// A section that has returned `Ok` at this time.
+pub(crate) struct Success(Request, Duration);
+
+impl Run {
+    pub(crate) fn start(
+        world: &Rc<World>,
+        client: usize,
+        job: &Job,
+        asked: Duration,
+        handle: &RunHandle,
+    ) -> Self {
+        let marker = job.marker_of(world, client, asked, handle);
+        let (job, name) = (job.clone(), &marker.name);
+        world.tell(format_args!("c{client} runs {name}"));
+        let mut runs = world.runs.borrow_mut();
+        let history = runs.of(name);
+        match history.record.as_ref().map(|record| record.excuse(world)) {
+            Some(None) => world.breaks(format!("S25: c{client} runs {name} a second time")),
+            Some(Some(excuse)) => world.saw(excuse),
+            None if history.unlocked_at.is_some() => world.saw("a job ran again after an unlock"),
+            None if history.has_started => world.saw("a job ran again after a failure"),
+            None => {}
+        }
+        history.has_started = true;
+        drop(runs);
+        let view = world.view(client, job.lock.ttl);
+        for master in &world.masters {
+            if master.always(name, asked, now(), is_committed)
+                && view.is_prompt(master, asked, now())
+            {
+                let master = master.index;
+                world.breaks(format!(
+                    "S25: c{client} runs {name}, though m{master} has its marker"
+                ));
+            }
+        }
+        let request = Request { job, marker, asked };
+        if !request.job.until_success {
+            // The marker was acquired with the job's TTL.
+            request.count(world, asked.max(now().saturating_sub(request.job.lock.ttl)));
+        }
+        Self {
+            world: world.clone(),
+            client,
+            token: handle.token().to_owned(),
+            started: now(),
+            request,
+        }
+    }
+
+    pub(crate) fn succeed(self) -> Success {
+        let mut runs = self.world.runs.borrow_mut();
+        runs.of(&self.request.marker.name).has_succeeded = true;
+        Success(self.request.clone(), now())
+    }
+
+    /// A master that restarted without the job's lock has the marker two timeouts after it has the lock again, if it answers.
+    fn check_restored(&self, master: &Master) -> Option<()> {
+        let (world, Request { job, marker, .. }) = (&self.world, &self.request);
+        let restarted = master.lost_data_at.get().filter(|at| *at > self.started)?;
+        let mut runs = world.runs.borrow_mut();
+        let record = runs.of(&marker.name).record.as_ref()?;
+        let repaired = master.first_holds(&job.lock.resource, &self.token, restarted)?;
+        let view = world.view(self.client, job.lock.ttl);
+        let due = repaired + 2 * view.timeout();
+        let expires = self.request.needed_until(world, record.expires);
+        if repaired > restarted && due < now().min(expires) && view.is_steady(master, repaired, due)
+        {
+            world.saw("a marker came back with its job's lock");
+            if master.always(&marker.name, due, due, |tokens| tokens.is_empty()) {
+                let (name, master) = (&marker.name, master.index);
+                world.breaks(format!(
+                    "S25: m{master} has the lock since {repaired:?}, but not {name}"
+                ));
+            }
+        }
+        Some(())
+    }
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        if !self.request.job.until_success {
+            for master in &self.world.masters {
+                self.check_restored(master);
+            }
+        }
+    }
+}
+
+impl Success {
+    pub(crate) fn returned(self, world: &World) {
+        let Self(request, succeeded) = self;
+        world.saw("a job ran");
+        if request.job.until_success {
+            request.count(world, succeeded);
+        }
+    }
+}
+
+impl Request {
+    /// The run counts from now on. Its marker was written no earlier than `written`.
+    fn count(&self, world: &World, written: Duration) {
+        let (name, asked) = (&self.marker.name, self.asked);
+        let mut runs = world.runs.borrow_mut();
+        let history = runs.of(name);
+        if history.unlocked_at >= Some(asked) {
+            return;
+        }
+        let expires = match self.job.schedule {
+            // A master's clock may run fast.
+            Schedule::Named { remember_for, .. } => written + remember_for * 99 / 100 - 2 * TICK,
+            Schedule::Every(_) => Duration::MAX,
+        };
+        let end = self.needed_until(world, expires);
+        let has_marker = |master: &Master| {
+            end <= now()
+                || master.lost_data_at.get() >= Some(asked)
+                || master.always(name, end, end, |tokens| !tokens.is_empty())
+        };
+        match world.quorum(has_marker) {
+            Some(masters) => {
+                history.record = Some(Record {
+                    asked,
+                    expires,
+                    masters,
+                })
+            }
+            None => world.breaks(format!("S25: no quorum has {name} until {end:?}")),
+        }
+    }
+
+    /// A period never runs again, so its marker must last for as long as any client competes for it.
+    fn needed_until(&self, world: &World, expires: Duration) -> Duration {
+        match (&self.job.schedule, self.marker.period_start) {
+            (Schedule::Every(period), Some(start)) => {
+                let clocks = (0..world.setting.clients).map(|client| wall_time(client, ms(0)));
+                (start + *period * 3 / 2).saturating_sub(clocks.min().expect("there is one"))
+            }
+            _ => expires,
+        }
+    }
+}
+
+/// A request has returned `AlreadyRan`.
+pub(crate) fn skipped(world: &World, client: usize, job: &Job, asked: Duration) {
+    world.saw("a run was skipped");
+    let (view, mut runs) = (world.view(client, job.lock.ttl), world.runs.borrow_mut());
+    let markers = job.markers(client, asked);
+    let counts = |marker: &&Marker| {
+        let history = runs.of(&marker.name);
+        history.has_succeeded || history.has_started && !job.until_success
+    };
+    let done: Vec<_> = markers.iter().filter(counts).collect();
+    let Some(Marker { name, .. }) = done.first() else {
+        let (name, mode) = (
+            &markers[0].name,
+            if job.until_success {
+                "succeeded"
+            } else {
+                "started"
+            },
+        );
+        return world.breaks(format!(
+            "S25: c{client} skipped {name}, but no run has {mode}"
+        ));
+    };
+    view.applied(TRUE_SKIP, Duration::ZERO, now());
+    let lacks =
+        |master: &Master, name| master.always(name, asked, now(), |tokens| !is_committed(tokens));
+    if done.iter().all(|marker| {
+        world
+            .masters
+            .iter()
+            .all(|master| lacks(master, &marker.name))
+    }) {
+        world.breaks(format!(
+            "S25: c{client} skipped {name}, but no master has its marker"
+        ));
+    }
+    if world.quorum(|master| lacks(master, name)).is_some() {
+        world.saw("a run was skipped for a minority of markers");
+    }
+    if let Some(record) = &runs.of(name).record
+        && record.excuse(world).is_none()
+    {
+        view.applied(NO_REPEAT, record.asked, now());
+    }
+}
+
+fn is_committed(tokens: &[&[u8]]) -> bool {
+    tokens.iter().any(|token| token.ends_with(b"-kept"))
+}

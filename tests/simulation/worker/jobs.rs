@@ -1,0 +1,108 @@
+//! Requests jobs that run once for a name or a period.
+
+use std::time::Duration;
+
+use redquorum::{HoldError, Outcome, Wait};
+
+use super::Worker;
+use crate::clock::{ms, now};
+use crate::job::{Failure, Job, Schedule};
+use crate::nemesis::Event;
+use crate::wish::Wish;
+
+impl Worker {
+    /// A periodic job, a name that was requested before, or a new one.
+    pub(super) async fn request_job(&mut self, _: Wish) {
+        let (world, choice) = (self.world.clone(), self.dice.below(10));
+        let named = world.runs.borrow().named.len();
+        let job = match choice {
+            0 | 1 => {
+                let period = ms(*self.dice.pick(&[400, 1500]));
+                let mut job = Job::new(
+                    String::new(),
+                    Schedule::Every(period),
+                    &mut self.dice,
+                    &world.setting,
+                );
+                job.lock.resource = format!("every{}", u8::from(job.until_success));
+                job
+            }
+            2..=7 if named > 0 => {
+                let latest = *self.dice.pick(&[2, 4, named]);
+                world.runs.borrow().named[named - 1 - self.dice.index(latest.min(named))].clone()
+            }
+            _ => self.new_job("jobs".to_owned()),
+        };
+        let length = match self.dice.chance(10) {
+            true => self.section_length(),
+            false => self.dice.millis(0, 100),
+        };
+        let wait = match self.dice.chance(40) {
+            true => Duration::ZERO,
+            false => self.wait(),
+        };
+        self.run_job(&job, wait, length).await;
+    }
+
+    /// A long run under a lock of its own. Other tasks may request the same name.
+    pub(super) async fn run_new_job(&mut self, wish: Wish) {
+        let job = self.new_job(wish.resource);
+        let (wait, length) = (self.wait(), self.section_length());
+        self.run_job(&job, wait, length).await;
+    }
+
+    /// After the faults, nothing that earlier requests have left keeps a job from succeeding.
+    pub(crate) async fn finish_a_job(&mut self) {
+        let named = self.world.runs.borrow().named.clone();
+        let Some(job) = named
+            .iter()
+            .rev()
+            .filter(|job| job.until_success)
+            .nth(self.client)
+        else {
+            return;
+        };
+        let wait = Wait::For(self.world.setting.patience(true));
+        let section = async |lease| {
+            self.work(&job.lock, lease, Duration::ZERO).await;
+            Ok(())
+        };
+        let result = job.request((&self.world, &self.redlock, self.client), wait, section);
+        if let Err(Failure::Hold(HoldError::Lock(error))) = result.await {
+            self.breaks(format_args!("{job:?} can't run after all faults: {error}"));
+        }
+    }
+
+    fn new_job(&mut self, resource: String) -> Job {
+        let mut runs = self.world.runs.borrow_mut();
+        let name = format!("n{}", runs.named.len());
+        let job = Job::named(resource, name, &mut self.dice, &self.world.setting);
+        runs.named.push(job.clone());
+        job
+    }
+
+    async fn run_job(&mut self, job: &Job, wait: Duration, length: Duration) {
+        let fails = self.dice.chance(30);
+        let section = async |lease| {
+            self.work(&job.lock, lease, length).await;
+            self.world.event(Event::Release, self.client);
+            if fails { Err(Failure::Section) } else { Ok(()) }
+        };
+        self.world.event(Event::Request, self.client);
+        self.tell(format_args!("requests {job:?}"));
+        // A success is recorded for up to one TTL.
+        let limit = wait + length + job.lock.ttl + self.rounds(10);
+        let (began, client) = (now(), (&self.world, &self.redlock, self.client));
+        let result = self
+            .in_time("once", limit, job.request(client, wait.into(), section))
+            .await;
+        self.tell(format_args!("the job from {began:?}: {result:?}"));
+        match result {
+            Ok(Outcome::Ran(()) | Outcome::AlreadyRan) | Err(Failure::Section) => {}
+            Err(Failure::Hold(HoldError::Unrecorded { .. })) if job.until_success && !fails => {
+                self.world.saw("a success was not recorded");
+            }
+            Err(Failure::Hold(error)) => self.see_end(Err(error)),
+        }
+    }
+}
