@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use redquorum::simulation::Connector;
-use redquorum::{Redlock, Retry};
+use redquorum::{Redlock, Retry, ShutdownError};
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::sleep;
 
 use super::clock::{ms, now};
 use super::dice::Dice;
+use super::drain;
 use super::nemesis::{Event, Kind};
 use super::progress::results;
 use super::setting::Planted;
@@ -74,6 +75,10 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
         () = async { while workers.join_next().await.is_some() {} } => {}
         () = world.terminate[client].notified() => {
             world.event(Event::Release, client);
+            if world.setting.planted != Planted::HastyShutdown && dice.chance(50) {
+                let limit = ms(*dice.pick(&[400, 3000, 3000]));
+                return confirm(&world, client, drain::run(&world, &redlock, client, limit).await);
+            }
             let stop = async {
                 sleep(dice.millis(0, 20)).await;
                 ties.abort();
@@ -85,6 +90,7 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
     }
     redlock.settled().await;
     main.take_each().await;
+    main.take_all_permits().await;
     main.finish_a_job().await;
     world.served.update(|count| count + 1);
     main.share_until_all_are_served().await;
@@ -99,6 +105,10 @@ async fn shut_down(world: &World, redlock: &Redlock, client: usize) {
         Planted::HastyShutdown => redlock.shutdown(Duration::ZERO).await.or(Ok(())),
         _ => redlock.shutdown(ms(2000)).await,
     };
+    confirm(world, client, result);
+}
+
+fn confirm(world: &World, client: usize, result: Result<(), ShutdownError>) {
     world.tell(format_args!("c{client} shut down: {result:?}"));
     if result.is_ok() {
         world.saw("a shutdown was confirmed");

@@ -7,6 +7,7 @@ use std::time::Duration;
 use redquorum::{LeaseHandle, LossReason};
 
 use super::clock::{TICK, ms, now};
+use super::drain;
 use super::master::Master;
 use super::nemesis::Event;
 use super::progress::holding;
@@ -38,6 +39,8 @@ pub(crate) struct Ledger {
     abandoned: Vec<String>,
     /// The tokens that were given to `unlock`.
     unlocked: BTreeSet<Vec<u8>>,
+    /// The values that other clients than their writer may release. Those releases have no order with the writes.
+    released_by_others: BTreeSet<Vec<u8>>,
     broken: Option<String>,
 }
 
@@ -109,6 +112,7 @@ impl Relied {
             );
         }
         tickets::granted(world, &lease);
+        drain::granted(world, &lease);
         world.ledger.borrow_mut().grant(wish, lease.clone(), handle);
         check_deadline(world, &lease);
         world.event(Event::Grant, client);
@@ -335,8 +339,7 @@ impl Ledger {
 
     /// A master has executed the release of a token, which it has until then; says whether it had before.
     pub(crate) fn released(&mut self, master: usize, token: &[u8], until: Duration) -> bool {
-        // An unlocked holder may go on, and a marker may be restored.
-        if self.unlocked.contains(token) {
+        if self.released_by_others.contains(token) {
             return false;
         }
         let on = self.released.entry(token.to_vec()).or_default();
@@ -375,12 +378,16 @@ impl Ledger {
     }
 }
 
-/// What `unlock` needs.
+/// Processes, and what `unlock` does to their locks.
 impl Ledger {
     pub(crate) fn exited(&mut self, client: usize, held: impl Iterator<Item = String>) {
         let ended = self.processes.extract_if(|_, of| *of == client);
         self.dead.extend(ended.map(|(name, _)| name));
         self.abandoned.extend(held);
+    }
+
+    pub(crate) fn is_of(&self, client: usize, token: &str) -> bool {
+        self.processes.get(process(token)) == Some(&client)
     }
 
     pub(crate) fn is_dead(&self, token: &str) -> bool {
@@ -405,12 +412,17 @@ impl Ledger {
     /// Ends all promises to this holder, and to no other. Call it before `unlock` sends anything.
     pub(crate) fn unlock(&mut self, key: &str, token: &str) {
         self.unlocked.insert(token.into());
+        self.allow_release_by_others(token);
         self.stay.remove(key);
         for holding in &mut self.holdings {
             if holding.lease.token == token {
                 (holding.lease.until, holding.auto_extends) = (Duration::ZERO, false);
             }
         }
+    }
+
+    pub(crate) fn allow_release_by_others(&mut self, value: &str) {
+        self.released_by_others.insert(value.into());
     }
 
     pub(crate) fn is_unlocked(&self, token: &str) -> bool {

@@ -7,6 +7,7 @@ mod cancelled;
 mod client;
 mod clock;
 mod dice;
+mod drain;
 mod failover;
 mod faithful;
 mod frame;
@@ -112,6 +113,14 @@ const WANTED: &[&str] = &[
     "a minimum hold was unlocked",
     "a paused holder was unlocked",
     "a ticket was unlocked",
+    // Several permits, drains and signals.
+    "several permits were taken",
+    "a failed request gave its permits back",
+    "a drain was confirmed",
+    "a drain stopped a section",
+    "a section finished in a drain",
+    "a lock was lost for a missed heartbeat",
+    "a warning came at its margin",
     // Failovers.
     "a fenced lock was kept through a failover",
     "a leader was kept through a failover",

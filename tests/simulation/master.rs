@@ -298,6 +298,13 @@ impl Master {
         self.always(key, from, to, |tokens| tokens.contains(&token.as_bytes()))
     }
 
+    /// The first token that a key has now.
+    pub(crate) fn token(&self, key: &str) -> Option<String> {
+        let (server, time) = (self.server.borrow(), self.skew.read(now()));
+        let tokens = server.store.get(key.as_bytes(), time)?.tokens(time);
+        Some(String::from_utf8_lossy(tokens.first()?).into_owned())
+    }
+
     /// When a key first had the token, at this time or later.
     pub(crate) fn first_holds(&self, key: &str, token: &str, from: Duration) -> Option<Duration> {
         let server = self.server.borrow();

@@ -83,6 +83,21 @@ fn s25_a_refused_marker_that_counts_as_a_run() {
 }
 
 #[test]
+fn s12_extensions_that_need_no_heartbeat() {
+    is_found(Planted::NoHeartbeat, "without a heartbeat");
+}
+
+#[test]
+fn a_warning_that_comes_after_its_margin() {
+    is_found(Planted::LateWarning, "warned late");
+}
+
+#[test]
+fn a_drain_that_does_not_let_sections_finish() {
+    is_found(Planted::ShutdownForDrain, "stopped a section before");
+}
+
+#[test]
 fn p1_keys_that_are_not_repaired() {
     is_found(Planted::NoRepair, "P1");
 }

@@ -162,18 +162,19 @@ impl View<'_> {
         (span.worst.health != Health::Down && !span.broke && is_fast).then_some(span)
     }
 
-    /// Whether the master answers within the timeout all that time, on one connection.
+    /// Whether the master answers without a stall all that time, and no connection to it fails.
     pub(crate) fn is_steady(self, master: &Master, from: Duration, to: Duration) -> bool {
-        self.answers(master, from, to).is_some_and(|span| {
-            span.worst.is_connected && !span.worst.is_half_open && span.stalled.is_zero()
-        })
+        self.answers(master, from, to)
+            .is_some_and(|span| !span.worst.is_half_open && span.stalled.is_zero())
     }
 
     /// Whether it also answers within the short timeout, and has done so for long enough that the client knows.
     pub(crate) fn is_prompt(self, master: &Master, from: Duration, to: Duration) -> bool {
         let from = from.saturating_sub(self.timeout() + REDIAL);
+        let worst = self.span(master, from, to).worst;
         self.is_steady(master, from, to)
-            && self.span(master, from, to).worst.round_trip + ROUNDING <= ms(50)
+            && worst.is_connected
+            && worst.round_trip + ROUNDING <= ms(50)
     }
 
     /// Counts this seed for a rule whose condition held, if a fault affected the client at that time.

@@ -85,6 +85,12 @@ pub(crate) enum Planted {
     HastyRelease,
     /// So is a shutdown that did not wait.
     HastyShutdown,
+    /// A drain stops all sections at once.
+    ShutdownForDrain,
+    /// A section beats, and its request asks for no heartbeat.
+    NoHeartbeat,
+    /// The warning has half the margin.
+    LateWarning,
     /// A job counts as done whenever masters refuse its marker.
     RefusalMeansRan,
     /// Clients turn `survive_failover` off.

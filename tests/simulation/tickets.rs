@@ -75,6 +75,11 @@ impl Issued {
 
     /// A request that fails or is dropped may release the lock.
     pub(crate) fn requested(&self, world: &World) {
+        let id = self.text.split('.').nth(2).expect("it has an id");
+        world
+            .ledger
+            .borrow_mut()
+            .allow_release_by_others(&format!("{id}-ticket"));
         let reserved = &mut world.tickets.borrow_mut().reserved;
         reserved.retain(|_, (_, token)| *token != self.token);
     }

@@ -74,3 +74,7 @@ impl Wish {
         }
     }
 }
+
+pub(crate) fn permit_key(resource: &str, number: usize) -> String {
+    format!("{{{resource}}}:permit:{number}")
+}

@@ -3,9 +3,11 @@
 mod checks;
 mod guards;
 mod jobs;
+mod permits;
 mod queries;
 mod recovery;
 mod sections;
+mod signals;
 mod tickets;
 mod unlock;
 
@@ -69,7 +71,7 @@ impl Worker {
     pub(crate) async fn run(mut self) {
         while now() < self.world.setting.chaos {
             let wish = Wish::any(&mut self.dice, &self.world.setting);
-            match self.dice.below(18) {
+            match self.dice.below(20) {
                 0..=3 => self.cancellable(wish, Self::lock).await,
                 4 => self.cancellable(wish, Self::try_once).await,
                 5 | 6 => self.cancellable(wish, Self::extend).await,
@@ -77,9 +79,10 @@ impl Worker {
                 9 => self.cancellable(wish, Self::lock_all).await,
                 10 => self.inspect(wish).await,
                 11 => self.cancellable(wish, Self::lead).await,
-                12 => self.cancellable(wish, Self::hand_over).await,
+                12 | 18 => self.cancellable(wish, Self::hand_over).await,
                 13..=15 => self.cancellable(wish, Self::request_job).await,
                 16 => self.cancellable(wish, Self::unlock).await,
+                17 => self.cancellable(wish, Self::some_permits).await,
                 _ => self.look_at_masters().await,
             }
             let idle = *self.dice.pick(&[1, 10, 100]);

@@ -11,6 +11,7 @@ use redquorum::core::is_helper_key;
 use tokio::sync::{Notify, broadcast};
 
 use super::clock::now;
+use super::drain::Drain;
 use super::frame::Reply;
 use super::journal::{Exchange, Journal};
 use super::ledger::Ledger;
@@ -55,6 +56,7 @@ pub(crate) struct World {
     pub(crate) resumed_at: Vec<Cell<Duration>>,
     /// Tells each client to shut down.
     pub(crate) terminate: Vec<Notify>,
+    pub(crate) drains: Vec<Cell<Option<Drain>>>,
     /// The locks that each client's present process has given up.
     pub(crate) given_up: Vec<RefCell<Vec<Released>>>,
     deferred: RefCell<BTreeMap<Duration, Vec<Check>>>,
@@ -106,6 +108,7 @@ impl World {
             events: RefCell::default(),
             resumed_at: vec![Cell::default(); setting.clients],
             terminate: (0..setting.clients).map(|_| Notify::new()).collect(),
+            drains: vec![Cell::default(); setting.clients],
             given_up: (0..setting.clients).map(|_| RefCell::default()).collect(),
             deferred: RefCell::default(),
             setting,
@@ -175,6 +178,7 @@ impl World {
 
     /// A client's process has ended.
     pub(crate) fn exited(&self, client: usize) {
+        self.drains[client].take();
         let given_up = self.given_up[client].take().into_iter();
         let held = given_up
             .filter(|lock| lock.at == now())

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::clock::{ms, now};
 use crate::master::Master;
 use crate::network::{Health, Packet};
-use crate::wish::{Kind, Wish};
+use crate::wish::{Kind, Wish, permit_key};
 use crate::world::World;
 
 /// How long a lock may stay free beside a waiter, without timeouts: a lost notification costs a poll (S19), and so does a dead
@@ -170,7 +170,7 @@ impl Waiter {
         let resource = &self.wish.resource;
         match self.wish.kind {
             Kind::OneOf(permits) => (0..permits)
-                .map(|number| format!("{{{resource}}}:permit:{number}"))
+                .map(|number| permit_key(resource, number))
                 .collect(),
             _ => vec![resource.clone()],
         }

@@ -85,6 +85,17 @@ impl Server {
                 Some(step) => self.increment(call, key, field, step),
                 None => not_a_number(),
             },
+            // Only for a prefix, and all in one page.
+            ("SCAN", [_, _, _, _, pattern]) => {
+                let mut prefix = pattern[..pattern.len() - 1].to_vec();
+                prefix.retain(|byte| *byte != b'\\');
+                let keys = self.store.living(call.now).map(|(key, _)| key);
+                let keys = keys.filter(|key| key.starts_with(&prefix)).cloned();
+                Reply::Array(vec![
+                    Reply::bulk("0"),
+                    Reply::Array(keys.map(Reply::Bulk).collect()),
+                ])
+            }
             ("PUBLISH", [channel, text]) => self.publish(channel, text),
             ("GET" | "SET" | "DEL" | "PEXPIRE" | "PTTL" | "EVAL" | "EVALSHA", _) => {
                 let name = text(name).to_ascii_lowercase();

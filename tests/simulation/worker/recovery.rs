@@ -28,6 +28,16 @@ impl Worker {
         }
     }
 
+    /// When there are no more faults, no turnstile or part of an earlier request is in the way.
+    pub(crate) async fn take_all_permits(&mut self) {
+        let setting = &self.world.setting;
+        let wish = Wish::of("r0".to_owned(), Kind::Alone, setting.ttls[0]);
+        let (permits, patience) = (setting.permits, setting.patience(true));
+        if self.take_permits(wish, permits, patience).await.is_none() {
+            self.breaks(format_args!("all permits can't be had after all faults"));
+        }
+    }
+
     /// Those who share a lock don't keep the others from it for ever.
     pub(crate) async fn share_until_all_are_served(&mut self) {
         let ttl = self.world.setting.ttls[0];

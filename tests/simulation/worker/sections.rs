@@ -3,13 +3,16 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use redquorum::{HoldError, LeaseHandle};
+use redquorum::{HoldError, LeaseHandle, LossReason};
 use tokio::time::{sleep, timeout};
 
+use super::signals::Heartbeat;
 use super::{Worker, outcome};
 use crate::clock::now;
+use crate::drain;
 use crate::ledger::Relied;
 use crate::progress::waiting::Waiter;
+use crate::setting::Planted;
 use crate::wish::{Kind, Wish};
 
 /// A section looks at its lease this often near the deadline.
@@ -24,9 +27,19 @@ impl Worker {
         if self.dice.chance(30) {
             request = request.max_hold(most);
         }
+        let heartbeat = self
+            .dice
+            .chance(25)
+            .then(|| Heartbeat::new(wish.ttl, &mut self.dice));
+        let heartbeat = heartbeat.as_ref();
+        if let Some(heartbeat) = heartbeat
+            && self.world.setting.planted != Planted::NoHeartbeat
+        {
+            request = request.heartbeat(heartbeat.timeout);
+        }
         let kind = wish.kind;
         let waiter = self.enter(&wish);
-        let section = |lease| self.section(wish, waiter, lease, length);
+        let section = |lease| self.section(wish, waiter, lease, length, heartbeat);
         let limit = wait + length + self.rounds(6);
         let holding = async {
             match kind {
@@ -37,6 +50,13 @@ impl Worker {
             }
         };
         let held = self.in_time("hold", limit, holding).await;
+        if let Err(HoldError::Lost {
+            reason: LossReason::MissedHeartbeat,
+            ..
+        }) = held
+        {
+            self.see_missed_beat(heartbeat);
+        }
         self.see_end(held);
     }
 
@@ -46,7 +66,7 @@ impl Worker {
         let (length, waiter) = (self.section_length(), self.enter(&wish));
         let leading = election.lead(|lease| {
             self.world.saw("a leader was elected");
-            self.section(wish, waiter, lease, length)
+            self.section(wish, waiter, lease, length, None)
         });
         if let Ok(led) = timeout(self.time_left(), leading).await {
             self.see_end(led);
@@ -60,16 +80,27 @@ impl Worker {
         waiter: Rc<Waiter>,
         lease: LeaseHandle,
         length: Duration,
+        heartbeat: Option<&Heartbeat>,
     ) {
         self.world.waiters.borrow_mut().served(&self.world, &waiter);
         drop(waiter);
-        wish.auto_extend = true;
-        self.work(&wish, lease, length).await;
+        // P1 does not apply to a section that hangs.
+        wish.auto_extend = heartbeat.is_none_or(|heartbeat| heartbeat.gap.is_none());
+        let working = self.work(&wish, lease.clone(), length);
+        match heartbeat {
+            None => working.await,
+            Some(heartbeat) => tokio::select! {
+                biased;
+                () = working => {}
+                never = self.beat(heartbeat, &lease, wish.ttl) => match never {},
+            },
+        }
     }
 
     pub(super) async fn work(&self, wish: &Wish, lease: LeaseHandle, length: Duration) {
         self.tell(format_args!("holds {wish:?}: {}", lease.token()));
         let _relied = Relied::on(&self.world, self.client, wish, lease.clone());
+        self.expect_warning(wish, lease.clone());
         let end = now() + length.min(self.time_left());
         while now() < end {
             sleep(STEP.max(lease.remaining() / 2).min(end - now())).await;
@@ -80,6 +111,7 @@ impl Worker {
                 ));
             }
         }
+        drain::section_finished(&self.world, self.client);
     }
 
     pub(super) fn section_length(&mut self) -> Duration {
@@ -92,7 +124,7 @@ impl Worker {
             Ok(()) => self.world.saw("a section ran to its end"),
             Err(HoldError::Lock(error)) => self.see_refusal(&error),
             Err(HoldError::Lost { .. }) => self.world.saw("a section was stopped"),
-            Err(HoldError::Shutdown) => {}
+            Err(HoldError::Shutdown) => drain::section_stopped(&self.world, self.client),
             Err(other) => self.breaks(format_args!("hold: {other}")),
         }
     }

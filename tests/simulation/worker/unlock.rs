@@ -6,7 +6,7 @@ use super::Worker;
 use crate::clock::{ms, now};
 use crate::job::is_marker;
 use crate::progress::results::{self, Released};
-use crate::wish::Wish;
+use crate::wish::{Wish, permit_key};
 
 impl Worker {
     pub(super) async fn unlock(&mut self, wish: Wish) {
@@ -16,18 +16,19 @@ impl Worker {
             None => &target,
         };
         self.world.waiters.borrow_mut().changed(resource);
-        let found = self.in_time(
-            "find",
-            ms(4000) + self.rounds(1),
-            self.redlock.find(resource),
-        );
+        // `find` reads 1 024 permits, which takes the simulation too long.
+        let found = self.redlock.list(resource);
+        let found = self.in_time("list", ms(10_000) + self.rounds(1), found);
         match found.await {
             Ok(locks) => {
-                for lock in locks {
+                for lock in locks
+                    .into_iter()
+                    .filter(|lock| lock.resource == resource.as_bytes())
+                {
                     self.remove_idle_holders(resource, lock).await;
                 }
             }
-            Err(error) => self.tell(format_args!("did not find {resource}: {error}")),
+            Err(error) => self.tell(format_args!("did not list {resource}: {error}")),
         }
     }
 
@@ -82,7 +83,7 @@ impl Worker {
                 return false;
             };
             let key = match holder.permit {
-                Some(number) => format!("{{{resource}}}:permit:{number}"),
+                Some(number) => permit_key(resource, number),
                 None => resource.to_owned(),
             };
             let (token, at) = (holder.token.clone(), now());

@@ -1,0 +1,89 @@
+//! A drain grants no more locks, and lets sections run until shortly before its limit. `Ok` means that all have finished.
+
+use std::time::Duration;
+
+use redquorum::{Redlock, ShutdownError};
+
+use super::clock::{TICK, ms, now};
+use super::ledger::Lease;
+use super::setting::Planted;
+use super::world::World;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Drain {
+    began: Duration,
+    /// Sections may be dropped from then on.
+    stops_at: Duration,
+    has_stopped_one: bool,
+}
+
+pub(crate) async fn run(
+    world: &World,
+    redlock: &Redlock,
+    client: usize,
+    limit: Duration,
+) -> Result<(), ShutdownError> {
+    let began = now();
+    world.drains[client].set(Some(Drain {
+        began,
+        stops_at: began + limit - (limit / 4).min(ms(1000)),
+        has_stopped_one: false,
+    }));
+    let result = match world.setting.planted {
+        Planted::ShutdownForDrain => redlock.shutdown(limit).await,
+        _ => redlock.drain(limit).await,
+    };
+    if now() > began + limit + TICK && world.resumed_at[client].get() <= began {
+        world.breaks(format!("the drain of c{client} took longer than {limit:?}"));
+    }
+    if result.is_ok() {
+        world.saw("a drain was confirmed");
+        let has_stopped_one = world.drains[client]
+            .get()
+            .is_some_and(|drain| drain.has_stopped_one);
+        let is_holding = world
+            .ledger
+            .borrow()
+            .valid_leases()
+            .any(|lease| lease.client == client);
+        if has_stopped_one || is_holding {
+            world.breaks(format!(
+                "P4: the drain of c{client} returned Ok, but not all work has finished"
+            ));
+        }
+    }
+    result
+}
+
+pub(crate) fn granted(world: &World, Lease { client, key, .. }: &Lease) {
+    if world.drains[*client]
+        .get()
+        .is_some_and(|drain| drain.began < now())
+    {
+        world.breaks(format!("c{client} was granted {key} during its drain"));
+    }
+}
+
+pub(crate) fn section_finished(world: &World, client: usize) {
+    if world.drains[client].get().is_some() {
+        world.saw("a section finished in a drain");
+    }
+}
+
+/// A section has ended with `HoldError::Shutdown`.
+pub(crate) fn section_stopped(world: &World, client: usize) {
+    let Some(drain) = world.drains[client].get() else {
+        return;
+    };
+    world.saw("a drain stopped a section");
+    if now() + TICK < drain.stops_at {
+        let due = drain.stops_at;
+        world.breaks(format!(
+            "the drain of c{client} stopped a section before {due:?}"
+        ));
+    }
+    world.drains[client].set(Some(Drain {
+        has_stopped_one: true,
+        ..drain
+    }));
+}
