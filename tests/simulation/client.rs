@@ -91,10 +91,10 @@ pub(crate) async fn run(world: Rc<World>, client: usize) {
     redlock.settled().await;
     main.take_each().await;
     main.take_all_permits().await;
-    main.finish_a_job().await;
     world.served.update(|count| count + 1);
     main.share_until_all_are_served().await;
     main.reach_all().await;
+    main.request_old_jobs().await;
     redlock.settled().await;
     world.done.update(|count| count + 1);
     pending().await

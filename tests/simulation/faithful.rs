@@ -168,6 +168,7 @@ fn plain() -> impl Strategy<Value = Vec<String>> {
         key().prop_map(|key| words(&["PTTL", key])),
         key().prop_map(|key| words(&["TYPE", key])),
         Just(words(&["PING"])),
+        Just(words(&["SCAN", "0", "COUNT", "1000", "MATCH", "count*"])),
         (1..9_u8).prop_map(|step| words(&["HINCRBY", "counter", "field", &step.to_string()])),
         Just(words(&[
             "EVAL",

@@ -246,8 +246,7 @@ impl World {
                 }
             }
             // A read, with the ranks of the members.
-            [b"EVAL", .., b"0", b"0" | b"511"]
-                if !words.iter().any(|word| word.starts_with(PROCESS)) => {}
+            [b"EVAL", .., b"0", b"0" | b"511"] if !words.iter().any(|word| is_process(word)) => {}
             // The probe of a health check.
             [b"SET", _, _, b"XX"] => {}
             [b"SET", key, token, ..] => {
@@ -345,6 +344,10 @@ impl World {
             self.ledger.borrow_mut().renewed(master, key, token);
         }
     }
+}
+
+fn is_process(word: &[u8]) -> bool {
+    word.starts_with(PROCESS) && !word.starts_with(b"redquorum:resume:")
 }
 
 /// To be told of what the next command reads: a part of that command.

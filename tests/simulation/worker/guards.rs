@@ -36,6 +36,9 @@ impl Worker {
         if let Some((relied, guard)) = self.take(&wish, Wait::No).await {
             sleep(self.dice.millis(0, 50)).await;
             self.give_back(relied, guard).await;
+            if !wish.min_hold.is_zero() {
+                self.unlock(wish).await;
+            }
         }
     }
 

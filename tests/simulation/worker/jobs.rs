@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redquorum::{HoldError, Outcome, Wait};
+use redquorum::{HoldError, Outcome};
 
 use super::Worker;
 use crate::clock::{ms, now};
@@ -51,25 +51,25 @@ impl Worker {
         self.run_job(&job, wait, length).await;
     }
 
-    /// After the faults, nothing that earlier requests have left keeps a job from succeeding.
-    pub(crate) async fn finish_a_job(&mut self) {
-        let named = self.world.runs.borrow().named.clone();
-        let Some(job) = named
-            .iter()
-            .rev()
-            .filter(|job| job.until_success)
-            .nth(self.client)
-        else {
-            return;
-        };
-        let wait = Wait::For(self.world.setting.patience(true));
-        let section = async |lease| {
-            self.work(&job.lock, lease, Duration::ZERO).await;
-            Ok(())
-        };
-        let result = job.request((&self.world, &self.redlock, self.client), wait, section);
-        if let Err(Failure::Hold(HoldError::Lock(error))) = result.await {
-            self.breaks(format_args!("{job:?} can't run after all faults: {error}"));
+    /// After the faults, jobs are remembered, and nothing that earlier requests have left keeps one from succeeding.
+    pub(crate) async fn request_old_jobs(&mut self) {
+        let (world, client) = (self.world.clone(), self.client);
+        let named = world.runs.borrow().named.clone();
+        let is_remembered = |job: &&Job| matches!(job.schedule, Schedule::Named { remember_for, .. } if remember_for > world.setting.chaos);
+        let jobs = named.iter().filter(is_remembered).skip(client);
+        for job in jobs.step_by(world.setting.clients).take(3) {
+            // In the default mode, the marker of a client that stopped halfway blocks its job.
+            let wait = world.setting.patience(true) * u32::from(job.until_success);
+            let section = async |lease| {
+                self.work(&job.lock, lease, Duration::ZERO).await;
+                Ok(())
+            };
+            let result = job.request((&world, &self.redlock, client), wait.into(), section);
+            if let Err(Failure::Hold(HoldError::Lock(error))) = result.await
+                && job.until_success
+            {
+                self.breaks(format_args!("{job:?} can't run after all faults: {error}"));
+            }
         }
     }
 
