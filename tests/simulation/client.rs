@@ -112,6 +112,16 @@ fn confirm(world: &World, client: usize, result: Result<(), ShutdownError>) {
     world.tell(format_args!("c{client} shut down: {result:?}"));
     if result.is_ok() {
         world.saw("a shutdown was confirmed");
+        let is_holding = world
+            .ledger
+            .borrow()
+            .valid_leases()
+            .any(|lease| lease.client == client);
+        if is_holding {
+            world.breaks(format!(
+                "P4: shutdown of c{client} returned Ok, but it holds a lock"
+            ));
+        }
         for released in world.given_up[client].take() {
             results::confirmed(
                 world.view(client, world.setting.ttls[0]),

@@ -41,14 +41,9 @@ pub(crate) async fn run(
         let has_stopped_one = world.drains[client]
             .get()
             .is_some_and(|drain| drain.has_stopped_one);
-        let is_holding = world
-            .ledger
-            .borrow()
-            .valid_leases()
-            .any(|lease| lease.client == client);
-        if has_stopped_one || is_holding {
+        if has_stopped_one {
             world.breaks(format!(
-                "P4: the drain of c{client} returned Ok, but not all work has finished"
+                "P4: the drain of c{client} returned Ok, but stopped a section"
             ));
         }
     }

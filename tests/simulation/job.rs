@@ -66,7 +66,7 @@ impl Job {
         dice: &mut Dice,
         setting: &Setting,
     ) -> Self {
-        let kind = *dice.pick(&[Kind::Alone, Kind::Alone, Kind::Fenced]);
+        let kind = *dice.pick(&[Kind::Alone, Kind::Fenced]);
         let mut lock = Wish::of(resource, kind, *dice.pick(&setting.ttls));
         lock.auto_extend = true;
         Self {

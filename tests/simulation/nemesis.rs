@@ -65,6 +65,8 @@ pub(crate) enum Event {
     Release,
     /// The end of a fault or of a quarantine.
     Recovery,
+    /// A master has executed a later round of a marker or a ticket, and the client does not know yet.
+    Halfway,
 }
 
 pub(crate) struct Nemesis {
@@ -136,6 +138,9 @@ impl Nemesis {
             world.event(Event::Recovery, self.victim);
         }
         for (event, client) in world.events.take() {
+            if event == Event::Halfway && now() < setting.chaos && self.may_begin() {
+                self.interrupt(client, sim);
+            }
             if self.trigger.take_if(|trigger| *trigger == event).is_some() {
                 let latest = *self
                     .dice
@@ -154,6 +159,20 @@ impl Nemesis {
             }
             self.schedule();
         }
+    }
+
+    /// Sometimes starts a fault at once, preferably one of the client's process. Random times would rarely hit one round trip.
+    fn interrupt(&mut self, client: usize, sim: &mut Sim) {
+        let faults = &self.world.setting.faults;
+        if faults.is_empty() || !self.dice.chance(20 / self.world.masters.len() as u64) {
+            return;
+        }
+        let own = [Kind::Crash, Kind::Pause]
+            .into_iter()
+            .find(|kind| faults.contains(kind) && self.dice.chance(70));
+        let kind = own.unwrap_or(*self.dice.pick(faults));
+        self.victim = client;
+        self.begin(kind, sim);
     }
 
     fn schedule(&mut self) {

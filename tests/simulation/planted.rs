@@ -21,10 +21,9 @@ fn is_found_among(seeds: Range<u64>, planted: Planted, promise: &str) {
         let found: Vec<_> = seeds.clone().filter(finds).collect();
         println!("{planted:?}: {} of {count}: {found:?}", found.len());
     }
-    assert!(
-        seeds.take(count / 3).any(|seed| finds(&seed)),
-        "{planted:?} escapes"
-    );
+    let first = seeds.take(count / 3).find(finds);
+    assert!(first.is_some(), "{planted:?} escapes");
+    println!("{planted:?} is first found by seed {first:?}");
 }
 
 #[test]

@@ -72,6 +72,12 @@ impl Runs {
         self.by_marker.keys()
     }
 
+    pub(crate) fn has_started(&self, marker: &str) -> bool {
+        self.by_marker
+            .get(marker)
+            .is_some_and(|history| history.has_started)
+    }
+
     /// Call it before `unlock` sends anything.
     pub(crate) fn unlock(&mut self, marker: &str) {
         let history = self.of(marker);

@@ -58,7 +58,7 @@ impl Wish {
             permits,
         ]);
         let mut wish = Self::of(resource, kind, ttl);
-        if kind != Kind::Shared && dice.chance(10) {
+        if kind != Kind::Shared && dice.chance(20) {
             wish.min_hold = dice.millis(0, ttl.as_millis().min(1000) as u64);
         }
         wish

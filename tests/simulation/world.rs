@@ -13,6 +13,7 @@ use tokio::sync::{Notify, broadcast};
 use super::clock::now;
 use super::drain::Drain;
 use super::frame::Reply;
+use super::job::is_marker;
 use super::journal::{Exchange, Journal};
 use super::ledger::Ledger;
 use super::master::Master;
@@ -214,6 +215,9 @@ impl World {
         if let Some(key) = key(&words) {
             self.waiters.borrow_mut().sent(self, master, packet, key);
         }
+        if is_halfway(&words) {
+            self.event(Event::Halfway, packet.client);
+        }
         if !is_a_wish(&words) && !words.get(1).is_some_and(|key| is_helper_key(key)) {
             let kind = self.observe(master, client, &words, reply);
             let key = key(&words).unwrap_or_default().to_vec();
@@ -343,6 +347,15 @@ impl World {
         if !self.setting.no_kill {
             self.ledger.borrow_mut().renewed(master, key, token);
         }
+    }
+}
+
+/// The lengthening of a marker, or a swap to a ticket.
+fn is_halfway(words: &[Vec<u8>]) -> bool {
+    match words {
+        [eval, _, _, key, token, _] => eval == b"EVAL" && is_marker(key) && token != b"0",
+        [eval, _, _, _, _, value, _] => eval == b"EVAL" && value.ends_with(b"-ticket"),
+        _ => false,
     }
 }
 

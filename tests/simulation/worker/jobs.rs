@@ -56,8 +56,22 @@ impl Worker {
         let (world, client) = (self.world.clone(), self.client);
         let named = world.runs.borrow().named.clone();
         let is_remembered = |job: &&Job| matches!(job.schedule, Schedule::Named { remember_for, .. } if remember_for > world.setting.chaos);
-        let jobs = named.iter().filter(is_remembered).skip(client);
-        for job in jobs.step_by(world.setting.clients).take(3) {
+        let own = named
+            .iter()
+            .filter(is_remembered)
+            .skip(client)
+            .step_by(world.setting.clients);
+        let (started, others): (Vec<_>, Vec<_>) = own.partition(|job| {
+            world
+                .runs
+                .borrow()
+                .has_started(&job.markers(client, now())[0].name)
+        });
+        for job in started
+            .into_iter()
+            .take(1)
+            .chain(others.into_iter().take(2))
+        {
             // In the default mode, the marker of a client that stopped halfway blocks its job.
             let wait = world.setting.patience(true) * u32::from(job.until_success);
             let section = async |lease| {
