@@ -16,6 +16,8 @@ pub(crate) struct Issued {
     pub(crate) text: String,
     pub(crate) wish: Wish,
     pub(crate) ttl: Duration,
+    /// When `detach` was called.
+    pub(crate) began: Duration,
     pub(crate) client: usize,
     /// Of the guard that was detached, like the next three.
     pub(crate) token: String,
@@ -43,6 +45,10 @@ impl Tickets {
         lasting.map(|(key, _)| key)
     }
 
+    pub(crate) fn was_unlocked(&self, key: &str, since: Duration) -> bool {
+        self.unlocked_at.get(key) >= Some(&since)
+    }
+
     /// Call it before `unlock` sends anything.
     pub(crate) fn unlock(&mut self, key: &str) {
         self.reserved.remove(key);
@@ -63,10 +69,11 @@ pub(crate) fn granted(world: &World, Lease { key, token, .. }: &Lease) {
 }
 
 impl Issued {
-    /// `detach` was called at `began`.
-    pub(crate) fn reserve(&self, world: &World, began: Duration) {
-        let mut tickets = world.tickets.borrow_mut();
-        if tickets.unlocked_at.get(&self.key) < Some(&began) && !self.is_unlocked(world) {
+    /// The quarantine does not protect a ticket that outlasts it.
+    pub(crate) fn reserve(&self, world: &World) {
+        let (mut tickets, began) = (world.tickets.borrow_mut(), self.began);
+        let may_be_lost = self.is_long(world) && world.setting.masters_can_restart();
+        if !may_be_lost && !tickets.was_unlocked(&self.key, began) && !self.is_unlocked(world) {
             // A master's clock may run fast.
             let reservation = (began + self.ttl * 98 / 100, self.token.clone());
             tickets.reserved.insert(self.key.clone(), reservation);
@@ -91,11 +98,14 @@ impl Issued {
         if client != self.client {
             world.saw("a ticket was resumed by another client");
         }
-        if self.is_resumed.replace(true) {
+        // A ticket that outlasts the quarantine is back if all masters that removed it have lost that.
+        let forgetful = world.quorum(|master| master.lost_data_at.get() >= Some(self.began));
+        let may_be_back = self.is_long(world) && forgetful.is_some();
+        if self.is_resumed.replace(true) && !may_be_back {
             world.breaks(format!("the ticket of {key} ({token}) was resumed twice"));
         }
         // So its fencing token is still the latest (S16).
-        if self.had_successor(world) && !self.is_unlocked(world) {
+        if self.had_successor(world) && !may_be_back && !self.is_unlocked(world) {
             world.breaks(format!(
                 "the ticket of {key} ({token}) was resumed after another holder"
             ));
@@ -116,6 +126,10 @@ impl Issued {
         } else if self.had_successor(world) {
             world.saw("a ticket was refused after another holder");
         }
+    }
+
+    fn is_long(&self, world: &World) -> bool {
+        self.ttl > world.setting.longest_ttl()
     }
 
     fn had_successor(&self, world: &World) -> bool {

@@ -32,20 +32,24 @@ impl Worker {
     async fn detach(&mut self, wish: Wish, relied: Relied, guard: Guard) {
         drop(relied);
         self.world.event(Event::Release, self.client);
-        let longest = ms(*self.dice.pick(&[500, 500, 2000]));
-        let (began, ttl, lease) = (now(), wish.ttl.min(longest), guard.lease());
-        let view = self.world.view(self.client, ttl);
+        let ttl = match self.dice.below(4) {
+            // It may outlast `max_ttl` and the quarantine.
+            0 => ms(2000),
+            _ => wish.ttl.min(ms(500)),
+        };
+        let (began, lease) = (now(), guard.lease());
+        let view = self.world.view(self.client, ttl.min(wish.ttl));
         let key = String::from_utf8_lossy(guard.resource()).into_owned();
         let token = guard.token().to_owned();
         let mut masters = self.world.masters.iter();
         let is_intact = guard.remaining() > 2 * view.timeout()
             && masters.all(|master| master.holds(&key, &token, began, began))
             && !self.world.ledger.borrow().is_unlocked(&token);
-        let limit = ms(4000) + self.rounds(1);
+        let limit = ms(4000) + self.rounds(2);
         let ticket = match self.in_time("detach", limit, guard.detach(ttl)).await {
             Ok(ticket) => ticket,
-            Err(error) if is_intact => {
-                return results::unanswered(view, began, 2, format!("P4: detach: {error}"));
+            Err(error) if is_intact && !self.world.tickets.borrow().was_unlocked(&key, began) => {
+                return results::unanswered(view, began, 3, format!("P4: detach: {error}"));
             }
             Err(_) => return,
         };
@@ -58,6 +62,7 @@ impl Worker {
                 ..wish
             },
             ttl,
+            began,
             client: self.client,
             token,
             key,
@@ -65,7 +70,7 @@ impl Worker {
             permit: lease.permit(),
             is_resumed: Cell::new(false),
         };
-        issued.reserve(&self.world, began);
+        issued.reserve(&self.world);
         // After the faults nobody listens.
         drop(self.world.issued.send(Rc::new(issued)));
     }
