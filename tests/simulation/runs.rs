@@ -197,7 +197,9 @@ impl Success {
         let Self(request, succeeded) = self;
         world.saw("a job ran");
         if request.job.until_success {
-            request.count(world, succeeded);
+            // Copies that a reader has restored count towards the quorum. They expire earlier, by up to three timeouts.
+            let timeout = world.setting.timeout(request.job.lock.ttl);
+            request.count(world, succeeded.saturating_sub(3 * timeout));
         }
     }
 }
