@@ -60,9 +60,19 @@ pub(crate) async fn run<O: Operation + Copy, B: Ballot>(
 ) -> O::Verdict {
     let short = replies.time_limit().min(limit);
     let (mut early, late) = (short, limit - short);
-    if !replies.skipped().is_empty() && early > late {
-        // A skipped master gets at least half of the limit. Whole milliseconds, because timers round up.
-        let half = Duration::from_millis((limit / 2).as_millis() as u64);
+    // Whole milliseconds, because timers round up.
+    let mut half = Duration::from_millis((limit / 2).as_millis() as u64);
+    let asks_skipped = !replies.skipped().is_empty() && early > late;
+    let shortest = replies.masters().settings.short_timeout();
+    if shortest < half.min(early / 2) {
+        // A slow master lengthens the short timeout. That must not hide the dead connections of the fast ones.
+        if lacks_votes_after(shortest, round, replies, ballot).await {
+            replies.report_silence(limit / 2);
+        }
+        (early, half) = (early - shortest, half - shortest);
+    }
+    if asks_skipped {
+        // A skipped master gets at least half of the limit.
         if lacks_votes_after(half, round, replies, ballot).await {
             ballot.ask_skipped(replies);
         }
