@@ -108,7 +108,6 @@ impl Job {
         let result = match result {
             Err(Failure::Hold(HoldError::Lock(error)))
                 if world.setting.planted == Planted::RefusalMeansRan
-                    && !self.until_success
                     && matches!(error.cause(), LockError::Taken { resource, .. } if is_marker(resource.as_bytes())) =>
             {
                 Ok(Outcome::AlreadyRan)

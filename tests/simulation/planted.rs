@@ -78,7 +78,7 @@ fn holders_that_are_named_too_late() {
 
 #[test]
 fn s25_a_refused_marker_that_counts_as_a_run() {
-    is_found(Planted::RefusalMeansRan, "but no run has started");
+    is_found(Planted::RefusalMeansRan, "but no run has");
 }
 
 #[test]

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 use super::Worker;
 use crate::clock::now;
 use crate::ledger::Relied;
+use crate::master::Master;
 use crate::nemesis::Event;
 use crate::wish::{Kind, Wish, permit_key};
 
@@ -96,14 +97,13 @@ impl Worker {
                         return;
                     }
                     drop(ledger);
-                    if world
-                        .masters
-                        .iter()
-                        .all(|master| view.is_prompt(master, failed, due))
-                    {
+                    let is_prompt = |master: &Master| view.is_prompt(master, failed, due);
+                    if world.quorum(is_prompt).is_some() {
                         world.saw("a failed request gave its permits back");
                         if world
-                            .quorum(|master| master.holds(&key, &token, due, due))
+                            .quorum(|master| {
+                                is_prompt(master) && master.holds(&key, &token, due, due)
+                            })
                             .is_some()
                         {
                             world.breaks(format!(
