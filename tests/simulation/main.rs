@@ -115,6 +115,7 @@ const WANTED: &[&str] = &[
     "a ticket was unlocked",
     // Several permits, drains and signals.
     "several permits were taken",
+    "a failed request gave its permits back",
     "a drain was confirmed",
     "a drain stopped a section",
     "a section finished in a drain",
