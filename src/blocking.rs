@@ -16,13 +16,10 @@
 //! # }
 //! ```
 
-use std::cell::Cell;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake};
 use std::thread::{self, Thread};
-
-use tokio::task::unconstrained;
 
 use crate::runtime::background;
 use crate::{HoldError, Kind, LeaseHandle, Request};
@@ -48,38 +45,21 @@ pub fn hold<K: Kind, T>(
     block_on(request.hold(|lease| async { section(lease) }))
 }
 
-/// Waits for a request, a release, or anything else that this library has you await. It needs no runtime of yours, and a
-/// section that it runs may call it again.
+/// Waits for a request, a release, or anything else that this library has you await. It needs no runtime of yours.
+///
+/// The future is polled on the calling thread, so a section in it may block, call this again, or use a runtime of its own. Its timers,
+/// and tasks that it spawns, run on one more thread, which all callers share.
 ///
 /// # Panics
 ///
 /// In a task of a runtime: await it there. Also if the system has no room for one more thread.
 pub fn block_on<F: IntoFuture>(future: F) -> F::Output {
-    let future = future.into_future();
-    if IS_BLOCKED.replace(true) {
-        // Tokio would panic, and its budget is only renewed by the outer call.
-        return park_until(unconstrained(future));
-    }
-    let _outermost = Outermost;
-    let runtime = background::runtime().expect("there is room for the library's thread");
-    runtime.block_on(future)
-}
-
-thread_local! {
-    static IS_BLOCKED: Cell<bool> = const { Cell::new(false) };
-}
-
-struct Outermost;
-
-impl Drop for Outermost {
-    fn drop(&mut self) {
-        IS_BLOCKED.set(false);
-    }
-}
-
-/// The library's thread drives timers and connections meanwhile.
-fn park_until<F: Future>(future: F) -> F::Output {
-    let (mut future, waker) = (pin!(future), Arc::new(Unpark(thread::current())).into());
+    let runtime = background::guest_runtime().expect("there is room for the library's thread");
+    // This panics in a task. The future itself must not run in there, or tokio would forbid its sections to block.
+    runtime.block_on(async {});
+    let _entered = runtime.enter();
+    let mut future = pin!(future.into_future());
+    let waker = Arc::new(Unpark(thread::current())).into();
     loop {
         match future.as_mut().poll(&mut Context::from_waker(&waker)) {
             Poll::Ready(output) => return output,

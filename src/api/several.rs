@@ -149,6 +149,11 @@ impl Guards {
             .fence()
     }
 
+    /// The same, under the name that it has in a [section](LeaseHandle::fencing_token_of).
+    pub fn fencing_token_of(&self, resource: impl AsRef<[u8]>) -> Option<u64> {
+        self.fencing_token(resource)
+    }
+
     /// How much is left of the lease that ends first.
     pub fn remaining(&self) -> Duration {
         let remaining = self.guards.iter().map(Guard::remaining);

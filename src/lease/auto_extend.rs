@@ -104,6 +104,7 @@ impl AutoExtend {
                 let news = watch.suspects().await;
                 heard = heard.union(news);
                 if !news.intersection(lease.repairable(masters)).is_empty()
+                    && self.due_in(lease).is_some()
                     && Box::pin(lease.extend_quickly(masters, self.terms)).await
                 {
                     return Ok(lease.remaining());

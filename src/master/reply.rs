@@ -27,6 +27,12 @@ struct Received {
     reader: Option<(Waker, usize)>,
 }
 
+impl Received {
+    fn is_worth_reading(&self, wanted: usize) -> bool {
+        self.replies.len() >= wanted || self.replies.iter().any(|(_, reply, _)| reply.is_err())
+    }
+}
+
 /// A master's reply, and when it came: `None` if the master was not asked.
 type Letter = (usize, Reply, Option<Receipt>);
 
@@ -48,10 +54,10 @@ impl Inbox {
         }
     }
 
-    /// Has the reader woken as soon as so many replies are there that it can do something with them.
+    /// Has the reader woken as soon as so many replies are there, or a fault.
     pub(crate) fn wait_for(&self, replies: usize, context: &Context<'_>) -> Poll<()> {
         let mut received = lock(&self.0.received);
-        if received.replies.len() >= replies {
+        if received.is_worth_reading(replies) {
             return Poll::Ready(());
         }
         received.reader = Some((context.waker().clone(), replies));
@@ -122,8 +128,9 @@ impl ReplyTo {
         };
         let mut received = lock(&inbox.received);
         received.replies.push((self.master, reply, receipt));
-        let count = received.replies.len();
-        let reader = received.reader.take_if(|(_, wanted)| count >= *wanted);
+        let wanted = received.reader.as_ref().map(|(_, wanted)| *wanted);
+        let is_due = wanted.is_some_and(|wanted| received.is_worth_reading(wanted));
+        let reader = received.reader.take_if(|_| is_due);
         drop(received);
         if let Some((reader, _)) = reader {
             reader.wake();

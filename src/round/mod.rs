@@ -50,7 +50,6 @@ impl<F: FnMut(&Replies, usize) -> Vote> Ballot for F {
 /// Counts replies until there is a verdict, for `limit` at most. A master is waited for only while the verdict needs it:
 ///
 /// - One that is known to be silent or unreachable was skipped. It is asked as soon as the others can't decide, or are late.
-///   Until then it counts as absent, so it helps to refuse a lock that others have.
 /// - After the short timeout, a split vote of a quorum is final if the ballot accepts it.
 pub(crate) async fn run<O: Operation + Copy, B: Ballot>(
     round: &mut Round<O>,
@@ -130,14 +129,19 @@ fn poll<O: Operation + Copy, B: Ballot>(
             without_skipped.vote(master, Vote::Absent, now);
         }
         let tally = without_skipped.tally();
-        let others_suffice = has_enough::<B>(tally, tally.open());
-        if others_suffice && without_skipped.is_decided() || is_late && has_enough::<B>(tally, 0) {
+        // Fewer answers might refuse a lock too, but can't tell a holder from a tie or an outage.
+        if has_enough::<B>(tally, 0) && (is_late || without_skipped.is_decided()) {
             *round = without_skipped;
             return Poll::Ready(());
         }
-        match !skipped.is_empty() && (is_late || !others_suffice) {
+        // If a refusal counts as an answer, only a fault can make the skipped masters needed, and that always wakes the round.
+        let missing = match B::ACCEPTS_SPLIT_VOTE {
+            true => round.tally().missing(),
+            false => tally.missing(),
+        };
+        match !skipped.is_empty() && (is_late || !has_enough::<B>(tally, tally.open())) {
             true => ballot.ask_skipped(replies),
-            false => ready!(replies.wait_for(tally.missing(), context)),
+            false => ready!(replies.wait_for(missing, context)),
         }
     }
 }

@@ -255,7 +255,9 @@ impl Drop for Release {
         if self.replies.has_woken_another() {
             self.masters.waiters.woke_another(&self.command.key);
         }
-        match self.replies.is_complete() || self.is_in_background {
+        // If no master can have the token, as after most refusals, the replies are not worth waking another thread.
+        let is_moot = self.holders.is_empty() && self.command.action == Action::Release;
+        match self.replies.is_complete() || self.is_in_background || is_moot {
             true => {
                 self.owe_the_rest();
                 self.follow_reclaims();

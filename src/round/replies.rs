@@ -208,7 +208,7 @@ impl Replies {
         heard.await.is_some()
     }
 
-    /// Has the task woken when so many replies have come since they were last read.
+    /// Has the task woken when so many replies, or a fault, have come since they were last read.
     pub(crate) fn wait_for(&self, replies: usize, context: &Context<'_>) -> Poll<()> {
         self.inbox.wait_for(replies, context)
     }

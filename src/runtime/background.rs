@@ -9,17 +9,29 @@ use tokio::runtime::{Builder, Handle};
 
 use crate::runtime::mutex::lock;
 
+/// A runtime, and the process that has started it. One that was forked has none of its parent's threads.
+type Started = Mutex<Option<(u32, Handle)>>;
+
 /// The runtime of that thread, which is started when it is first needed. `None` if the system has no
 /// room for it.
 pub(crate) fn runtime() -> Option<Handle> {
-    // A process that was forked has none of its parent's threads.
-    static STARTED: Mutex<Option<(u32, Handle)>> = Mutex::new(None);
-    let mut started = lock(&STARTED);
+    static STARTED: Started = Mutex::new(None);
+    get_or_start(&STARTED, "redquorum")
+}
+
+/// Another one for the timers and tasks of programs that have no runtime. Their tasks may block it, but must not hold up extensions.
+pub(crate) fn guest_runtime() -> Option<Handle> {
+    static STARTED: Started = Mutex::new(None);
+    get_or_start(&STARTED, "redquorum-guest")
+}
+
+fn get_or_start(started: &Started, name: &str) -> Option<Handle> {
+    let mut started = lock(started);
     let process = std::process::id();
     match &*started {
         Some((of, runtime)) if *of == process => Some(runtime.clone()),
         _ => {
-            let runtime = start()?;
+            let runtime = start(name)?;
             *started = Some((process, runtime.clone()));
             Some(runtime)
         }
@@ -30,7 +42,7 @@ pub(crate) fn runtime() -> Option<Handle> {
 /// anybody waits for it.
 const MOST_LOOKUPS: usize = 16;
 
-fn start() -> Option<Handle> {
+fn start(name: &str) -> Option<Handle> {
     let mut builder = Builder::new_current_thread();
     let builder = builder.enable_all().max_blocking_threads(MOST_LOOKUPS);
     let runtime = builder.build().ok()?;
@@ -42,7 +54,7 @@ fn start() -> Option<Handle> {
             runtime.block_on(pending::<()>());
         }
     };
-    let thread = thread::Builder::new().name("redquorum".to_owned());
+    let thread = thread::Builder::new().name(name.to_owned());
     if thread.spawn(drive).is_err() {
         // A runtime that is simply dropped panics where the caller is async.
         lock(&runtime).take()?.shutdown_background();

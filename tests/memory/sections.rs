@@ -201,6 +201,41 @@ fn a_blocking_section_can_wait_for_other_locks() {
 }
 
 #[test]
+fn a_blocking_section_can_use_what_blocks_on_tokio() {
+    let own = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .unwrap();
+    let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
+    let sent = blocking::hold(redlock(&masters::<1>()).lock(KEY), |_| {
+        sender.blocking_send(own.block_on(async { 7 }))
+    });
+    sent.unwrap().unwrap();
+    assert_eq!(receiver.try_recv(), Ok(7));
+}
+
+#[test]
+fn a_task_of_a_blocking_program_does_not_run_on_the_thread_that_extends_locks() {
+    let thread = async |_| Ok::<_, Error>(std::thread::current().name().map(str::to_owned));
+    let name = block_on(redlock(&masters::<1>()).lock(KEY).run_spawned(thread));
+    assert_eq!(name.unwrap().unwrap(), "redquorum-guest");
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_refusal_beside_two_hung_masters_is_not_busy() {
+    let masters = masters::<3>();
+    let (_holder, other) = (
+        redlock(&masters).lock(KEY).await.unwrap(),
+        redlock(&masters),
+    );
+    masters[2].stall();
+    drop(other.lock("finds it silent").await.unwrap());
+    sleep(ms(1_000)).await;
+    masters[1].stall();
+    let error = other.lock(KEY).wait(ms(1_500)).await.unwrap_err();
+    assert!(!error.is_busy(), "{error}");
+}
+
+#[test]
 fn clients_can_be_made_without_depending_on_the_redis_crate() {
     let client = redquorum::redis::Client::open("redis://127.0.0.1:1").unwrap();
     let redlock = redquorum::Redlock::builder()

@@ -159,7 +159,8 @@ fn all_promises_hold_whatever_fails() {
 /// can't remove a stale key yet.
 #[test]
 fn p1_p3_rare_cases_hold() {
-    Campaign::on_all_cores([7693, 1_000_672, 1_000_838, 1_000_894].into_iter()).assert_sound();
+    Campaign::on_all_cores([217, 263, 7693, 1_000_672, 1_000_838, 1_000_894].into_iter())
+        .assert_sound();
 }
 
 #[test]
