@@ -114,6 +114,8 @@ async fn a_spawned_section_runs_wholly_under_its_lock_or_not_at_all() {
             assert_eq!(masters[0].get(KEY), None);
             totals.push(writes);
         }
+        // A fenced lock takes one or two rounds, so the order varies.
+        totals.sort_unstable();
         totals.dedup();
         assert_eq!(totals, [0, 2]);
     }
