@@ -44,6 +44,7 @@ pub(crate) struct Master {
     server: RefCell<Server>,
     /// When it last came up without some of its data.
     pub(crate) lost_data_at: Cell<Option<Duration>>,
+    pub(crate) has_flushed_scripts: Cell<bool>,
     promotions: RefCell<Vec<Duration>>,
     /// By connection.
     sessions: RefCell<BTreeMap<usize, Session>>,
@@ -78,6 +79,7 @@ impl Master {
             skew,
             server: RefCell::new(server),
             lost_data_at: Cell::new(None),
+            has_flushed_scripts: Cell::new(false),
             promotions: RefCell::default(),
             sessions: RefCell::default(),
         }
@@ -240,6 +242,7 @@ impl Master {
     }
 
     pub(crate) fn flush_scripts(&self) {
+        self.has_flushed_scripts.set(true);
         self.server.borrow_mut().flush_scripts();
     }
 }

@@ -184,6 +184,9 @@ impl Tie {
             attempts.iter().all(|attempt| {
                 let view = world.view(attempt.client, *ttl);
                 (0..timeouts).all(|passed| {
+                    // A script that was flushed is sent again.
+                    let resent = *kind != Kind::Alone && master.has_flushed_scripts.get();
+                    let trips = trips + u32::from(resent);
                     view.serves(master, attempt.began + passed * timeout, trips, extra)
                 })
             })

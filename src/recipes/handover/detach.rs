@@ -56,6 +56,7 @@ impl Guard {
     /// # Errors
     ///
     /// See [`DetachError`]. Masters have two seconds to confirm the lock, and two to replace its value, or the master timeout if that is longer.
+    /// The quorum that takes the first swap must also take the second, which waits up to the short timeout for the other masters.
     ///
     /// # Panics
     ///

@@ -29,12 +29,21 @@ pub(crate) fn confirmed(view: View<'_>, call: &str, Released { key, token, at }:
 
 /// A call that needs so many round trips has failed for want of answers. It may have given up early, so it is judged later.
 pub(crate) fn unanswered(view: View<'_>, began: Duration, trips: u32, failure: String) {
+    unanswered_after(view, began, trips, Duration::ZERO, failure);
+}
+
+/// The same for a call that also waits so long for masters beyond its quorum.
+pub(crate) fn unanswered_after(
+    view: View<'_>,
+    began: Duration,
+    trips: u32,
+    grace: Duration,
+    failure: String,
+) {
     let View { client, ttl, .. } = view;
     view.world.at(began + view.timeout(), move |world| {
         let view = world.view(client, ttl);
-        if let Some(quorum) =
-            world.quorum(|master| view.serves(master, began, trips, Duration::ZERO))
-        {
+        if let Some(quorum) = world.quorum(|master| view.serves(master, began, trips, grace)) {
             world.breaks(format!(
                 "{failure}; but masters {quorum:?} worked for c{client} from {began:?}"
             ));

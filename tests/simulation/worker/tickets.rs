@@ -49,7 +49,14 @@ impl Worker {
         let ticket = match self.in_time("detach", limit, guard.detach(ttl)).await {
             Ok(ticket) => ticket,
             Err(error) if is_intact && !self.world.tickets.borrow().was_unlocked(&key, began) => {
-                return results::unanswered(view, began, 3, format!("P4: detach: {error}"));
+                let grace = (ttl / 10).min(self.world.setting.master_timeout.unwrap_or(ms(50)));
+                return results::unanswered_after(
+                    view,
+                    began,
+                    3,
+                    grace,
+                    format!("P4: detach: {error}"),
+                );
             }
             Err(_) => return,
         };
