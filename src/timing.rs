@@ -118,10 +118,6 @@ pub(crate) const LOSS_MARGIN: Duration = ms(5);
 /// much as taking it.
 pub(crate) const MONITOR_DELAY: Duration = ms(10);
 
-/// With in-memory masters, a monitor notices within this time that a test has paused the clock.
-#[cfg(feature = "testing")]
-pub(crate) const PAUSE_POLL: Duration = ms(10);
-
 /// A long lease is monitored after this time. Most locks are released before, and so never cost a task or a command.
 pub(crate) const LONG_LEASE_DELAY: Duration = ms(250);
 
@@ -130,9 +126,6 @@ pub(crate) const EXTENSION_GRID: Duration = ms(50);
 
 /// A suspension is noticed within this time.
 pub(crate) const SUSPENSION_POLL: Duration = secs(1);
-
-/// The lease clock and the timers are not read at the same instant.
-pub(crate) const CLOCK_TOLERANCE: Duration = ms(20);
 
 /// How long before its limit a drain drops the sections that still run, to have time for their releases.
 pub(crate) fn drain_reserve(limit: Duration) -> Duration {

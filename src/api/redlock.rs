@@ -10,14 +10,12 @@ use crate::api::inspection::Inspection;
 use crate::api::permit::check_count;
 use crate::api::request::Request;
 use crate::api::several::AllOf;
-use crate::coordinator::{Coordinator, Subscribers};
+use crate::coordinator::Coordinator;
 use crate::error::InvalidRequest;
 use crate::format::permits;
-use crate::lease::Watches;
 use crate::master::{MasterStates, Opener, Policy};
 use crate::runtime::clock::Clock;
 use crate::settings::Settings;
-use crate::waiting::LocalQueue;
 
 /// A coordinator of locks over N independent masters. Make one and share it: clones
 /// are cheap, and use the same connections.
@@ -27,7 +25,6 @@ pub struct Redlock {
 }
 
 impl Redlock {
-    /// Connects the layers.
     pub(super) fn assemble(
         sources: Vec<(Arc<str>, Opener)>,
         settings: Settings,
@@ -35,12 +32,8 @@ impl Redlock {
     ) -> Self {
         #[cfg(feature = "metrics")]
         crate::metrics::describe();
-        let subscribers = Subscribers {
-            waiters: || Arc::new(LocalQueue::default()),
-            watches: || Arc::new(Watches::default()),
-        };
         Self {
-            coordinator: Arc::new(Coordinator::new(sources, settings, clock, subscribers)),
+            coordinator: Arc::new(Coordinator::new(sources, settings, clock)),
         }
     }
 

@@ -48,7 +48,7 @@ impl Target<'_> {
         place: Option<Place>,
     ) -> Arc<LeaseState> {
         let enter = || Place::enter(&self.masters, &self.key, Access::Exclusive).0;
-        place.unwrap_or_else(enter).keep_with(&claim, lease);
+        claim.keep_place(place.unwrap_or_else(enter), lease);
         LeaseState::new(claim, self.resource.clone(), lease)
     }
 

@@ -124,7 +124,7 @@ impl Semaphore<'_> {
     /// Whether tasks of this process or other processes wait for a permit. It is a hint, and true if the queue's master is slow.
     pub(crate) async fn has_waiters(&self) -> bool {
         let masters = self.masters();
-        if masters.queue().is_contended(self.key()) {
+        if masters.queue.is_contended(self.key()) {
             return true;
         }
         let Some(master) = masters.first_in_order(self.key(), masters.every()) else {

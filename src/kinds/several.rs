@@ -128,7 +128,7 @@ impl Progress<'_> {
 
     fn is_contended(&self, index: usize) -> bool {
         let lock = self.locks[index];
-        self.held[index].is_none() && lock.masters().queue().is_contended(lock.key())
+        self.held[index].is_none() && lock.masters().queue.is_contended(lock.key())
     }
 
     /// Tries these locks at once, and keeps those before the first that is refused.

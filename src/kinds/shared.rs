@@ -45,7 +45,7 @@ impl Contender for Reader<'_> {
         let queued_as = match cue {
             Cue::Unopposed => None,
             // This process's entry in the master's queue is the writer's, so the reader must not pass under that name.
-            _ if target.masters.queue().has_writer_ahead(&target.key, ticket) => {
+            _ if target.masters.queue.has_writer_ahead(&target.key, ticket) => {
                 Some(ProcessName::NOBODY)
             }
             _ => Some(target.masters.name),

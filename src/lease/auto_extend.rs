@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::LeaseState;
-use super::watch::Watch;
 use crate::coordinator::Masters;
+use crate::coordinator::watches::Watcher;
 use crate::core::{MasterSet, Moment, Renewal, Terms};
 use crate::error::ExtendError;
 use crate::runtime::random;
@@ -21,18 +21,15 @@ pub(super) struct AutoExtend {
 }
 
 impl AutoExtend {
-    pub(super) fn new(terms: Terms) -> Self {
+    /// Among many locks it is extended together with others, unless that would make its extensions much more frequent.
+    pub(super) fn new(terms: Terms, is_among_many: bool) -> Self {
+        let renewal = Renewal::new(terms);
         Self {
             terms,
-            renewal: Renewal::new(terms),
+            renewal,
             retry: None,
-            is_aligned: false,
+            is_aligned: is_among_many && renewal.period() >= 10 * EXTENSION_GRID,
         }
-    }
-
-    /// Has the lock extended together with others, unless that would make its extensions much more frequent.
-    pub(super) fn align(&mut self) {
-        self.is_aligned = self.renewal.period() >= 10 * EXTENSION_GRID;
     }
 
     /// How long until the next extension is due. `None` while none may be sent: what is left of the lease
@@ -69,15 +66,10 @@ impl AutoExtend {
     }
 
     /// Extends twice if a master fails over during the round, so that the key's margin is known to be on the new server (S22).
-    pub(super) async fn extend(
-        &mut self,
-        lease: &Arc<LeaseState>,
-        masters: &Arc<Masters>,
-        watch: &Watch,
-    ) {
+    pub(super) async fn extend(&mut self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) {
         loop {
             let began = lease.now();
-            self.extend_once(lease, masters, watch).await;
+            self.extend_once(lease, masters).await;
             let mut takeovers = masters.all.iter().filter_map(|master| master.takeover());
             let repeats = lease.claim.has_margin()
                 && self.retry.is_none()
@@ -90,18 +82,14 @@ impl AutoExtend {
         }
     }
 
-    async fn extend_once(
-        &mut self,
-        lease: &Arc<LeaseState>,
-        masters: &Arc<Masters>,
-        watch: &Watch,
-    ) {
+    async fn extend_once(&mut self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) {
         self.retry = None;
         // While the round waits for a hung master, another one may return or become free, perhaps only for a moment.
         let mut heard = MasterSet::EMPTY;
         let overtaking = async {
             loop {
-                let news = watch.suspects().await;
+                lease.has_suspects.notified().await;
+                let news = lease.take_suspects();
                 heard = heard.union(news);
                 if !news.intersection(lease.repairable(masters)).is_empty()
                     && self.due_in(lease).is_some()
@@ -116,7 +104,9 @@ impl AutoExtend {
             extended = lease.extend(masters, self.terms, lease.patience(masters)) => extended,
             extended = overtaking => extended,
         };
-        watch.put_back(heard);
+        if !heard.is_empty() {
+            lease.clone().suspect(heard);
+        }
         #[cfg(feature = "metrics")]
         crate::metrics::extended(ExtendError::label(&extended));
         // A loss has ended the lease, and is logged there.

@@ -1,25 +1,22 @@
 //! A lock that is held: until when it may be relied on, and why not any longer. Its guard, the handles of
 //! its section and the [task that looks after it](monitor) share this.
 
+mod alarm;
 mod auto_extend;
 mod expiring;
 mod extend;
 mod grants;
 mod limit;
-mod long;
 mod loss;
 mod min_hold;
 mod monitor;
 mod repair;
 mod stale;
-mod suspension;
 mod upkeep;
-mod watch;
 
 use std::future::{Future, poll_fn};
 use std::mem;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
@@ -27,12 +24,11 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use self::auto_extend::AutoExtend;
+use self::alarm::Alarm;
 pub(crate) use self::expiring::expiring;
 use self::grants::Grants;
 use self::limit::ExtensionLimit;
 pub use self::loss::LossReason;
-pub(crate) use self::watch::Watches;
 use crate::coordinator::Masters;
 use crate::core::{Lease, Moment, Terms};
 use crate::error::{LeaseTooShort, as_text};
@@ -46,10 +42,10 @@ pub(crate) struct LeaseState {
     claim: Box<Claim>,
     resource: Arc<[u8]>,
     state: Mutex<State>,
-    /// The lease ended, now ends earlier, or is to be extended automatically, perhaps again.
+    /// The lease ended, or now ends earlier.
     changed: Notify,
-    /// A task looks after it.
-    is_monitored: AtomicBool,
+    /// Tells a running extension that a master has reported a change.
+    has_suspects: Notify,
     /// Its number, if it is one of some permits.
     permit: OnceLock<usize>,
     on_repair: OnceLock<RepairHook>,
@@ -65,7 +61,8 @@ struct State {
     loss: Option<LossReason>,
     limit: ExtensionLimit,
     /// Here until the monitor takes it.
-    auto_extend: Option<Box<AutoExtend>>,
+    auto_extend: Option<Box<Terms>>,
+    alarm: Alarm,
     lost_token: Option<CancellationToken>,
 }
 
@@ -80,10 +77,11 @@ impl LeaseState {
                 loss: None,
                 limit: ExtensionLimit::NONE,
                 auto_extend: None,
+                alarm: Alarm::default(),
                 lost_token: None,
             }),
             changed: Notify::new(),
-            is_monitored: AtomicBool::new(false),
+            has_suspects: Notify::new(),
             permit: OnceLock::new(),
             on_repair: OnceLock::new(),
         });
@@ -156,7 +154,7 @@ impl LeaseState {
         self.monitor();
         self.claim
             .lasting_masters()
-            .watches()
+            .watches
             .changed(master, self.claim.key());
     }
 
@@ -174,14 +172,14 @@ impl LeaseState {
     ) {
         let mut state = self.state();
         state.limit = ExtensionLimit::new(self.now(), max_hold, heartbeat);
-        state.auto_extend = Some(Box::new(AutoExtend::new(terms)));
+        state.auto_extend = Some(Box::new(terms));
         drop(state);
-        self.changed.notify_waiters();
+        self.wake_monitor();
         self.monitor();
     }
 
     /// The owner's heartbeat. One that comes after the deadline changes nothing, not even the reason of the loss.
-    pub(crate) fn beat(&self) {
+    pub(crate) fn beat(self: &Arc<Self>) {
         if self.masters().are_foreign() || self.until_told().is_err() {
             return;
         }
@@ -190,13 +188,13 @@ impl LeaseState {
         let resumes = state.limit.beat(self.now());
         drop(state);
         if resumes {
-            self.changed.notify_waiters();
+            self.wake_monitor();
         }
     }
 
-    /// Waits until the lease is over (S11). A task of its own finds out, however often this is polled.
+    /// Waits until the lease is over (S11). The monitor finds out, however often this is polled.
     pub(crate) async fn lost(self: Arc<Self>) -> LossReason {
-        self.monitor();
+        self.watch();
         loop {
             let mut changed = pin!(self.changed.notified());
             changed.as_mut().enable();
@@ -207,27 +205,6 @@ impl LeaseState {
             if let Some(over) = over.await {
                 return over;
             }
-        }
-    }
-
-    /// Sees to it that a task looks after the lease.
-    fn monitor(self: &Arc<Self>) {
-        if !self.is_monitored.swap(true, Ordering::AcqRel) {
-            #[cfg(feature = "testing")]
-            if let crate::runtime::clock::Clock::Tokio { .. } = self.masters().clock {
-                let lease = Arc::downgrade(self);
-                return crate::runtime::pause::spawn_movable(
-                    self.masters().runtime.clone(),
-                    &self.claim.lasting_runtime(),
-                    monitor::run(self.clone()),
-                    move || {
-                        if let Some(lease) = lease.upgrade() {
-                            lease.changed.notify_waiters();
-                        }
-                    },
-                );
-            }
-            self.spawn(monitor::run(self.clone()));
         }
     }
 
@@ -264,7 +241,7 @@ impl LeaseState {
             token
         };
         match self.until_told() {
-            Ok(_) => self.monitor(),
+            Ok(_) => self.watch(),
             Err(_) => token.cancel(),
         }
         token
@@ -312,15 +289,16 @@ impl LeaseState {
     /// Ends the lease, and tells everybody; says why it is over, which may be
     /// something that came before.
     pub(crate) fn lose(&self, reason: LossReason) -> LossReason {
-        let (lease, lost_token) = {
+        let (lease, lost_token, alarm) = {
             let mut state = self.state();
             if let Some(before) = &state.loss {
                 return before.clone();
             }
             state.loss = Some(reason.clone());
             let lease = mem::replace(&mut state.lease, Lease::until(Moment::default()));
-            (lease, state.lost_token.clone())
+            (lease, state.lost_token.clone(), mem::take(&mut state.alarm))
         };
+        self.end_monitoring(alarm);
         let end = match &reason {
             // Nobody had noticed.
             LossReason::Released if !lease.is_valid(self.now()) => &LossReason::Expired,
@@ -344,7 +322,7 @@ impl LeaseState {
 
     /// Moves the deadline from the old one to where a quorum confirmed it. If another extension has moved it
     /// meanwhile, the later deadline stands. Says whether the lease goes on: not if it is over.
-    fn renew(&self, old: Lease, new: Lease) -> bool {
+    fn renew(self: &Arc<Self>, old: Lease, new: Lease) -> bool {
         let mut state = self.state();
         if state.loss.is_some() {
             return false;
@@ -357,6 +335,7 @@ impl LeaseState {
         drop(state);
         if is_shorter {
             self.changed.notify_waiters();
+            self.wake_monitor();
         }
         true
     }

@@ -1,131 +1,115 @@
-//! The task that looks after a lock until its lease is over: it extends and repairs the lock, and notices its loss. It
-//! runs on the library's own thread, over connections of its own.
+//! Looks after a lock until its lease is over: extends and repairs it, and notices its loss. This runs on the library's own
+//! thread, over connections of its own, whenever the lease's [alarm](super::alarm) says so.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
-
 use super::auto_extend::AutoExtend;
 use super::repair::RepairSchedule;
-use super::watch::Watch;
-use super::{LeaseState, LossReason, suspension, upkeep};
+use super::{LeaseState, LossReason, upkeep};
 use crate::coordinator::Masters;
 use crate::core::MasterSet;
 use crate::round::replies::Replies;
-use crate::timing::{MONITOR_DELAY, SUSPENSION_POLL};
+use crate::timing::POLL_INTERVAL;
 
 /// With this many locks to look after, it pays to extend them in batches.
 const MANY: usize = 64;
 
-pub(super) async fn run(lease: Arc<LeaseState>) {
-    let mut auto_extend = lease.state().auto_extend.take();
-    rest(&lease, auto_extend.as_deref(), MONITOR_DELAY).await;
-    if lease.until_told().is_err() {
-        return;
+/// What is kept from one run to the next.
+pub(super) struct Monitor {
+    masters: Arc<Masters>,
+    auto_extend: Option<AutoExtend>,
+    repairs: RepairSchedule,
+    is_among_many: bool,
+}
+
+/// Works until there is nothing to do for now. `resting` is `None` the first time.
+pub(super) async fn run(lease: Arc<LeaseState>, resting: Option<Box<Monitor>>) {
+    let mut next = resting.or_else(|| Monitor::begin(&lease));
+    while let Some(mut monitor) = next {
+        monitor.extend_if_due(&lease).await;
+        monitor.follow_up(&lease).await;
+        next = monitor
+            .pause(&lease)
+            .and_then(|pause| lease.rest(monitor, pause));
     }
-    let masters = lease.claim.lasting_masters();
-    let watch = masters.watches().begin(lease.claim.key(), masters.every());
-    let mut longest_rest = SUSPENSION_POLL;
-    if let Some(auto_extend) = auto_extend.as_mut()
-        && join_the_many(&masters)
-    {
-        auto_extend.align();
-        longest_rest = Duration::MAX;
+}
+
+impl Monitor {
+    fn begin(lease: &Arc<LeaseState>) -> Option<Box<Self>> {
+        lease.until_told().ok()?;
+        let masters = lease.claim.lasting_masters();
+        Some(Box::new(Self {
+            is_among_many: lease.begin_watching(&masters)? >= MANY,
+            masters,
+            auto_extend: None,
+            repairs: RepairSchedule::default(),
+        }))
     }
-    let mut repairs = RepairSchedule::default();
-    while lease.until_told().is_ok() {
-        auto_extend = auto_extend.or_else(|| lease.state().auto_extend.take());
-        if let Some(auto_extend) = auto_extend.as_mut().filter(|auto| auto.is_due(&lease)) {
-            // The limit may be reached during the wait for a turn.
-            if let Some(_turn) = upkeep::turn(&lease, &masters).await
-                && auto_extend.is_due(&lease)
-            {
-                // Boxed, to keep a lease that rests small.
-                Box::pin(auto_extend.extend(&lease, &masters, &watch)).await;
-            }
-            continue;
+
+    async fn extend_if_due(&mut self, lease: &Arc<LeaseState>) {
+        if let Some(terms) = lease.state().auto_extend.take() {
+            self.auto_extend = Some(AutoExtend::new(*terms, self.is_among_many));
         }
-        let longest = repairs
-            .due_in(lease.now())
-            .unwrap_or(longest_rest)
-            .min(longest_rest);
-        // A master that is connected again is a suspect too.
-        let suspects = tokio::select! {
-            biased;
-            suspects = watch.suspects() => suspects,
-            () = rest(&lease, auto_extend.as_deref(), longest) => MasterSet::EMPTY,
-        };
-        if let Some(auto_extend) = auto_extend.as_mut().filter(|_| !suspects.is_empty()) {
+        // The limit may be reached during the wait for a turn.
+        if let Some(auto_extend) = self.auto_extend.as_mut().filter(|auto| auto.is_due(lease))
+            && let Some(_turn) = upkeep::turn(lease, &self.masters).await
+            && auto_extend.is_due(lease)
+        {
+            // Boxed, because thousands of monitors may wait for a turn.
+            Box::pin(auto_extend.extend(lease, &self.masters)).await;
+        }
+    }
+
+    /// Repairs or checks the lock where a master has reported a change. A master that is connected again is a suspect too.
+    async fn follow_up(&mut self, lease: &Arc<LeaseState>) {
+        let (masters, suspects) = (&self.masters, lease.take_suspects());
+        if let Some(auto_extend) = self.auto_extend.as_mut().filter(|_| !suspects.is_empty()) {
             auto_extend.retry_soon(lease.now());
         }
-        let news = suspects.union(lease.reclaimable(&masters));
-        if !news.is_empty() || !repairs.is_idle() {
-            repairs.update(lease.repairable(&masters), news);
+        let news = suspects.union(lease.reclaimable(masters));
+        if !news.is_empty() || !self.repairs.is_idle() {
+            self.repairs.update(lease.repairable(masters), news);
         }
-        if repairs.due_in(lease.now()) == Some(Duration::ZERO)
-            && let Some(_turn) = upkeep::turn(&lease, &masters).await
+        if self.repairs.due_in(lease.now()) == Some(Duration::ZERO)
+            && let Some(_turn) = upkeep::turn(lease, masters).await
         {
-            Box::pin(repair(&lease, &masters, &watch, auto_extend.as_deref_mut())).await;
-            repairs.record_repair(lease.now());
+            match self
+                .auto_extend
+                .as_mut()
+                .filter(|auto| auto.may_extend_early(lease))
+            {
+                Some(auto_extend) => Box::pin(auto_extend.extend(lease, masters)).await,
+                None => _ = Box::pin(lease.repair(masters)).await,
+            }
+            self.repairs.record_repair(lease.now());
+        }
+        // A shared lock changes with each of its holders.
+        if suspects.is_empty() || lease.claim.token().is_shared() {
+            return;
         }
         // Where the holder has no grant, changes are up to the repair, which backs off.
-        let suspects = match suspects.is_empty() {
-            true => suspects,
-            false => suspects.without(lease.missing(&masters)),
-        };
-        // A shared lock changes with each of its holders.
-        if !lease.claim.token().is_shared()
-            && !suspects.is_empty()
-            && let Some(_turn) = upkeep::turn(&lease, &masters).await
+        let suspects = suspects.without(lease.missing(masters));
+        if !suspects.is_empty()
+            && let Some(_turn) = upkeep::turn(lease, masters).await
         {
-            Box::pin(check(&lease, &masters, suspects)).await;
+            Box::pin(check(lease, masters, suspects)).await;
         }
     }
-}
 
-/// If there are many leases, one task polls the clock in place of their monitors. Returns whether there are.
-fn join_the_many(masters: &Masters) -> bool {
-    let (watches, clock) = (masters.watches(), masters.clock);
-    if watches.len() < MANY {
-        return false;
-    }
-    watches.suspension.get_or_init(|| {
-        tokio::spawn(suspension::wake_monitors(
-            Arc::downgrade(&watches),
-            move || clock.now(),
-        ));
-    });
-    true
-}
-
-async fn repair(
-    lease: &Arc<LeaseState>,
-    masters: &Arc<Masters>,
-    watch: &Watch,
-    auto_extend: Option<&mut AutoExtend>,
-) {
-    match auto_extend.filter(|auto_extend| auto_extend.may_extend_early(lease)) {
-        Some(auto_extend) => auto_extend.extend(lease, masters, watch).await,
-        None => _ = lease.repair(masters).await,
-    }
-}
-
-/// Until the lease changes, is over, or is due to be extended.
-async fn rest(lease: &LeaseState, auto_extend: Option<&AutoExtend>, longest: Duration) {
-    let changed = lease.changed.notified();
-    let Ok(left) = lease.until_told() else {
-        return;
-    };
-    if lease.state().auto_extend.is_some() {
-        return;
-    }
-    let due = auto_extend.and_then(|auto_extend| auto_extend.due_in(lease));
-    let longest = longest.min(left).min(due.unwrap_or(longest));
-    tokio::select! {
-        biased;
-        () = changed => {}
-        () = sleep(longest) => {}
+    /// How long there is nothing to do; `None` if the lease is over.
+    fn pause(&self, lease: &LeaseState) -> Option<Duration> {
+        let extension = self
+            .auto_extend
+            .as_ref()
+            .and_then(|auto| auto.due_in(lease));
+        let reclaim = (!lease.reclaimable(&self.masters).is_empty()).then_some(POLL_INTERVAL);
+        let pauses = [extension, reclaim, self.repairs.due_in(lease.now())].into_iter();
+        Some(
+            pauses
+                .flatten()
+                .fold(lease.until_told().ok()?, Duration::min),
+        )
     }
 }
 

@@ -1,64 +1,53 @@
 //! What one request has, or may have, on the masters: a key with its token.
 
-use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 
 use crate::coordinator::{Coordinator, Masters};
-use crate::core::{MasterSet, Moment, Refusal, Terms, Ttl, fold};
+use crate::core::{Lease, MasterSet, Moment, Refusal, Terms, Ttl, fold};
 use crate::error::{LockError, as_text};
-use crate::format::permits;
 use crate::format::token::Token;
 use crate::master::{Action, Command};
 use crate::report::RoundReport;
-use crate::round::release::Release;
+use crate::round::place::Place;
 use crate::round::replies::Replies;
 use crate::runtime::mutex::lock;
 
-/// Passes a lock on to whoever is next when it is released.
-pub(crate) trait Handover: Send {
-    /// The release is about to be sent. Returns whether it must wake another process. `was_refused`: some master did not grant
-    /// the lock to this holder.
-    fn prepare(&self, was_refused: bool) -> bool;
-
-    /// The release is queued on all connections.
-    fn finish(self: Box<Self>);
-}
-
 /// One attempt to take a lock, and the lock if that is won: what was set, or may yet be set, on the masters. Unless it was
-/// released, dropping it releases it on all of them in the background (S6, S17).
+/// released, dropping it [releases](super::release) it on all of them in the background (S6, S17).
 pub(crate) struct Claim {
-    coordinator: Arc<Coordinator>,
+    pub(super) coordinator: Arc<Coordinator>,
     /// Over whose connections it was asked for.
-    masters: Arc<Masters>,
-    key: Arc<[u8]>,
+    pub(super) masters: Arc<Masters>,
+    pub(super) key: Arc<[u8]>,
     token: Token,
     take: Action,
     /// Its keys outlive their lease on masters that can fail over (S22).
     has_margin: bool,
     /// What orders the owners (S16), once a quorum knows it.
     fence: Option<u64>,
-    sent: Mutex<Sent>,
+    pub(super) sent: Mutex<Sent>,
 }
 
 /// What was sent for the token. Whatever is sent, is sent while this is locked:
 /// so nothing follows a release but another release (S10, S12).
-struct Sent {
-    takes: Replies,
+pub(super) struct Sent {
+    pub(super) takes: Replies,
     /// The longest that the token's keys live, without a margin.
-    longest: Ttl,
+    pub(super) longest: Ttl,
     /// The masters that the key was restored on, or may yet be.
-    restored: MasterSet,
+    pub(super) restored: MasterSet,
     /// Those of them that were sent the key over the connections of the library's thread, and not those of the takes.
-    reclaimed: MasterSet,
-    phase: Phase,
+    pub(super) reclaimed: MasterSet,
+    pub(super) phase: Phase,
     /// When a minimum hold begins.
     hold_from: Moment,
     /// Until then, nobody else gets the lock, even if its owner releases it.
-    taken_until: Moment,
-    handover: Option<Box<dyn Handover>>,
+    pub(super) taken_until: Moment,
+    /// Its place at the head of the local queue, if it is an exclusive lock that is held.
+    pub(super) place: Option<Place>,
 }
 
 impl Sent {
@@ -77,7 +66,7 @@ impl Sent {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Phase {
+pub(super) enum Phase {
     /// The masters are asked, or have granted the lock.
     Asked,
     /// The masters have refused the lock.
@@ -130,7 +119,7 @@ impl Claim {
                 reclaimed: MasterSet::EMPTY,
                 phase: Phase::Asked,
                 taken_until: Moment::default(),
-                handover: None,
+                place: None,
             }),
         })
     }
@@ -158,7 +147,7 @@ impl Claim {
         self.sent().takes.started()
     }
 
-    fn command(&self, action: Action) -> Arc<Command> {
+    pub(super) fn command(&self, action: Action) -> Arc<Command> {
         Command::new(action, self.key.clone(), self.token.clone())
     }
 
@@ -174,12 +163,6 @@ impl Claim {
             self.key.clone(),
             self.token.clone(),
         )
-    }
-
-    /// The longest that a key lives that was written with this TTL.
-    fn longest_life(&self, ttl: Ttl) -> Ttl {
-        let margin = self.masters.settings.longest_overlap.get() * u32::from(self.has_margin);
-        Ttl::new(ttl.as_duration() + margin).unwrap_or(Ttl::MAX)
     }
 
     /// The lock stays taken for this time from when it was asked for, even if its owner releases it before.
@@ -337,50 +320,6 @@ impl Claim {
         &self.key
     }
 
-    /// Asks all masters to delete the key. Replies to the taking commands are
-    /// dropped before: one that was not written yet is never sent then, and all
-    /// others come before the release.
-    fn release(&self, sent: &mut Sent, phase: Phase) -> Release {
-        let before = mem::replace(&mut sent.phase, phase);
-        let masters = self.live_masters();
-        let is_refused = !sent.takes.refused().is_empty();
-        let in_flight = sent.takes.unanswered();
-        let in_flight = in_flight.intersection(sent.takes.may_have_agreed());
-        sent.takes.give_up();
-        let holders = sent.takes.may_have_agreed().union(sent.restored);
-        let handover = sent.handover.take();
-        let kept = Ttl::new(sent.taken_until.since(self.masters.clock.now())).ok();
-        let is_same_way = Arc::ptr_eq(&masters, &self.masters);
-        let wakes = || match &handover {
-            // Nobody could tell this process that they wait over connections that have ended.
-            Some(handover) => handover.prepare(is_refused) || !is_same_way,
-            // This process may still be in the semaphore's queue. It would offer the permit to itself, and fail again at once.
-            None if before == Phase::Refused(Refusal::NoQuorum) => permits::of(&self.key).is_none(),
-            // After a refusal, the holder wakes the waiters. But a refused read lock may have been the last key on a master.
-            None => before != Phase::Refused(Refusal::Taken) || self.token.is_shared(),
-        };
-        let action = match kept {
-            Some(ttl) => Action::KeepFor(ttl),
-            None if wakes() => Action::ReleaseAndWake(self.masters.name),
-            None => Action::Release,
-        };
-        let release = Release::send(
-            &self.coordinator,
-            &masters,
-            self.command(action),
-            self.longest_life(sent.longest),
-            holders,
-            (self.masters.clone(), in_flight),
-        )
-        .behind_reclaims(sent.reclaimed);
-        match handover {
-            Some(handover) => handover.finish(),
-            None if matches!(before, Phase::Refused(_)) => {}
-            None => self.masters.waiters.released(&self.key),
-        }
-        release
-    }
-
     /// The masters over the connections of the takes, unless their runtime has ended.
     pub(crate) fn live_masters(&self) -> Arc<Masters> {
         match self.masters.have_ended() {
@@ -389,34 +328,10 @@ impl Claim {
         }
     }
 
-    pub(crate) fn set_handover(&self, handover: Box<dyn Handover>) {
-        self.sent().handover = Some(handover);
-    }
-
-    /// Releases what may be left of a lease that is lost: once, however often
-    /// it is found lost.
-    pub(crate) fn release_the_lost(&self) {
-        let mut sent = self.sent();
-        if sent.phase == Phase::Asked && !self.masters.are_foreign() {
-            let release = self.release(&mut sent, Phase::Lost);
-            drop(sent);
-            drop(release);
-        }
-    }
-
-    /// The owner's release: nothing is left to do when the claim is dropped.
-    pub(crate) fn release_for_good(&self) -> Release {
-        self.release(&mut self.sent(), Phase::Released)
-    }
-
-    /// Releases it in the background, unless the owner has. Not for a process that was forked from the owner's.
-    pub(crate) fn release_in_background(&self) {
-        let mut sent = self.sent();
-        if sent.phase != Phase::Released {
-            let release = self.release(&mut sent, Phase::Released);
-            drop(sent);
-            drop(release);
-        }
+    /// Keeps the holder's place until the release.
+    pub(crate) fn keep_place(&self, place: Place, lease: Lease) {
+        place.mark_held(lease);
+        self.sent().place = Some(place);
     }
 
     /// On how many masters the token was set, late grants included (S8).
@@ -473,23 +388,8 @@ impl Claim {
         }
     }
 
-    fn sent(&self) -> MutexGuard<'_, Sent> {
+    pub(super) fn sent(&self) -> MutexGuard<'_, Sent> {
         lock(&self.sent)
-    }
-}
-
-impl Drop for Claim {
-    fn drop(&mut self) {
-        let sent = self.sent.get_mut();
-        let sent = sent.unwrap_or_else(|poisoned| poisoned.into_inner());
-        if sent.phase == Phase::Released {
-            return;
-        }
-        match self.masters.are_foreign() {
-            // A thread of the parent may have had the queue locked when this process was forked.
-            true => mem::forget(sent.handover.take()),
-            false => self.release_in_background(),
-        }
     }
 }
 

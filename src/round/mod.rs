@@ -3,6 +3,7 @@
 pub(crate) mod acquire;
 pub(crate) mod claim;
 pub(crate) mod explain;
+pub(crate) mod place;
 pub(crate) mod read;
 pub(crate) mod release;
 pub(crate) mod replies;

@@ -1,16 +1,100 @@
-//! A release under way. It is repeated on each master that has not confirmed it.
+//! A release, from top to bottom: which command a claim sends, the wait for its verdict, and what stays owed to the masters
+//! that have not confirmed it. Each master's connection repeats those.
 
+use std::mem;
 use std::sync::Arc;
 
 use tokio::time::{Instant, timeout};
 
 use crate::coordinator::{Coordinator, Masters};
-use crate::core::{MasterSet, ReleaseRound, ReleaseVerdict, Ttl};
+use crate::core::{MasterSet, Refusal, ReleaseRound, ReleaseVerdict, Ttl};
+use crate::format::permits;
 use crate::master::{Action, Command, Confirmations, UnconfirmedRelease};
 use crate::report::RoundReport;
+use crate::round::claim::{Claim, Phase, Sent};
 use crate::round::replies::Replies;
 use crate::round::{Ballot, run};
 use crate::timing::RELEASE_GRACE;
+
+impl Claim {
+    /// The owner's release: nothing is left to do when the claim is dropped.
+    pub(crate) fn release_for_good(&self) -> Release {
+        self.release(&mut self.sent(), Phase::Released)
+    }
+
+    /// Releases it in the background, unless the owner has. Not for a process that was forked from the owner's.
+    pub(crate) fn release_in_background(&self) {
+        self.release_if(|phase| phase != Phase::Released, Phase::Released);
+    }
+
+    /// Releases what may be left of a lease that is lost: once, however often it is found lost.
+    pub(crate) fn release_the_lost(&self) {
+        if !self.masters.are_foreign() {
+            self.release_if(|phase| phase == Phase::Asked, Phase::Lost);
+        }
+    }
+
+    fn release_if(&self, is_due: impl FnOnce(Phase) -> bool, phase: Phase) {
+        let mut sent = self.sent();
+        let release = is_due(sent.phase).then(|| self.release(&mut sent, phase));
+        drop(sent);
+        drop(release);
+    }
+
+    /// Asks all masters to delete the key. The replies to the taking commands are dropped first: one that was not written yet is
+    /// never sent then, and all others come before the release.
+    fn release(&self, sent: &mut Sent, phase: Phase) -> Release {
+        let before = mem::replace(&mut sent.phase, phase);
+        let masters = self.live_masters();
+        let is_refused = !sent.takes.refused().is_empty();
+        let in_flight = sent.takes.unanswered();
+        let in_flight = in_flight.intersection(sent.takes.may_have_agreed());
+        sent.takes.give_up();
+        let holders = sent.takes.may_have_agreed().union(sent.restored);
+        let place = sent.place.take();
+        let wakes = || match &place {
+            // Nobody could tell this process that they wait over connections that have ended.
+            Some(place) => {
+                place.prepare_release(is_refused) || !Arc::ptr_eq(&masters, &self.masters)
+            }
+            // This process may still be in the semaphore's queue. It would offer the permit to itself, and fail again at once.
+            None if before == Phase::Refused(Refusal::NoQuorum) => permits::of(&self.key).is_none(),
+            // After a refusal, the holder wakes the waiters. But a refused read lock may have been the last key on a master.
+            None => before != Phase::Refused(Refusal::Taken) || self.token().is_shared(),
+        };
+        let action = match Ttl::new(sent.taken_until.since(masters.clock.now())) {
+            Ok(min_hold) => Action::KeepFor(min_hold),
+            Err(_) if wakes() => Action::ReleaseAndWake(self.masters.name),
+            Err(_) => Action::Release,
+        };
+        let margin = masters.settings.longest_overlap.get() * u32::from(self.has_margin());
+        let life = Ttl::new(sent.longest.as_duration() + margin).unwrap_or(Ttl::MAX);
+        let (command, takes) = (self.command(action), (self.masters.clone(), in_flight));
+        let mut release = Release::send(&self.coordinator, &masters, command, life, holders, takes);
+        release.reclaimed = sent.reclaimed;
+        match place {
+            Some(place) => place.finish_release(),
+            None if matches!(before, Phase::Refused(_)) => {}
+            None => masters.queue.released(&self.key),
+        }
+        release
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        let sent = self.sent.get_mut();
+        let sent = sent.unwrap_or_else(|poisoned| poisoned.into_inner());
+        if sent.phase == Phase::Released {
+            return;
+        }
+        match self.masters.are_foreign() {
+            // A thread of the parent may have had the queue locked when this process was forked.
+            true => mem::forget(sent.place.take()),
+            false => self.release_in_background(),
+        }
+    }
+}
 
 /// A release that was sent. If it is dropped before all masters have answered, it goes on in the
 /// background. What they have not confirmed by then stays owed to them (S5, S6).
@@ -72,12 +156,6 @@ impl Release {
             ttl,
             holders,
         }
-    }
-
-    /// The key was reclaimed on these masters over other connections.
-    pub(crate) fn behind_reclaims(mut self, reclaimed: MasterSet) -> Self {
-        self.reclaimed = reclaimed;
-        self
     }
 
     /// Repeats the release on the connections of the reclaims, so that a late reclaim does not outlive it (S20). This waits for
@@ -253,7 +331,7 @@ impl Release {
 impl Drop for Release {
     fn drop(&mut self) {
         if self.replies.has_woken_another() {
-            self.masters.waiters.woke_another(&self.command.key);
+            self.masters.queue.woke_another(&self.command.key);
         }
         // If no master can have the token, as after most refusals, the replies are not worth waking another thread.
         let is_moot = self.holders.is_empty() && self.command.action == Action::Release;

@@ -5,10 +5,9 @@ pub(crate) mod background;
 pub(crate) mod clock;
 pub(crate) mod gate;
 pub(crate) mod mutex;
-#[cfg(feature = "testing")]
-pub(crate) mod pause;
 pub(crate) mod random;
 pub(crate) mod recent;
+pub(crate) mod scheduler;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub mod simulation;

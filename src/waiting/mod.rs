@@ -1,22 +1,17 @@
 //! The one loop through which every kind of lock is acquired.
 //!
-//! A request that is refused waits in two queues. Both are hints (S19): they decide who tries when, never who holds.
+//! A request that is refused waits in two queues. Both are hints (S19): they decide who tries when, never who holds. The first
+//! has the tasks of this process (`coordinator/local_queue.rs`).
 //!
 //! | file | what it has |
 //! |---|---|
 //! | `admission.rs` | new requests wait while the masters are behind |
-//! | `local_queue.rs` | the tasks of this process that want a lock, and the notifications that wake them |
-//! | `place.rs` | one task's place among them, and who is next when it releases the lock |
 //! | `waiter.rs` | the first task's dealings with the queue of processes, which is on one master |
-//! | `throttle.rs` | a bound on the commands that waiters have in flight |
 //! | `undecided.rs` | when a request that does not wait tries again |
 //! | `limits.rs` | how long and how often a request may try |
 
 pub(crate) mod admission;
 pub(crate) mod limits;
-mod local_queue;
-mod place;
-mod throttle;
 mod undecided;
 mod waiter;
 
@@ -25,15 +20,14 @@ use std::sync::Arc;
 use tokio::time::timeout;
 
 use self::limits::WaitLimits;
-pub(crate) use self::local_queue::LocalQueue;
-pub(crate) use self::place::Place;
 pub(crate) use self::undecided::Undecided;
 use self::waiter::Waiter;
 use crate::coordinator::Masters;
+pub(crate) use crate::coordinator::local_queue::Access;
 use crate::core::{Ttl, Vote};
 use crate::error::LockError;
-use crate::format::permits;
 use crate::round::explain::explain;
+pub(crate) use crate::round::place::Place;
 
 /// A request for one kind of lock, as the loop sees it.
 pub(crate) trait Contender: Sync {
@@ -57,26 +51,6 @@ pub(crate) trait Contender: Sync {
         place: &mut Option<Place>,
         limits: &WaitLimits,
     ) -> impl Future<Output = Result<Self::Won, LockError>> + Send;
-}
-
-/// How many can hold a lock at a time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Access {
-    Exclusive,
-    Shared,
-    OneOf(u16),
-}
-
-impl Access {
-    /// The keys that can be acquired by those who queue under this one.
-    pub(crate) fn keys(self, key: &Arc<[u8]>) -> Vec<Arc<[u8]>> {
-        match self {
-            Self::OneOf(count) => (0..count)
-                .map(|number| permits::permit(key, number))
-                .collect(),
-            Self::Exclusive | Self::Shared => vec![key.clone()],
-        }
-    }
 }
 
 /// Why an attempt is made now.
@@ -108,8 +82,8 @@ pub(crate) async fn acquire<C: Contender>(
             (Some(place), is_first)
         }
         // These can succeed side by side, so they need no place until one is refused.
-        Access::Shared => (None, !masters.queue().has_line(key)),
-        Access::OneOf(_) => (None, !masters.queue().is_contended(key)),
+        Access::Shared => (None, !masters.queue.has_line(key)),
+        Access::OneOf(_) => (None, !masters.queue.is_contended(key)),
     };
     let mut refused = None;
     // A request with a limited number of attempts makes the first at once, whoever is ahead.
@@ -124,7 +98,7 @@ pub(crate) async fn acquire<C: Contender>(
         && report.count(Vote::Yes) > 0
     {
         // If the holder released the permit while this attempt had the key on the queue's master, nobody got an offer.
-        masters.waiters.released(key);
+        masters.queue.released(key);
     }
     // Boxed, to keep the future of the uncontended path small.
     Box::pin(wait(contender, place, refused, limits)).await
@@ -151,7 +125,7 @@ pub(crate) async fn wait<C: Contender>(
                 }
             }
             if !limits.left().is_zero() && waiter.should_check_key(&error) {
-                let _slot = masters.queue().joins.admit().await;
+                let _slot = masters.queue.joins.admit().await;
                 error = Box::pin(explain(masters, &access.keys(key), false, error)).await;
             }
             waiter.note(&error);
@@ -163,7 +137,7 @@ pub(crate) async fn wait<C: Contender>(
         });
         ticket = Some(queued.ticket());
         let cue = timeout(limits.left(), waiter.next_cue(queued, limits)).await;
-        let _slot = masters.queue().attempts.admit().await;
+        let _slot = masters.queue.attempts.admit().await;
         match contender
             .attempt(cue.unwrap_or(Cue::Retry), &mut place, limits)
             .await

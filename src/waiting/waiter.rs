@@ -9,9 +9,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::limits::WaitLimits;
-use super::local_queue::{Source, Turn};
 use super::{Access, Cue, Place};
 use crate::coordinator::Masters;
+use crate::coordinator::local_queue::{Source, Turn};
 use crate::core::MasterSet;
 use crate::error::LockError;
 use crate::format::permits;
@@ -248,11 +248,7 @@ impl<'a> Waiter<'a> {
     /// Counts this task as a poller, and lengthens its sleep if there are very many.
     fn stretch(&mut self, sleep: Duration) -> Duration {
         let new = u32::from(!mem::replace(&mut self.is_poller, true));
-        let pollers = self
-            .masters
-            .queue()
-            .pollers
-            .fetch_add(new, Ordering::Relaxed);
+        let pollers = self.masters.queue.pollers.fetch_add(new, Ordering::Relaxed);
         sleep.max((POLL_INTERVAL * pollers / POLL_RATE).min(POLL_INTERVAL * LONGEST_POLL))
     }
 
@@ -320,7 +316,7 @@ impl<'a> Waiter<'a> {
         if self.tracked.is_some() && self.tracker.is_none() {
             self.pace_tracking().await;
         }
-        let _slot = masters.queue().joins.admit().await;
+        let _slot = masters.queue.joins.admit().await;
         let mut missed = None;
         self.late = None;
         while let Some(master) = masters.first_in_order(self.key, among) {
@@ -408,7 +404,7 @@ impl<'a> Waiter<'a> {
             // The attempt asks a quorum which permits are free.
             return true;
         }
-        let _slot = self.masters.queue().joins.admit().await;
+        let _slot = self.masters.queue.joins.admit().await;
         let query = Query {
             keys: std::slice::from_ref(self.key),
             all_members: false,
@@ -428,7 +424,7 @@ impl<'a> Waiter<'a> {
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        let pollers = &self.masters.queue().pollers;
+        let pollers = &self.masters.queue.pollers;
         pollers.fetch_sub(self.is_poller.into(), Ordering::Relaxed);
     }
 }

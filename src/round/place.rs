@@ -6,14 +6,12 @@ use std::sync::Arc;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::Access;
-use super::local_queue::{Line, Source, Task, Turn, is_recent};
 use crate::coordinator::Masters;
+use crate::coordinator::local_queue::{Access, Line, Source, Task, Turn, is_recent};
 use crate::core::Lease;
 use crate::format::permits;
 use crate::format::token::Token;
 use crate::master::{Action, Command};
-use crate::round::claim::{Claim, Handover};
 use crate::timing::{LONGEST_RUN, POLL_INTERVAL};
 
 /// A place in a line. Dropping it lets the next task go ahead, or else the next process.
@@ -43,7 +41,7 @@ impl Place {
     }
 
     /// Returns to an earlier position.
-    pub(super) fn enter_again(
+    pub(crate) fn enter_again(
         masters: &Arc<Masters>,
         key: &Arc<[u8]>,
         access: Access,
@@ -59,7 +57,7 @@ impl Place {
         ticket: Option<u64>,
     ) -> (Self, bool) {
         let signal = Arc::default();
-        let mut state = masters.queue().lock();
+        let mut state = masters.queue.lock();
         state.next_ticket += 1;
         let task = Task {
             ticket: ticket.unwrap_or(state.next_ticket),
@@ -102,7 +100,7 @@ impl Place {
     }
 
     /// Waits until this task is the head, or the line is overdue.
-    pub(super) async fn turn(&self) -> Turn {
+    pub(crate) async fn turn(&self) -> Turn {
         loop {
             let turn = self.with_line(|line| {
                 let now = Instant::now();
@@ -123,11 +121,11 @@ impl Place {
     }
 
     /// Waits for a notification that the lock may be free.
-    pub(super) async fn woken(&self) {
+    pub(crate) async fn woken(&self) {
         self.task.signal.notified().await;
     }
 
-    pub(super) fn listen_to(&self, source: Source) {
+    pub(crate) fn listen_to(&self, source: Source) {
         self.with_line(|line| {
             line.source = source;
             line.others_wait |= source != Source::Backoff;
@@ -135,7 +133,7 @@ impl Place {
     }
 
     /// Takes an offered permit. Requests may disagree on the number of permits, so the number is checked (S18).
-    pub(super) fn take_offer(&self, permits: u16) -> Option<u16> {
+    pub(crate) fn take_offer(&self, permits: u16) -> Option<u16> {
         self.with_line(|line| {
             let index = line.offers.iter().position(|number| *number < permits)?;
             line.served = Some(self.task.ticket);
@@ -143,8 +141,8 @@ impl Place {
         })?
     }
 
-    /// The task holds the lock exclusively. The place stays with the claim, so that the release decides who is next.
-    pub(crate) fn keep_with(self, claim: &Claim, lease: Lease) {
+    /// The task holds the lock exclusively. The place then stays with its claim, so that the release decides who is next.
+    pub(crate) fn mark_held(&self, lease: Lease) {
         let validity = lease.validity(self.masters.clock.now());
         self.with_line(|line| {
             line.promote(&self.task);
@@ -155,7 +153,6 @@ impl Place {
             // The guard may outlive its lease.
             line.overdue_at = now + validity.min(POLL_INTERVAL);
         });
-        claim.set_handover(Box::new(self));
     }
 
     /// The task holds a read lock, which the next waiter may be able to share.
@@ -211,15 +208,13 @@ impl Place {
         // Another thread may have started a new line and joined before that was sent. It has to join again.
         let has_joined = |source| source != Source::Undecided;
         if !wakes {
-            self.masters
-                .queue()
-                .notify(&self.key, has_joined, has_joined);
+            self.masters.queue.notify(&self.key, has_joined, has_joined);
         }
     }
 
     /// Removes the task, and returns the line if it was the last one.
     fn remove(&self) -> Option<Line> {
-        let mut state = self.masters.queue().lock();
+        let mut state = self.masters.queue.lock();
         let Entry::Occupied(mut entry) = state.lines.entry(self.key.clone()) else {
             return None;
         };
@@ -260,18 +255,18 @@ impl Place {
         }
     }
 
-    pub(super) fn with_line<T>(&self, change: impl FnOnce(&mut Line) -> T) -> Option<T> {
-        let mut state = self.masters.queue().lock();
+    pub(crate) fn with_line<T>(&self, change: impl FnOnce(&mut Line) -> T) -> Option<T> {
+        let mut state = self.masters.queue.lock();
         state.lines.get_mut(&self.key).map(change)
     }
 
     fn is_head(&self, line: &Line) -> bool {
         line.head.ticket == self.task.ticket
     }
-}
 
-impl Handover for Place {
-    fn prepare(&self, was_refused: bool) -> bool {
+    /// The release is about to be sent. Returns whether it must wake another process. `was_refused`: some master did not grant
+    /// the lock to this holder.
+    pub(super) fn prepare_release(&self, was_refused: bool) -> bool {
         let wakes = match self.choose_next() {
             Next::Here => false,
             Next::Elsewhere => true,
@@ -282,12 +277,13 @@ impl Handover for Place {
         wakes || permits::of(&self.key).is_some()
     }
 
-    fn finish(mut self: Box<Self>) {
+    /// The release is queued on all connections, so the next task may try.
+    pub(super) fn finish_release(mut self) {
         self.leave(false);
         if permits::of(&self.key).is_some() {
             let has_no_queue = |source| source == Source::Backoff;
             self.masters
-                .queue()
+                .queue
                 .notify(&self.key, |_| false, has_no_queue);
         }
     }

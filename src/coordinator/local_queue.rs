@@ -1,6 +1,5 @@
 //! The first queue: the tasks of this process that want a lock, and the notifications that wake them.
 
-use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -8,9 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::Access;
 use super::throttle::Throttle;
-use crate::coordinator::{Masters, Subscriber, Waiters};
 use crate::core::fold;
 use crate::format::permits;
 use crate::format::token::ProcessName;
@@ -20,58 +17,78 @@ use crate::timing::{CONTENDED_FOR, POLL_INTERVAL};
 /// That is remembered by the hash of the key. A collision costs one more round trip.
 const REMEMBERED: usize = 256;
 
+/// How many can hold a lock at a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    Exclusive,
+    Shared,
+    OneOf(u16),
+}
+
+impl Access {
+    /// The keys that can be acquired by those who queue under this one.
+    pub(crate) fn keys(self, key: &Arc<[u8]>) -> Vec<Arc<[u8]>> {
+        match self {
+            Self::OneOf(count) => (0..count)
+                .map(|number| permits::permit(key, number))
+                .collect(),
+            Self::Exclusive | Self::Shared => vec![key.clone()],
+        }
+    }
+}
+
 /// The lines of all locks that tasks of this process want or hold.
 pub(crate) struct LocalQueue {
     state: Mutex<State>,
     /// Retries and joins are throttled separately, so that a woken waiter does not wait behind polls.
-    pub(super) attempts: Throttle,
-    pub(super) joins: Throttle,
+    pub(crate) attempts: Throttle,
+    pub(crate) joins: Throttle,
     /// How many tasks poll a master.
-    pub(super) pollers: AtomicU32,
+    pub(crate) pollers: AtomicU32,
 }
 
-pub(super) struct State {
-    pub(super) lines: BTreeMap<Arc<[u8]>, Line>,
-    pub(super) next_ticket: u64,
+pub(crate) struct State {
+    pub(crate) lines: BTreeMap<Arc<[u8]>, Line>,
+    pub(crate) next_ticket: u64,
     /// When other processes were last seen to wait.
     others_waited: [Option<Instant>; REMEMBERED],
 }
 
 /// The tasks that want one lock. It exists while one of them waits, or holds the lock exclusively.
-pub(super) struct Line {
+pub(crate) struct Line {
     /// The task that deals with the masters, or holds the lock.
-    pub(super) head: Task,
-    pub(super) is_held: bool,
+    pub(crate) head: Task,
+    pub(crate) is_held: bool,
     /// The ticket of the last task that had the lock or took an offer.
-    pub(super) served: Option<u64>,
+    pub(crate) served: Option<u64>,
     /// What the head does when it finds that it is the head.
-    pub(super) turn: Turn,
+    pub(crate) turn: Turn,
     /// The others, by ticket.
-    pub(super) waiting: BTreeMap<u64, Task>,
+    pub(crate) waiting: BTreeMap<u64, Task>,
     /// When one of the others tries out of turn, in case the head is not polled or has outlived its lease.
-    pub(super) overdue_at: Instant,
-    pub(super) source: Source,
+    pub(crate) overdue_at: Instant,
+    pub(crate) source: Source,
     /// Another process may be waiting, or this one is in a master's queue.
-    pub(super) others_wait: bool,
+    pub(crate) others_wait: bool,
     /// Since when this process has had the lock without waking another.
-    pub(super) run: Option<Instant>,
+    pub(crate) run: Option<Instant>,
     /// Free permits that no task has gone for yet.
-    pub(super) offers: Vec<u16>,
+    pub(crate) offers: Vec<u16>,
 }
 
 #[derive(Clone)]
-pub(super) struct Task {
+pub(crate) struct Task {
     /// Its position in the order of arrival.
-    pub(super) ticket: u64,
-    pub(super) signal: Arc<Notify>,
+    pub(crate) ticket: u64,
+    pub(crate) signal: Arc<Notify>,
     /// Names the connections that it uses.
-    pub(super) process: ProcessName,
-    pub(super) access: Access,
+    pub(crate) process: ProcessName,
+    pub(crate) access: Access,
 }
 
 /// What ends a task's wait for the others of its process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Turn {
+pub(crate) enum Turn {
     /// It was the head already.
     #[default]
     Kept,
@@ -85,7 +102,7 @@ pub(super) enum Turn {
 
 /// Where the head's wake-up will come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
+pub(crate) enum Source {
     /// It has not joined a queue yet.
     Undecided,
     /// The queue on this master.
@@ -105,16 +122,6 @@ impl Source {
     }
 }
 
-impl Masters {
-    /// Where the tasks of this process wait for one another.
-    pub(crate) fn queue(&self) -> &LocalQueue {
-        let waiters: &dyn Any = &*self.waiters;
-        waiters
-            .downcast_ref()
-            .expect("every coordinator is built with a local queue")
-    }
-}
-
 impl Default for LocalQueue {
     fn default() -> Self {
         Self {
@@ -131,7 +138,7 @@ impl Default for LocalQueue {
 }
 
 impl LocalQueue {
-    pub(super) fn has_line(&self, key: &[u8]) -> bool {
+    pub(crate) fn has_line(&self, key: &[u8]) -> bool {
         self.lock().lines.contains_key(key)
     }
 
@@ -156,7 +163,7 @@ impl LocalQueue {
 
     /// Wakes the head of the lock's line, and offers a permit to its semaphore's line. `wakes` and `offers` select them by
     /// their source. Returns whether there was such a line.
-    pub(super) fn notify(
+    pub(crate) fn notify(
         &self,
         key: &[u8],
         wakes: impl Fn(Source) -> bool,
@@ -177,27 +184,26 @@ impl LocalQueue {
         line.inspect(|line| line.wake()).is_some() || is_offered
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
     }
-}
 
-impl Subscriber for LocalQueue {
-    fn changed(&self, master: usize, key: &[u8]) {
+    /// A master reports a change of a key that it tracks.
+    pub(crate) fn changed(&self, master: usize, key: &[u8]) {
         let is_tracked = |source| source == Source::Tracking(master as u8);
         self.notify(key, is_tracked, is_tracked);
     }
 
-    fn connected(&self, _: usize) {
+    /// A master is connected again.
+    pub(crate) fn connected(&self) {
         let state = self.lock();
         let lines = state.lines.values();
         let waiting = lines.filter(|line| !line.is_held && line.source.master().is_none());
         waiting.for_each(Line::wake);
     }
-}
 
-impl Waiters for LocalQueue {
-    fn woken(&self, master: usize, key: &[u8]) -> bool {
+    /// A master says that the lock was released. Returns whether a task waits for it.
+    pub(crate) fn woken(&self, master: usize, key: &[u8]) -> bool {
         // An offer from another master comes from a stale entry, and would race with the process whose turn it is.
         self.notify(
             key,
@@ -206,7 +212,8 @@ impl Waiters for LocalQueue {
         )
     }
 
-    fn wanted(&self, holder: ProcessName, key: &[u8]) -> bool {
+    /// Another process waits for a lock that was acquired under the name `holder`. Returns whether a task here will wake it.
+    pub(crate) fn wanted(&self, holder: ProcessName, key: &[u8]) -> bool {
         let mut state = self.lock();
         let Some(line) = state.lines.get_mut(key) else {
             *state.others_waited(key) = Some(Instant::now());
@@ -217,7 +224,8 @@ impl Waiters for LocalQueue {
         line.is_held || line.head.process == holder
     }
 
-    fn disconnected(&self, master: usize) {
+    /// The connection to a master was lost, and with it the place in its queues.
+    pub(crate) fn disconnected(&self, master: usize) {
         for line in self.lock().lines.values_mut() {
             // A notice that others wait may have been lost with the connection.
             line.others_wait = true;
@@ -227,11 +235,13 @@ impl Waiters for LocalQueue {
         }
     }
 
-    fn released(&self, key: &[u8]) {
+    /// This process has released a lock that had no place, such as a read lock.
+    pub(crate) fn released(&self, key: &[u8]) {
         self.notify(key, |_| true, |source| source == Source::Backoff);
     }
 
-    fn woke_another(&self, key: &[u8]) {
+    /// A release of this process has woken another process.
+    pub(crate) fn woke_another(&self, key: &[u8]) {
         let mut state = self.lock();
         let now = Some(Instant::now());
         *state.others_waited(key) = now;
@@ -242,17 +252,17 @@ impl Waiters for LocalQueue {
 }
 
 impl State {
-    pub(super) fn others_waited(&mut self, key: &[u8]) -> &mut Option<Instant> {
+    pub(crate) fn others_waited(&mut self, key: &[u8]) -> &mut Option<Instant> {
         &mut self.others_waited[fold(key) as usize % REMEMBERED]
     }
 }
 
-pub(super) fn is_recent(time: Option<Instant>) -> bool {
+pub(crate) fn is_recent(time: Option<Instant>) -> bool {
     time.is_some_and(|time| time.elapsed() <= CONTENDED_FOR)
 }
 
 impl Line {
-    pub(super) fn new(head: Task) -> Self {
+    pub(crate) fn new(head: Task) -> Self {
         Self {
             head,
             is_held: false,
@@ -267,12 +277,12 @@ impl Line {
         }
     }
 
-    pub(super) fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.head.signal.notify_one();
     }
 
     /// Makes this task the head. The old head returns to its position, unless it held the lock: that lease is over.
-    pub(super) fn promote(&mut self, task: &Task) {
+    pub(crate) fn promote(&mut self, task: &Task) {
         if self.head.ticket != task.ticket {
             self.waiting.remove(&task.ticket);
             let old = std::mem::replace(&mut self.head, task.clone());
@@ -283,7 +293,7 @@ impl Line {
     }
 
     /// Gives the head a free permit. Returns whether it can use one with this number.
-    pub(super) fn offer(&mut self, number: u16) -> bool {
+    pub(crate) fn offer(&mut self, number: u16) -> bool {
         let Access::OneOf(permits) = self.head.access else {
             return false;
         };

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 /// A master answers this many commands within a few milliseconds.
 const IN_FLIGHT: usize = 128;
 
-pub(super) struct Throttle {
+pub(crate) struct Throttle {
     slots: Semaphore,
     admitted: AtomicUsize,
 }
@@ -29,7 +29,7 @@ impl Default for Throttle {
 impl Throttle {
     /// Waits for a slot, in order of arrival. If nobody gets one for a whole poll interval, the slots belong to futures that
     /// are not being polled, and the caller goes on without one.
-    pub(super) async fn admit(&self) -> Option<SemaphorePermit<'_>> {
+    pub(crate) async fn admit(&self) -> Option<SemaphorePermit<'_>> {
         let mut slot = pin!(self.slots.acquire());
         loop {
             let before = self.admitted.load(Ordering::Relaxed);

@@ -1,6 +1,9 @@
 //! What all locks of one [`Redlock`](crate::Redlock) share, and its masters.
 
-use std::any::Any;
+pub(crate) mod local_queue;
+mod throttle;
+pub(crate) mod watches;
+
 use std::mem;
 use std::process;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -9,6 +12,8 @@ use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 
+use self::local_queue::LocalQueue;
+use self::watches::Watches;
 use crate::core::{MasterSet, lead};
 use crate::format::permits;
 use crate::format::token::ProcessName;
@@ -19,41 +24,8 @@ use crate::runtime::clock::Clock;
 use crate::runtime::gate::Gate;
 use crate::runtime::mutex::lock;
 use crate::runtime::recent::Recent;
+use crate::runtime::scheduler::{Driver, Scheduler};
 use crate::settings::Settings;
-
-/// A layer above this one that keeps state beside the connections, and hears what the masters push. That layer gets its own
-/// type back by a downcast, so that nothing here depends on it.
-pub(crate) trait Subscriber: Any + Send + Sync {
-    /// See [`Listener::changed`].
-    fn changed(&self, master: usize, key: &[u8]);
-
-    /// See [`Listener::all_changed`].
-    fn connected(&self, master: usize);
-}
-
-/// The requests of a process that wait for locks.
-pub(crate) trait Waiters: Subscriber {
-    /// See [`Listener::woken`].
-    fn woken(&self, master: usize, key: &[u8]) -> bool;
-
-    /// See [`Listener::wanted`]. The lock was acquired under the name `holder`.
-    fn wanted(&self, holder: ProcessName, key: &[u8]) -> bool;
-
-    /// See [`Listener::lost`].
-    fn disconnected(&self, master: usize);
-
-    /// This process has released a lock that had no hand-over, such as a read lock.
-    fn released(&self, key: &[u8]);
-
-    /// A release of this process has woken another process.
-    fn woke_another(&self, key: &[u8]);
-}
-
-/// Makes the subscribers: the waiters once for each process, the watches once for each runtime.
-pub(crate) struct Subscribers {
-    pub(crate) waiters: fn() -> Arc<dyn Waiters>,
-    pub(crate) watches: fn() -> Arc<dyn Subscriber>,
-}
 
 /// The coordinator of all locks of one [`Redlock`](crate::Redlock).
 pub(crate) struct Coordinator {
@@ -61,7 +33,6 @@ pub(crate) struct Coordinator {
     clock: Clock,
     /// The masters' addresses, and what connects to them.
     sources: Vec<(Arc<str>, Opener)>,
-    subscribers: Subscribers,
     process: Mutex<Process>,
     pub(crate) activity: Activity,
 }
@@ -69,7 +40,7 @@ pub(crate) struct Coordinator {
 /// What one process has. A process that is forked from it begins anew.
 struct Process {
     id: u32,
-    waiters: Arc<dyn Waiters>,
+    queue: Arc<LocalQueue>,
     unsettled: Arc<watch::Sender<()>>,
     unconfirmed: watch::Sender<()>,
     upkeep: Arc<watch::Sender<()>>,
@@ -84,15 +55,17 @@ pub(crate) struct Masters {
     pub(crate) all: Vec<Arc<dyn Master>>,
     pub(crate) runtime: Handle,
     /// The locks whose holders hear of it when masters lose the key.
-    pub(crate) watches: Arc<dyn Subscriber>,
+    pub(crate) watches: Arc<Watches>,
     /// Where the tasks of this process wait for one another.
-    pub(crate) waiters: Arc<dyn Waiters>,
+    pub(crate) queue: Arc<LocalQueue>,
     /// What is entered in the queues of processes for those who wait over these connections. It is a part of their tokens.
     pub(crate) name: ProcessName,
     /// Each release of this process that goes on in the background has a receiver.
     unsettled: Arc<watch::Sender<()>>,
     /// So has each round in which the library's thread extends, reclaims or checks a held lock.
     upkeep: Arc<watch::Sender<()>>,
+    /// Wakes the monitors of the locks that were acquired over these connections.
+    pub(crate) scheduler: Arc<Scheduler>,
     /// Where new requests wait under overload.
     pub(crate) gate: Arc<Gate>,
     /// The keys that were lately found to be locks, and no other data.
@@ -101,19 +74,13 @@ pub(crate) struct Masters {
 }
 
 impl Coordinator {
-    pub(crate) fn new(
-        sources: Vec<(Arc<str>, Opener)>,
-        settings: Settings,
-        clock: Clock,
-        subscribers: Subscribers,
-    ) -> Self {
+    pub(crate) fn new(sources: Vec<(Arc<str>, Opener)>, settings: Settings, clock: Clock) -> Self {
         Self {
             settings: Arc::new(settings),
             clock,
             sources,
             activity: Activity::default(),
-            process: Mutex::new(Process::begin(&subscribers)),
-            subscribers,
+            process: Mutex::new(Process::begin()),
         }
     }
 
@@ -161,6 +128,20 @@ impl Coordinator {
         }
     }
 
+    /// Runs the scheduler of these masters on that runtime.
+    pub(crate) fn drive(&self, masters: &Masters, driver: Driver) {
+        let lasting = self.lasting_runtime(masters);
+        // A test may pause time later. Only the caller's runtime has the right time then, and takes over.
+        #[cfg(feature = "testing")]
+        if matches!(self.clock, Clock::Tokio { .. }) && lasting.id() != masters.runtime.id() {
+            let caller = masters.runtime.clone();
+            caller.spawn(driver.clone().run(|| true));
+            lasting.spawn(driver.run(move || crate::runtime::clock::is_real_time(&caller)));
+            return;
+        }
+        lasting.spawn(driver.run(|| true));
+    }
+
     /// The masters, over the connections that are there whatever becomes of the caller's runtime.
     pub(crate) fn lasting_masters(&self, masters: &Masters) -> Arc<Masters> {
         match self.clock {
@@ -172,13 +153,13 @@ impl Coordinator {
     }
 
     fn open(&self, runtime: &Handle, process: &Process) -> Masters {
-        let watches = (self.subscribers.watches)();
+        let watches = Arc::<Watches>::default();
         let name = ProcessName::fresh();
         let open = |(master, (_, open)): (usize, &(_, Opener))| {
             let listener = Listeners {
                 master,
                 name,
-                waiters: process.waiters.clone(),
+                queue: process.queue.clone(),
                 watches: watches.clone(),
             };
             open(Caller {
@@ -193,10 +174,11 @@ impl Coordinator {
             all: self.sources.iter().enumerate().map(open).collect(),
             runtime: runtime.clone(),
             watches,
-            waiters: process.waiters.clone(),
+            queue: process.queue.clone(),
             name,
             unsettled: process.unsettled.clone(),
             upkeep: process.upkeep.clone(),
+            scheduler: Arc::new(Scheduler::new(self.clock)),
             gate: Arc::default(),
             known_locks: Recent::default(),
             process: process.id,
@@ -207,10 +189,7 @@ impl Coordinator {
         let mut process = lock(&self.process);
         if process.id != process::id() {
             // What the parent's threads were doing to it just then is not known.
-            mem::forget(mem::replace(
-                &mut *process,
-                Process::begin(&self.subscribers),
-            ));
+            mem::forget(mem::replace(&mut *process, Process::begin()));
         }
         process
     }
@@ -241,10 +220,10 @@ impl Coordinator {
 }
 
 impl Process {
-    fn begin(subscribers: &Subscribers) -> Self {
+    fn begin() -> Self {
         Self {
             id: process::id(),
-            waiters: (subscribers.waiters)(),
+            queue: Arc::default(),
             unsettled: Arc::new(watch::Sender::new(())),
             upkeep: Arc::new(watch::Sender::new(())),
             unconfirmed: watch::Sender::new(()),
@@ -324,30 +303,30 @@ impl Masters {
 struct Listeners {
     master: usize,
     name: ProcessName,
-    waiters: Arc<dyn Waiters>,
-    watches: Arc<dyn Subscriber>,
+    queue: Arc<LocalQueue>,
+    watches: Arc<Watches>,
 }
 
 impl Listener for Listeners {
     fn changed(&self, key: &[u8]) {
         self.watches.changed(self.master, key);
-        self.waiters.changed(self.master, key);
+        self.queue.changed(self.master, key);
     }
 
     fn all_changed(&self) {
-        self.watches.connected(self.master);
-        self.waiters.connected(self.master);
+        self.watches.all_changed(self.master);
+        self.queue.connected();
     }
 
     fn woken(&self, key: &[u8]) -> bool {
-        self.waiters.woken(self.master, key)
+        self.queue.woken(self.master, key)
     }
 
     fn wanted(&self, key: &[u8]) -> bool {
-        self.waiters.wanted(self.name, key)
+        self.queue.wanted(self.name, key)
     }
 
     fn lost(&self) {
-        self.waiters.disconnected(self.master);
+        self.queue.disconnected(self.master);
     }
 }

@@ -1,0 +1,74 @@
+//! The held locks that want to hear of it when a master may have lost their key.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::Semaphore;
+
+use crate::core::MasterSet;
+use crate::runtime::mutex::lock;
+
+/// How many rounds the monitors may have in flight; see `lease/upkeep.rs`.
+const IN_FLIGHT: usize = 2_048;
+
+/// A held lock, as its masters see it.
+pub(crate) trait Watcher: Send + Sync {
+    /// These masters may have lost the key.
+    fn suspect(self: Arc<Self>, masters: MasterSet);
+}
+
+/// All locks that are watched over the connections of one runtime.
+pub(crate) struct Watches {
+    watchers: Mutex<BTreeMap<Entry, Arc<dyn Watcher>>>,
+    pub(crate) slots: Semaphore,
+}
+
+/// A key, and the address of its watcher. Read locks share a key, and so do a lost lock and its successor.
+type Entry = (Arc<[u8]>, usize);
+
+impl Default for Watches {
+    fn default() -> Self {
+        Self {
+            watchers: Mutex::default(),
+            slots: Semaphore::new(IN_FLIGHT),
+        }
+    }
+}
+
+impl Watches {
+    /// Returns how many locks are watched now.
+    pub(crate) fn insert<W: Watcher + 'static>(&self, key: &Arc<[u8]>, watcher: &Arc<W>) -> usize {
+        let mut watchers = lock(&self.watchers);
+        watchers.insert((key.clone(), Arc::as_ptr(watcher).addr()), watcher.clone());
+        watchers.len()
+    }
+
+    pub(crate) fn remove<W>(&self, key: &Arc<[u8]>, watcher: &W) {
+        let entry = (key.clone(), std::ptr::from_ref(watcher).addr());
+        let removed = lock(&self.watchers).remove(&entry);
+        drop(removed);
+    }
+
+    /// This master says that the key has changed.
+    pub(crate) fn changed(&self, master: usize, key: &[u8]) {
+        let key: Arc<[u8]> = key.into();
+        self.notify(master, (key.clone(), 0)..=(key, usize::MAX));
+    }
+
+    /// What this master said before may be true no more.
+    pub(crate) fn all_changed(&self, master: usize) {
+        self.notify(master, ..);
+    }
+
+    /// Watchers are called outside of the mutex, because they may remove themselves.
+    fn notify(&self, master: usize, entries: impl std::ops::RangeBounds<Entry>) {
+        let watchers = Vec::from_iter(
+            lock(&self.watchers)
+                .range(entries)
+                .map(|(_, each)| each.clone()),
+        );
+        for watcher in watchers {
+            watcher.suspect(MasterSet::only(master));
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! When a lease's [monitor](super::monitor) runs. It has a task only while it works; otherwise it rests until its timer is due,
+//! a master reports a change, or the owner changes the lease.
+
+use std::mem;
+use std::sync::Arc;
+use std::task::Wake;
+use std::time::Duration;
+
+use super::monitor::{self, Monitor};
+use super::{LeaseState, LossReason};
+use crate::coordinator::Masters;
+use crate::coordinator::watches::Watcher;
+use crate::core::{MasterSet, Moment};
+use crate::timing::{DEFAULT_TTL, LONG_LEASE_DELAY, MONITOR_DELAY};
+
+/// A part of the lease's state.
+#[derive(Default)]
+pub(super) struct Alarm {
+    phase: Phase,
+    /// The masters that may have lost the key, and have yet to be asked.
+    suspects: MasterSet,
+    /// Over whose connections the key is watched, from the monitor's first run.
+    watched: Option<Arc<Masters>>,
+    /// Here while it rests.
+    resting: Option<Box<Monitor>>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Phase {
+    #[default]
+    Off,
+    RestsUntil(Moment),
+    Running,
+    /// Something has changed since it looked, so it must not rest yet.
+    RunsAgain,
+}
+
+impl LeaseState {
+    /// Has the lease monitored, unless it ends within a few milliseconds as most do.
+    pub(super) fn monitor(self: &Arc<Self>) {
+        if self.state().alarm.watched.is_none() {
+            self.wake_monitor_within(MONITOR_DELAY);
+        }
+    }
+
+    /// The same for a caller that waits for the loss, perhaps in a forked child, which has no scheduler.
+    pub(super) fn watch(self: &Arc<Self>) {
+        let is_off = self.state().alarm.phase == Phase::Off;
+        match is_off && self.masters().are_foreign() {
+            true => drop(self.lose(LossReason::Expired)),
+            false => self.monitor(),
+        }
+    }
+
+    /// A lease above the default TTL outlasts the quarantine of other clients, so it must be reclaimed after a restart (S20).
+    pub(crate) fn monitor_if_long(self: &Arc<Self>, ttl: Duration) {
+        if ttl > DEFAULT_TTL && self.masters().settings.restart_quarantine {
+            self.wake_monitor_within(LONG_LEASE_DELAY);
+        }
+    }
+
+    /// The owner has changed the lease, so its monitor must look at it again, if there is one.
+    pub(super) fn wake_monitor(self: &Arc<Self>) {
+        let state = self.state();
+        let (is_watched, phase) = (state.alarm.watched.is_some(), state.alarm.phase);
+        drop(state);
+        if is_watched || phase != Phase::Off {
+            self.wake_monitor_within(if is_watched {
+                Duration::ZERO
+            } else {
+                MONITOR_DELAY
+            });
+        }
+    }
+
+    fn wake_monitor_within(self: &Arc<Self>, delay: Duration) {
+        let Ok(left) = self.until_told() else { return };
+        // A short lease must still have time for its first extension.
+        let at = self.now().after(delay.min(left / 3));
+        let mut state = self.state();
+        match state.alarm.phase {
+            _ if state.loss.is_some() => {}
+            Phase::RestsUntil(earlier) if earlier <= at => {}
+            Phase::Running | Phase::RunsAgain => state.alarm.phase = Phase::RunsAgain,
+            Phase::Off | Phase::RestsUntil(_) => self.set_timer(&mut state.alarm, at),
+        }
+    }
+
+    fn set_timer(self: &Arc<Self>, alarm: &mut Alarm, at: Moment) {
+        self.cancel_timer(mem::replace(&mut alarm.phase, Phase::RestsUntil(at)));
+        let (masters, timer) = (self.masters(), (at, Arc::as_ptr(self).addr()));
+        if let Some(driver) = masters.scheduler.set(timer, self.clone().into()) {
+            self.claim.coordinator().drive(masters, driver);
+        }
+    }
+
+    fn cancel_timer(&self, phase: Phase) {
+        if let Phase::RestsUntil(at) = phase {
+            let owner = std::ptr::from_ref(self).addr();
+            self.masters().scheduler.cancel((at, owner));
+        }
+    }
+
+    /// Starts to watch the key. Returns how many locks are watched; `None` if the lease is over.
+    pub(super) fn begin_watching(self: &Arc<Self>, masters: &Arc<Masters>) -> Option<usize> {
+        let mut state = self.state();
+        state.loss.is_none().then(|| {
+            state.alarm.watched = Some(masters.clone());
+            state.alarm.suspects = masters.every();
+            masters.watches.insert(self.claim.key(), self)
+        })
+    }
+
+    /// The lease is over.
+    pub(super) fn end_monitoring(&self, alarm: Alarm) {
+        self.cancel_timer(alarm.phase);
+        if let Some(masters) = alarm.watched {
+            masters.watches.remove(self.claim.key(), self);
+        }
+    }
+
+    pub(super) fn take_suspects(&self) -> MasterSet {
+        mem::take(&mut self.state().alarm.suspects)
+    }
+
+    /// Lets the monitor rest for this long. It gets its state back if there is more to do.
+    pub(super) fn rest(
+        self: &Arc<Self>,
+        monitor: Box<Monitor>,
+        pause: Duration,
+    ) -> Option<Box<Monitor>> {
+        let mut state = self.state();
+        if state.loss.is_some() {
+            return None;
+        }
+        let alarm = &mut state.alarm;
+        if mem::replace(&mut alarm.phase, Phase::Running) == Phase::RunsAgain || pause.is_zero() {
+            return Some(monitor);
+        }
+        alarm.resting = Some(monitor);
+        self.set_timer(alarm, self.now().after(pause));
+        None
+    }
+}
+
+impl Wake for LeaseState {
+    /// Runs the monitor now.
+    fn wake(self: Arc<Self>) {
+        let mut state = self.state();
+        match state.alarm.phase {
+            _ if state.loss.is_some() => {}
+            Phase::Running | Phase::RunsAgain => state.alarm.phase = Phase::RunsAgain,
+            Phase::Off | Phase::RestsUntil(_) => {
+                self.cancel_timer(mem::replace(&mut state.alarm.phase, Phase::Running));
+                let resting = state.alarm.resting.take();
+                drop(state);
+                self.spawn(monitor::run(self.clone(), resting));
+            }
+        }
+    }
+}
+
+impl Watcher for LeaseState {
+    fn suspect(self: Arc<Self>, masters: MasterSet) {
+        let mut state = self.state();
+        state.alarm.suspects = state.alarm.suspects.union(masters);
+        drop(state);
+        self.has_suspects.notify_one();
+        self.wake();
+    }
+}

@@ -1,0 +1,139 @@
+//! One timer for many leases. It goes by the lease clock, which runs on while the machine is suspended and tokio's timers stand
+//! still (S3).
+//!
+//! To set and cancel a timer wakes no thread, unless it is due before the scheduler's task would wake anyway.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::task::Waker;
+
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use super::clock::Clock;
+use super::mutex::lock;
+use crate::core::Moment;
+use crate::timing::SUSPENSION_POLL;
+
+/// When a timer is due, and a number that tells its owner from others.
+pub(crate) type Timer = (Moment, usize);
+
+pub(crate) struct Scheduler {
+    clock: Clock,
+    state: Mutex<State>,
+    has_earlier: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    timers: BTreeMap<Timer, Waker>,
+    /// When the task wakes at the latest; `None` if there is no task.
+    wakes_at: Option<Moment>,
+    /// Counts the starts of the task.
+    starts: u64,
+}
+
+/// The right and the duty to [run](Self::run) the scheduler until it has no timers.
+#[derive(Clone)]
+#[must_use]
+pub(crate) struct Driver(Arc<Scheduler>, u64);
+
+impl Scheduler {
+    pub(crate) fn new(clock: Clock) -> Self {
+        Self {
+            clock,
+            state: Mutex::default(),
+            has_earlier: Notify::new(),
+        }
+    }
+
+    /// Returns a driver if none is running.
+    pub(crate) fn set(self: &Arc<Self>, timer: Timer, waker: Waker) -> Option<Driver> {
+        let mut state = lock(&self.state);
+        state.timers.insert(timer, waker);
+        if state.wakes_at.is_some_and(|wakes_at| wakes_at <= timer.0) {
+            return None;
+        }
+        if state.wakes_at.replace(timer.0).is_some() {
+            self.has_earlier.notify_waiters();
+            return None;
+        }
+        state.starts += 1;
+        Some(Driver(self.clone(), state.starts))
+    }
+
+    pub(crate) fn cancel(&self, timer: Timer) {
+        let waker = lock(&self.state).timers.remove(&timer);
+        drop(waker);
+    }
+}
+
+impl Driver {
+    /// Wakes each timer when it is due, for as long as the clock can be trusted on this runtime.
+    pub(crate) async fn run(self, has_clock: impl Fn() -> bool) {
+        let Self(scheduler, start) = self;
+        while has_clock() {
+            let has_earlier = pin!(scheduler.has_earlier.notified());
+            let (now, mut due) = (scheduler.clock.now(), Vec::new());
+            let wakes_at = {
+                let mut state = lock(&scheduler.state);
+                if state.starts != start {
+                    return;
+                }
+                while let Some(first) = state.timers.first_entry()
+                    && first.key().0 <= now
+                {
+                    due.push(first.remove());
+                }
+                let next = state.timers.first_key_value();
+                state.wakes_at = next.map(|((at, _), _)| now.after(SUSPENSION_POLL).min(*at));
+                state.wakes_at
+            };
+            due.into_iter().for_each(Waker::wake);
+            let Some(wakes_at) = wakes_at else { return };
+            let _ = timeout(wakes_at.since(scheduler.clock.now()), has_earlier).await;
+        }
+    }
+}
+
+#[cfg(all(test, feature = "testing"))]
+mod tests {
+    use std::task::Wake;
+    use std::time::Duration;
+
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    struct Log(Mutex<Vec<Instant>>);
+
+    impl Wake for Log {
+        fn wake(self: Arc<Self>) {
+            lock(&self.0).push(Instant::now());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn timers_fire_on_time_in_any_order_unless_cancelled() {
+        let (origin, is_simulated) = (Instant::now(), true);
+        let scheduler = Arc::new(Scheduler::new(Clock::Tokio {
+            origin,
+            is_simulated,
+        }));
+        let (log, mut starts) = (Arc::new(Log(Mutex::default())), 0);
+        let timer = |millis| (Moment::from_origin(Duration::from_millis(millis)), 0);
+        for millis in [5_000, 30, 40, 20] {
+            if let Some(driver) = scheduler.set(timer(millis), log.clone().into()) {
+                starts += 1;
+                tokio::spawn(driver.run(|| true));
+            }
+            sleep(Duration::from_millis(1)).await;
+        }
+        scheduler.cancel(timer(30));
+        sleep(Duration::from_secs(10)).await;
+        let fired = Vec::from_iter(lock(&log.0).iter().map(|at| (*at - origin).as_millis()));
+        assert_eq!((fired, starts), (vec![20, 40, 5_000], 1));
+        assert_eq!(Arc::strong_count(&scheduler), 1, "the task has ended");
+    }
+}
