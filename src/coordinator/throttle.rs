@@ -5,9 +5,10 @@
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::timing::POLL_INTERVAL;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
+
+use crate::timing::POLL_INTERVAL;
 
 /// A master answers this many commands within a few milliseconds.
 const IN_FLIGHT: usize = 128;

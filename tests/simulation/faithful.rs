@@ -14,7 +14,7 @@ use super::frame::Reply;
 use super::server::{Call, Options, Server};
 use super::support::{resp, server};
 
-/// A script that is made of these files, as `src/master/redis/script.rs` has it.
+/// A script that is made of these files, as `src/master/redis/wire/script.rs` has it.
 macro_rules! script {
     ($($file:literal),+) => {
         concat!($(include_str!(concat!("../../src/master/scripts/", $file, ".lua"))),+)

@@ -1,77 +1,42 @@
 //! A real master, over one multiplexed connection. This folder is the only
 //! place that names the redis crate.
 //!
-//! | file | what it has |
+//! | folder | job |
 //! |---|---|
-//! | `mod.rs` | the master as the rest sees it |
-//! | `url.rs` | masters from URLs and from the caller's own clients |
-//! | `network.rs` | builds the masters of one `Redlock` |
-//! | `route/` | discovery, TLS, credentials: everything up to an authenticated connection |
-//! | `handshake.rs`, `capabilities.rs` | making a connection ready for commands; what its server can do |
-//! | `server_info/` | what a server tells of itself before its first vote, and since when it has its data (`mark.rs`) |
-//! | `link.rs` | what is known of the connection, and the queue of commands for it |
-//! | `supervisor.rs` | the task that connects, notices loss, and repeats unconfirmed releases |
-//! | `silence.rs` | whether to keep or replace a connection that does not answer |
-//! | `upkeep.rs` | periodic checks of an open connection, and the renewal of its login |
-//! | `health.rs`, `probe.rs`, `setup.rs` | whether a lock could be acquired and kept there; how its servers are set up |
-//! | `refusal.rs`, `notices.rs` | what a server's errors mean; what is logged about a master |
-//! | `sender.rs` | the task that sends what is queued |
-//! | `batch.rs`, `backlog.rs` | one script for many locks; how many commands are unanswered |
-//! | `session.rs`, `exchange.rs` | one connection; one pipeline of commands over it |
-//! | `comparing.rs` | the commands of new servers that do what scripts do on others |
-//! | `protocol.rs`, `script.rs` | commands, answers and scripts as they go over the wire |
-//! | `read.rs` | reading locks, and scanning for them |
-//! | `words.rs` | what servers say, made fit to be read |
+//! | `route/` | URLs, discovery, TLS, credentials: everything up to an authenticated connection |
+//! | `server_info/` | what a server tells of itself before its first vote, and since when it has its data |
+//! | `session/` | one connection: its handshake, and sending commands over it in pipelines and batches |
+//! | `link/` | one master through all its connections: its queue of commands, reconnection, silence, and unconfirmed releases |
+//! | `wire/` | commands, scripts, answers and errors as they go over the wire |
+//! | `query/` | reading locks, and health checks |
 
-mod backlog;
-mod batch;
-mod capabilities;
-mod comparing;
-mod connection;
-mod exchange;
-mod handshake;
-mod health;
 mod link;
-mod network;
-mod notices;
-mod probe;
-mod protocol;
-mod read;
-mod refusal;
+mod query;
 mod route;
-mod script;
-mod sender;
 mod server_info;
 mod session;
-mod setup;
-mod silence;
-mod supervisor;
-mod timeouts;
-mod upkeep;
-mod url;
-mod words;
+mod wire;
 
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use ::redis as client_crate;
+pub(crate) use ::redis::{Client as RedisClient, Cmd};
 use tokio::task::AbortHandle;
 
 use self::link::{Link, State};
+pub(crate) use self::route::network::Network;
+pub(crate) use self::route::timeouts::Timeouts;
+pub use self::route::url::InvalidUrl;
+pub(crate) use self::route::{CredentialSources, Route, TlsFiles};
+pub use self::route::{Credentials, CredentialsRequest};
+pub(crate) use self::wire::protocol::wire;
+pub(super) use self::wire::refusal::is_by_no_master;
 use super::{Command, Fault, Master, MasterState, Need, Origin, ReplyTo, UnconfirmedRelease};
 use crate::core::{Moment, Takeover, Ttl};
 use crate::master::read::{Content, Page, Pending, Query};
-
-pub(crate) use self::network::Network;
-pub(crate) use self::protocol::wire;
-pub(super) use self::refusal::is_by_no_master;
-pub(crate) use self::route::{CredentialSources, Route, TlsFiles};
-pub use self::route::{Credentials, CredentialsRequest};
-pub(crate) use self::timeouts::Timeouts;
-pub use self::url::InvalidUrl;
-pub use ::redis as client_crate;
-pub(crate) use ::redis::{Client as RedisClient, Cmd};
 
 pub(crate) struct RedisMaster {
     link: Arc<Link>,
@@ -82,7 +47,7 @@ impl RedisMaster {
     fn new(link: Link) -> Self {
         let link = Arc::new(link);
         Self {
-            supervisor: supervisor::start(&link),
+            supervisor: link::supervisor::start(&link),
             link,
         }
     }
@@ -162,15 +127,15 @@ impl Master for RedisMaster {
     }
 
     fn state(&self, ttl: Ttl) -> Pin<Box<dyn Future<Output = MasterState> + Send + '_>> {
-        Box::pin(health::check(&self.link, ttl))
+        Box::pin(query::health::check(&self.link, ttl))
     }
 
     fn read<'a>(&'a self, query: Query<'a>) -> Pending<'a, Vec<Content>> {
-        Box::pin(read::read(&self.link, query))
+        Box::pin(query::read::read(&self.link, query))
     }
 
     fn scan<'a>(&'a self, prefix: &'a [u8], cursor: u64) -> Pending<'a, Page> {
-        Box::pin(read::scan(&self.link, prefix, cursor))
+        Box::pin(query::read::scan(&self.link, prefix, cursor))
     }
 
     fn fell_silent(&self, replace_after: Duration) {

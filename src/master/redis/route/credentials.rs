@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use super::files::{self, FileError, Reloadable};
 use crate::master::Fault;
-use crate::master::redis::words::in_short;
+use crate::master::redis::wire::words::in_short;
 use crate::runtime::mutex::lock;
 use crate::timing::{LOGIN_MAX_RETRY, LOGIN_MIN_REFRESH, LOGIN_REFRESH, LOGIN_REFRESH_FILE};
 

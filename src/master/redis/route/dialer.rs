@@ -15,10 +15,10 @@ use super::endpoint::{Endpoint, with_address};
 use super::files::FileError;
 use super::tls::{Tls, TlsFiles};
 use crate::master::Fault;
-use crate::master::redis::connection::Connection;
-use crate::master::redis::protocol::describe;
-use crate::master::redis::refusal;
-use crate::master::redis::timeouts::Timeouts;
+use crate::master::redis::route::connection::Connection;
+use crate::master::redis::route::timeouts::Timeouts;
+use crate::master::redis::wire::protocol::describe;
+use crate::master::redis::wire::refusal;
 
 /// How many commands may wait to be written: more than there ever are, since a
 /// silent master is not asked. (No memory is set aside for them.) In the crate's

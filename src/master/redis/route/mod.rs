@@ -8,14 +8,18 @@
 //! | `credentials.rs`, `tls.rs`, `files.rs` | passwords, tokens and certificates |
 
 mod cluster;
+pub(super) mod connection;
 mod credentials;
 mod dialer;
 mod discovery;
 mod endpoint;
 mod files;
+pub(super) mod network;
 mod node;
 mod peers;
+pub(super) mod timeouts;
 mod tls;
+pub(super) mod url;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -23,27 +27,27 @@ use std::sync::Arc;
 
 use ::redis::{Client, ConnectionAddr};
 
-pub(super) use self::cluster::SlotMap;
+pub(crate) use self::cluster::SlotMap;
 pub(crate) use self::credentials::CredentialSources;
-pub(super) use self::credentials::Login;
+pub(crate) use self::credentials::Login;
 pub use self::credentials::{Credentials, CredentialsRequest};
-pub(super) use self::dialer::{Dialer, Pushes};
-pub(super) use self::discovery::Discovery;
+pub(crate) use self::dialer::{Dialer, Pushes};
+pub(crate) use self::discovery::Discovery;
 use self::discovery::Group;
-pub(super) use self::endpoint::Endpoint;
-pub(super) use self::files::FileError;
+pub(crate) use self::endpoint::Endpoint;
+pub(crate) use self::files::FileError;
 pub(crate) use self::tls::TlsFiles;
-use super::InvalidUrl;
-pub(super) use super::connection::Connection;
+use crate::master::redis::InvalidUrl;
+pub(crate) use crate::master::redis::route::connection::Connection;
 
 /// A master as configured.
 #[derive(Clone)]
 pub(crate) struct Route {
-    pub(super) endpoint: Box<Endpoint>,
+    pub(crate) endpoint: Box<Endpoint>,
     /// What the master is called: the same for all ways to write one host.
     address: Arc<str>,
     /// Who knows where the master is, if it can move.
-    pub(super) group: Option<Arc<Group>>,
+    pub(crate) group: Option<Arc<Group>>,
     /// In a cluster: the slot that has the vote, and the hash tag that puts a key into it.
     slot: Option<(usize, Arc<str>)>,
 }
@@ -118,12 +122,12 @@ impl Route {
         &self.address
     }
 
-    pub(super) fn slot(&self) -> Option<usize> {
+    pub(crate) fn slot(&self) -> Option<usize> {
         self.slot.as_ref().map(|(slot, _)| *slot)
     }
 
     /// What is before all keys there.
-    pub(super) fn tag(&self) -> Option<Arc<str>> {
+    pub(crate) fn tag(&self) -> Option<Arc<str>> {
         self.slot.as_ref().map(|(_, tag)| tag.clone())
     }
 

@@ -9,7 +9,7 @@ use ::redis::{RedisResult, cmd, from_redis_value};
 use crate::core::{Age, Identity, Moment};
 use crate::master::Setup;
 use crate::master::redis::route::Connection;
-use crate::master::redis::words::in_short;
+use crate::master::redis::wire::words::in_short;
 use crate::timing::LONGEST_START;
 
 const UNIDENTIFIED: &str = "it can't be identified, so a failover or a second address of it can give a lock two \

@@ -10,18 +10,18 @@ use std::time::Duration;
 
 use ::redis::{ErrorKind, RedisResult, ServerErrorKind, Value, cmd, from_redis_value};
 
-pub(super) use self::info::Info;
-use super::notices::Notices;
-use super::route::{Connection, Route};
+pub(crate) use self::info::Info;
 use crate::core::{History, Moment, Overlaps, Quarantine, Sighting, Term};
+use crate::master::redis::link::notices::Notices;
+use crate::master::redis::route::{Connection, Route};
 use crate::master::{Eligibility, Fault};
 use crate::runtime::mutex::lock;
 use crate::timing::{CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS, SENTINEL_OVERLAPS};
 
 /// What is known of the servers behind one master, over all connections to it.
-pub(super) struct ServerRecord {
-    pub(super) eligibility: Eligibility,
-    pub(super) notices: Notices,
+pub(crate) struct ServerRecord {
+    pub(crate) eligibility: Eligibility,
+    pub(crate) notices: Notices,
     master: usize,
     route: Route,
     history: Mutex<History>,
@@ -29,24 +29,24 @@ pub(super) struct ServerRecord {
 
 /// What one connection found.
 #[derive(Clone)]
-pub(super) struct ServerStatus {
+pub(crate) struct ServerStatus {
     /// The process of the server: changes at every restart.
-    pub(super) run_id: Option<Arc<str>>,
+    pub(crate) run_id: Option<Arc<str>>,
     /// What the process calls what it has: changes at every restart of a master,
     /// and when a replica is promoted, so that an older state has another (S16).
-    pub(super) generation: Option<Arc<str>>,
-    pub(super) term: Term,
+    pub(crate) generation: Option<Arc<str>>,
+    pub(crate) term: Term,
     /// `None` if it can't fail over.
-    pub(super) overlaps: Option<Overlaps>,
-    pub(super) is_cluster_node: bool,
+    pub(crate) overlaps: Option<Overlaps>,
+    pub(crate) is_cluster_node: bool,
     /// It was promoted, and has not taken the marker that spares later processes the quarantine.
-    pub(super) lacks_mark: bool,
+    pub(crate) lacks_mark: bool,
     /// Why it has no vote, however old it is.
-    pub(super) barred: Option<Fault>,
+    pub(crate) barred: Option<Fault>,
 }
 
 impl ServerRecord {
-    pub(super) fn new(eligibility: Eligibility, master: usize, route: Route) -> Self {
+    pub(crate) fn new(eligibility: Eligibility, master: usize, route: Route) -> Self {
         let record = Self {
             eligibility,
             notices: Notices::new(route.address().clone()),
@@ -59,7 +59,7 @@ impl ServerRecord {
     }
 
     /// `None` if the master can't fail over.
-    pub(super) fn overlaps(&self, info: &Info) -> Option<Overlaps> {
+    pub(crate) fn overlaps(&self, info: &Info) -> Option<Overlaps> {
         match (&self.route.group, self.route.slot()) {
             (_, Some(_)) => Some(CLUSTER_OVERLAPS),
             (Some(_), None) => Some(SENTINEL_OVERLAPS),
@@ -68,7 +68,7 @@ impl ServerRecord {
     }
 
     /// The overlaps that have an effect: none without a quarantine.
-    pub(super) fn in_effect(&self, overlaps: Option<Overlaps>) -> Overlaps {
+    pub(crate) fn in_effect(&self, overlaps: Option<Overlaps>) -> Overlaps {
         overlaps
             .filter(|_| self.eligibility.quarantine != Quarantine::OFF)
             .unwrap_or_default()
@@ -82,7 +82,7 @@ impl ServerRecord {
 
     /// Decides from when the server at `place` has a vote. One that is still loading its data can't tell yet
     /// whether it has them all.
-    pub(super) async fn admit(
+    pub(crate) async fn admit(
         &self,
         connection: &Connection,
         mut info: Info,
@@ -105,7 +105,7 @@ impl ServerRecord {
     }
 
     /// Whether the server on this connection is still as it was admitted.
-    pub(super) async fn is_unchanged(
+    pub(crate) async fn is_unchanged(
         &self,
         connection: &Connection,
         status: &ServerStatus,
@@ -117,7 +117,7 @@ impl ServerRecord {
     }
 
     /// Tries again to mark a promoted server, and says whether it has the marker now.
-    pub(super) async fn retry_mark(&self, connection: &Connection) -> RedisResult<bool> {
+    pub(crate) async fn retry_mark(&self, connection: &Connection) -> RedisResult<bool> {
         let mut info = Info {
             is_promoted: true,
             ..Info::ask(connection).await?
@@ -126,7 +126,7 @@ impl ServerRecord {
     }
 
     /// The server of this term says that the slot is at another address now.
-    pub(super) fn redirected(&self, by: Term, to: &str) {
+    pub(crate) fn redirected(&self, by: Term, to: &str) {
         lock(&self.history).record_redirect(by, to);
     }
 

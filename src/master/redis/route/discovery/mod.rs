@@ -16,7 +16,7 @@ use super::node::{Node, Query, Response};
 use super::{Dialer, Endpoint};
 use crate::core::Moment;
 use crate::master::Fault;
-use crate::master::redis::probe;
+use crate::master::redis::wire::probe;
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
 

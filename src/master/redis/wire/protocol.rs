@@ -1,12 +1,12 @@
 use ::redis::{Cmd, RedisError, RedisResult, ServerErrorKind, Value, cmd};
 use futures::future::try_join_all;
 
-use super::connection::Connection;
 use super::script::{self, Source};
 use super::words::in_short;
 use crate::core::Ttl;
 use crate::format::{key, permits};
 use crate::master::queue::{Advice, Join};
+use crate::master::redis::route::connection::Connection;
 use crate::master::{Action, Answer, Command, Fault, Reply};
 use crate::timing::POLL_INTERVAL;
 
@@ -45,7 +45,7 @@ pub(crate) fn wire(command: &Command) -> Cmd {
 }
 
 /// The command with its script, for a server that may not know it; `None` if it has none that is called by its hash.
-pub(super) fn in_full(command: &Command) -> Option<Cmd> {
+pub(crate) fn in_full(command: &Command) -> Option<Cmd> {
     let script = script::source(command)?;
     let is_by_hash = command.action.is_called_by_hash();
     is_by_hash.then(|| call(command, "EVAL", &script.text))
@@ -59,20 +59,20 @@ fn call(command: &Command, name: &str, script: &str) -> Cmd {
 }
 
 /// That the server tell when what the next command reads changes.
-pub(super) fn track_next_read() -> Cmd {
+pub(crate) fn track_next_read() -> Cmd {
     let mut wish = cmd("CLIENT");
     wish.arg("CACHING").arg("YES");
     wish
 }
 
 /// Asks for something on the connection; in order, like every command.
-pub(super) async fn ask(mut connection: Connection, cmd: &Cmd) -> RedisResult<Value> {
+pub(crate) async fn ask(mut connection: Connection, cmd: &Cmd) -> RedisResult<Value> {
     connection.send_packed_command(cmd).await?.extract_error()
 }
 
 /// The answer, if the server gives one: not to know or not to allow a command is
 /// its right. Only a connection that broke is an error.
-pub(super) fn allowed(answer: RedisResult<Value>) -> RedisResult<Option<Value>> {
+pub(crate) fn allowed(answer: RedisResult<Value>) -> RedisResult<Option<Value>> {
     match answer {
         Ok(value) => Ok(Some(value)),
         Err(error) if is_answer(&error) => {
@@ -84,7 +84,7 @@ pub(super) fn allowed(answer: RedisResult<Value>) -> RedisResult<Option<Value>> 
 }
 
 /// Whether the server answered with an error.
-pub(super) fn is_refused(answer: &RedisResult<Value>) -> bool {
+pub(crate) fn is_refused(answer: &RedisResult<Value>) -> bool {
     match answer {
         Ok(value) => matches!(value, Value::ServerError(_)),
         Err(error) => is_answer(error),
@@ -92,7 +92,7 @@ pub(super) fn is_refused(answer: &RedisResult<Value>) -> bool {
 }
 
 /// Whether the user may not run the script. What is forbidden inside of it has no code of its own.
-pub(super) fn is_not_allowed(answer: &RedisResult<Value>) -> bool {
+pub(crate) fn is_not_allowed(answer: &RedisResult<Value>) -> bool {
     let is_said_in = |code: &str, detail: Option<&str>| {
         // Redis 6 and 7.0; later versions and Valkey.
         let signs = ["The user executing", "ACL failure in script"];
@@ -106,7 +106,7 @@ pub(super) fn is_not_allowed(answer: &RedisResult<Value>) -> bool {
 }
 
 /// Loads the scripts that are called by their hashes. Says whether the server allows that.
-pub(super) async fn load(connection: &Connection) -> RedisResult<bool> {
+pub(crate) async fn load(connection: &Connection) -> RedisResult<bool> {
     let load = async |script: &Source| {
         let mut command = cmd("SCRIPT");
         command.arg("LOAD").arg(&script.text);
@@ -222,7 +222,7 @@ fn add_counter(script: &mut Cmd, command: &Command, number: u64, life: Ttl) {
 }
 
 /// Whether the server refused a command because its keys are in different slots.
-pub(super) fn is_cross_slot(answer: &RedisResult<Value>) -> bool {
+pub(crate) fn is_cross_slot(answer: &RedisResult<Value>) -> bool {
     match answer {
         Ok(Value::ServerError(error)) => error.code() == "CROSSSLOT",
         Ok(_) => false,
@@ -231,18 +231,18 @@ pub(super) fn is_cross_slot(answer: &RedisResult<Value>) -> bool {
 }
 
 /// Whether `min-replicas-to-write` has stopped a write. Redis 6 wraps errors inside scripts, so the code may be anywhere.
-pub(super) fn lacks_replicas(answer: &RedisResult<Value>) -> bool {
+pub(crate) fn lacks_replicas(answer: &RedisResult<Value>) -> bool {
     answer
         .clone()
         .and_then(Value::extract_error)
         .is_err_and(|error| words(&error).contains("NOREPLICAS"))
 }
 
-pub(super) fn is_read_only(answer: &Value) -> bool {
+pub(crate) fn is_read_only(answer: &Value) -> bool {
     matches!(answer, Value::ServerError(error) if error.code() == "READONLY")
 }
 
-pub(super) fn is_no_script(answer: &RedisResult<Value>) -> bool {
+pub(crate) fn is_no_script(answer: &RedisResult<Value>) -> bool {
     match answer {
         Ok(Value::ServerError(error)) => error.kind() == Some(ServerErrorKind::NoScript),
         Ok(_) => false,
@@ -252,7 +252,7 @@ pub(super) fn is_no_script(answer: &RedisResult<Value>) -> bool {
 
 /// What the answer means. One that the command can't have is taken for the sign
 /// of a connection whose answers are out of step: it is not used any more.
-pub(super) fn read(command: &Command, answer: RedisResult<Value>) -> Reply {
+pub(crate) fn read(command: &Command, answer: RedisResult<Value>) -> Reply {
     match (command.action, answer.and_then(Value::extract_error)) {
         (Action::Take(_) | Action::Restore(_), Ok(Value::Okay)) => Ok(Answer::Yes),
         (Action::Take(_) | Action::Restore(_), Ok(Value::Nil)) => Ok(Answer::No),
@@ -335,12 +335,12 @@ fn fault(action: Action, error: &RedisError) -> Reply {
 }
 
 /// Whether it is the server that says so: then the connection stands.
-pub(super) fn is_answer(error: &RedisError) -> bool {
+pub(crate) fn is_answer(error: &RedisError) -> bool {
     error.code().is_some()
 }
 
 /// The error in one short line; a server's in its own words.
-pub(super) fn describe(error: &RedisError) -> String {
+pub(crate) fn describe(error: &RedisError) -> String {
     in_short(words(error))
 }
 

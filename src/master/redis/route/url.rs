@@ -5,7 +5,7 @@ use ::redis::{
 };
 use thiserror::Error;
 
-use super::route::Route;
+use crate::master::redis::route::Route;
 
 const EXPECTED: &str = "expected redis://[[user]:password@]host[:port][/db]";
 
@@ -200,7 +200,7 @@ pub struct InvalidUrl {
 }
 
 impl InvalidUrl {
-    pub(super) fn new(url: &str, reason: String) -> Self {
+    pub(crate) fn new(url: &str, reason: String) -> Self {
         Self {
             url: without_secrets(url),
             reason,

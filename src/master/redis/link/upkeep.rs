@@ -4,21 +4,24 @@ use std::future::pending;
 
 use tokio::time::{sleep, timeout};
 
-use super::link::Link;
-use super::route::Login;
-use super::session::Session;
-use super::{handshake, health, probe, protocol};
+use crate::master::redis::link::Link;
+use crate::master::redis::query::health;
+use crate::master::redis::route::Login;
+use crate::master::redis::session::Session;
+use crate::master::redis::session::handshake;
+use crate::master::redis::wire::probe;
+use crate::master::redis::wire::protocol;
 use crate::runtime::mutex::lock;
 use crate::timing::{CONFIRM_INTERVAL, SERVER_CHECK};
 
 /// A new primary refuses its marker until a replica has attached. An ACL may refuse it for good.
 const MARK_RETRIES: u32 = 12;
 
-pub(super) const SILENT: &str = "it was silent for too long";
+pub(crate) const SILENT: &str = "it was silent for too long";
 const BROKEN: &str = "the connection broke";
 
 /// Runs until the connection must be replaced, and says why.
-pub(super) async fn run(link: &Link, session: &Session, login: Login) -> &'static str {
+pub(crate) async fn run(link: &Link, session: &Session, login: Login) -> &'static str {
     tokio::select! {
         biased;
         cause = check_server(link, session) => cause,

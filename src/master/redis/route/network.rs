@@ -2,10 +2,13 @@
 
 use std::sync::Arc;
 
-use super::link::Link;
-use super::route::{CredentialSources, Dialer, Discovery, FileError, Route, TlsFiles};
-use super::server_info::ServerRecord;
-use super::{RedisMaster, Timeouts};
+use crate::master::redis::RedisMaster;
+use crate::master::redis::Timeouts;
+use crate::master::redis::link::Link;
+use crate::master::redis::route::{
+    CredentialSources, Dialer, Discovery, FileError, Route, TlsFiles,
+};
+use crate::master::redis::server_info::ServerRecord;
 use crate::master::{Caller, Eligibility, Master};
 
 pub(crate) struct Network {

@@ -4,9 +4,11 @@ use std::sync::atomic::Ordering;
 
 use ::redis::{Pipeline, RedisResult, Value};
 
-use super::session::{Queued, Session};
-use super::{batch, probe, protocol};
+use super::batch;
 use crate::core::Moment;
+use crate::master::redis::session::{Queued, Session};
+use crate::master::redis::wire::probe;
+use crate::master::redis::wire::protocol;
 use crate::master::{Action, Answer, Fault};
 
 /// When a pipeline was sent, and when it was answered.
@@ -22,7 +24,7 @@ struct Form {
 
 impl Session {
     /// Sends these commands, those for one key in order (S7), and delivers the replies.
-    pub(super) async fn exchange(&self, commands: Vec<Queued>) {
+    pub(crate) async fn exchange(&self, commands: Vec<Queued>) {
         let mut refused = self.send_first(commands).await;
         while !refused.is_empty() {
             refused = self.send_again(refused).await;
@@ -30,7 +32,7 @@ impl Session {
     }
 
     /// Sends commands in their cheapest form. Returns those that must be [sent again](Self::send_again).
-    pub(super) async fn send_first(&self, commands: Vec<Queued>) -> Vec<Queued> {
+    pub(crate) async fn send_first(&self, commands: Vec<Queued>) -> Vec<Queued> {
         let form = Form {
             in_full: !self.capabilities.knows_scripts,
             in_batches: self.capabilities.takes_scripts && !self.is_sharded(),
@@ -39,7 +41,7 @@ impl Session {
     }
 
     /// Sends refused commands singly, with their scripts in full. If the server has lost the scripts, they are loaded again.
-    pub(super) async fn send_again(&self, refused: Vec<Queued>) -> Vec<Queued> {
+    pub(crate) async fn send_again(&self, refused: Vec<Queued>) -> Vec<Queued> {
         let sent = self.send(
             refused,
             Form {

@@ -1,5 +1,11 @@
 //! One connection to one master: whether it has a vote, and in which form it takes commands.
 
+pub(super) mod batch;
+pub(super) mod capabilities;
+pub(super) mod exchange;
+pub(super) mod handshake;
+pub(super) mod sender;
+
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -9,88 +15,89 @@ use ::redis::{Cmd, RedisResult, Value, cmd};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::batch::Batching;
-use super::capabilities::Capabilities;
-use super::route::{Connection, Endpoint};
-use super::server_info::{ServerRecord, ServerStatus};
-use super::silence::Silence;
-use super::{protocol, refusal};
+use self::batch::Batching;
+use self::capabilities::Capabilities;
 use crate::core::{Moment, Ttl};
 use crate::format::key;
+use crate::master::redis::link::silence::Silence;
+use crate::master::redis::route::{Connection, Endpoint};
+use crate::master::redis::server_info::{ServerRecord, ServerStatus};
+use crate::master::redis::wire::protocol;
+use crate::master::redis::wire::refusal;
 use crate::master::{Action, Command, Fault, ForServer, Reply, ReplyTo};
 use crate::runtime::mutex::lock;
 use crate::timing::{CONFIRMED_FOR, LONGEST_ROUND_TRIPS, SCHEDULING_DELAY, SHORT_TIMEOUT};
 
 /// A command that is to be sent, and where the reply goes.
-pub(super) struct Queued {
-    pub(super) command: Arc<Command>,
-    pub(super) reply: ReplyTo,
+pub(crate) struct Queued {
+    pub(crate) command: Arc<Command>,
+    pub(crate) reply: ReplyTo,
 }
 
 /// A connection that is ready for commands.
-pub(super) struct Session {
-    pub(super) record: Arc<ServerRecord>,
-    pub(super) connection: Connection,
-    pub(super) endpoint: Endpoint,
-    pub(super) capabilities: Capabilities,
-    pub(super) batching: Batching,
+pub(crate) struct Session {
+    pub(crate) record: Arc<ServerRecord>,
+    pub(crate) connection: Connection,
+    pub(crate) endpoint: Endpoint,
+    pub(crate) capabilities: Capabilities,
+    pub(crate) batching: Batching,
     /// The server refuses the keys of different locks in one command.
-    pub(super) is_sharded: AtomicBool,
+    pub(crate) is_sharded: AtomicBool,
     /// The server has lost the scripts that are called by hash.
-    pub(super) has_lost_scripts: AtomicBool,
+    pub(crate) has_lost_scripts: AtomicBool,
     /// The ACL has refused a command inside a queue script, which the handshake can't foresee.
-    pub(super) is_queue_denied: AtomicBool,
-    pub(super) troubles: Mutex<Troubles>,
+    pub(crate) is_queue_denied: AtomicBool,
+    pub(crate) troubles: Mutex<Troubles>,
     /// What is before all keys on the server.
-    pub(super) tag: Option<Arc<str>>,
+    pub(crate) tag: Option<Arc<str>>,
     /// When the server was last found to be the master, if another one may take its place elsewhere.
-    pub(super) confirmed: Option<Mutex<Moment>>,
+    pub(crate) confirmed: Option<Mutex<Moment>>,
     /// Whether the server has a vote.
-    pub(super) status: ServerStatus,
+    pub(crate) status: ServerStatus,
     /// A number for the server, the same to all its clients.
-    pub(super) server: u64,
+    pub(crate) server: u64,
     /// How long the server takes to answer, in microseconds.
-    pub(super) round_trip: AtomicU64,
+    pub(crate) round_trip: AtomicU64,
     /// A command was found broken off, or the server is no master any more. The supervisor hears of that.
-    pub(super) is_broken: AtomicBool,
-    pub(super) broken: Notify,
-    pub(super) silence: Silence,
+    pub(crate) is_broken: AtomicBool,
+    pub(crate) broken: Notify,
+    pub(crate) silence: Silence,
 }
 
 /// What is wrong on a connection that stays open.
 #[derive(Default)]
-pub(super) struct Troubles {
+pub(crate) struct Troubles {
     /// Why the server refused a write. Commands are still sent, so it votes again as soon as it recovers.
-    pub(super) writes: Option<Fault>,
+    pub(crate) writes: Option<Fault>,
     /// Why the login could not be renewed.
-    pub(super) renewal: Option<Arc<str>>,
+    pub(crate) renewal: Option<Arc<str>>,
 }
 
 impl Session {
     /// Nothing more is sent on this connection.
-    pub(super) fn give_up(&self) {
+    pub(crate) fn give_up(&self) {
         self.is_broken.store(true, Ordering::Relaxed);
         self.broken.notify_one();
     }
 
-    pub(super) fn is_sharded(&self) -> bool {
+    pub(crate) fn is_sharded(&self) -> bool {
         self.is_sharded.load(Ordering::Relaxed)
     }
 
     /// The handshake misses a service that is sharded later, or whose ACL forbids the probe.
-    pub(super) fn note_sharding(&self, answer: &RedisResult<Value>) {
+    pub(crate) fn note_sharding(&self, answer: &RedisResult<Value>) {
         if protocol::is_cross_slot(answer) {
             self.is_sharded.store(true, Ordering::Relaxed);
         }
     }
 
-    pub(super) fn wakes(&self) -> bool {
+    pub(crate) fn wakes(&self) -> bool {
         self.capabilities.wakes && !self.is_queue_denied.load(Ordering::Relaxed)
     }
 
     /// Measures how long the server takes to answer. If that was longer than usual it is measured again, since
     /// the server may have been stopped.
-    pub(super) async fn measure(&self) -> RedisResult<()> {
+    pub(crate) async fn measure(&self) -> RedisResult<()> {
         let mut took = ping(&self.connection).await?;
         if took > self.usual_limit() {
             took = ping(&self.connection).await?;
@@ -102,7 +109,7 @@ impl Session {
 
     /// A far quicker reply shows that the round trip was measured in a stall, or on a path that has recovered. Returns whether
     /// it replaces the measurement.
-    pub(super) fn correct_round_trip(&self, took: Duration) -> bool {
+    pub(crate) fn correct_round_trip(&self, took: Duration) -> bool {
         let measured = Duration::from_micros(self.round_trip.load(Ordering::Relaxed));
         let is_outdated = measured > SHORT_TIMEOUT.max(2 * took);
         if is_outdated {
@@ -113,19 +120,19 @@ impl Session {
     }
 
     /// How long an answer takes at the most, as a rule.
-    pub(super) fn usual_limit(&self) -> Duration {
+    pub(crate) fn usual_limit(&self) -> Duration {
         let round_trip = Duration::from_micros(self.round_trip.load(Ordering::Relaxed));
         (SCHEDULING_DELAY + 2 * round_trip).min(LONGEST_ROUND_TRIPS)
     }
 
     /// The key of a lock that has this key on the server.
-    pub(super) fn without_tag<'a>(&self, key: &'a [u8]) -> &'a [u8] {
+    pub(crate) fn without_tag<'a>(&self, key: &'a [u8]) -> &'a [u8] {
         let tag = self.tag.as_deref().unwrap_or_default();
         key.strip_prefix(tag.as_bytes()).unwrap_or(key)
     }
 
     /// The server was found to be the master still.
-    pub(super) fn confirm(&self, now: Moment) {
+    pub(crate) fn confirm(&self, now: Moment) {
         if let Some(confirmed) = &self.confirmed {
             *lock(confirmed) = now;
         }
@@ -133,13 +140,13 @@ impl Session {
 
     /// Whether another server may have taken the master's place elsewhere since it was looked at. Where this process or the
     /// server was stopped for some time, the server may not know that either.
-    pub(super) fn is_outdated(&self, now: Moment) -> bool {
+    pub(crate) fn is_outdated(&self, now: Moment) -> bool {
         let confirmed = self.confirmed.as_ref();
         confirmed.is_some_and(|confirmed| now.since(*lock(confirmed)) > CONFIRMED_FOR)
     }
 
     /// Why the server is not asked for that, if it is not: it has no vote (S13, S14).
-    pub(super) fn refusal(&self, action: Action, now: Moment) -> Option<Fault> {
+    pub(crate) fn refusal(&self, action: Action, now: Moment) -> Option<Fault> {
         if self.status.barred.is_some() {
             return self.status.barred.clone();
         }
@@ -165,19 +172,19 @@ impl Session {
     }
 
     /// Why the server would not grant a free lock with this TTL, as far as is known without asking.
-    pub(super) fn vote_fault(&self, ttl: Ttl, now: Moment) -> Option<Fault> {
+    pub(crate) fn vote_fault(&self, ttl: Ttl, now: Moment) -> Option<Fault> {
         let refused = lock(&self.troubles).writes.clone();
         self.refusal(Action::Take(ttl), now).or(refused)
     }
 
     /// The same for the default TTL. Any shorter TTL has the same quarantine.
-    pub(super) fn default_vote_fault(&self) -> Option<Fault> {
+    pub(crate) fn default_vote_fault(&self) -> Option<Fault> {
         let shortest = Ttl::new(Duration::from_millis(1)).expect("a valid TTL");
         self.vote_fault(shortest, self.record.eligibility.clock.now())
     }
 
     /// Acts on an error that is about the server rather than one command.
-    pub(super) fn note_refusal(&self, cause: &str) {
+    pub(crate) fn note_refusal(&self, cause: &str) {
         if let Some(target) = refusal::moved_to(cause) {
             self.record.redirected(self.status.term, target);
         }
@@ -189,7 +196,7 @@ impl Session {
     }
 
     /// Makes it the command that this server alone is sent.
-    pub(super) fn make_own(&self, command: &mut Arc<Command>) {
+    pub(crate) fn make_own(&self, command: &mut Arc<Command>) {
         if matches!(command.action, Action::ReleaseAndWake(_)) && !self.wakes()
             || self.is_sharded() && !key::shares_slot_with_helpers(&command.key)
         {
@@ -210,7 +217,7 @@ impl Session {
     }
 
     /// The command as this server takes it.
-    pub(super) fn on_wire<'a>(&self, command: &'a Command, in_full: bool) -> Cow<'a, Cmd> {
+    pub(crate) fn on_wire<'a>(&self, command: &'a Command, in_full: bool) -> Cow<'a, Cmd> {
         let in_full = || in_full.then(|| protocol::in_full(command)).flatten();
         match self.without_script(command).or_else(in_full) {
             Some(own) => Cow::Owned(own),
@@ -228,7 +235,7 @@ impl Session {
 
     /// What else can be sent if the server has refused a script. A plain `SET NX` is never sent twice, whatever
     /// a server says. To release or extend twice is harmless (S7).
-    pub(super) fn otherwise(
+    pub(crate) fn otherwise(
         &self,
         command: &Arc<Command>,
         answer: &RedisResult<Value>,
@@ -271,7 +278,7 @@ impl Session {
         Some(command.without_queue())
     }
 
-    pub(super) fn read(
+    pub(crate) fn read(
         &self,
         command: &Command,
         answer: RedisResult<Value>,
@@ -289,7 +296,7 @@ impl Session {
 
     /// Whether the command goes with the wish to be told of changes of the key: not for a shared lock, which changes with
     /// each of its holders.
-    pub(super) fn is_tracked(&self, command: &Command) -> bool {
+    pub(crate) fn is_tracked(&self, command: &Command) -> bool {
         let is_wished = match command.action {
             Action::Check => true,
             Action::Extend { .. } => self.capabilities.takes_scripts && !command.token.is_shared(),
@@ -300,7 +307,7 @@ impl Session {
 }
 
 /// Measures one round trip. A refusal is an answer too.
-pub(super) async fn ping(connection: &Connection) -> RedisResult<Duration> {
+pub(crate) async fn ping(connection: &Connection) -> RedisResult<Duration> {
     let asked = Instant::now();
     protocol::allowed(connection.ask(cmd("PING")).await)?;
     Ok(asked.elapsed())

@@ -2,13 +2,13 @@
 
 use ::redis::{Cmd, RedisResult, cmd};
 
-use super::route::Connection;
 use crate::format::key;
+use crate::master::redis::route::Connection;
 use crate::master::{Action, Command};
 
 /// What a server offers for that. It does `SET … IFEQ`, too.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Comparing {
+pub(crate) enum Comparing {
     /// `DELIFEQ` (Valkey 9).
     DelIfEq,
     /// `DELEX … IFEQ` (Redis 8.4).
@@ -17,7 +17,7 @@ pub(super) enum Comparing {
 
 impl Comparing {
     /// Tries what the server offers, on a key that no lock has.
-    pub(super) async fn find(connection: &Connection, prefix: &[u8]) -> RedisResult<Option<Self>> {
+    pub(crate) async fn find(connection: &Connection, prefix: &[u8]) -> RedisResult<Option<Self>> {
         let key = key::probe(prefix, 0);
         let offers = |comparing: Self| connection.ask_optional(comparing.delete(&key, "none"));
         Ok(
@@ -30,7 +30,7 @@ impl Comparing {
     }
 
     /// Deletes the key if this is its value.
-    pub(super) fn delete(self, key: &[u8], token: &str) -> Cmd {
+    pub(crate) fn delete(self, key: &[u8], token: &str) -> Cmd {
         match self {
             Self::DelEx => cmd("DELEX").arg(key).arg("IFEQ").arg(token).take(),
             Self::DelIfEq => cmd("DELIFEQ").arg(key).arg(token).take(),
@@ -41,7 +41,7 @@ impl Comparing {
     ///
     /// `SET … IFEQ` can shorten the time of a key. So a lock is always extended to the time for which it was taken:
     /// then it does not matter which extension comes last (S10).
-    pub(super) fn without_script(self, command: &Command) -> Option<Cmd> {
+    pub(crate) fn without_script(self, command: &Command) -> Option<Cmd> {
         if command.token.is_shared() {
             return None;
         }

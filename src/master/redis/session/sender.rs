@@ -12,15 +12,15 @@ use futures::future::BoxFuture;
 use tokio::task::unconstrained;
 use tokio::time::Instant;
 
-use super::link::Link;
-use super::session::{Queued, Session};
+use crate::master::redis::link::Link;
+use crate::master::redis::session::{Queued, Session};
 
 /// So many commands are sent in one go at the most, since their answers are read when the last of them is there. A server
 /// takes a third of a millisecond for these.
 const AT_ONCE: usize = 64;
 
 /// Sends what is queued, in order (S7), for as long as the connection stands.
-pub(super) async fn run(link: Arc<Link>, session: Arc<Session>) {
+pub(crate) async fn run(link: Arc<Link>, session: Arc<Session>) {
     let mut pipelines = Pipelines {
         link: &link,
         session: &session,

@@ -11,15 +11,16 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::handshake::{self, Opened};
-use super::link::{Link, State};
 use super::notices::VoteLog;
-use super::route::Pushes;
-use super::session::{Queued, Session};
+use super::silence;
 use super::upkeep::{self, SILENT};
-use super::{sender, silence};
 use crate::core::Backoff;
 use crate::format::token::Token;
+use crate::master::redis::link::{Link, State};
+use crate::master::redis::route::Pushes;
+use crate::master::redis::session::handshake::{self, Opened};
+use crate::master::redis::session::sender;
+use crate::master::redis::session::{Queued, Session};
 use crate::master::{Action, Command, Fault, Inbox, Origin, ReplyTo};
 use crate::runtime::random;
 use crate::timing::{
@@ -34,7 +35,7 @@ const AT_ONCE: usize = 1_000;
 const LAST_FAILURES: u32 = 6;
 
 /// Has the link looked after until nobody uses the master any more.
-pub(super) fn start(link: &Arc<Link>) -> AbortHandle {
+pub(crate) fn start(link: &Arc<Link>) -> AbortHandle {
     let link = link.clone();
     let runtime = link.caller.runtime.clone();
     let supervisor = runtime.spawn(async move {

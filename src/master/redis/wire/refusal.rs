@@ -63,7 +63,7 @@ const TLS_REMEDIES: [(&str, &str); 12] = [
 ];
 
 /// The fault of a server that answers with this error, if no lock can be acquired there.
-pub(super) fn unusable(cause: &str) -> Option<Fault> {
+pub(crate) fn unusable(cause: &str) -> Option<Fault> {
     let code = cause.split(' ').next()?;
     let (_, remedy) = REMEDIES.iter().find(|(known, _)| *known == code)?;
     Some(Fault::Unusable {
@@ -73,7 +73,7 @@ pub(super) fn unusable(cause: &str) -> Option<Fault> {
 }
 
 /// Why a connection could not be set up.
-pub(super) fn of_connecting(error: &RedisError) -> Fault {
+pub(crate) fn of_connecting(error: &RedisError) -> Fault {
     if error.code() == Some("NOAUTH") {
         return Fault::unreachable(
             "NOAUTH it requires a password, and none was given: put it after a colon, as in redis://:password@host",
@@ -97,7 +97,7 @@ fn tls_remedy(error: &RedisError) -> Option<&'static str> {
 }
 
 /// Like [`of_connecting`], for an error that may be due to this password.
-pub(super) fn of_login(error: &RedisError, password: Option<&str>) -> Fault {
+pub(crate) fn of_login(error: &RedisError, password: Option<&str>) -> Fault {
     match is_of_login(error) && password.is_some_and(|password| password != password.trim()) {
         true => Fault::unreachable(format!(
             "{} (white space before or after a password is part of it: remove it from the password file, provider or URL)",
@@ -107,13 +107,13 @@ pub(super) fn of_login(error: &RedisError, password: Option<&str>) -> Fault {
     }
 }
 
-pub(super) fn is_of_login(error: &RedisError) -> bool {
+pub(crate) fn is_of_login(error: &RedisError) -> bool {
     error.kind() == ErrorKind::AuthenticationFailed
         || matches!(error.code(), Some("WRONGPASS" | "NOAUTH"))
 }
 
 /// Whether the server would refuse any command just now. That says nothing about what it supports or who it is.
-pub(super) fn is_of_all_commands(error: &RedisError) -> bool {
+pub(crate) fn is_of_all_commands(error: &RedisError) -> bool {
     matches!(error.code(), Some("BUSY" | "LOADING" | "NOAUTH"))
 }
 
@@ -126,6 +126,6 @@ pub(crate) fn is_by_no_master(cause: &str) -> bool {
 }
 
 /// The address in a `MOVED` error.
-pub(super) fn moved_to(cause: &str) -> Option<&str> {
+pub(crate) fn moved_to(cause: &str) -> Option<&str> {
     Some(cause.strip_prefix("MOVED ")?.split_once(' ')?.1)
 }

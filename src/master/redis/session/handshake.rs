@@ -12,22 +12,23 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::capabilities::Capabilities;
-use super::link::Link;
-use super::protocol::{allowed, describe, is_cross_slot};
-use super::route::{Connection, Discovery, Endpoint, Login, Pushes};
-use super::server_info::Info;
-use super::session::{Session, ping};
-use super::{probe, refusal};
 use crate::core::{Moment, fold};
+use crate::master::redis::link::Link;
+use crate::master::redis::route::{Connection, Discovery, Endpoint, Login, Pushes};
+use crate::master::redis::server_info::Info;
+use crate::master::redis::session::{Session, ping};
+use crate::master::redis::wire::probe;
+use crate::master::redis::wire::protocol::{allowed, describe, is_cross_slot};
+use crate::master::redis::wire::refusal;
 use crate::master::{Fault, Origin};
 
-pub(super) struct Opened {
-    pub(super) session: Arc<Session>,
-    pub(super) pushes: Pushes,
-    pub(super) login: Login,
+pub(crate) struct Opened {
+    pub(crate) session: Arc<Session>,
+    pub(crate) pushes: Pushes,
+    pub(crate) login: Login,
 }
 
-pub(super) async fn open(link: &Link) -> Result<Opened, Fault> {
+pub(crate) async fn open(link: &Link) -> Result<Opened, Fault> {
     let Some(discovery) = &link.discovery else {
         return open_at(link, &link.route.endpoint, None).await;
     };
@@ -42,7 +43,7 @@ pub(super) async fn open(link: &Link) -> Result<Opened, Fault> {
 }
 
 /// Where the master is, and since when at the latest. Logs what weakens that answer.
-pub(super) async fn locate(
+pub(crate) async fn locate(
     link: &Link,
     discovery: &Discovery,
 ) -> Result<(Endpoint, Moment), Fault> {
@@ -152,7 +153,7 @@ async fn check_slots(link: &Link, connection: &Connection) -> RedisResult<bool> 
 /// Ends another connection at the server, so that nothing of it is applied any more (S7). The numbers of
 /// connections begin anew when the server is restarted, so a number is only used in the process that gave it. Where
 /// the user may not do that, a key may stay for its TTL.
-pub(super) async fn kill(
+pub(crate) async fn kill(
     connection: &Connection,
     run_id: Option<&Arc<str>>,
     other: Option<&Origin>,
@@ -169,7 +170,7 @@ pub(super) async fn kill(
 }
 
 /// The keys that a push says have changed: `None` if all may have.
-pub(super) fn changed_keys(push: &PushInfo) -> Option<impl Iterator<Item = &[u8]>> {
+pub(crate) fn changed_keys(push: &PushInfo) -> Option<impl Iterator<Item = &[u8]>> {
     let Some(Value::Array(keys)) = push.data.first() else {
         return None;
     };
@@ -180,7 +181,7 @@ pub(super) fn changed_keys(push: &PushInfo) -> Option<impl Iterator<Item = &[u8]
 }
 
 /// What another process tells this one by a script, and the key of the lock.
-pub(super) fn news(push: &PushInfo) -> (&[u8], &[u8]) {
+pub(crate) fn news(push: &PushInfo) -> (&[u8], &[u8]) {
     let text = match push.data.get(1) {
         Some(Value::BulkString(text)) => text.as_slice(),
         _ => &[],

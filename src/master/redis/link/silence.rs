@@ -9,16 +9,16 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::link::{Link, State};
-use super::probe;
-use super::session::Session;
 use crate::master::Fault;
+use crate::master::redis::link::{Link, State};
+use crate::master::redis::session::Session;
+use crate::master::redis::wire::probe;
 use crate::runtime::mutex::lock;
 use crate::timing::{NEEDED_RECONNECT, REPLACE_AFTER, SHORT_TIMEOUT};
 
 /// Reports of unanswered commands on one connection.
 #[derive(Default)]
-pub(super) struct Silence {
+pub(crate) struct Silence {
     /// When to try a new connection; `None` while this one answers.
     replace_at: Mutex<Option<Instant>>,
     reported: Notify,
@@ -26,7 +26,7 @@ pub(super) struct Silence {
 
 impl Silence {
     /// The report with the least time to spare counts.
-    pub(super) fn report(&self, replace_after: Duration) {
+    pub(crate) fn report(&self, replace_after: Duration) {
         let at = Instant::now() + replace_after.min(REPLACE_AFTER);
         let mut replace_at = lock(&self.replace_at);
         if replace_at.is_none_or(|earlier| at < earlier) {
@@ -36,7 +36,7 @@ impl Silence {
     }
 
     /// Waits for a reply however long it takes, and reports silence after `limit`.
-    pub(super) async fn await_reply<T>(
+    pub(crate) async fn await_reply<T>(
         &self,
         limit: Duration,
         reply: impl Future<Output = T>,
@@ -56,7 +56,7 @@ impl Silence {
 }
 
 /// Runs until the connection must be replaced, and says why.
-pub(super) async fn watch(link: &Link, session: &Arc<Session>) -> &'static str {
+pub(crate) async fn watch(link: &Link, session: &Arc<Session>) -> &'static str {
     loop {
         while session.silence.replace_at().is_none() {
             session.silence.reported.notified().await;

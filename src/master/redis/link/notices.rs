@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use crate::master::Fault;
 use crate::runtime::mutex::lock;
 
-pub(super) struct Notices {
+pub(crate) struct Notices {
     master: Arc<str>,
     topics: Mutex<HashSet<Box<str>>>,
     vote: Mutex<Vote>,
@@ -20,7 +20,7 @@ struct Vote {
 }
 
 impl Notices {
-    pub(super) fn new(master: Arc<str>) -> Self {
+    pub(crate) fn new(master: Arc<str>) -> Self {
         Self {
             master,
             topics: Mutex::default(),
@@ -29,18 +29,18 @@ impl Notices {
     }
 
     /// Logs the first warning on each topic. The command selects warnings by their `topic` field.
-    pub(super) fn warn(&self, topic: &str, warning: &str) {
+    pub(crate) fn warn(&self, topic: &str, warning: &str) {
         if lock(&self.topics).insert(topic.into()) {
             tracing::warn!(master = %self.master, %topic, "{warning}");
         }
     }
 
     /// The next warning on this topic is news again.
-    pub(super) fn resolve(&self, topic: &str) {
+    pub(crate) fn resolve(&self, topic: &str) {
         lock(&self.topics).remove(topic);
     }
 
-    pub(super) fn say_it_does_not_wake(&self) {
+    pub(crate) fn say_it_does_not_wake(&self) {
         if lock(&self.topics).insert("waking".into()) {
             tracing::info!(
                 master = %self.master,
@@ -49,7 +49,7 @@ impl Notices {
         }
     }
 
-    pub(super) fn vote_log(&self) -> VoteLog<'_> {
+    pub(crate) fn vote_log(&self) -> VoteLog<'_> {
         VoteLog {
             notices: self,
             is_failing: false,
@@ -58,13 +58,13 @@ impl Notices {
 }
 
 /// One connection's part in the log. The vote is lost when the first connection fails, and back when the last recovers.
-pub(super) struct VoteLog<'a> {
+pub(crate) struct VoteLog<'a> {
     notices: &'a Notices,
     is_failing: bool,
 }
 
 impl VoteLog<'_> {
-    pub(super) fn report(&mut self, fault: Option<&Fault>) {
+    pub(crate) fn report(&mut self, fault: Option<&Fault>) {
         let mut vote = lock(&self.notices.vote);
         vote.failing -= usize::from(self.is_failing);
         self.is_failing = fault.is_some();

@@ -15,7 +15,7 @@ pub(crate) struct Timeouts {
 
 impl Timeouts {
     /// For a credentials provider, which may need several connections of its own.
-    pub(super) fn provider(self) -> Duration {
+    pub(crate) fn provider(self) -> Duration {
         self.connect.saturating_mul(5)
     }
 }

@@ -7,13 +7,13 @@ use ::redis::{Cmd, FromRedisValue, RedisResult, Value, cmd, from_redis_value};
 use futures::future::try_join_all;
 use tokio::time::timeout;
 
-use super::link::Link;
-use super::protocol;
-use super::script::READ;
-use super::session::Session;
 use crate::format::value;
 use crate::master::Fault;
 use crate::master::read::{Content, Page, Query, Share};
+use crate::master::redis::link::Link;
+use crate::master::redis::session::Session;
+use crate::master::redis::wire::protocol;
+use crate::master::redis::wire::script::READ;
 use crate::timing::{LONGEST_TIMEOUT, PAGE_TIMEOUT};
 
 const KEYS_PER_SCAN: usize = 512;
@@ -23,7 +23,7 @@ const MEMBERS_PER_CALL: usize = 512;
 /// A kind, the milliseconds left, and a value or members with their scores.
 type Row = (u8, u64, Vec<Vec<u8>>);
 
-pub(super) async fn read(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault> {
+pub(crate) async fn read(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault> {
     let session = session(link, query.timeout).await?;
     let (eligibility, term) = (&session.record.eligibility, session.status.term);
     let quarantined = |ttl| eligibility.quarantined(ttl, term, eligibility.clock.now());
@@ -116,7 +116,7 @@ fn content((kind, left, words): Row, now: u64) -> Content {
     }
 }
 
-pub(super) async fn scan(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Fault> {
+pub(crate) async fn scan(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Fault> {
     let session = session(link, PAGE_TIMEOUT).await?;
     let mut scan = cmd("SCAN");
     scan.arg(cursor).arg("COUNT").arg(KEYS_PER_SCAN);

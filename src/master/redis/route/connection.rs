@@ -5,8 +5,8 @@ use std::ops::{Deref, DerefMut};
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{AsyncConnectionConfig, Client, Cmd, ConnectionInfo, RedisResult, Value};
 
-use crate::master::redis::protocol::{allowed, ask};
-use crate::master::redis::refusal;
+use crate::master::redis::wire::protocol::{allowed, ask};
+use crate::master::redis::wire::refusal;
 
 /// Clones share the connection; it is closed when the last is dropped.
 #[derive(Clone)]
@@ -18,7 +18,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(super) async fn open(
+    pub(crate) async fn open(
         info: ConnectionInfo,
         config: &AsyncConnectionConfig,
     ) -> RedisResult<Self> {
@@ -33,7 +33,7 @@ impl Connection {
     }
 
     #[cfg(feature = "testing")]
-    pub(super) async fn simulate(
+    pub(crate) async fn simulate(
         connector: &dyn crate::runtime::simulation::Connector,
         info: ConnectionInfo,
         config: AsyncConnectionConfig,

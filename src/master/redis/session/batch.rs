@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::redis::{Cmd, RedisResult, Value};
 
-use super::script::BATCH;
-use super::session::Queued;
 use crate::core::fold;
+use crate::master::redis::session::Queued;
+use crate::master::redis::wire::script::BATCH;
 use crate::master::{Action, Command};
 
 /// Fewer commands are cheaper one by one, because a batch carries its script.
@@ -41,7 +41,7 @@ impl Class {
 
 /// Which batches one connection uses: all, until the server says that one does not pay.
 #[derive(Default)]
-pub(super) struct Batching {
+pub(crate) struct Batching {
     single_extensions: AtomicBool,
     single_others: AtomicBool,
 }
@@ -64,7 +64,7 @@ impl Batching {
     ///
     /// A holder's command may overtake commands for other keys, but none for its own (S7). Other commands overtake nothing. So
     /// `release a, take a, release b, take b` becomes `release [a, b], take a, take b`.
-    pub(super) fn arrange(&self, commands: &mut Vec<Queued>) -> Vec<usize> {
+    pub(crate) fn arrange(&self, commands: &mut Vec<Queued>) -> Vec<usize> {
         let classes = commands.iter().map(|queued| Class::of(&queued.command));
         if classes.filter(|class| self.allows(*class)).count() < SMALLEST {
             return vec![1; commands.len()];
@@ -87,7 +87,7 @@ impl Batching {
     }
 
     /// For each lock of a batch, whether it had the token. `None` if this is no reply of the script.
-    pub(super) fn results<'a>(
+    pub(crate) fn results<'a>(
         &self,
         batch: &[Queued],
         answer: &'a RedisResult<Value>,
@@ -128,7 +128,7 @@ fn ranks(commands: &[Queued]) -> Vec<(usize, Class)> {
 }
 
 /// The call for one batch. It has the script in full, so that a flushed script cache can't reorder it.
-pub(super) fn call(batch: &[Queued]) -> Cmd {
+pub(crate) fn call(batch: &[Queued]) -> Cmd {
     let first = &batch[0].command;
     let bytes =
         BATCH.text.len() + batch.len() * (first.key.len() + first.token.as_str().len() + 16);

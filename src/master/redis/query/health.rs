@@ -5,11 +5,14 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 use tokio::time::{Instant, timeout};
 
-use super::capabilities::allows_eval;
-use super::link::Link;
-use super::session::Session;
-use super::{probe, protocol, refusal, setup};
+use super::setup;
 use crate::core::Ttl;
+use crate::master::redis::link::Link;
+use crate::master::redis::session::Session;
+use crate::master::redis::session::capabilities::allows_eval;
+use crate::master::redis::wire::probe;
+use crate::master::redis::wire::protocol;
+use crate::master::redis::wire::refusal;
 use crate::master::{Fault, MasterState};
 use crate::runtime::mutex::lock;
 use crate::timing::REPLACE_AFTER;
@@ -20,7 +23,7 @@ const SAMPLED_SLOTS: usize = 16;
 const NO_FALLBACK: &str = "its other sentinels don't answer at the addresses that they announce, so locks stop with a \
     listed one: list three, or set announce-ip";
 
-pub(super) async fn check(link: &Link, ttl: Ttl) -> MasterState {
+pub(crate) async fn check(link: &Link, ttl: Ttl) -> MasterState {
     let state = match link.ready(link.timeouts.verdict).await {
         Ok(session) => {
             let (mut state, lacks_fallback) =
@@ -124,7 +127,7 @@ async fn probe_upkeep(session: &Session) -> Result<(), Fault> {
 }
 
 /// Finds out whether the server accepts writes. Returns a warning if that can't be told.
-pub(super) async fn probe_writes(session: &Session) -> Result<Option<Arc<str>>, Fault> {
+pub(crate) async fn probe_writes(session: &Session) -> Result<Option<Arc<str>>, Fault> {
     let is_stray_node = session.status.is_cluster_node && session.tag.is_none();
     let prefix = &session.record.eligibility.key_prefix;
     let numbers = 0..if is_stray_node { SAMPLED_SLOTS } else { 1 };

@@ -1,3 +1,11 @@
+//! One master through all its connections: what is known of the present one, and the commands that wait for it.
+
+pub(super) mod backlog;
+pub(super) mod notices;
+pub(super) mod silence;
+pub(super) mod supervisor;
+pub(super) mod upkeep;
+
 use std::collections::HashSet;
 use std::mem;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,12 +17,12 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::Timeouts;
-use super::backlog::Backlog;
-use super::route::{Dialer, Discovery, Route};
-use super::server_info::ServerRecord;
-use super::session::{Queued, Session};
+use self::backlog::Backlog;
 use crate::core::{Moment, Takeover, Term, Ttl};
+use crate::master::redis::Timeouts;
+use crate::master::redis::route::{Dialer, Discovery, Route};
+use crate::master::redis::server_info::ServerRecord;
+use crate::master::redis::session::{Queued, Session};
 use crate::master::{
     Caller, Command, Fault, Need, Origin, ReplyTo, UnconfirmedRelease, UnconfirmedReleases,
 };
@@ -23,22 +31,22 @@ use crate::timing::LONGEST_TIMEOUT;
 
 /// What is known of the connection to one master, and the commands for it. The supervisor alone changes the
 /// state; everybody reads it.
-pub(super) struct Link {
-    pub(super) route: Route,
-    pub(super) dialer: Arc<Dialer>,
+pub(crate) struct Link {
+    pub(crate) route: Route,
+    pub(crate) dialer: Arc<Dialer>,
     /// Finds the master, if it can move.
-    pub(super) discovery: Option<Arc<Discovery>>,
-    pub(super) timeouts: Timeouts,
-    pub(super) record: Arc<ServerRecord>,
-    pub(super) unconfirmed: UnconfirmedReleases,
-    pub(super) caller: Caller,
+    pub(crate) discovery: Option<Arc<Discovery>>,
+    pub(crate) timeouts: Timeouts,
+    pub(crate) record: Arc<ServerRecord>,
+    pub(crate) unconfirmed: UnconfirmedReleases,
+    pub(crate) caller: Caller,
     /// A release is owed.
-    pub(super) owed: Notify,
+    pub(crate) owed: Notify,
     /// A verdict needs the master, and there is no connection.
-    pub(super) needed: Notify,
+    pub(crate) needed: Notify,
     /// Nobody uses the master any more.
-    pub(super) closed: CancellationToken,
-    pub(super) backlog: Backlog,
+    pub(crate) closed: CancellationToken,
+    pub(crate) backlog: Backlog,
     line: Mutex<Line>,
     /// How long the present connection takes to answer at the most, as a rule, in microseconds. Each round asks for it: to look
     /// it up in the state, and to ask a `CancellationToken` whether a session is broken, costs 512 tasks 5 % of their locks.
@@ -80,7 +88,7 @@ fn queue(
 }
 
 #[derive(Clone)]
-pub(super) enum State {
+pub(crate) enum State {
     /// A connection is under way: the first one, or the first after one was lost.
     Connecting,
     /// Commands are answered.
@@ -96,7 +104,7 @@ pub(super) enum State {
 
 impl State {
     /// Why a command is not sent in this state.
-    pub(super) fn fault(&self) -> Fault {
+    pub(crate) fn fault(&self) -> Fault {
         match self {
             State::Connecting => Fault::Unreachable {
                 cause: "not connected yet".into(),
@@ -113,7 +121,7 @@ impl State {
 }
 
 impl Link {
-    pub(super) fn new(
+    pub(crate) fn new(
         route: Route,
         dialer: Arc<Dialer>,
         discovery: Option<Arc<Discovery>>,
@@ -145,11 +153,11 @@ impl Link {
         }
     }
 
-    pub(super) fn state(&self) -> State {
+    pub(crate) fn state(&self) -> State {
         lock(&self.line).state.clone()
     }
 
-    pub(super) fn set(&self, state: State) {
+    pub(crate) fn set(&self, state: State) {
         let usual_limit = match &state {
             State::Up(session) => session.usual_limit(),
             _ => Duration::ZERO,
@@ -160,13 +168,13 @@ impl Link {
         self.changed.notify_waiters();
     }
 
-    pub(super) fn lower_usual_limit(&self, limit: Duration) {
+    pub(crate) fn lower_usual_limit(&self, limit: Duration) {
         self.usual_limit
             .fetch_min(limit.as_micros() as u64, Ordering::Relaxed);
     }
 
     /// How long answers take at the most, as a rule: no time without a connection that answers.
-    pub(super) fn usual_limit(&self) -> Duration {
+    pub(crate) fn usual_limit(&self) -> Duration {
         match self.usual_limit.load(Ordering::Relaxed) {
             0 => Duration::ZERO,
             micros => Duration::from_micros(micros) + self.backlog.allowance(),
@@ -174,7 +182,7 @@ impl Link {
     }
 
     /// The connection that commands are sent on, if it is known to answer.
-    pub(super) fn session(&self) -> Result<Arc<Session>, Fault> {
+    pub(crate) fn session(&self) -> Result<Arc<Session>, Fault> {
         match self.state() {
             State::Up(session) => Ok(session),
             other => Err(other.fault()),
@@ -182,7 +190,7 @@ impl Link {
     }
 
     /// The same, after waiting for a connection that is being made, and until a silent one has been silent for `silence`.
-    pub(super) async fn ready(&self, silence: Duration) -> Result<Arc<Session>, Fault> {
+    pub(crate) async fn ready(&self, silence: Duration) -> Result<Arc<Session>, Fault> {
         // Whoever connects says why there is none when its time is over.
         let connecting = self
             .timeouts
@@ -203,12 +211,12 @@ impl Link {
     }
 
     /// The timeout for the connection's own commands.
-    pub(super) fn patience(&self) -> Duration {
+    pub(crate) fn patience(&self) -> Duration {
         self.timeouts.verdict.max(LONGEST_TIMEOUT)
     }
 
     /// Queues a command, unless the master has no vote, or can't be reached.
-    pub(super) fn send(&self, command: &Arc<Command>, now: Moment, need: Need, mut reply: ReplyTo) {
+    pub(crate) fn send(&self, command: &Arc<Command>, now: Moment, need: Need, mut reply: ReplyTo) {
         let line = lock(&self.line);
         let refusal = match &line.state {
             State::Connecting => None,
@@ -234,7 +242,7 @@ impl Link {
 
     /// Queues a release whose answer nobody waits for. A stopped server executes it when it goes on, even if this process
     /// has ended by then.
-    pub(super) fn send_blindly(&self, release: &Arc<Command>) {
+    pub(crate) fn send_blindly(&self, release: &Arc<Command>) {
         let line = lock(&self.line);
         if !matches!(line.state, State::Down { .. })
             && self.backlog.refusal(release.action).is_none()
@@ -244,7 +252,7 @@ impl Link {
     }
 
     /// Drops the queued commands that these releases are about to overtake, or one could set a key again (S12).
-    pub(super) fn drop_overtaken(&self, releases: &[UnconfirmedRelease]) {
+    pub(crate) fn drop_overtaken(&self, releases: &[UnconfirmedRelease]) {
         if releases.is_empty() {
             return;
         }
@@ -263,7 +271,7 @@ impl Link {
     }
 
     /// What is to be sent on this connection, unless it has ended. The sender is woken when there is more.
-    pub(super) fn take_queued(&self, session: &Arc<Session>, sender: &Waker) -> Vec<Queued> {
+    pub(crate) fn take_queued(&self, session: &Arc<Session>, sender: &Waker) -> Vec<Queued> {
         let mut line = lock(&self.line);
         let is_present = match &line.state {
             State::Up(present)
@@ -284,7 +292,7 @@ impl Link {
     }
 
     /// There is a connection: what has waited for it is sent before any other command, unless the master has no vote.
-    pub(super) fn come_up(&self, session: &Arc<Session>) {
+    pub(crate) fn come_up(&self, session: &Arc<Session>) {
         let now = self.record.eligibility.clock.now();
         self.enter(session.status.term, now);
         self.set(State::Up(session.clone()));
@@ -305,29 +313,29 @@ impl Link {
     }
 
     /// When the server of the latest connection took over (S20).
-    pub(super) fn takeover(&self) -> Option<Takeover> {
+    pub(crate) fn takeover(&self) -> Option<Takeover> {
         lock(&self.term).and_then(|term| term.takeover(self.record.eligibility.quarantine))
     }
 
-    pub(super) fn has_kept_data_for(&self, time: Ttl) -> bool {
+    pub(crate) fn has_kept_data_for(&self, time: Ttl) -> bool {
         let (eligibility, term) = (&self.record.eligibility, *lock(&self.term));
         let now = eligibility.clock.now();
         term.is_some_and(|term| eligibility.quarantined(time, term, now).is_none())
     }
 
     /// The last connection that was ready for commands.
-    pub(super) fn last_origin(&self) -> Option<Origin> {
+    pub(crate) fn last_origin(&self) -> Option<Origin> {
         lock(&self.last).clone()
     }
 
     /// Remembers the connection that is ready now, for when it is lost.
-    pub(super) fn remember(&self, origin: Option<Origin>) {
+    pub(crate) fn remember(&self, origin: Option<Origin>) {
         *lock(&self.last) = origin;
     }
 
     /// The connection is lost, or could not be made, for this reason. While it is made anew at once, commands
     /// wait for it.
-    pub(super) fn lose(&self, fault: Fault, is_made_anew_at_once: bool) {
+    pub(crate) fn lose(&self, fault: Fault, is_made_anew_at_once: bool) {
         *lock(&self.last_error) = Some(fault.cause());
         if is_made_anew_at_once {
             self.set(State::Connecting);
@@ -343,7 +351,7 @@ impl Link {
     }
 
     /// An attempt to connect has failed, and with it the commands that waited for it. After a lost connection they wait on.
-    pub(super) fn refuse_queued(&self, fault: &Fault) {
+    pub(crate) fn refuse_queued(&self, fault: &Fault) {
         *lock(&self.last_error) = Some(fault.cause());
         self.set(State::Down {
             fault: fault.clone(),
@@ -356,7 +364,7 @@ impl Link {
     }
 
     /// Why the last connection was lost, or could not be made.
-    pub(super) fn last_error(&self) -> Option<Arc<str>> {
+    pub(crate) fn last_error(&self) -> Option<Arc<str>> {
         lock(&self.last_error).clone()
     }
 }

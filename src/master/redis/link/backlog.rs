@@ -20,7 +20,7 @@ const MOST_FOR_REQUESTS: usize = 1 << 15;
 const MOST: usize = 1 << 18;
 
 #[derive(Default)]
-pub(super) struct Backlog {
+pub(crate) struct Backlog {
     queued: AtomicUsize,
     in_flight: AtomicUsize,
     /// How long the last pipeline took, in microseconds.
@@ -29,20 +29,20 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.queued.load(Relaxed) + self.in_flight.load(Relaxed)
     }
 
-    pub(super) fn has_queued(&self) -> bool {
+    pub(crate) fn has_queued(&self) -> bool {
         self.queued.load(Relaxed) > 0
     }
 
-    pub(super) fn set_queued(&self, commands: usize) {
+    pub(crate) fn set_queued(&self, commands: usize) {
         self.queued.store(commands, Relaxed);
     }
 
     /// Counts the commands of a pipeline until the result is dropped.
-    pub(super) fn send(&self, commands: usize) -> InFlight<'_> {
+    pub(crate) fn send(&self, commands: usize) -> InFlight<'_> {
         self.in_flight.fetch_add(commands, Relaxed);
         let sent = (self.len() > BUSY).then(Instant::now);
         InFlight {
@@ -53,7 +53,7 @@ impl Backlog {
     }
 
     /// How much longer than usual a reply may take.
-    pub(super) fn allowance(&self) -> Duration {
+    pub(crate) fn allowance(&self) -> Duration {
         match self.len() {
             ..=BUSY => Duration::ZERO,
             commands => {
@@ -64,12 +64,12 @@ impl Backlog {
     }
 
     /// Whether the master is busy, and has answered within this time.
-    pub(super) fn is_moving(&self, within: Duration) -> bool {
+    pub(crate) fn is_moving(&self, within: Duration) -> bool {
         lock(&self.answered).is_some_and(|answered| answered.elapsed() < within)
     }
 
     /// Why there is no room for this command, if there is none.
-    pub(super) fn refusal(&self, action: Action) -> Option<Fault> {
+    pub(crate) fn refusal(&self, action: Action) -> Option<Fault> {
         let is_of_holder =
             action.is_release() || matches!(action, Action::Extend { .. } | Action::Restore(_));
         let most = if is_of_holder {
@@ -83,7 +83,7 @@ impl Backlog {
 }
 
 /// A pipeline that was written and is not answered yet.
-pub(super) struct InFlight<'a> {
+pub(crate) struct InFlight<'a> {
     backlog: &'a Backlog,
     commands: usize,
     /// When, if the master was busy.
@@ -91,7 +91,7 @@ pub(super) struct InFlight<'a> {
 }
 
 impl InFlight<'_> {
-    pub(super) fn record_answer(&self) {
+    pub(crate) fn record_answer(&self) {
         let latency = self.sent.map_or(Duration::ZERO, |sent| {
             *lock(&self.backlog.answered) = Some(Instant::now());
             sent.elapsed()

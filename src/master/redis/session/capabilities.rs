@@ -2,28 +2,29 @@
 
 use ::redis::{ErrorKind, RedisResult, cmd};
 
-use super::comparing::Comparing;
-use super::route::Connection;
-use super::{protocol, refusal};
 use crate::format::token::ProcessName;
 use crate::master::Fault;
+use crate::master::redis::route::Connection;
+use crate::master::redis::wire::comparing::Comparing;
+use crate::master::redis::wire::protocol;
+use crate::master::redis::wire::refusal;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Capabilities {
+pub(crate) struct Capabilities {
     /// Its command to delete a lock without a script.
-    pub(super) comparing: Option<Comparing>,
-    pub(super) takes_scripts: bool,
+    pub(crate) comparing: Option<Comparing>,
+    pub(crate) takes_scripts: bool,
     /// Scripts are loaded and can be called by hash. Otherwise they are always sent in full.
-    pub(super) knows_scripts: bool,
+    pub(crate) knows_scripts: bool,
     /// It reports changes of the keys that were checked.
-    pub(super) tracks: bool,
+    pub(crate) tracks: bool,
     /// It can wake this process from the queue of a lock.
-    pub(super) wakes: bool,
+    pub(crate) wakes: bool,
 }
 
 impl Capabilities {
     /// Turns on what the server offers, in one round trip; two if it refuses `SCRIPT LOAD`.
-    pub(super) async fn negotiate(
+    pub(crate) async fn negotiate(
         connection: &Connection,
         prefix: &[u8],
         process: ProcessName,
@@ -50,7 +51,7 @@ impl Capabilities {
     }
 
     /// Why a server with no more than this has no vote.
-    pub(super) fn fault(self) -> Option<Fault> {
+    pub(crate) fn fault(self) -> Option<Fault> {
         let cause = "it allows neither EVAL nor DELIFEQ nor DELEX, so that locks can't be released";
         (!self.takes_scripts && self.comparing.is_none()).then(|| Fault::Rejected {
             cause: cause.into(),
@@ -58,7 +59,7 @@ impl Capabilities {
     }
 }
 
-pub(super) async fn allows_eval(connection: &Connection) -> RedisResult<bool> {
+pub(crate) async fn allows_eval(connection: &Connection) -> RedisResult<bool> {
     let script = cmd("EVAL").arg("return 1").arg(0).take();
     Ok(connection.ask_optional(script).await?.is_some())
 }

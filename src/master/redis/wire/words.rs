@@ -8,7 +8,7 @@ const LONGEST: usize = 200;
 
 /// The beginning of what a server says, in one line and without control characters.
 /// All that a server says goes through here on its way to whoever reads it.
-pub(super) fn in_short(said: impl Display) -> String {
+pub(crate) fn in_short(said: impl Display) -> String {
     let mut words = Words::default();
     // The error says that the rest was left out.
     let _ = write!(words, "{said}");

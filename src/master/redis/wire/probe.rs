@@ -6,13 +6,13 @@ use crate::format::key;
 
 /// Refused by a cluster node that does not serve the prefix's slot. It is a write, because a node that is cut off may
 /// still allow reads.
-pub(super) fn ownership(prefix: &[u8]) -> Cmd {
+pub(crate) fn ownership(prefix: &[u8]) -> Cmd {
     cmd("DEL").arg(key::probe(prefix, 0)).take()
 }
 
 /// Also refused by a server that is out of memory, lacks replicas or can't persist. Unless the prefix has a hash tag,
 /// each `number` probes another slot.
-pub(super) fn write(prefix: &[u8], number: usize) -> Cmd {
+pub(crate) fn write(prefix: &[u8], number: usize) -> Cmd {
     cmd("SET")
         .arg(key::probe(prefix, number))
         .arg(0)
@@ -21,7 +21,7 @@ pub(super) fn write(prefix: &[u8], number: usize) -> Cmd {
 }
 
 /// Refused if the ACL lacks a command that extends or releases a lock.
-pub(super) fn upkeep(prefix: &[u8]) -> Cmd {
+pub(crate) fn upkeep(prefix: &[u8]) -> Cmd {
     let script = "redis.call('GET', KEYS[1]) redis.call('PEXPIRE', KEYS[1], 1) return redis.call('DEL', KEYS[1])";
     cmd("EVAL")
         .arg(script)
@@ -31,7 +31,7 @@ pub(super) fn upkeep(prefix: &[u8]) -> Cmd {
 }
 
 /// Refused by a sharded server, unless the prefix has a hash tag.
-pub(super) fn two_slots(prefix: &[u8]) -> Cmd {
+pub(crate) fn two_slots(prefix: &[u8]) -> Cmd {
     cmd("DEL")
         .arg(key::probe(prefix, 0))
         .arg(key::probe(prefix, 1))

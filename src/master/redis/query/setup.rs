@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use ::redis::{RedisResult, cmd, from_redis_value};
 
-use super::link::Link;
-use super::route::SlotMap;
-use super::server_info::Info;
-use super::session::Session;
+use crate::master::redis::link::Link;
+use crate::master::redis::route::SlotMap;
+use crate::master::redis::server_info::Info;
+use crate::master::redis::session::Session;
 use crate::master::{ClusterSetup, Setup};
 
 const ONLY_SHARD: &str = "the only primary of a cluster never notices that it is cut off, so CLUSTER FAILOVER TAKEOVER can \
@@ -18,7 +18,7 @@ const NO_SPARE_SENTINEL: &str =
     "a failover needs all its running sentinels: run three, and SENTINEL RESET if others are gone";
 
 /// The set-up as it is now, and the guarantees that it lacks.
-pub(super) async fn read(link: &Link, session: &Session) -> RedisResult<(Setup, Vec<Arc<str>>)> {
+pub(crate) async fn read(link: &Link, session: &Session) -> RedisResult<(Setup, Vec<Arc<str>>)> {
     let (info, cluster) = tokio::try_join!(Info::ask(&session.connection), read_cluster(session))?;
     let group = link
         .discovery

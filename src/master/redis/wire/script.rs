@@ -8,17 +8,17 @@ use crate::format::permits;
 use crate::master::{Action, Command};
 
 /// A script as it is sent: without its comments, which servers would have to read.
-pub(super) struct Source {
-    pub(super) text: String,
+pub(crate) struct Source {
+    pub(crate) text: String,
     /// What it is called by servers that know it.
-    pub(super) hash: String,
+    pub(crate) hash: String,
 }
 
 /// Scripts, each made of these files.
 macro_rules! scripts {
     ($($name:ident: $($file:literal),+;)+) => {
-        $(pub(super) static $name: LazyLock<Source> = LazyLock::new(|| {
-            Source::of(concat!($(include_str!(concat!("../scripts/", $file, ".lua"))),+))
+        $(pub(crate) static $name: LazyLock<Source> = LazyLock::new(|| {
+            Source::of(concat!($(include_str!(concat!("../../scripts/", $file, ".lua"))),+))
         });)+
     };
 }
@@ -41,7 +41,7 @@ scripts! {
 }
 
 /// The scripts that are called by their hashes.
-pub(super) static LOADED: [&LazyLock<Source>; 9] = [
+pub(crate) static LOADED: [&LazyLock<Source>; 9] = [
     &READ,
     &TAKE_FENCED,
     &TAKE_SHARED,
@@ -54,7 +54,7 @@ pub(super) static LOADED: [&LazyLock<Source>; 9] = [
 ];
 
 /// The script that does what is asked for; `None` if a plain command does.
-pub(super) fn source(command: &Command) -> Option<&'static Source> {
+pub(crate) fn source(command: &Command) -> Option<&'static Source> {
     Some(match (command.action, command.token.is_shared()) {
         (Action::TakeFenced(_), _) => &TAKE_FENCED,
         (Action::TakeShared(..), _) | (Action::Restore(_), true) => &TAKE_SHARED,

@@ -1,0 +1,5 @@
+//! What is asked of a master beside locks: reads and health checks.
+
+pub(super) mod health;
+pub(super) mod read;
+pub(super) mod setup;
