@@ -24,6 +24,8 @@ pub enum Subject {
     #[value(alias = "floor")]
     Baseline,
     Redquorum,
+    /// redquorum with `hold` in place of a guard.
+    Hold,
     /// redquorum with a fencing token.
     Fenced,
     /// A share of a lock of redquorum.
@@ -56,6 +58,7 @@ pub struct Client {
 enum Library {
     Baseline(Baseline),
     Redquorum(Redlock),
+    Hold(Redlock),
     Fenced(Redlock),
     Shared(Redlock),
     Rslock(LockManager),
@@ -81,6 +84,7 @@ impl Subject {
         let library = match self {
             Subject::Baseline => Library::Baseline(Baseline::connect(urls, limit).await),
             Subject::Redquorum => Library::Redquorum(redlock()),
+            Subject::Hold => Library::Hold(redlock()),
             Subject::Fenced => Library::Fenced(redlock()),
             Subject::Shared => Library::Shared(redlock()),
             Subject::Memory => {
@@ -141,6 +145,10 @@ impl Client {
                 let lock = redlock.lock(resource).ttl(ttl).await.map_err(text)?;
                 section.await;
                 lock.release().await.map_err(text)?;
+            }
+            Library::Hold(redlock) => {
+                let request = redlock.lock(resource).ttl(ttl);
+                request.hold(|_| section).await.map_err(text)?;
             }
             Library::Fenced(redlock) => {
                 let lock = redlock.lock(resource).ttl(ttl).fenced().await;

@@ -11,8 +11,13 @@ use crate::clients::{ALL, USUAL, connect};
 use crate::sample::Sample;
 
 /// Each of the tasks has a resource of its own.
-pub async fn tasks(subjects: &[Subject], counts: &[usize], options: &Options) -> Vec<Figure> {
-    let fleet = Fleet::start(5).await;
+pub async fn tasks(
+    masters: usize,
+    subjects: &[Subject],
+    counts: &[usize],
+    options: &Options,
+) -> Vec<Figure> {
+    let fleet = Fleet::start(masters).await;
     let mut figures = Vec::new();
     for tasks in counts {
         let readings = |sample: &Sample| {

@@ -12,18 +12,22 @@ mod sample;
 
 use std::process::ExitCode;
 
-use redquorum_benches::Subject::{Fenced, Redquorum, Shared};
+use redquorum_benches::Subject::{Baseline, Fenced, Hold, Redquorum, Shared};
 use redquorum_benches::program::{self, Row};
 use redquorum_benches::support::server::Server;
 
 use crate::clients::ALL;
 
-const ROWS: [Row; 9] = [
+const ROWS: [Row; 10] = [
     ("cycle", "one task takes and releases a lock"),
     ("tasks", "so do several, each on a resource of its own"),
     (
+        "single",
+        "the same on one master, where the client's work shows",
+    ),
+    (
         "kinds",
-        "with a fencing token, and a share, beside a plain lock",
+        "`hold`, a fenced lock and a read lock beside a plain lock, on three masters",
     ),
     (
         "hung",
@@ -44,9 +48,10 @@ async fn main() -> ExitCode {
     let turns = ["41", "0.1"];
     program::run("compare", &ROWS, turns, async |row, options| match row {
         // Subjects are closer to each other here than turns are, so that it takes more turns.
-        "cycle" => healthy::tasks(&ALL, &[1], &options.with_turns(3 * options.turns)).await,
-        "tasks" => healthy::tasks(&ALL, &[1, 8, 64, 512], options).await,
-        "kinds" => healthy::tasks(&[Redquorum, Fenced, Shared], &[1, 64], options).await,
+        "cycle" => healthy::tasks(5, &ALL, &[1], &options.with_turns(3 * options.turns)).await,
+        "tasks" => healthy::tasks(5, &ALL, &[1, 8, 64, 512], options).await,
+        "single" => healthy::tasks(1, &[Baseline, Redquorum], &[1, 64], options).await,
+        "kinds" => healthy::tasks(3, &[Redquorum, Hold, Fenced, Shared], &[1, 64], options).await,
         "hung" => failing::measure(Server::stop, options).await,
         "killed" => failing::measure(Server::kill, options).await,
         "cancelled" => recovery::cancelled(options).await,

@@ -136,8 +136,8 @@ impl Guard {
     /// dropped, the reason is [`LossReason::Released`].
     ///
     /// The future is independent of the guard: move it to another task, or race
-    /// it with the critical section. The first poll starts a small task on the
-    /// library's own thread, which watches the lock until its end. So it makes no
+    /// it with the critical section. From the first poll, the
+    /// library's own thread watches the lock until its end. So it makes no
     /// difference how often the future is polled, or in which runtime. After the
     /// machine was suspended, or the process stopped, the future is ready within a
     /// second, and at once if it is polled.
@@ -189,7 +189,7 @@ impl Guard {
     ///
     /// All calls return clones of one token. If you cancel it yourself, its other
     /// users learn that, and nothing changes about the lock. Like
-    /// [`lost`](Self::lost), the first call starts a small task.
+    /// [`lost`](Self::lost), the first call has the lock watched.
     pub fn lost_token(&self) -> CancellationToken {
         self.lease.lost_token()
     }

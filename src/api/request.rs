@@ -194,7 +194,7 @@ impl<K: Kind> Request<K> {
     /// short random pauses, until the old deadline. If the lock is lost all the same,
     /// [`Guard::lost`] tells.
     ///
-    /// A small task for each lock does this, on the library's own thread. So the lock
+    /// The library's own thread does this. So the lock
     /// is kept while the caller's runtime is idle, or a section blocks its thread.
     pub fn auto_extend(mut self) -> Self {
         self.options.auto_extend = true;
