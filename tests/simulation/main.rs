@@ -156,10 +156,10 @@ fn all_promises_hold_whatever_fails() {
 }
 
 /// Cases that fewer than one in 300 seeds have: a writer that queues on the wrong master behind short read locks, and a reader that
-/// can't remove a stale key yet; a repair after a missed heartbeat, and a tie beside a dead master of four.
+/// can't remove a stale key yet; a repair after a missed heartbeat, a tie beside a dead master of four, and a detach in quarantine.
 #[test]
 fn p1_p3_rare_cases_hold() {
-    Campaign::on_all_cores([217, 263, 7693, 1_000_672, 1_000_838, 1_000_894].into_iter())
+    Campaign::on_all_cores([217, 263, 1044, 7693, 1_000_672, 1_000_838, 1_000_894].into_iter())
         .assert_sound();
 }
 

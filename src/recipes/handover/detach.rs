@@ -12,7 +12,7 @@ use crate::format::token::Token;
 use crate::master::{Action, Command};
 use crate::round::replies::Replies;
 use crate::settings::Settings;
-use crate::timing::{REPAIR_PAUSE, SWAP_TIMEOUT};
+use crate::timing::{REPAIR_PAUSE, SHORT_TIMEOUT, SWAP_TIMEOUT};
 use crate::{FencedGuard, Guard, InvalidTime, LossReason, Permit, RoundReport};
 
 /// Why [`Guard::detach`] gave no ticket.
@@ -77,8 +77,10 @@ impl Guard {
         let masters = claim.live_masters();
         // A swap that fails loses the lock. So a quorum must answer and have the token first, which may take a repair (S9).
         let confirmed = async {
+            let mut pause = REPAIR_PAUSE;
             while self.is_valid() && !lease.repair(&masters).await {
-                sleep(REPAIR_PAUSE).await;
+                sleep(pause).await;
+                pause = SHORT_TIMEOUT.min(2 * pause);
             }
         };
         let _ = timeout(SWAP_TIMEOUT, confirmed).await;
