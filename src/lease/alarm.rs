@@ -64,12 +64,10 @@ impl LeaseState {
         let state = self.state();
         let (is_watched, phase) = (state.alarm.watched.is_some(), state.alarm.phase);
         drop(state);
-        if is_watched || phase != Phase::Off {
-            self.wake_monitor_within(if is_watched {
-                Duration::ZERO
-            } else {
-                MONITOR_DELAY
-            });
+        if is_watched {
+            self.wake_monitor_within(Duration::ZERO);
+        } else if phase != Phase::Off {
+            self.wake_monitor_within(MONITOR_DELAY);
         }
     }
 

@@ -114,6 +114,18 @@ mod tests {
         }
     }
 
+    /// The lease clock is the system's here, and tokio's paused one stands for timers that miss a suspension.
+    #[tokio::test(start_paused = true)]
+    async fn s03_a_distant_timer_is_compared_with_the_lease_clock_every_second() {
+        let scheduler = Arc::new(Scheduler::new(Clock::System));
+        let timer = (Clock::System.now().after(3_600 * SUSPENSION_POLL), 0);
+        let driver = scheduler.set(timer, Waker::noop().clone()).unwrap();
+        let looks = std::cell::Cell::new(0);
+        let running = driver.run(|| looks.replace(looks.get() + 1) < 10);
+        timeout(11 * SUSPENSION_POLL, running).await.unwrap();
+        assert!(lock(&scheduler.state).timers.contains_key(&timer));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn timers_fire_on_time_in_any_order_unless_cancelled() {
         let (origin, is_simulated) = (Instant::now(), true);

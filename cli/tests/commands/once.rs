@@ -45,6 +45,28 @@ async fn a_job_runs_once_for_each_name() {
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
 }
 
+/// The clock stands at noon UTC, and the local one is 13 hours ahead.
+#[tokio::test]
+async fn the_monthly_job_of_the_manual_goes_by_local_time() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    let mut lines = include_str!("../../../docs/jobs.md").lines();
+    let recipe = lines
+        .find(|line| line.starts_with("redquorum run"))
+        .unwrap();
+    for (day, program_status, status) in [
+        ("2027-02-27", 0, 0),
+        ("2027-02-28", 3, 3),
+        ("2027-03-01", 0, 0),
+        ("2027-03-30", 0, 75),
+        ("2027-03-31", 0, 0),
+    ] {
+        host.write("send-invoices", format!("#!/bin/sh\nexit {program_status}"));
+        let date = format!("date() {{ env TZ=LOC-13 date -d '{day} 12:00 UTC' \"$@\"; }}");
+        let script = format!("{date}; chmod +x send-invoices; {recipe}");
+        host.run(&script).await.gave(status, "");
+    }
+}
+
 #[tokio::test]
 async fn a_run_is_remembered_for_366_days_or_as_chosen() {
     let (host, _fleet) = Host::with_masters(1).await;
