@@ -21,6 +21,8 @@ pub(super) struct Monitor {
     auto_extend: Option<AutoExtend>,
     repairs: RepairSchedule,
     is_among_many: bool,
+    /// A master was waiting for a reclaim at the last look. If that fails, no news may follow, so it is polled.
+    is_reclaiming: bool,
 }
 
 /// Works until there is nothing to do for now. `resting` is `None` the first time.
@@ -43,6 +45,7 @@ impl Monitor {
             is_among_many: lease.begin_watching(&masters)? >= MANY,
             masters,
             auto_extend: None,
+            is_reclaiming: false,
             repairs: RepairSchedule::default(),
         }))
     }
@@ -67,7 +70,9 @@ impl Monitor {
         if let Some(auto_extend) = self.auto_extend.as_mut().filter(|_| !suspects.is_empty()) {
             auto_extend.retry_soon(lease.now());
         }
-        let news = suspects.union(lease.reclaimable(masters));
+        let reclaimable = lease.reclaimable(masters);
+        self.is_reclaiming = !reclaimable.is_empty();
+        let news = suspects.union(reclaimable);
         if !news.is_empty() || !self.repairs.is_idle() {
             self.repairs.update(lease.repairable(masters), news);
         }
@@ -103,7 +108,7 @@ impl Monitor {
             .auto_extend
             .as_ref()
             .and_then(|auto| auto.due_in(lease));
-        let reclaim = (!lease.reclaimable(&self.masters).is_empty()).then_some(POLL_INTERVAL);
+        let reclaim = self.is_reclaiming.then_some(POLL_INTERVAL);
         let pauses = [extension, reclaim, self.repairs.due_in(lease.now())].into_iter();
         Some(
             pauses
