@@ -23,8 +23,8 @@ pub(crate) struct Watches {
     pub(crate) slots: Semaphore,
 }
 
-/// A key, and the address of its watcher. Read locks share a key, and so do a lost lock and its successor.
-type Entry = (Arc<[u8]>, usize);
+/// A key, and a number that tells its watcher from others. Read locks share a key, and so do a lost lock and its successor.
+type Entry = (Arc<[u8]>, u64);
 
 impl Default for Watches {
     fn default() -> Self {
@@ -37,22 +37,21 @@ impl Default for Watches {
 
 impl Watches {
     /// Returns how many locks are watched now.
-    pub(crate) fn insert<W: Watcher + 'static>(&self, key: &Arc<[u8]>, watcher: &Arc<W>) -> usize {
+    pub(crate) fn insert(&self, entry: Entry, watcher: Arc<dyn Watcher>) -> usize {
         let mut watchers = lock(&self.watchers);
-        watchers.insert((key.clone(), Arc::as_ptr(watcher).addr()), watcher.clone());
+        watchers.insert(entry, watcher);
         watchers.len()
     }
 
-    pub(crate) fn remove<W>(&self, key: &Arc<[u8]>, watcher: &W) {
-        let entry = (key.clone(), std::ptr::from_ref(watcher).addr());
-        let removed = lock(&self.watchers).remove(&entry);
+    pub(crate) fn remove(&self, entry: &Entry) {
+        let removed = lock(&self.watchers).remove(entry);
         drop(removed);
     }
 
     /// This master says that the key has changed.
     pub(crate) fn changed(&self, master: usize, key: &[u8]) {
         let key: Arc<[u8]> = key.into();
-        self.notify(master, (key.clone(), 0)..=(key, usize::MAX));
+        self.notify(master, (key.clone(), 0)..=(key, u64::MAX));
     }
 
     /// What this master said before may be true no more.

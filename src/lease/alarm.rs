@@ -3,6 +3,7 @@
 
 use std::mem;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Wake;
 use std::time::Duration;
 
@@ -17,6 +18,8 @@ use crate::timing::{DEFAULT_TTL, LONG_LEASE_DELAY, MONITOR_DELAY};
 #[derive(Default)]
 pub(super) struct Alarm {
     phase: Phase,
+    /// Orders the leases that are due at once, the same way in each run of a simulation. 0 until it is monitored.
+    id: u64,
     /// The masters that may have lost the key, and have yet to be asked.
     suspects: MasterSet,
     /// Over whose connections the key is watched, from the monitor's first run.
@@ -85,17 +88,21 @@ impl LeaseState {
     }
 
     fn set_timer(self: &Arc<Self>, alarm: &mut Alarm, at: Moment) {
-        self.cancel_timer(mem::replace(&mut alarm.phase, Phase::RestsUntil(at)));
-        let (masters, timer) = (self.masters(), (at, Arc::as_ptr(self).addr()));
-        if let Some(driver) = masters.scheduler.set(timer, self.clone().into()) {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(1);
+        if alarm.id == 0 {
+            alarm.id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        }
+        self.cancel_timer(alarm);
+        alarm.phase = Phase::RestsUntil(at);
+        let masters = self.masters();
+        if let Some(driver) = masters.scheduler.set((at, alarm.id), self.clone().into()) {
             self.claim.coordinator().drive(masters, driver);
         }
     }
 
-    fn cancel_timer(&self, phase: Phase) {
-        if let Phase::RestsUntil(at) = phase {
-            let owner = std::ptr::from_ref(self).addr();
-            self.masters().scheduler.cancel((at, owner));
+    fn cancel_timer(&self, alarm: &Alarm) {
+        if let Phase::RestsUntil(at) = alarm.phase {
+            self.masters().scheduler.cancel((at, alarm.id));
         }
     }
 
@@ -105,15 +112,19 @@ impl LeaseState {
         state.loss.is_none().then(|| {
             state.alarm.watched = Some(masters.clone());
             state.alarm.suspects = masters.every();
-            masters.watches.insert(self.claim.key(), self)
+            masters
+                .watches
+                .insert((self.claim.key().clone(), state.alarm.id), self.clone())
         })
     }
 
     /// The lease is over.
     pub(super) fn end_monitoring(&self, alarm: Alarm) {
-        self.cancel_timer(alarm.phase);
+        self.cancel_timer(&alarm);
         if let Some(masters) = alarm.watched {
-            masters.watches.remove(self.claim.key(), self);
+            masters
+                .watches
+                .remove(&(self.claim.key().clone(), alarm.id));
         }
     }
 
@@ -149,7 +160,8 @@ impl Wake for LeaseState {
             _ if state.loss.is_some() => {}
             Phase::Running | Phase::RunsAgain => state.alarm.phase = Phase::RunsAgain,
             Phase::Off | Phase::RestsUntil(_) => {
-                self.cancel_timer(mem::replace(&mut state.alarm.phase, Phase::Running));
+                self.cancel_timer(&state.alarm);
+                state.alarm.phase = Phase::Running;
                 let resting = state.alarm.resting.take();
                 drop(state);
                 self.spawn(monitor::run(self.clone(), resting));

@@ -17,7 +17,7 @@ use crate::core::Moment;
 use crate::timing::SUSPENSION_POLL;
 
 /// When a timer is due, and a number that tells its owner from others.
-pub(crate) type Timer = (Moment, usize);
+pub(crate) type Timer = (Moment, u64);
 
 pub(crate) struct Scheduler {
     clock: Clock,
