@@ -90,7 +90,8 @@ fn client(url: &str) -> Result<Client, String> {
             } else {
                 "…"
             };
-            tracing::warn!(master = %info.addr(), parameter, "ignoring an unknown URL parameter");
+            // The command selects this warning by its target.
+            tracing::warn!(target: "redquorum::master::redis::url", master = %info.addr(), parameter, "ignoring an unknown URL parameter");
         }
     }
     Client::open(info).map_err(unreadable)
