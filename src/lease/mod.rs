@@ -1,5 +1,5 @@
 //! A lock that is held: until when it may be relied on, and why not any longer. Its guard, the handles of
-//! its section and the [task that looks after it](monitor) share this.
+//! its section and the [monitor] share this.
 
 mod alarm;
 mod auto_extend;

@@ -1,4 +1,4 @@
-//! The one loop through which every kind of lock is acquired.
+//! The loop in which a request waits for one lock of any kind.
 //!
 //! A request that is refused waits in two queues. Both are hints (S19): they decide who tries when, never who holds. The first
 //! has the tasks of this process (`coordinator/local_queue.rs`).
