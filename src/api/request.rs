@@ -17,13 +17,11 @@ use crate::api::permit::OneOf;
 use crate::coordinator::Coordinator;
 use crate::core::{Terms, Ttl, is_helper_key};
 use crate::error::{InvalidRequest, LockError, as_text};
-use crate::kinds::Target;
-use crate::lease::LeaseState;
-use crate::round::explain::explain;
+use crate::lease::target::Target;
 use crate::settings::{InvalidTime, Retry, SurviveFailover, Wait};
 use crate::timing::SHORTEST_HEARTBEAT;
-use crate::waiting::limits::WaitLimits;
-use crate::waiting::{self, Access, Contender};
+use crate::waiting::limits::{Failure, WaitLimits};
+use crate::waiting::{self, Contender, explain_refusal};
 
 /// A key may have this many bytes. A name of 16 MiB refused nine of ten other locks for
 /// seconds, since all commands to a master travel on one connection.
@@ -315,23 +313,17 @@ impl<K> Request<K> {
     }
 
     /// Waits for one lock, and gives it to the caller.
-    pub(crate) async fn acquire(
-        &self,
-        contender: &impl Contender<Won = Arc<LeaseState>>,
-    ) -> Result<Guard, LockError> {
-        let mut limits = self.limits()?;
-        loop {
-            let guard = match waiting::acquire(contender, &mut limits).await {
+    pub(crate) async fn acquire(&self, contender: &impl Contender) -> Result<Guard, LockError> {
+        let limits = &self.limits()?;
+        let run = || async move {
+            let guard = match waiting::acquire(contender, limits).await {
                 Ok(lease) => Guard::new(lease),
-                Err(error) => return Err(Box::pin(explain_refusal(contender, error)).await),
+                Err(error) => return Err(Box::pin(explain_refusal(contender, error)).await.into()),
             };
-            match self.keep(slice::from_ref(&guard)).await {
-                Ok(()) => return Ok(guard),
-                Err(unconfirmed) => limits.count(unconfirmed)?,
-            }
-            drop(guard);
-            limits.pause().await;
-        }
+            self.keep(slice::from_ref(&guard)).await?;
+            Ok(guard)
+        };
+        limits.retry(run).await
     }
 
     /// Whether its keys outlive their lease on masters that can fail over (S22).
@@ -350,21 +342,16 @@ impl<K> Request<K> {
 
     /// The locks are the caller's from now on: they are extended, and stay taken, as the caller wishes. After an error the
     /// caller drops the guards, which leaves no key.
-    pub(crate) async fn keep(&self, guards: &[Guard]) -> Result<(), LockError> {
+    pub(crate) async fn keep(&self, guards: &[Guard]) -> Result<(), Failure> {
         let Options { ttl, min_hold, .. } = self.options;
-        let terms = || {
-            self.coordinator
-                .settings
-                .terms(ttl)
-                .map_err(InvalidRequest::from)
-        };
+        let terms = || self.terms().map_err(LockError::from);
         if min_hold > ttl {
             let terms = terms()?;
             let lengthened: Vec<_> = guards
                 .iter()
                 .map(|guard| guard.state().lengthen(min_hold, terms))
                 .collect();
-            try_join_all(lengthened).await?;
+            try_join_all(lengthened).await.map_err(Failure::Retry)?;
         }
         for lease in guards.iter().map(Guard::state) {
             lease.claim().keep_taken_for(min_hold);
@@ -405,16 +392,12 @@ impl<K> Request<K> {
                 least: SHORTEST_HEARTBEAT,
             });
         }
-        Ok((key, self.coordinator.settings.terms(ttl)?))
+        Ok((key, self.terms()?))
     }
-}
 
-/// Adds to the last refusal of a request what is at the key.
-pub(crate) async fn explain_refusal(contender: &impl Contender, error: LockError) -> LockError {
-    let (masters, access) = (contender.masters(), contender.access());
-    // A semaphore has no one holder.
-    let wants_label = masters.settings.owner.is_some() && !matches!(access, Access::OneOf(_));
-    explain(masters, &access.keys(contender.key()), wants_label, error).await
+    fn terms(&self) -> Result<Terms, InvalidRequest> {
+        Ok(self.coordinator.settings.terms(self.options.ttl)?)
+    }
 }
 
 impl<K: Clone> Clone for Request<K> {

@@ -13,11 +13,12 @@ use tokio_util::sync::CancellationToken;
 use crate::api::guard::Guard;
 use crate::api::handle::LeaseHandle;
 use crate::api::kind::{Fenceable, Kind, sealed};
-use crate::api::request::{Request, explain_refusal};
+use crate::api::request::Request;
 use crate::error::{ExtendError, InvalidRequest, LeaseTooShort, LockError, ReleaseError};
 use crate::kinds::exclusive::Exclusive;
 use crate::kinds::fenced::fenced;
-use crate::kinds::several::{self, BATCH};
+use crate::kinds::several;
+use crate::lease::target::BATCH;
 use crate::lease::{LossReason, expiring};
 
 /// The most resources of one request. Acquiring many more would use up a good part of the default TTL.
@@ -84,19 +85,14 @@ impl Kind for AllOf {
                 false => Exclusive::new(target),
             });
         }
-        let mut limits = request.limits()?;
-        loop {
-            let guards: Vec<Guard> = match several::acquire(&locks, &mut limits).await {
-                Ok(leases) => leases.into_iter().map(Guard::new).collect(),
-                Err((index, error)) => return Err(explain_refusal(&locks[index], *error).await),
-            };
-            match request.keep(&guards).await {
-                Ok(()) => return Ok(Guards::new(guards)),
-                Err(unconfirmed) => limits.count(unconfirmed)?,
-            }
-            drop(guards);
-            limits.pause().await;
-        }
+        let (limits, locks) = (&request.limits()?, &locks);
+        let run = || async move {
+            let leases = several::acquire(locks, limits).await?;
+            let guards: Vec<Guard> = leases.into_iter().map(Guard::new).collect();
+            request.keep(&guards).await?;
+            Ok(Guards::new(guards))
+        };
+        limits.retry(run).await
     }
 }
 

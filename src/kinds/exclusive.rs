@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use super::Target;
-use crate::coordinator::Masters;
-use crate::core::Ttl;
 use crate::error::LockError;
 use crate::lease::LeaseState;
+use crate::lease::target::Target;
 use crate::master::Action;
 use crate::round::acquire::decide;
 use crate::round::claim::Claim;
@@ -48,18 +46,8 @@ impl<'a> Exclusive<'a> {
 }
 
 impl Contender for Exclusive<'_> {
-    type Won = Arc<LeaseState>;
-
-    fn masters(&self) -> &Arc<Masters> {
-        &self.target.masters
-    }
-
-    fn key(&self) -> &Arc<[u8]> {
-        &self.target.key
-    }
-
-    fn ttl(&self) -> Ttl {
-        self.target.terms.ttl()
+    fn target(&self) -> &Target<'_> {
+        &self.target
     }
 
     fn access(&self) -> Access {
@@ -71,7 +59,7 @@ impl Contender for Exclusive<'_> {
         _: Cue,
         place: &mut Option<Place>,
         limits: &WaitLimits,
-    ) -> impl Future<Output = Result<Self::Won, LockError>> + Send {
+    ) -> impl Future<Output = Result<Arc<LeaseState>, LockError>> + Send {
         self.finish(self.send(), place, limits)
     }
 }

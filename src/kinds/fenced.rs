@@ -1,8 +1,8 @@
 //! The fenced lock: an exclusive lock whose acquisitions the masters count (S16).
 
-use super::Target;
 use super::exclusive::Exclusive;
 use crate::error::InvalidRequest;
+use crate::lease::target::Target;
 use crate::master::{Action, Ask};
 
 pub(crate) fn fenced(target: Target<'_>) -> Result<Exclusive<'_>, InvalidRequest> {

@@ -7,13 +7,12 @@ use std::sync::Arc;
 
 use tokio::time::timeout;
 
-use super::Target;
 use super::exclusive::Exclusive;
-use crate::coordinator::Masters;
-use crate::core::{MasterSet, Ttl};
+use crate::core::MasterSet;
 use crate::error::LockError;
 use crate::format::{key, permits};
 use crate::lease::LeaseState;
+use crate::lease::target::Target;
 use crate::master::read::{Content, Query};
 use crate::round::read::{Reading, Verdict, View};
 use crate::runtime::random;
@@ -27,18 +26,8 @@ pub(crate) struct Semaphore<'a> {
 }
 
 impl Contender for Semaphore<'_> {
-    type Won = Arc<LeaseState>;
-
-    fn masters(&self) -> &Arc<Masters> {
-        &self.target.masters
-    }
-
-    fn key(&self) -> &Arc<[u8]> {
-        &self.target.key
-    }
-
-    fn ttl(&self) -> Ttl {
-        self.target.terms.ttl()
+    fn target(&self) -> &Target<'_> {
+        &self.target
     }
 
     fn access(&self) -> Access {
@@ -52,11 +41,11 @@ impl Contender for Semaphore<'_> {
         cue: Cue,
         place: &mut Option<Place>,
         limits: &WaitLimits,
-    ) -> Result<Self::Won, LockError> {
+    ) -> Result<Arc<LeaseState>, LockError> {
         let mut result = match cue {
             // When many permits are released at once, two processes may go for the same one. A request that keeps losing stays
             // at the head of its line, or the requests behind it would take the offers that arrive meanwhile.
-            Cue::Permit(number) if limits.has_retried() => {
+            Cue::Permit(number) if limits.attempts() > 1 => {
                 self.try_permit(number, None, limits).await
             }
             Cue::Permit(number) => self.try_permit(number, place.take(), limits).await,
@@ -103,7 +92,8 @@ impl Semaphore<'_> {
     /// So while there are any, it is faster to ask which permits are free.
     async fn guess(&self, limits: &WaitLimits) -> u16 {
         let free = match self
-            .masters()
+            .target
+            .masters
             .all
             .iter()
             .any(|master| master.is_connecting())
@@ -115,23 +105,27 @@ impl Semaphore<'_> {
     }
 
     fn will_join(&self, limits: &WaitLimits) -> bool {
-        let all = MasterSet::first(self.masters().all.len());
+        let all = MasterSet::first(self.target.masters.all.len());
         !limits.counts_attempts()
             && !limits.left().is_zero()
-            && self.masters().first_in_order(self.key(), all).is_some()
+            && self
+                .target
+                .masters
+                .first_in_order(&self.target.key, all)
+                .is_some()
     }
 
     /// Whether tasks of this process or other processes wait for a permit. It is a hint, and true if the queue's master is slow.
     pub(crate) async fn has_waiters(&self) -> bool {
-        let masters = self.masters();
-        if masters.queue.is_contended(self.key()) {
+        let masters = &self.target.masters;
+        if masters.queue.is_contended(&self.target.key) {
             return true;
         }
-        let Some(master) = masters.first_in_order(self.key(), masters.every()) else {
+        let Some(master) = masters.first_in_order(&self.target.key, masters.every()) else {
             return false;
         };
         let query = Query {
-            keys: &[key::queue(self.key()).into()],
+            keys: &[key::queue(&self.target.key).into()],
             all_members: true,
             voting_on: None,
             timeout: masters.all[master].usual_limit(),
@@ -161,7 +155,7 @@ impl Semaphore<'_> {
             all_members: false,
             voting_on: Some(terms.ttl()),
             timeout: masters
-                .verdict_limit(self.ttl().as_duration())
+                .verdict_limit(terms.ttl().as_duration())
                 .min(limits.for_masters())
                 .max(masters.time_limit())
                 .min(terms.window()),

@@ -15,32 +15,46 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::exclusive::Exclusive;
-use crate::core::Refusal;
 use crate::error::LockError;
 use crate::lease::LeaseState;
+use crate::lease::target::BATCH;
 use crate::runtime::random;
 use crate::timing::{OUT_OF_ORDER_HOLD, PARTIAL_HOLD};
-use crate::waiting::limits::WaitLimits;
-use crate::waiting::{self, Contender, Undecided, admission};
-
-/// How many rounds run at a time. More would hold up other locks on the same connections.
-pub(crate) const BATCH: usize = 256;
+use crate::waiting::limits::{Failure, WaitLimits};
+use crate::waiting::{self, Undecided, admission, explain_refusal};
 
 /// Acquires all of at least one lock. The leases are in the order of the locks.
 pub(crate) async fn acquire(
     locks: &[Exclusive<'_>],
-    limits: &mut WaitLimits,
-) -> Result<Vec<Arc<LeaseState>>, Refused> {
+    limits: &WaitLimits,
+) -> Result<Vec<Arc<LeaseState>>, Failure> {
+    let target = &locks[0].target;
+    if !admission::is_open(&target.masters) {
+        admission::enter(&target.masters, limits.left()).await?;
+    }
     let mut order: Vec<usize> = (0..locks.len()).collect();
-    order.sort_unstable_by_key(|index| locks[*index].key());
+    order.sort_unstable_by_key(|index| &locks[*index].target.key);
     let mut progress = Progress {
         locks: order.iter().map(|index| &locks[*index]).collect(),
-        held: order.iter().map(|_| None).collect(),
+        held: vec![None; locks.len()],
         patience: PARTIAL_HOLD,
         renewed: Instant::now(),
     };
-    if let Err((index, error)) = progress.run(limits).await {
-        return Err((order[index], error));
+    // In a second run the leases last longest if all are acquired at once.
+    let may_queue = !limits.is_single_attempt() && !limits.counts_attempts();
+    let gives_way = may_queue && limits.attempts() == 0;
+    if let Err((index, error)) = progress.collect(gives_way, limits).await {
+        drop(progress);
+        return Err(explain_refusal(&locks[order[index]], *error).await.into());
+    }
+    // The last lock may have taken so long that an earlier lease is over (S2).
+    if let Some(error) = progress
+        .held
+        .iter()
+        .flatten()
+        .find_map(|lease| target.used_up(lease))
+    {
+        return Err(Failure::Retry(error));
     }
     let mut leases = vec![None; locks.len()];
     for (index, held) in order.into_iter().zip(&mut progress.held) {
@@ -62,31 +76,8 @@ struct Progress<'a> {
 }
 
 impl Progress<'_> {
-    async fn run(&mut self, limits: &mut WaitLimits) -> Result<(), Refused> {
-        let masters = self.locks[0].masters();
-        if !admission::is_open(masters) {
-            let admitted = admission::enter(masters, limits.left()).await;
-            admitted.map_err(|error| (0, error.into()))?;
-        }
-        let mut gives_way = !limits.is_single_attempt() && !limits.counts_attempts();
-        loop {
-            self.collect(gives_way, limits).await?;
-            let Err((index, expired)) = self.check_validity() else {
-                return Ok(());
-            };
-            self.release(0..self.locks.len());
-            limits
-                .count(*expired)
-                .map_err(|error| (index, error.into()))?;
-            limits.pause().await;
-            // The leases last longest if all are acquired at once.
-            gives_way = false;
-            self.renewed = Instant::now();
-        }
-    }
-
     /// Acquires each lock that is not held. `gives_way`: it queues for a contended lock without trying it first.
-    async fn collect(&mut self, gives_way: bool, limits: &mut WaitLimits) -> Result<(), Refused> {
+    async fn collect(&mut self, gives_way: bool, limits: &WaitLimits) -> Result<(), Refused> {
         let (count, mut width, mut next, mut steps) = (self.locks.len(), BATCH, 0, 0);
         let (mut tie, mut undecided) = (None, Undecided::default());
         while let Some(first) = (next..count).find(|index| self.held[*index].is_none()) {
@@ -128,7 +119,7 @@ impl Progress<'_> {
 
     fn is_contended(&self, index: usize) -> bool {
         let lock = self.locks[index];
-        self.held[index].is_none() && lock.masters().queue.is_contended(lock.key())
+        self.held[index].is_none() && lock.target.masters.queue.is_contended(&lock.target.key)
     }
 
     /// Tries these locks at once, and keeps those before the first that is refused.
@@ -164,7 +155,7 @@ impl Progress<'_> {
         let LockError::Taken { elapsed, .. } = error else {
             return None;
         };
-        let masters = self.locks[index].masters().all.iter();
+        let masters = self.locks[index].target.masters.all.iter();
         let usual = masters.map(|master| master.usual_limit()).max()?;
         let (began, longest) = *tie.get_or_insert((Instant::now(), 3 * (usual + *elapsed)));
         let lasted = began.elapsed();
@@ -176,7 +167,7 @@ impl Progress<'_> {
         &mut self,
         index: usize,
         refused: Option<LockError>,
-        limits: &mut WaitLimits,
+        limits: &WaitLimits,
     ) -> Result<(), Refused> {
         let (lock, began) = (self.locks[index], Instant::now());
         let mut waiting = pin!(waiting::wait(lock, None, refused, limits));
@@ -217,38 +208,16 @@ impl Progress<'_> {
         if self.renewed.elapsed() < step {
             return;
         }
-        let limit = target
-            .masters
-            .verdict_limit(target.terms.ttl().as_duration());
-        for batch in self.held.chunks(BATCH) {
-            let mut extensions = Vec::new();
-            for lease in batch.iter().flatten() {
-                if lease.remaining() < target.terms.window() - step {
-                    extensions.push(lease.extend(&target.masters, target.terms, limit));
-                }
-            }
-            // A lease that was not extended keeps its deadline, which `check_validity` goes by.
-            join_all(extensions).await;
-        }
+        let is_aged = |lease: &&Arc<LeaseState>| lease.remaining() < target.terms.window() - step;
+        let aged: Vec<_> = self
+            .held
+            .iter()
+            .flatten()
+            .filter(is_aged)
+            .cloned()
+            .collect();
+        target.extend_all(&aged).await;
         self.renewed = Instant::now();
-    }
-
-    /// The last lock may have taken so long that an earlier lease is over (S2).
-    fn check_validity(&self) -> Result<(), Refused> {
-        for (index, lease) in self.held.iter().flatten().enumerate() {
-            let target = &self.locks[index].target;
-            if lease.remaining() <= target.masters.settings.min_validity {
-                let claim = lease.claim();
-                let error = claim.refused(
-                    Refusal::TooLate,
-                    claim.report(),
-                    &target.resource,
-                    target.terms,
-                );
-                return Err((index, error.into()));
-            }
-        }
-        Ok(())
     }
 
     fn release(&mut self, some: Range<usize>) {

@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use super::Target;
-use crate::coordinator::Masters;
-use crate::core::Ttl;
 use crate::error::LockError;
 use crate::format::token::ProcessName;
 use crate::lease::LeaseState;
+use crate::lease::target::Target;
 use crate::master::Action;
 use crate::round::acquire::decide;
 use crate::waiting::limits::WaitLimits;
@@ -16,18 +14,8 @@ use crate::waiting::{Access, Contender, Cue, Place};
 pub(crate) struct Reader<'a>(pub(crate) Target<'a>);
 
 impl Contender for Reader<'_> {
-    type Won = Arc<LeaseState>;
-
-    fn masters(&self) -> &Arc<Masters> {
-        &self.0.masters
-    }
-
-    fn key(&self) -> &Arc<[u8]> {
-        &self.0.key
-    }
-
-    fn ttl(&self) -> Ttl {
-        self.0.terms.ttl()
+    fn target(&self) -> &Target<'_> {
+        &self.0
     }
 
     fn access(&self) -> Access {
@@ -39,7 +27,7 @@ impl Contender for Reader<'_> {
         cue: Cue,
         place: &mut Option<Place>,
         limits: &WaitLimits,
-    ) -> Result<Self::Won, LockError> {
+    ) -> Result<Arc<LeaseState>, LockError> {
         let Self(target) = self;
         let ticket = place.as_ref().map(Place::ticket);
         let queued_as = match cue {

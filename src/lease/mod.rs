@@ -12,6 +12,7 @@ mod min_hold;
 mod monitor;
 mod repair;
 mod stale;
+pub(crate) mod target;
 mod upkeep;
 
 use std::future::{Future, poll_fn};

@@ -19,18 +19,17 @@ use tokio::time::sleep;
 use crate::api::guard::Guard;
 use crate::api::kind::{Kind, sealed};
 use crate::api::permit::{check_count, semaphore};
-use crate::api::request::{Request, explain_refusal};
+use crate::api::request::Request;
 use crate::api::several::{AllOf, Guards};
-use crate::core::{Refusal, Terms};
 use crate::error::{InvalidRequest, LockError, ReleaseError};
 use crate::format::permits;
 use crate::kinds::exclusive::Exclusive;
 use crate::kinds::permit::Semaphore;
-use crate::kinds::several::BATCH;
 use crate::lease::LeaseState;
+use crate::lease::target::{BATCH, Target};
 use crate::runtime::mutex::lock;
-use crate::waiting;
-use crate::waiting::limits::WaitLimits;
+use crate::waiting::limits::{Failure, WaitLimits};
+use crate::waiting::{self, Contender, explain_refusal};
 
 /// Several of some permits; see [`Request::some_of`].
 #[derive(Clone, Copy, Debug)]
@@ -85,9 +84,20 @@ impl Kind for SomeOf {
 
     async fn acquire(request: &Request<Self>) -> Result<Permits, LockError> {
         let collector = Collector::new(request)?;
-        let mut limits = request.limits()?;
-        let acquired = collector.acquire(&mut limits).await;
-        acquired.map_err(|error| error.for_resource(&request.resource))
+        let acquired = match request.kind.wanted {
+            // It never has a part, so it needs no turn.
+            1 => request
+                .acquire(&collector.semaphore)
+                .await
+                .map(|one| vec![one]),
+            _ => {
+                let limits = request.limits()?;
+                limits.retry(|| collector.take_turn(&limits)).await
+            }
+        };
+        acquired
+            .map(Permits::new)
+            .map_err(|error| error.for_resource(&request.resource))
     }
 }
 
@@ -150,19 +160,10 @@ struct Collector<'a> {
     request: &'a Request<SomeOf>,
     semaphore: Semaphore<'a>,
     turnstile: Exclusive<'a>,
-    turnstile_terms: Terms,
 }
 
 /// The permits so far. The collection adds to them while the renewal reads them.
 type Held = Mutex<Vec<Guard>>;
-
-/// Why a turn at the turnstile brought no permits.
-enum Failure {
-    /// The request is over.
-    Final(LockError),
-    /// It may queue again, within its limits.
-    Retry(LockError),
-}
 
 impl<'a> Collector<'a> {
     fn new(request: &'a Request<SomeOf>) -> Result<Self, LockError> {
@@ -183,42 +184,22 @@ impl<'a> Collector<'a> {
         Ok(Self {
             request,
             semaphore: semaphore(request, count)?,
-            turnstile_terms: target.terms,
             turnstile: Exclusive::new(target),
         })
     }
 
-    async fn acquire(&self, limits: &mut WaitLimits) -> Result<Permits, LockError> {
-        if self.request.kind.wanted == 1 {
-            // It never has a part, so it needs no turn.
-            let guard = self.request.acquire(&self.semaphore).await?;
-            return Ok(Permits::new(vec![guard]));
-        }
-        loop {
-            match self.take_turn(limits).await {
-                Ok(guards) => return Ok(Permits::new(guards)),
-                Err(Failure::Final(error)) => return Err(error),
-                Err(Failure::Retry(error)) => limits.count(error)?,
-            }
-            limits.pause().await;
-        }
-    }
-
     /// Collects the permits under the turnstile. On failure the permits are released first, so the next request finds them free.
-    async fn take_turn(&self, limits: &mut WaitLimits) -> Result<Vec<Guard>, Failure> {
+    async fn take_turn(&self, limits: &WaitLimits) -> Result<Vec<Guard>, Failure> {
         let turnstile = match waiting::acquire(&self.turnstile, limits).await {
             Ok(lease) => Guard::new(lease),
-            Err(error) => {
-                let error = explain_refusal(&self.turnstile, error).await;
-                return Err(Failure::Final(error));
-            }
+            Err(error) => return Err(explain_refusal(&self.turnstile, error).await.into()),
         };
         let held = Held::default();
         tokio::select! {
             biased;
-            collected = self.collect(&held, limits) => collected.map_err(Failure::Final)?,
+            collected = self.collect(&held, limits) => collected?,
             // Another request may be collecting by now.
-            _ = turnstile.lost() => return Err(Failure::Retry(used_up(&turnstile, self.turnstile_terms))),
+            _ = turnstile.lost() => return Err(Failure::Retry(self.turnstile.target().too_late(turnstile.state()))),
             never = self.renew(&turnstile, &held) => match never {},
         }
         // Awaited, so that a single attempt that follows this request finds the turnstile free.
@@ -227,16 +208,15 @@ impl<'a> Collector<'a> {
         }
         let guards = mem::take(&mut *lock(&held));
         let target = &self.semaphore.target;
-        let least = target.masters.settings.min_validity;
-        if let Some(late) = guards.iter().find(|guard| guard.remaining() <= least) {
-            return Err(Failure::Retry(used_up(late, target.terms)));
+        if let Some(error) = guards.iter().find_map(|one| target.used_up(one.state())) {
+            return Err(Failure::Retry(error));
         }
-        self.request.keep(&guards).await.map_err(Failure::Retry)?;
+        self.request.keep(&guards).await?;
         Ok(guards)
     }
 
     /// Acquires permits until it has enough that are valid.
-    async fn collect(&self, held: &Held, limits: &mut WaitLimits) -> Result<(), LockError> {
+    async fn collect(&self, held: &Held, limits: &WaitLimits) -> Result<(), LockError> {
         let missing = || self.request.kind.wanted - lock(held).len();
         let may_queue = !limits.is_immediate() && !limits.counts_attempts();
         let mut has_waited = false;
@@ -264,7 +244,7 @@ impl<'a> Collector<'a> {
                 .extract_if(.., |guard| !guard.is_valid())
                 .collect();
             if let Some(guard) = lost.first() {
-                limits.count(used_up(guard, self.semaphore.target.terms))?;
+                limits.count(self.semaphore.target.too_late(guard.state()))?;
             }
         }
         Ok(())
@@ -306,35 +286,27 @@ impl<'a> Collector<'a> {
         for lease in &earlier {
             lease.claim().restart_min_hold();
         }
-        self.extend(&earlier, self.semaphore.target.terms).await;
+        self.semaphore.target.extend_all(&earlier).await;
     }
 
-    /// Extends the turnstile and each permit when a quarter of its lease is over.
+    /// Extends the turnstile and the permits.
     async fn renew(&self, turnstile: &Guard, held: &Held) -> Infallible {
-        let keep = async |terms: Terms, leases: &(dyn Fn() -> Vec<Arc<LeaseState>> + Sync)| loop {
-            sleep((terms.window() / 8).max(Duration::from_millis(1))).await;
-            let mut due = leases();
-            due.retain(|lease| lease.remaining() <= terms.window() / 4 * 3);
-            self.extend(&due, terms).await;
-        };
-        let (turnstile, permits) = (|| vec![turnstile.state().clone()], || leases(held));
         tokio::select! {
             biased;
-            never = keep(self.turnstile_terms, &turnstile) => never,
-            never = keep(self.semaphore.target.terms, &permits) => never,
+            never = renew(self.turnstile.target(), || vec![turnstile.state().clone()]) => never,
+            never = renew(&self.semaphore.target, || leases(held)) => never,
         }
     }
+}
 
-    /// The outcome is in each lease: one that is gone has ended, and an undecided one keeps its deadline.
-    async fn extend(&self, leases: &[Arc<LeaseState>], terms: Terms) {
-        let masters = &self.semaphore.target.masters;
-        let limit = masters.verdict_limit(terms.ttl().as_duration());
-        for batch in leases.chunks(BATCH) {
-            let extensions = batch
-                .iter()
-                .map(|lease| lease.extend(masters, terms, limit));
-            join_all(extensions).await;
-        }
+/// Extends each lease when a quarter of it is over.
+async fn renew(target: &Target<'_>, leases: impl Fn() -> Vec<Arc<LeaseState>>) -> Infallible {
+    let window = target.terms.window();
+    loop {
+        sleep((window / 8).max(Duration::from_millis(1))).await;
+        let mut due = leases();
+        due.retain(|lease| lease.remaining() <= window / 4 * 3);
+        target.extend_all(&due).await;
     }
 }
 
@@ -344,10 +316,4 @@ fn leases(held: &Held) -> Vec<Arc<LeaseState>> {
 
 fn number(permit: &Guard) -> usize {
     permit.state().permit().expect("a semaphore grants permits")
-}
-
-/// The error for a lock whose lease ended before the request had all permits.
-fn used_up(guard: &Guard, terms: Terms) -> LockError {
-    let claim = guard.state().claim();
-    claim.refused(Refusal::TooLate, claim.report(), guard.resource(), terms)
 }

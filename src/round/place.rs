@@ -34,23 +34,9 @@ enum Next {
 }
 
 impl Place {
-    /// Enters at the end of the line. Also returns whether the task may try at once: there was no line, and no other process
-    /// has waited lately.
-    pub(crate) fn enter(masters: &Arc<Masters>, key: &Arc<[u8]>, access: Access) -> (Self, bool) {
-        Self::enter_with(masters, key, access, None)
-    }
-
-    /// Returns to an earlier position.
-    pub(crate) fn enter_again(
-        masters: &Arc<Masters>,
-        key: &Arc<[u8]>,
-        access: Access,
-        ticket: u64,
-    ) -> Self {
-        Self::enter_with(masters, key, access, Some(ticket)).0
-    }
-
-    fn enter_with(
+    /// Enters at the end of the line, or returns to the position of a `ticket`. Also returns whether the task may try at once:
+    /// there was no line, and no other process has waited lately.
+    pub(crate) fn enter(
         masters: &Arc<Masters>,
         key: &Arc<[u8]>,
         access: Access,

@@ -1,6 +1,6 @@
-//! How long one request has waited, how often it has asked, and how long and how
-//! often it may.
+//! How long and how often one request may try, and the loop in which it does.
 
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 use crate::core::Backoff;
 use crate::error::{InvalidRequest, LockError};
 use crate::master::Fault;
+use crate::runtime::mutex::lock;
 use crate::runtime::random;
 use crate::settings::{LongestOverlap, Retry, Wait};
 
@@ -16,18 +17,37 @@ pub(crate) struct WaitLimits {
     began: Instant,
     wait: Option<Wait>,
     overlap: LongestOverlap,
+    backoff: Backoff,
+    most_attempts: Option<u32>,
+    refusals: Mutex<Refusals>,
+}
+
+/// What the refused attempts have shown.
+#[derive(Default)]
+struct Refusals {
+    attempts: u32,
     /// How long the request had waited when it first met a quarantine that outlasts its wait. The default wait starts again then,
     /// if masters can fail over.
     before_pause: Option<Duration>,
-    backoff: Backoff,
-    attempts: u32,
-    most_attempts: Option<u32>,
     /// For how long there can't be a quorum (S13).
     no_quorum_for: Duration,
-    /// Whether the wait for masters was told.
-    told: bool,
+    is_logged: bool,
     /// What the previous attempt came to, if the lock was taken.
     taken: Option<Box<LockError>>,
+}
+
+/// Why a request that had acquired its locks, or some of them, has given them up.
+pub(crate) enum Failure {
+    /// The request is over.
+    Final(LockError),
+    /// It may start again, within its limits.
+    Retry(LockError),
+}
+
+impl From<LockError> for Failure {
+    fn from(error: LockError) -> Self {
+        Self::Final(error)
+    }
 }
 
 impl WaitLimits {
@@ -40,47 +60,65 @@ impl WaitLimits {
             began: Instant::now(),
             wait,
             overlap: overlap.clone(),
-            before_pause: None,
             backoff: retry.backoff()?,
-            attempts: 0,
             most_attempts: retry.attempts,
-            no_quorum_for: Duration::ZERO,
-            told: false,
-            taken: None,
+            refusals: Mutex::default(),
         })
     }
 
+    /// Runs a whole request, again after each backoff. A run that fails must release its locks, so that others can try meanwhile.
+    pub(crate) async fn retry<T, F>(&self, run: impl Fn() -> F) -> Result<T, LockError>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
+        loop {
+            match run().await {
+                Ok(held) => return Ok(held),
+                Err(Failure::Final(error)) => return Err(error),
+                Err(Failure::Retry(error)) => self.count(error)?,
+            }
+            sleep(self.rest().min(self.left())).await;
+        }
+    }
+
     /// Counts a refused attempt; gives it back if there is to be no other.
-    pub(crate) fn count(&mut self, refused: LockError) -> Result<(), LockError> {
-        self.attempts = self.attempts.saturating_add(1);
-        self.no_quorum_for = match &refused {
+    pub(crate) fn count(&self, refused: LockError) -> Result<(), LockError> {
+        let no_quorum_for = match &refused {
             LockError::NoQuorum { report, needed, .. } => report.no_quorum_for(*needed),
             _ => Duration::ZERO,
         };
-        if self.no_quorum_for > self.left() && !self.overlap.get().is_zero() {
-            self.before_pause.get_or_insert(self.began.elapsed());
+        if no_quorum_for > self.left() && !self.overlap.get().is_zero() {
+            lock(&self.refusals)
+                .before_pause
+                .get_or_insert(self.began.elapsed());
         }
+        let (left, mut refusals) = (self.left(), lock(&self.refusals));
+        refusals.attempts = refusals.attempts.saturating_add(1);
+        refusals.no_quorum_for = no_quorum_for;
         if self.is_single_attempt()
             || refused.is_permanent()
-            || self.most_attempts.is_some_and(|most| self.attempts >= most)
+            || self
+                .most_attempts
+                .is_some_and(|most| refusals.attempts >= most)
         {
             return Err(refused);
         }
-        if self.left().is_zero() {
-            return Err(self.over(refused));
+        if left.is_zero() {
+            return Err(refusals.end(refused, self.began.elapsed()));
         }
-        if self.no_quorum_for > self.left() {
+        if no_quorum_for > left {
             // It would wait in vain.
             return Err(refused);
         }
-        self.tell(&refused);
-        self.taken = matches!(refused, LockError::Taken { .. }).then(|| refused.into());
+        refusals.log(&refused);
+        refusals.taken = matches!(refused, LockError::Taken { .. }).then(|| refused.into());
         Ok(())
     }
 
     /// How much of the wait is left.
     pub(crate) fn left(&self) -> Duration {
-        let default = || self.overlap.default_wait() + self.before_pause.unwrap_or_default();
+        let before_pause = || lock(&self.refusals).before_pause.unwrap_or_default();
+        let default = || self.overlap.default_wait() + before_pause();
         match self.wait.unwrap_or_else(|| default().into()) {
             Wait::Forever => Duration::MAX,
             Wait::For(longest) => longest.saturating_sub(self.began.elapsed()),
@@ -113,8 +151,9 @@ impl WaitLimits {
 
     /// How long to rest before asking again, where nobody wakes this request.
     pub(crate) fn rest(&self) -> Duration {
-        self.backoff(self.attempts.saturating_sub(1))
-            .max(self.no_quorum_for)
+        let refusals = lock(&self.refusals);
+        self.backoff(refusals.attempts.saturating_sub(1))
+            .max(refusals.no_quorum_for)
     }
 
     /// The jittered pause after this many earlier failures.
@@ -122,21 +161,15 @@ impl WaitLimits {
         self.backoff.delay(failures, random::number())
     }
 
-    pub(crate) fn has_retried(&self) -> bool {
-        self.attempts > 1
+    /// How many attempts were refused.
+    pub(crate) fn attempts(&self) -> u32 {
+        lock(&self.refusals).attempts
     }
+}
 
-    pub(crate) fn has_tried(&self) -> bool {
-        self.attempts > 0
-    }
-
-    /// Rests for that long, within the wait.
-    pub(crate) async fn pause(&self) {
-        sleep(self.rest().min(self.left())).await;
-    }
-
+impl Refusals {
     /// The wait is over, and this is what the last attempt came to.
-    fn over(&mut self, mut refused: LockError) -> LockError {
+    fn end(&mut self, mut refused: LockError, waited: Duration) -> LockError {
         // An attempt that the end of the wait cut short says less than the one before.
         if refused.is_due_to(|fault| matches!(fault, Fault::TimedOut { .. }))
             && let Some(taken) = self.taken.take()
@@ -147,16 +180,16 @@ impl WaitLimits {
             }
         }
         LockError::WaitedTooLong {
-            waited: self.began.elapsed(),
+            waited,
             attempts: self.attempts,
             last: Box::new(refused),
         }
     }
 
     /// Waiting for masters that can't be reached is worth a word, once. The command reads the `refused` field.
-    fn tell(&mut self, refused: &LockError) {
-        if !self.told && matches!(refused, LockError::NoQuorum { .. }) {
-            self.told = true;
+    fn log(&mut self, refused: &LockError) {
+        if !self.is_logged && matches!(refused, LockError::NoQuorum { .. }) {
+            self.is_logged = true;
             tracing::warn!(%refused, "waiting for a quorum of masters");
         } else {
             tracing::trace!(%refused, attempts = self.attempts, "trying again");

@@ -6,12 +6,16 @@
 //! | file | what it has |
 //! |---|---|
 //! | `admission.rs` | new requests wait while the masters are behind |
-//! | `waiter.rs` | the first task's dealings with the queue of processes, which is on one master |
+//! | `steps.rs` | what a waiting request does next: pure step functions |
+//! | `waiter.rs` | the loop that carries those steps out |
+//! | `join.rs` | joins the queue of processes, which is on one master |
 //! | `undecided.rs` | when a request that does not wait tries again |
-//! | `limits.rs` | how long and how often a request may try |
+//! | `limits.rs` | how long and how often a request may try, and the retry loop of all requests |
 
 pub(crate) mod admission;
+mod join;
 pub(crate) mod limits;
+mod steps;
 mod undecided;
 mod waiter;
 
@@ -22,26 +26,20 @@ use tokio::time::timeout;
 use self::limits::WaitLimits;
 pub(crate) use self::undecided::Undecided;
 use self::waiter::Waiter;
-use crate::coordinator::Masters;
 pub(crate) use crate::coordinator::local_queue::Access;
-use crate::core::{Ttl, Vote};
+use crate::core::Vote;
 use crate::error::LockError;
+use crate::lease::LeaseState;
+use crate::lease::target::Target;
 use crate::round::explain::explain;
 pub(crate) use crate::round::place::Place;
 
 /// A request for one kind of lock, as the loop sees it.
 pub(crate) trait Contender: Sync {
-    /// What a successful attempt gives.
-    type Won: Send;
-
-    fn masters(&self) -> &Arc<Masters>;
-
-    /// The key under which it queues.
-    fn key(&self) -> &Arc<[u8]>;
+    /// The lock under whose key it queues.
+    fn target(&self) -> &Target<'_>;
 
     fn access(&self) -> Access;
-
-    fn ttl(&self) -> Ttl;
 
     /// Makes one attempt. It may take the request's place in the local queue, to keep it with the lock or to let the next
     /// task go ahead. If it fails after that, the request returns to its old position.
@@ -50,7 +48,7 @@ pub(crate) trait Contender: Sync {
         cue: Cue,
         place: &mut Option<Place>,
         limits: &WaitLimits,
-    ) -> impl Future<Output = Result<Self::Won, LockError>> + Send;
+    ) -> impl Future<Output = Result<Arc<LeaseState>, LockError>> + Send;
 }
 
 /// Why an attempt is made now.
@@ -69,16 +67,16 @@ pub(crate) enum Cue {
 /// Tries at once unless others are ahead, and then waits within the limits.
 pub(crate) async fn acquire<C: Contender>(
     contender: &C,
-    limits: &mut WaitLimits,
-) -> Result<C::Won, LockError> {
-    let (masters, key) = (contender.masters(), contender.key());
+    limits: &WaitLimits,
+) -> Result<Arc<LeaseState>, LockError> {
+    let Target { masters, key, .. } = contender.target();
     if !admission::is_open(masters) {
         Box::pin(admission::enter(masters, limits.left())).await?;
     }
     let (mut place, is_first) = match contender.access() {
         _ if limits.is_single_attempt() => (None, true),
         Access::Exclusive => {
-            let (place, is_first) = Place::enter(masters, key, Access::Exclusive);
+            let (place, is_first) = Place::enter(masters, key, Access::Exclusive, None);
             (Some(place), is_first)
         }
         // These can succeed side by side, so they need no place until one is refused.
@@ -109,41 +107,43 @@ pub(crate) async fn wait<C: Contender>(
     contender: &C,
     mut place: Option<Place>,
     mut refused: Option<LockError>,
-    limits: &mut WaitLimits,
-) -> Result<C::Won, LockError> {
-    let (masters, key, access) = (contender.masters(), contender.key(), contender.access());
+    limits: &WaitLimits,
+) -> Result<Arc<LeaseState>, LockError> {
+    let (Target { masters, key, .. }, access) = (contender.target(), contender.access());
     let mut waiter = Waiter::new(masters, key, access);
     let (mut ticket, mut undecided) = (None, Undecided::default());
     loop {
-        if let Some(mut error) = refused.take() {
-            while Undecided::applies(&error, limits)
-                && Box::pin(undecided.retries(contender, &error, limits)).await
-            {
-                match contender.attempt(Cue::First, &mut place, limits).await {
-                    Ok(won) => return Ok(won),
-                    Err(again) => error = again,
-                }
-            }
-            if !limits.left().is_zero() && waiter.should_check_key(&error) {
-                let _slot = masters.queue.joins.admit().await;
-                error = Box::pin(explain(masters, &access.keys(key), false, error)).await;
-            }
-            waiter.note(&error);
-            limits.count(error)?;
-        }
-        let queued = place.get_or_insert_with(|| match ticket {
-            None => Place::enter(masters, key, access).0,
-            Some(ticket) => Place::enter_again(masters, key, access, ticket),
-        });
-        ticket = Some(queued.ticket());
-        let cue = timeout(limits.left(), waiter.next_cue(queued, limits)).await;
-        let _slot = masters.queue.attempts.admit().await;
-        match contender
-            .attempt(cue.unwrap_or(Cue::Retry), &mut place, limits)
-            .await
+        let (cue, _slot) = if let Some(error) = &refused
+            && Undecided::applies(error, limits)
+            && Box::pin(undecided.retries(contender, error, limits)).await
         {
+            (Cue::First, None)
+        } else {
+            if let Some(mut error) = refused.take() {
+                if !limits.left().is_zero() && waiter.should_check_key(&error) {
+                    let _slot = masters.queue.joins.admit().await;
+                    error = Box::pin(explain(masters, &access.keys(key), false, error)).await;
+                }
+                waiter.note(&error);
+                limits.count(error)?;
+            }
+            let queued = place.get_or_insert_with(|| Place::enter(masters, key, access, ticket).0);
+            ticket = Some(queued.ticket());
+            let cue = timeout(limits.left(), waiter.run(queued, limits)).await;
+            let slot = masters.queue.attempts.admit().await;
+            (cue.unwrap_or(Cue::Retry), Some(slot))
+        };
+        match contender.attempt(cue, &mut place, limits).await {
             Ok(won) => return Ok(won),
             Err(error) => refused = Some(error),
         }
     }
+}
+
+/// Adds to the last refusal of a request what is at the key.
+pub(crate) async fn explain_refusal(contender: &impl Contender, error: LockError) -> LockError {
+    let (Target { masters, key, .. }, access) = (contender.target(), contender.access());
+    // A semaphore has no one holder.
+    let wants_label = masters.settings.owner.is_some() && !matches!(access, Access::OneOf(_));
+    explain(masters, &access.keys(key), wants_label, error).await
 }

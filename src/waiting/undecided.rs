@@ -10,6 +10,7 @@ use super::Contender;
 use super::limits::WaitLimits;
 use crate::core::{Backoff, Vote, fold};
 use crate::error::LockError;
+use crate::lease::target::Target;
 use crate::master::Fault;
 use crate::master::read::Query;
 use crate::report::RoundReport;
@@ -45,10 +46,9 @@ impl Undecided {
         limits: &WaitLimits,
     ) -> bool {
         let since = *self.since.get_or_insert_with(Instant::now);
-        let limit = contender
-            .masters()
-            .verdict_limit(contender.ttl().as_duration());
-        let limit = limit.min(contender.ttl().as_duration());
+        let Target { masters, terms, .. } = contender.target();
+        let ttl = terms.ttl().as_duration();
+        let limit = masters.verdict_limit(ttl).min(ttl);
         let left = || limit.saturating_sub(since.elapsed());
         let (is_undecided, took) = match refused {
             _ if !Self::applies(refused, limits) || left().is_zero() => return false,
@@ -81,12 +81,12 @@ async fn is_open(
     took: Duration,
     limit: Duration,
 ) -> bool {
-    let (masters, began) = (contender.masters(), Instant::now());
-    let keys = contender.access().keys(contender.key());
+    let (target, began) = (contender.target(), Instant::now());
+    let (masters, keys) = (&target.masters, contender.access().keys(&target.key));
     let query = Query {
         keys: &keys,
         all_members: true,
-        voting_on: Some(contender.ttl()),
+        voting_on: Some(target.terms.ttl()),
         timeout: limit,
     };
     let mut staying: Option<BTreeSet<u64>> = None;

@@ -11,7 +11,7 @@ use super::{Cleanup, decide};
 use crate::core::{Age, MasterSet, TicketCopies, Ttl, Vote};
 use crate::error::{LockError, as_text};
 use crate::format::swap::TicketId;
-use crate::kinds::Target;
+use crate::lease::target::Target;
 use crate::master::read::{Content, Query};
 use crate::master::{Action, Command};
 use crate::round::claim::Claim;

@@ -8,14 +8,13 @@ use tokio::sync::watch;
 use super::check::Check;
 use super::{Cleanup, Ticket, decide};
 use crate::api::kind::sealed;
-use crate::coordinator::Masters;
 use crate::core::Ttl;
 use crate::error::as_text;
 use crate::format::key;
 use crate::format::swap::Swap;
-use crate::kinds::Target;
 use crate::kinds::exclusive::Exclusive;
 use crate::lease::LeaseState;
+use crate::lease::target::Target;
 use crate::master::Action;
 use crate::round::replies::Replies;
 use crate::timing::SWAP_TIMEOUT;
@@ -141,22 +140,12 @@ impl Resumer<'_> {
 }
 
 impl Contender for Resumer<'_> {
-    type Won = Arc<LeaseState>;
-
-    fn masters(&self) -> &Arc<Masters> {
-        self.turn.masters()
-    }
-
-    fn key(&self) -> &Arc<[u8]> {
-        self.turn.key()
+    fn target(&self) -> &Target<'_> {
+        self.turn.target()
     }
 
     fn access(&self) -> Access {
         self.turn.access()
-    }
-
-    fn ttl(&self) -> Ttl {
-        self.turn.ttl()
     }
 
     async fn attempt(
@@ -164,7 +153,7 @@ impl Contender for Resumer<'_> {
         cue: Cue,
         place: &mut Option<Place>,
         limits: &WaitLimits,
-    ) -> Result<Self::Won, LockError> {
+    ) -> Result<Arc<LeaseState>, LockError> {
         let turn = Guard::new(self.turn.attempt(cue, place, limits).await?);
         let check = Check {
             target: &self.target,

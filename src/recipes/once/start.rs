@@ -8,6 +8,7 @@ use super::Once;
 use super::marker::Marker;
 use crate::core::Refusal;
 use crate::timing::{FIRST_MARKER_POLL, POLL_INTERVAL};
+use crate::waiting::limits::Failure;
 use crate::{Guard, Kind, LockError, Request};
 
 impl<K: Kind> Once<K> {
@@ -17,25 +18,28 @@ impl<K: Kind> Once<K> {
         let requested = self.request.coordinator.wall_time();
         self.request.check(&self.request.resource)?;
         self.request.check(&self.marker(requested).name().into())?;
-        let mut limits = self.request.limits()?;
-        let mut request = self.request.clone();
-        while let Some(guard) = self.lock_unless_done(request, requested).await? {
+        let limits = &self.request.limits()?;
+        let run = || async move {
+            let request = match limits.attempts() > 0 {
+                true => self.request.clone().wait(limits.left()),
+                false => self.request.clone(),
+            };
+            let Some(guard) = self.lock_unless_done(request, requested).await? else {
+                return Ok(None);
+            };
             let marker = self.marker(requested);
             if marker.is_committed().await {
-                break;
+                return Ok(None);
             }
             match self.claim(&marker, &K::guards(&guard)[0], requested).await {
-                Ok(()) => return Ok(Some((guard, marker))),
-                Err(error) if self.is_done_despite(&error, requested).await => break,
-                Err(error) if error.report().is_none() => return Err(error),
-                Err(error) => limits.count(error)?,
+                Ok(()) => Ok(Some((guard, marker))),
+                Err(error) if self.is_done_despite(&error, requested).await => Ok(None),
+                Err(error) if error.report().is_none() => Err(error.into()),
+                // Another client may have better luck with the masters.
+                Err(error) => Err(Failure::Retry(error)),
             }
-            // Another client may have better luck with the masters.
-            drop(guard);
-            limits.pause().await;
-            request = self.request.clone().wait(limits.left());
-        }
-        Ok(None)
+        };
+        limits.retry(run).await
     }
 
     async fn lock_unless_done(

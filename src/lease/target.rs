@@ -1,0 +1,92 @@
+//! What a request wants a lease of.
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+
+use super::LeaseState;
+use crate::coordinator::local_queue::Access;
+use crate::coordinator::{Coordinator, Masters};
+use crate::core::{Lease, Refusal, Terms};
+use crate::error::LockError;
+use crate::master::Action;
+use crate::round::claim::Claim;
+use crate::round::place::Place;
+
+/// How many rounds of one request run at a time. More would hold up other locks on the same connections.
+pub(crate) const BATCH: usize = 256;
+
+/// A resource to lock, and on which masters and terms.
+pub(crate) struct Target<'a> {
+    pub(crate) coordinator: &'a Arc<Coordinator>,
+    pub(crate) masters: Arc<Masters>,
+    pub(crate) resource: Arc<[u8]>,
+    /// The resource after the key prefix.
+    pub(crate) key: Arc<[u8]>,
+    pub(crate) terms: Terms,
+    /// Its keys outlive their lease on masters that can fail over (S22).
+    pub(crate) has_margin: bool,
+}
+
+impl Target<'_> {
+    /// Another resource on the same masters and terms.
+    pub(crate) fn with_resource(&self, resource: Arc<[u8]>) -> Self {
+        Self {
+            coordinator: self.coordinator,
+            masters: self.masters.clone(),
+            key: self.coordinator.key(&resource),
+            resource,
+            terms: self.terms,
+            has_margin: self.has_margin,
+        }
+    }
+
+    /// Makes the lease of an exclusive claim that has won. Its holder heads the lock's line until it releases the lock.
+    pub(crate) fn hold(
+        &self,
+        claim: Box<Claim>,
+        lease: Lease,
+        place: Option<Place>,
+    ) -> Arc<LeaseState> {
+        let enter = || Place::enter(&self.masters, &self.key, Access::Exclusive, None).0;
+        claim.keep_place(place.unwrap_or_else(enter), lease);
+        LeaseState::new(claim, self.resource.clone(), lease)
+    }
+
+    /// Starts a round. Dropping the claim releases the key on all masters.
+    pub(crate) fn claim(&self, take: Action) -> Box<Claim> {
+        Claim::send(
+            self.coordinator,
+            &self.masters,
+            self.key.clone(),
+            take,
+            self.has_margin,
+        )
+    }
+
+    /// The error for a lease on its terms that has ended before the request has all its locks.
+    pub(crate) fn too_late(&self, lease: &LeaseState) -> LockError {
+        let claim = lease.claim();
+        claim.refused(
+            Refusal::TooLate,
+            claim.report(),
+            lease.resource(),
+            self.terms,
+        )
+    }
+
+    /// The same if the lease has less than the minimum validity.
+    pub(crate) fn used_up(&self, lease: &LeaseState) -> Option<LockError> {
+        (lease.remaining() <= self.masters.settings.min_validity).then(|| self.too_late(lease))
+    }
+
+    /// Extends the leases to its terms. The outcome is in each lease: one that is gone has ended, and an undecided one keeps its
+    /// deadline.
+    pub(crate) async fn extend_all(&self, leases: &[Arc<LeaseState>]) {
+        let limit = self.masters.verdict_limit(self.terms.ttl().as_duration());
+        for batch in leases.chunks(BATCH) {
+            let batch = batch.iter();
+            join_all(batch.map(|lease| lease.extend(&self.masters, self.terms, limit))).await;
+        }
+    }
+}

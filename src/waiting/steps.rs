@@ -1,0 +1,313 @@
+//! What a waiting request does next: a state machine without I/O, clock or randomness, with one step function for locks and one for
+//! permits. `waiter.rs` carries out each [`Step`], and feeds its result back as an [`Event`].
+//!
+//! The usual sequence is `AwaitTurn`, `Join`, `Sleep`, `Try`. A sleep lasts one poll interval at most. If nobody ends it, the
+//! sequence starts again, so that a lost wake-up or a dead process costs no more than that.
+
+use std::mem;
+use std::time::Duration;
+
+use super::{Access, Cue};
+use crate::coordinator::local_queue::Turn;
+use crate::core::MasterSet;
+use crate::master::queue::{Advice, FreePermits, Score};
+use crate::timing::POLL_INTERVAL;
+
+/// After this many attempts in a row that a master advised in vain, the waiter backs off.
+const FALSE_ALARMS: u32 = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Step {
+    /// Wait for the tasks of this process that are ahead.
+    AwaitTurn,
+    /// Take one of this many permits, if one was offered to this process.
+    TakeOffer(u16),
+    /// Offer these permits to the tasks of this process.
+    Offer(FreePermits),
+    Join(Plan),
+    /// Sleep until woken, for this long at most, and no longer than the backoff after this many polls.
+    Sleep(Duration, Option<u32>),
+    /// Sleep outside of any master's queue.
+    BackOff,
+    /// Read the key on this master.
+    Probe(usize),
+    Try(Cue),
+}
+
+/// How to join the queue of processes.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Plan {
+    /// The masters that may keep the queue.
+    pub(super) among: MasterSet,
+    /// The first process loses its place if it still has this score.
+    pub(super) silent: Option<Score>,
+    /// The master is to report a change of this permit, or of the lock, whose holder will wake nobody.
+    pub(super) tracked: Option<u16>,
+    /// A master reports one change, and may have done so.
+    pub(super) renews_tracking: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Event {
+    /// The request needs its next cue.
+    Begin,
+    Turn(Turn),
+    Offered(Option<u16>),
+    /// A master's reply to the join, and whether that master can track keys.
+    Advised(Advice, bool),
+    /// Masters are slow. An attempt would only add to their load.
+    Late,
+    /// No master keeps a queue for this client.
+    NoQueue,
+    Woken,
+    /// Nobody ended a sleep of this length.
+    Slept(Duration),
+    /// The step ended without news about the lock.
+    Done,
+    BackedOff,
+    /// Whether the key is free on the master that was probed.
+    Probed(bool),
+}
+
+/// What a step knows of the world besides its event.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Facts {
+    /// The time since the request began to wait. All times of the state count from then.
+    pub(super) waited: Duration,
+    /// How long a live process takes at most to react to a wake-up.
+    pub(super) reaction: Duration,
+    pub(super) counts_attempts: bool,
+    pub(super) has_tried: bool,
+}
+
+/// What one request has learned while it waits.
+#[derive(Default)]
+pub(super) struct State {
+    all: MasterSet,
+    /// The masters on which others hold the lock, as far as is known. `None`: there was no quorum, so there is no holder to wait for.
+    pub(super) refusers: Option<MasterSet>,
+    /// The same for the masters on which to queue.
+    candidates: Option<MasterSet>,
+    turn: Turn,
+    next_poll: Duration,
+    false_alarms: u32,
+    /// The score of the process that is ahead, and when that process counts as silent if the score is still the same.
+    ahead: Option<(Score, Duration)>,
+    tracked: Option<u16>,
+    renews_tracking: bool,
+    /// How often it has polled behind a holder that wakes nobody.
+    polls: u32,
+    /// No master let it queue before the last attempt.
+    has_backed_off: bool,
+    next_key_check: Duration,
+}
+
+impl State {
+    pub(super) fn new(all: MasterSet) -> Self {
+        Self {
+            all,
+            refusers: Some(all),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn step(&mut self, access: Access, event: Event, facts: Facts) -> Step {
+        match access {
+            Access::Exclusive | Access::Shared => self.lock_step(event, facts),
+            Access::OneOf(permits) => self.permit_step(permits, event, facts),
+        }
+    }
+
+    /// A waiter for a lock tries whenever the lock may be free.
+    fn lock_step(&mut self, event: Event, facts: Facts) -> Step {
+        match event {
+            Event::Begin => self.begin(self.refusers, facts),
+            Event::Woken | Event::BackedOff => Step::Try(Cue::Retry),
+            Event::Turn(turn @ (Turn::Kept | Turn::Queue)) => {
+                self.turn = turn;
+                self.join(facts)
+            }
+            event => self.common_step(event, true, facts),
+        }
+    }
+
+    /// A waiter for a permit tries only the one that it is offered, as a rule.
+    fn permit_step(&mut self, permits: u16, event: Event, facts: Facts) -> Step {
+        match event {
+            // An offered permit may be refused only because its release is still on its way to the other masters. If the waiter
+            // moved there, two queues would offer each permit to two processes.
+            Event::Begin if self.false_alarms + 1 < FALSE_ALARMS => {
+                self.begin(self.refusers.and(Some(self.all)), facts)
+            }
+            Event::Begin => self.begin(self.refusers, facts),
+            // The offer names the permit. Without one, the next join finds out.
+            Event::Woken => {
+                self.renews_tracking = true;
+                Step::AwaitTurn
+            }
+            Event::Turn(turn @ (Turn::Kept | Turn::Queue)) => {
+                self.turn = turn;
+                Step::TakeOffer(permits)
+            }
+            Event::BackedOff => Step::TakeOffer(permits),
+            Event::Offered(Some(number)) => Step::Try(Cue::Permit(number)),
+            Event::Offered(None) if self.has_backed_off => Step::Try(Cue::Retry),
+            Event::Offered(None) => self.join(facts),
+            event => match self.common_step(event, permits == 1, facts) {
+                // The attempt asks a quorum which permits are free.
+                Step::Probe(_) => Step::Try(Cue::Unopposed),
+                step => step,
+            },
+        }
+    }
+
+    fn common_step(&mut self, event: Event, is_one_key: bool, facts: Facts) -> Step {
+        match event {
+            Event::Turn(Turn::Handed) | Event::Probed(true) => Step::Try(Cue::Unopposed),
+            Event::Turn(_) => Step::Try(Cue::Retry),
+            Event::Advised(advice, tracks) => self.follow(advice, tracks, is_one_key, facts),
+            Event::Late => {
+                self.false_alarms = 0;
+                Step::AwaitTurn
+            }
+            Event::NoQueue if self.turn == Turn::Queue || !facts.has_tried => Step::Try(Cue::Retry),
+            Event::NoQueue => self.back_off(),
+            Event::Slept(_) if facts.counts_attempts => Step::Try(Cue::Retry),
+            // Behind a holder with a short TTL, no single sleep lasts a whole interval.
+            Event::Slept(sleep) if sleep < POLL_INTERVAL && facts.waited < self.next_poll => {
+                Step::AwaitTurn
+            }
+            Event::Slept(_) => match self.master_to_probe(facts) {
+                Some(master) => Step::Probe(master),
+                None => self.poll(facts),
+            },
+            Event::Probed(false) => self.poll(facts),
+            _ => Step::AwaitTurn,
+        }
+    }
+
+    fn follow(&mut self, advice: Advice, tracks: bool, is_one_key: bool, facts: Facts) -> Step {
+        let false_alarms = mem::take(&mut self.false_alarms);
+        match advice {
+            Advice::Free | Advice::Permits(_) if false_alarms >= FALSE_ALARMS => self.back_off(),
+            Advice::Free => {
+                self.false_alarms = false_alarms + 1;
+                Step::Try(Cue::Retry)
+            }
+            Advice::Permits(free) => {
+                self.false_alarms = false_alarms + 1;
+                Step::Offer(free)
+            }
+            Advice::Sleep(sleep) => {
+                self.tracked = None;
+                Step::Sleep(sleep, None)
+            }
+            // A live process joins again at each poll, and reacts to a wake-up. Either changes its score.
+            Advice::Behind(score) => {
+                let poll = POLL_INTERVAL * u32::from(score.is_positive());
+                self.ahead.take_if(|(before, _)| *before != score);
+                let first_seen = (score, facts.waited + facts.reaction + poll);
+                let (_, silent_at) = self.ahead.get_or_insert(first_seen);
+                let sleep = silent_at.saturating_sub(facts.waited);
+                Step::Sleep(sleep.min(POLL_INTERVAL), None)
+            }
+            // Polling alone rarely hits the gap that a busy client leaves between two locks, so the next join has the key tracked.
+            Advice::Unannounced {
+                sleep_millis,
+                permit,
+            } => {
+                let sleep = Duration::from_millis(sleep_millis.into());
+                if tracks && self.tracked.replace(permit).is_none() {
+                    return Step::AwaitTurn;
+                } else if tracks && is_one_key {
+                    return Step::Sleep(sleep.min(POLL_INTERVAL), None);
+                }
+                self.renews_tracking |= tracks;
+                self.polls = self.polls.saturating_add(1);
+                Step::Sleep(sleep, Some(self.polls - 1))
+            }
+        }
+    }
+
+    fn begin(&mut self, candidates: Option<MasterSet>, facts: Facts) -> Step {
+        self.renews_tracking = true;
+        self.candidates = candidates;
+        self.next_poll = facts.waited + POLL_INTERVAL;
+        Step::AwaitTurn
+    }
+
+    /// The first of all masters may have been away. New waiters queue there, and readers ask it who waits.
+    fn poll(&mut self, facts: Facts) -> Step {
+        self.candidates = Some(self.all);
+        self.next_poll = facts.waited + POLL_INTERVAL;
+        Step::AwaitTurn
+    }
+
+    fn join(&mut self, facts: Facts) -> Step {
+        let Some(among) = self.candidates else {
+            return self.back_off();
+        };
+        let silent = self.ahead.take_if(|(_, at)| *at <= facts.waited);
+        Step::Join(Plan {
+            among,
+            silent: silent.map(|(score, _)| score),
+            tracked: self.tracked,
+            renews_tracking: mem::take(&mut self.renews_tracking),
+        })
+    }
+
+    fn back_off(&mut self) -> Step {
+        self.has_backed_off = true;
+        Step::BackOff
+    }
+
+    /// Another of the refusing masters every two seconds. The master with the queue may be the only one that still has the key,
+    /// for example that of a client that died.
+    fn master_to_probe(&self, facts: Facts) -> Option<usize> {
+        let (seconds, refusers) = (facts.waited.as_secs() as usize, self.refusers?);
+        let master = refusers.iter().nth(seconds / 2 % refusers.len().max(1));
+        master.filter(|_| seconds.is_multiple_of(2))
+    }
+
+    /// Whether to find out, after a refusal, if the key is a lock at all. Nobody can queue for one that is not, so only those who
+    /// back off need to.
+    pub(super) fn should_check_key(&mut self, is_taken: bool, waited: Duration) -> bool {
+        let is_due =
+            mem::take(&mut self.has_backed_off) && is_taken && self.next_key_check <= waited;
+        if is_due {
+            self.next_key_check = waited + POLL_INTERVAL;
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn p3_a_waiter_backs_off_after_three_false_alarms() {
+        let mut state = State::new(MasterSet::first(3));
+        let free = Event::Advised(Advice::Free, true);
+        let steps = [free; 4].map(|free| state.step(Access::Exclusive, free, Facts::default()));
+        let retry = Step::Try(Cue::Retry);
+        assert_eq!(steps, [retry, retry, retry, Step::BackOff]);
+    }
+
+    #[test]
+    fn p3_a_process_is_silent_only_if_its_score_stays() {
+        let [first, second] = [1, 2].map(|score| Score::new(score).unwrap());
+        for (then, silent) in [(first, Some(first)), (second, None)] {
+            let behind = |score| Event::Advised(Advice::Behind(score), true);
+            let (turn, mut state) = (Event::Turn(Turn::Kept), State::new(MasterSet::first(3)));
+            let mut step = |event, millis| {
+                let (waited, facts) = (Duration::from_millis(millis), Facts::default());
+                state.step(Access::Shared, event, Facts { waited, ..facts })
+            };
+            step(Event::Begin, 0);
+            step(behind(first), 0);
+            step(behind(then), 600);
+            assert!(matches!(step(turn, 1_000), Step::Join(plan) if plan.silent == silent));
+        }
+    }
+}
