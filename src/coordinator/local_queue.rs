@@ -48,7 +48,8 @@ pub(crate) struct LocalQueue {
 }
 
 pub(crate) struct State {
-    pub(crate) lines: BTreeMap<Arc<[u8]>, Line>,
+    /// Boxed, because the nodes of the map are half empty.
+    pub(crate) lines: BTreeMap<Arc<[u8]>, Box<Line>>,
     pub(crate) next_ticket: u64,
     /// When other processes were last seen to wait.
     others_waited: [Option<Instant>; REMEMBERED],
@@ -199,7 +200,7 @@ impl LocalQueue {
         let state = self.lock();
         let lines = state.lines.values();
         let waiting = lines.filter(|line| !line.is_held && line.source.master().is_none());
-        waiting.for_each(Line::wake);
+        waiting.for_each(|line| line.wake());
     }
 
     /// A master says that the lock was released. Returns whether a task waits for it.

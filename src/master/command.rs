@@ -1,5 +1,5 @@
 use std::borrow::Cow;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::core::Ttl;
@@ -9,6 +9,7 @@ use crate::format::token::{ProcessName, Token};
 use crate::master::queue::{Join, Score};
 
 /// One command: the same for all masters, as a rule.
+#[derive(Clone)]
 pub(crate) struct Command {
     pub(crate) action: Action,
     /// The lock's key: the prefix and the resource.
@@ -18,7 +19,6 @@ pub(crate) struct Command {
     outlives: Option<Ttl>,
     /// What it has for one server alone.
     pub(crate) server: ForServer,
-    wire: OnceLock<super::redis::Cmd>,
 }
 
 /// What a command has for the server that it is sent to.
@@ -157,26 +157,14 @@ impl Command {
             token,
             outlives,
             server: ForServer::default(),
-            wire: OnceLock::new(),
         })
-    }
-
-    fn copy(&self) -> Self {
-        Self {
-            action: self.action,
-            key: self.key.clone(),
-            token: self.token.clone(),
-            outlives: self.outlives,
-            server: self.server.clone(),
-            wire: OnceLock::new(),
-        }
     }
 
     /// The same for one server alone.
     pub(crate) fn for_server(&self, server: ForServer) -> Arc<Self> {
         Arc::new(Self {
             server,
-            ..self.copy()
+            ..self.clone()
         })
     }
 
@@ -189,7 +177,7 @@ impl Command {
         };
         Arc::new(Self {
             action,
-            ..self.copy()
+            ..self.clone()
         })
     }
 
@@ -237,11 +225,5 @@ impl Command {
             key,
         ]
         .concat()
-    }
-
-    /// The command as it goes over the wire: built once for all masters that are
-    /// sent it.
-    pub(crate) fn wire(&self) -> &super::redis::Cmd {
-        self.wire.get_or_init(|| super::redis::wire(self))
     }
 }

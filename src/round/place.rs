@@ -67,7 +67,7 @@ impl Place {
                 // A single attempt enters only when it has won, and may have been notified before.
                 line.others_wait = is_recent(others_waited);
                 let is_first = is_exclusive && !line.others_wait;
-                state.lines.insert(key.clone(), line);
+                state.lines.insert(key.clone(), line.into());
                 is_first
             }
         };
@@ -199,7 +199,7 @@ impl Place {
     }
 
     /// Removes the task, and returns the line if it was the last one.
-    fn remove(&self) -> Option<Line> {
+    fn remove(&self) -> Option<Box<Line>> {
         let mut state = self.masters.queue.lock();
         let Entry::Occupied(mut entry) = state.lines.entry(self.key.clone()) else {
             return None;
@@ -243,7 +243,7 @@ impl Place {
 
     pub(crate) fn with_line<T>(&self, change: impl FnOnce(&mut Line) -> T) -> Option<T> {
         let mut state = self.masters.queue.lock();
-        state.lines.get_mut(&self.key).map(change)
+        state.lines.get_mut(&self.key).map(|line| change(line))
     }
 
     fn is_head(&self, line: &Line) -> bool {

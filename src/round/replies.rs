@@ -1,6 +1,7 @@
 //! One command to all masters at once, and their replies as they come.
 
 use std::mem;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -22,12 +23,13 @@ pub(crate) struct Replies {
     skipped: Option<(MasterSet, Arc<Command>)>,
 }
 
+/// A lease keeps one for each master, so it is small.
 enum Slot {
     Awaited,
-    /// The master's reply, and how long it took: `None` if the master was not asked.
+    /// The master's reply, and how many nanoseconds it took, plus one: `None` if the master was not asked.
     Replied {
-        reply: Reply,
-        latency: Option<Duration>,
+        reply: Result<Answer, Box<Fault>>,
+        latency: Option<NonZeroU64>,
         margin_millis: u32,
     },
     /// The command was not sent to this one.
@@ -136,10 +138,7 @@ impl Replies {
 
     /// What this master's reply counts for: one that was not asked, or has not replied, has no vote.
     pub(crate) fn vote(&self, master: usize) -> Vote {
-        match &self.slots[master] {
-            Slot::Replied { reply, .. } => vote(reply),
-            _ => Vote::Absent,
-        }
+        self.slots[master].vote()
     }
 
     pub(crate) fn masters(&self) -> &Arc<Masters> {
@@ -148,10 +147,7 @@ impl Replies {
 
     /// When this master's reply arrived, if it was asked.
     pub(crate) fn arrived(&self, master: usize) -> Option<Moment> {
-        match self.slots[master] {
-            Slot::Replied { latency, .. } => Some(self.started.after(latency?)),
-            _ => None,
-        }
+        Some(self.started.after(self.slots[master].latency()?))
     }
 
     /// By how much the key outlives its lease on this master (S22).
@@ -169,11 +165,8 @@ impl Replies {
     /// The counts of the masters that granted a fenced lock.
     pub(crate) fn counts(&self) -> Vec<(usize, u64)> {
         let slots = self.slots.iter().enumerate();
-        let counts = slots.filter_map(|(master, slot)| match slot {
-            Slot::Replied {
-                reply: Ok(Answer::Counted(count)),
-                ..
-            } => Some((master, *count)),
+        let counts = slots.filter_map(|(master, slot)| match slot.answer()? {
+            Answer::Counted(count) => Some((master, count)),
             _ => None,
         });
         counts.collect()
@@ -183,11 +176,12 @@ impl Replies {
     pub(crate) fn read(&mut self) {
         let (started, slots) = (self.started, &mut self.slots);
         self.inbox.read(|master, reply, receipt| {
-            slots[master] = Slot::Replied {
+            let latency = receipt.map(|receipt| receipt.arrived.since(started));
+            slots[master] = Slot::new(
                 reply,
-                latency: receipt.map(|receipt| receipt.arrived.since(started)),
-                margin_millis: receipt.map_or(0, |receipt| receipt.margin_millis),
-            };
+                latency,
+                receipt.map_or(0, |receipt| receipt.margin_millis),
+            );
         });
     }
 
@@ -245,11 +239,7 @@ impl Replies {
         self.inbox = Inbox::default();
         for slot in &mut self.slots {
             if let Slot::Awaited = slot {
-                *slot = Slot::Replied {
-                    reply: Err(Fault::TimedOut { after }),
-                    latency: Some(after),
-                    margin_millis: 0,
-                };
+                *slot = Slot::new(Err(Fault::TimedOut { after }), Some(after), 0);
             }
         }
     }
@@ -314,23 +304,13 @@ impl Replies {
 
     /// The masters that did what they were asked.
     pub(crate) fn agreed(&self) -> MasterSet {
-        self.select(|slot| {
-            matches!(
-                slot,
-                Slot::Replied {
-                    reply: Ok(Answer::Yes
-                        | Answer::Counted(_)
-                        | Answer::InQuarantine(_)
-                        | Answer::WokeAnother),
-                    ..
-                }
-            )
-        })
+        let is_yes = |answer: Answer| !answer.is_no() && !matches!(answer, Answer::Advice(_));
+        self.select(|slot| slot.answer().is_some_and(is_yes))
     }
 
     /// The masters that said no: their value is not the token.
     pub(crate) fn refused(&self) -> MasterSet {
-        self.select(Slot::says_no)
+        self.select(|slot| slot.answer().is_some_and(Answer::is_no))
     }
 
     /// Whether this master said that others wait for the lock.
@@ -354,20 +334,12 @@ impl Replies {
 
     /// The masters that are known to leave commands unanswered, and were not asked.
     pub(crate) fn silent(&self) -> MasterSet {
-        self.select(|slot| {
-            matches!(
-                slot,
-                Slot::Replied {
-                    reply: Err(Fault::Silent { .. }),
-                    ..
-                }
-            )
-        })
+        self.select(|slot| matches!(slot.fault(), Some(Fault::Silent { .. })))
     }
 
     /// The masters whose connections broke before they answered, or were given up because the server has stepped down.
     pub(crate) fn broken(&self) -> MasterSet {
-        self.select(|slot| matches!(slot, Slot::Replied { reply: Err(fault), .. } if fault.ends_connection()))
+        self.select(|slot| slot.fault().is_some_and(Fault::ends_connection))
     }
 
     /// The masters that have said neither yes nor no.
@@ -395,6 +367,15 @@ impl Replies {
 }
 
 impl Slot {
+    fn new(reply: Reply, latency: Option<Duration>, margin_millis: u32) -> Self {
+        let nanos = |latency: Duration| NonZeroU64::MIN.saturating_add(latency.as_nanos() as u64);
+        Slot::Replied {
+            reply: reply.map_err(Box::new),
+            latency: latency.map(nanos),
+            margin_millis,
+        }
+    }
+
     fn answer(&self) -> Option<Answer> {
         match self {
             Slot::Replied { reply, .. } => reply.as_ref().ok().copied(),
@@ -402,62 +383,52 @@ impl Slot {
         }
     }
 
-    fn says_no(&self) -> bool {
-        self.answer().is_some_and(Answer::is_no)
+    fn fault(&self) -> Option<&Fault> {
+        match self {
+            Slot::Replied { reply, .. } => reply.as_ref().err().map(Box::as_ref),
+            _ => None,
+        }
+    }
+
+    fn latency(&self) -> Option<Duration> {
+        match *self {
+            Slot::Replied { latency, .. } => Some(Duration::from_nanos(latency?.get() - 1)),
+            _ => None,
+        }
+    }
+
+    fn vote(&self) -> Vote {
+        match self.answer() {
+            Some(answer) if answer.is_no() => Vote::No,
+            Some(Answer::InQuarantine(_)) | None => Vote::Absent,
+            Some(_) => Vote::Yes,
+        }
     }
 
     fn is_outage(&self) -> bool {
-        let Slot::Replied {
-            reply: Err(fault),
-            latency: None,
-            ..
-        } = self
-        else {
-            return false;
-        };
+        use Fault::{Replica, Silent, Unreachable, Unusable};
+        let fault = self.fault().filter(|_| self.latency().is_none());
         matches!(
             fault,
-            Fault::Silent { .. }
-                | Fault::Unreachable { .. }
-                | Fault::Unusable { .. }
-                | Fault::Replica
+            Some(Silent { .. } | Unreachable { .. } | Unusable { .. } | Replica)
         )
     }
 
     fn report(&self, master: &dyn Master) -> MasterReport {
-        let address = master.address().clone();
-        match self {
-            Slot::Replied { reply, latency, .. } => MasterReport {
-                address,
-                vote: Some(vote(reply)),
-                latency: *latency,
-                fault: match reply {
-                    Ok(Answer::InQuarantine(remaining)) => Some(Fault::Quarantined {
-                        remaining: *remaining,
-                    }),
-                    Ok(_) => None,
-                    // If the command waited for a connection, the reader wants to know why there is none.
-                    Err(late @ Fault::TimedOut { .. }) => match master.outage() {
-                        None | Some(Fault::Silent { .. }) => Some(late.clone()),
-                        outage => outage,
-                    },
-                    Err(fault) => Some(fault.clone()),
-                },
+        let fault = match (self.answer(), self.fault()) {
+            (Some(Answer::InQuarantine(remaining)), _) => Some(Fault::Quarantined { remaining }),
+            // If the command waited for a connection, the reader wants to know why there is none.
+            (_, Some(late @ Fault::TimedOut { .. })) => match master.outage() {
+                None | Some(Fault::Silent { .. }) => Some(late.clone()),
+                outage => outage,
             },
-            Slot::Awaited | Slot::Unsent => MasterReport {
-                address,
-                vote: None,
-                latency: None,
-                fault: None,
-            },
+            (_, fault) => fault.cloned(),
+        };
+        MasterReport {
+            address: master.address().clone(),
+            vote: matches!(self, Slot::Replied { .. }).then(|| self.vote()),
+            latency: self.latency(),
+            fault,
         }
-    }
-}
-
-fn vote(reply: &Reply) -> Vote {
-    match reply {
-        Ok(answer) if answer.is_no() => Vote::No,
-        Ok(Answer::InQuarantine(_)) | Err(_) => Vote::Absent,
-        Ok(_) => Vote::Yes,
     }
 }

@@ -1,4 +1,4 @@
-//! Many commands at once: their order, and batches of releases and extensions.
+//! Many commands at once: their order, and their batches.
 
 use std::time::Duration;
 
@@ -112,6 +112,63 @@ async fn s10_each_lock_of_a_batch_has_its_own_result_and_none_is_shortened() {
                 2,
                 "the list and the other owner's lock"
             );
+        })
+        .await;
+    }
+}
+
+/// How many scripts the server has run.
+async fn scripts(server: &Server) -> u64 {
+    server.commandstats("eval").await + server.commandstats("evalsha").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn s16_each_fenced_lock_of_a_batch_has_its_own_count_or_error() {
+    for count in [4, 64, 200] {
+        let server = Server::start().await;
+        on_the_worker(async move {
+            let redlock = client(&server);
+            let fenced = async || {
+                let lock = |number| redlock.lock(format!("k{number}")).fenced().try_once();
+                join_all((0..count).map(lock)).await
+            };
+            let first: Vec<_> = fenced().await.into_iter().map(Result::unwrap).collect();
+            let tokens = Vec::from_iter(first.iter().map(|lock| lock.fencing_token()));
+            join_all(first.into_iter().map(|lock| lock.release())).await;
+            for spoil in ["SET k0 other PX 60000", "SET {k1}:fence text"] {
+                run(&server, spoil).await;
+            }
+            let before = scripts(&server).await;
+            let second = fenced().await;
+            assert!(scripts(&server).await - before <= count.div_ceil(64) + 5);
+            assert!(second[0].as_ref().unwrap_err().is_busy());
+            let error = second[1].as_ref().unwrap_err().to_string();
+            assert!(error.contains("counter can't count"), "{error}");
+            for (lock, before) in second.iter().zip(tokens).skip(2) {
+                assert_eq!(lock.as_ref().unwrap().fencing_token(), before + 1);
+            }
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn read_locks_of_one_or_many_resources_are_batched_and_exclude_writers() {
+    for resources in [1, 2, 64] {
+        let server = Server::start().await;
+        on_the_worker(async move {
+            let redlock = client(&server);
+            let lock = |number: usize| redlock.lock(format!("k{}", number % resources));
+            let _writer = redlock.lock("written").try_once().await.unwrap();
+            let before = scripts(&server).await;
+            let readers = (0..63).map(lock).chain([redlock.lock("written")]);
+            let mut readers = join_all(readers.map(|lock| lock.shared().try_once())).await;
+            assert!(readers.pop().unwrap().unwrap_err().is_busy());
+            assert!(lock(0).try_once().await.unwrap_err().is_busy());
+            let released = join_all(readers.into_iter().map(|share| share.unwrap().release()));
+            assert!(released.await.iter().all(Result::is_ok));
+            assert!(scripts(&server).await - before <= 10);
+            assert_eq!(server.keys().await.len(), 1);
         })
         .await;
     }

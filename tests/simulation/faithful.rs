@@ -35,6 +35,7 @@ const TAKE_SHARED: &str = script!(
     "format/base",
     "format/lock",
     "format/queue",
+    "shared/clock",
     "shared/take",
     "shared/share"
 );
@@ -42,6 +43,7 @@ const EXTEND_SHARED: &str = script!(
     "format/base",
     "format/lock",
     "format/queue",
+    "shared/clock",
     "shared/extend",
     "shared/share"
 );

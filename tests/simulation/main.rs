@@ -54,6 +54,7 @@ const WANTED: &[&str] = &[
     "an event triggered a fault",
     "fencing tokens were compared",
     "a batch was sent",
+    "fenced or read locks were batched",
     "all masters restarted at once",
     "a client crashed",
     "a connection broke under a command",

@@ -212,6 +212,13 @@ impl World {
         words: Vec<Vec<u8>>,
         reply: &Reply,
     ) {
+        if let Some(runs) = runs_of_batch(&words, reply) {
+            self.saw("fenced or read locks were batched");
+            for (words, reply) in runs {
+                self.executed(master, client, packet, words, reply);
+            }
+            return;
+        }
         if let Some(key) = key(&words) {
             self.waiters.borrow_mut().sent(self, master, packet, key);
         }
@@ -348,6 +355,31 @@ impl World {
             self.ledger.borrow_mut().renewed(master, key, token);
         }
     }
+}
+
+/// The commands that one call of `each/` stands for, with their replies.
+fn runs_of_batch<'a>(
+    words: &[Vec<u8>],
+    reply: &'a Reply,
+) -> Option<Vec<(Vec<Vec<u8>>, &'a Reply)>> {
+    let [eval, script, _, rest @ .., runs] = words else {
+        return None;
+    };
+    script
+        .strip_suffix(b"return replies")
+        .filter(|_| eval == b"EVAL")?;
+    let runs: usize = String::from_utf8_lossy(runs).parse().ok()?;
+    let (keys, args) = rest.split_at(2 * runs);
+    let head = [eval.clone(), b"run".to_vec(), b"2".to_vec()];
+    let each = keys
+        .chunks(2)
+        .zip(args.chunks(args.len() / runs))
+        .enumerate();
+    let each = each.map(|(index, (keys, args))| match reply {
+        Reply::Array(replies) => ([&head, keys, args].concat(), &replies[index]),
+        refusal => ([&head, keys, args].concat(), refusal),
+    });
+    Some(each.collect())
 }
 
 /// The lengthening of a marker, or a swap to a ticket.

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use ::redis as client_crate;
-pub(crate) use ::redis::{Client as RedisClient, Cmd};
+pub(crate) use ::redis::Client as RedisClient;
 use tokio::task::AbortHandle;
 
 use self::link::{Link, State};
@@ -32,7 +32,6 @@ pub(crate) use self::route::timeouts::Timeouts;
 pub use self::route::url::InvalidUrl;
 pub(crate) use self::route::{CredentialSources, Route, TlsFiles};
 pub use self::route::{Credentials, CredentialsRequest};
-pub(crate) use self::wire::protocol::wire;
 pub(super) use self::wire::refusal::is_by_no_master;
 use super::{Command, Fault, Master, MasterState, Need, Origin, ReplyTo, UnconfirmedRelease};
 use crate::core::{Moment, Takeover, Ttl};

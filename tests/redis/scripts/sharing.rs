@@ -4,8 +4,8 @@ use super::{GONE, OTHER, OWN, lives_for, run};
 use crate::support::server::Server;
 use redis::Value;
 
-const TAKE: &str = script!("shared/take", "shared/share");
-const EXTEND: &str = script!("shared/extend", "shared/share");
+const TAKE: &str = script!("shared/clock", "shared/take", "shared/share");
+const EXTEND: &str = script!("shared/clock", "shared/extend", "shared/share");
 const RELEASE: &str = script!("wake", "shared/release");
 const READ: &str = script!("read");
 const SWAP: &str = script!("swap");

@@ -56,7 +56,10 @@ impl Server {
                 error => error,
             },
             ("PTTL", [key]) => self.pttl(call, key),
-            ("EXISTS", [key]) => Reply::Int(self.read(call, key).is_some().into()),
+            ("EXISTS", keys @ [_, ..]) => {
+                let found = keys.iter().filter(|key| self.read(call, key).is_some());
+                Reply::Int(found.count() as i64)
+            }
             ("TYPE", [key]) => Reply::Simple(match self.read(call, key) {
                 None => "none",
                 Some(Value::Text(_)) => "string",

@@ -1,13 +1,15 @@
-//! Batches: the releases, extensions or checks of many locks as one script call (`batch.lua`). A batch is what has queued up
-//! anyway; nothing waits for one to fill.
+//! Batches: the commands of many locks as one script call. A batch is what has queued up anyway; nothing waits for one to fill.
+//!
+//! `batch.lua` releases, extends or checks exclusive locks. The scripts of fenced and read locks run in a loop (`each/`).
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ::redis::{Cmd, RedisResult, Value};
+use ::redis::{Cmd, Value};
 
 use crate::core::fold;
 use crate::master::redis::session::Queued;
-use crate::master::redis::wire::script::BATCH;
+use crate::master::redis::wire::protocol;
+use crate::master::redis::wire::script::{self, BATCH, Source};
 use crate::master::{Action, Command};
 
 /// Fewer commands are cheaper one by one, because a batch carries its script.
@@ -21,14 +23,20 @@ enum Class {
     /// To so many milliseconds.
     Extend(u64),
     Release,
+    ReleaseShared,
     Check,
-    /// Acquisitions, and whatever concerns shares or queues.
+    TakeFenced,
+    TakeShared,
+    /// Plain acquisitions, and whatever concerns queues.
     Other,
 }
 
 impl Class {
     fn of(command: &Command) -> Self {
         match command.action {
+            Action::TakeFenced(_) => Class::TakeFenced,
+            Action::TakeShared(_, Some(_)) => Class::TakeShared,
+            Action::ReleaseAndWake(_) if command.token.is_shared() => Class::ReleaseShared,
             _ if command.token.is_shared() => Class::Other,
             Action::Restore(_) => Class::Restore,
             Action::Extend { ttl, .. } => Class::Extend(command.key_life(ttl)),
@@ -37,21 +45,32 @@ impl Class {
             _ => Class::Other,
         }
     }
+
+    /// The script that runs the command's own for each lock.
+    fn each(self) -> Option<&'static Source> {
+        match self {
+            Class::TakeFenced => Some(&script::TAKE_EACH_FENCED),
+            Class::TakeShared => Some(&script::TAKE_EACH_SHARED),
+            Class::ReleaseShared => Some(&script::RELEASE_EACH_SHARED),
+            _ => None,
+        }
+    }
 }
 
 /// Which batches one connection uses: all, until the server says that one does not pay.
 #[derive(Default)]
 pub(crate) struct Batching {
     single_extensions: AtomicBool,
-    single_others: AtomicBool,
+    single_releases: AtomicBool,
+    single_scripts: AtomicBool,
 }
 
 impl Batching {
     fn is_single(&self, class: Class) -> Option<&AtomicBool> {
         match class {
             Class::Extend(_) => Some(&self.single_extensions),
-            Class::Release | Class::Check => Some(&self.single_others),
-            Class::Restore | Class::Other => None,
+            Class::Release | Class::Check => Some(&self.single_releases),
+            _ => class.each().map(|_| &self.single_scripts),
         }
     }
 
@@ -75,9 +94,13 @@ impl Batching {
             .collect();
         ranked.sort_by_key(|(rank, _)| *rank);
         let mut calls = Vec::new();
-        for same in ranked.chunk_by(|(first, _), (second, _)| first == second) {
-            let ((_, class), _) = same[0];
-            match same.len() >= SMALLEST && self.allows(class) {
+        // `batch.lua` reads all keys first, so it takes each once. A loop may have a key again.
+        let is_alike = |(first, one): &(_, Queued), (second, next): &(_, Queued)| {
+            let class = Class::of(&one.command);
+            class == Class::of(&next.command) && (first == second || class.each().is_some())
+        };
+        for same in ranked.chunk_by(is_alike) {
+            match same.len() >= SMALLEST && self.allows(Class::of(&same[0].1.command)) {
                 true => calls.push(same.len()),
                 false => calls.extend(same.iter().map(|_| 1)),
             }
@@ -86,23 +109,38 @@ impl Batching {
         calls
     }
 
-    /// For each lock of a batch, whether it had the token. `None` if this is no reply of the script.
-    pub(crate) fn results<'a>(
-        &self,
-        batch: &[Queued],
-        answer: &'a RedisResult<Value>,
-    ) -> Option<impl Iterator<Item = bool> + use<'a>> {
-        let Ok(Value::BulkString(text)) = answer else {
-            return None;
+    /// What each command of a batch would have been answered alone; `None` for one that failed, and must be sent again to find
+    /// out why. `None` for all if this is no reply of the script.
+    pub(crate) fn results(&self, batch: &[Queued], answer: Value) -> Option<Vec<Option<Value>>> {
+        let class = Class::of(&batch[0].command);
+        let (results, does_not_pay) = match answer {
+            Value::Array(replies) if class.each().is_some() => {
+                let unless_failed = |reply| (reply != Value::Int(-1)).then_some(reply);
+                let results: Vec<_> = replies.into_iter().map(unless_failed).collect();
+                let has_failed = results.contains(&None);
+                (results, has_failed)
+            }
+            Value::BulkString(text) if class.each().is_none() => {
+                let digits = text.strip_suffix(b"!").unwrap_or(&text);
+                let mut tokens = batch.iter().map(|queued| queued.command.token.as_str());
+                let alone = |digit: &u8| match (class, digit, tokens.next()?) {
+                    (Class::Check, b'0', _) => Some(Value::Nil),
+                    (Class::Check, b'1', token) => Some(Value::BulkString(token.into())),
+                    (_, b'0' | b'1', _) => Some(Value::Int((digit - b'0').into())),
+                    _ => None,
+                };
+                let results: Option<_> = digits
+                    .iter()
+                    .map(alone)
+                    .map(|value| value.map(Some))
+                    .collect();
+                (results?, digits.len() < text.len())
+            }
+            _ => return None,
         };
-        let results = text.strip_suffix(b"!").unwrap_or(text);
-        if results.len() < text.len() {
-            self.is_single(Class::of(&batch[0].command))?
-                .store(true, Ordering::Relaxed);
-        }
-        let is_valid = results.len() == batch.len()
-            && results.iter().all(|result| matches!(result, b'0' | b'1'));
-        is_valid.then(|| results.iter().map(|result| *result == b'1'))
+        self.is_single(class)?
+            .fetch_or(does_not_pay, Ordering::Relaxed);
+        (results.len() == batch.len()).then_some(results)
     }
 }
 
@@ -120,7 +158,7 @@ fn ranks(commands: &[Queued]) -> Vec<(usize, Class)> {
         let stage = previous.map_or(0, |previous| ranks[previous].0 + 1);
         last_stage = last_stage.max(stage);
         ranks.push(match Class::of(&queued.command) {
-            Class::Other => (last_stage, Class::Other),
+            Class::TakeFenced | Class::TakeShared | Class::Other => (last_stage, Class::Other),
             class => (stage, class),
         });
     }
@@ -130,6 +168,9 @@ fn ranks(commands: &[Queued]) -> Vec<(usize, Class)> {
 /// The call for one batch. It has the script in full, so that a flushed script cache can't reorder it.
 pub(crate) fn call(batch: &[Queued]) -> Cmd {
     let first = &batch[0].command;
+    if let Some(script) = Class::of(first).each() {
+        return protocol::call_each(script, batch.iter().map(|queued| &*queued.command));
+    }
     let bytes =
         BATCH.text.len() + batch.len() * (first.key.len() + first.token.as_str().len() + 16);
     let mut call = Cmd::with_capacity(4 + 2 * batch.len(), bytes);

@@ -9,7 +9,7 @@ use crate::core::Moment;
 use crate::master::redis::session::{Queued, Session};
 use crate::master::redis::wire::probe;
 use crate::master::redis::wire::protocol;
-use crate::master::{Action, Answer, Fault};
+use crate::master::{Action, Fault};
 
 /// When a pipeline was sent, and when it was answered.
 type Times = (Moment, Moment);
@@ -112,11 +112,14 @@ impl Session {
                 (_, Some(refusal)) if looks_for_held_key(&call[0]) => Ok(refusal.clone()),
                 (answer, _) => answer,
             };
-            let is_delivered = match call {
-                [only] => self.deliver(only, answer, times, form),
-                batch => self.deliver_batch(batch, &answer, times),
+            let failed = match call {
+                [only] => Vec::from_iter((!self.deliver(only, answer, times, form)).then_some(0)),
+                batch => self.deliver_batch(batch, answer, times),
             };
-            refused.extend(commands.by_ref().take(size).filter(|_| !is_delivered));
+            let call = commands.by_ref().take(size).enumerate();
+            refused.extend(
+                call.filter_map(|(index, queued)| failed.contains(&index).then_some(queued)),
+            );
         }
         refused
     }
@@ -136,7 +139,7 @@ impl Session {
                 pipeline.add_command(protocol::track_next_read());
             }
             pipeline.add_command(match call {
-                [only] => self.on_wire(&only.command, form.in_full).into_owned(),
+                [only] => self.on_wire(&only.command, form.in_full),
                 batch => batch::call(batch),
             });
         }
@@ -160,37 +163,44 @@ impl Session {
         true
     }
 
-    /// Delivers the result of each lock, unless the server refused the batch. One key may be the cause, which the user may not
-    /// touch or which is migrating, so the commands are then sent singly.
+    /// Delivers the result of each lock. Returns the positions of those that must be sent singly: all if the server refused the
+    /// batch, because one key may be the cause, which the user may not touch or which is migrating.
     fn deliver_batch(
         &self,
         batch: &mut [Queued],
-        answer: &RedisResult<Value>,
+        answer: RedisResult<Value>,
         (asked, answered): Times,
-    ) -> bool {
-        if protocol::is_refused(answer) {
-            self.note_sharding(answer);
-            return false;
+    ) -> Vec<usize> {
+        if protocol::is_refused(&answer) {
+            self.note_sharding(&answer);
+            return Vec::from_iter(0..batch.len());
         }
-        let Some(results) = self.batching.results(batch, answer) else {
-            self.give_up();
-            let cause = match answer {
-                Ok(_) => "an answer to another command than a batch".into(),
-                Err(error) => protocol::describe(error).into(),
-            };
-            let fault = Fault::Broken { cause };
-            for queued in batch {
-                queued.reply.answer(Err(fault.clone()), answered);
-            }
-            return true;
+        let results = match answer {
+            Ok(value) => self
+                .batching
+                .results(batch, value)
+                .ok_or_else(|| "an answer to another command than a batch".into()),
+            Err(error) => Err(protocol::describe(&error).into()),
         };
-        let (eligibility, term) = (&self.record.eligibility, self.status.term);
-        for (queued, has_token) in batch.iter_mut().zip(results) {
-            let answer = if has_token { Answer::Yes } else { Answer::No };
-            let reply = eligibility.mark_quarantine(queued.command.action, Ok(answer), term, asked);
-            queued.reply.answer(reply, answered);
+        let mut failed = Vec::new();
+        match results {
+            Ok(results) => {
+                for (index, (queued, result)) in batch.iter_mut().zip(results).enumerate() {
+                    match result.map(|value| self.read(&queued.command, Ok(value), asked)) {
+                        Some(reply) => queued.reply.answer(reply, answered),
+                        None => failed.push(index),
+                    }
+                }
+            }
+            Err(cause) => {
+                self.give_up();
+                let fault = Fault::Broken { cause };
+                for queued in batch {
+                    queued.reply.answer(Err(fault.clone()), answered);
+                }
+            }
         }
-        true
+        failed
     }
 }
 

@@ -6,7 +6,6 @@ pub(super) mod exchange;
 pub(super) mod handshake;
 pub(super) mod sender;
 
-use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -217,20 +216,12 @@ impl Session {
     }
 
     /// The command as this server takes it.
-    pub(crate) fn on_wire<'a>(&self, command: &'a Command, in_full: bool) -> Cow<'a, Cmd> {
-        let in_full = || in_full.then(|| protocol::in_full(command)).flatten();
-        match self.without_script(command).or_else(in_full) {
-            Some(own) => Cow::Owned(own),
-            None => Cow::Borrowed(command.wire()),
-        }
-    }
-
-    /// The command without a script, where the server has one for it. A release takes Valkey 9 0.6 µs then,
-    /// and 4.2 by a script.
-    fn without_script(&self, command: &Command) -> Option<Cmd> {
-        let is_needed = !self.capabilities.takes_scripts || command.action == Action::Release;
-        let comparing = self.capabilities.comparing.filter(|_| is_needed);
-        comparing?.without_script(command)
+    pub(crate) fn on_wire(&self, command: &Command, in_full: bool) -> Cmd {
+        // Without a script, a release takes Valkey 9 0.6 µs and not 4.2.
+        let is_wanted = !self.capabilities.takes_scripts || command.action == Action::Release;
+        let comparing = self.capabilities.comparing.filter(|_| is_wanted);
+        let without_script = comparing.and_then(|comparing| comparing.without_script(command));
+        without_script.unwrap_or_else(|| protocol::wire(command, in_full))
     }
 
     /// What else can be sent if the server has refused a script. A plain `SET NX` is never sent twice, whatever

@@ -1,4 +1,4 @@
-use ::redis::{Cmd, RedisError, RedisResult, ServerErrorKind, Value, cmd};
+use ::redis::{Arg, Cmd, RedisError, RedisResult, ServerErrorKind, Value, cmd};
 use futures::future::try_join_all;
 
 use super::script::{self, Source};
@@ -26,10 +26,10 @@ const NO_COUNTS: [&str; 2] = [
 /// What servers say of a key that is no text. The latter is the answer to `DELEX`.
 const WRONG_TYPE: [&str; 2] = ["WRONGTYPE", "should be of string type"];
 
-/// A command as it goes over the wire.
-pub(crate) fn wire(command: &Command) -> Cmd {
+/// A command as it goes over the wire. `in_full`: with its script, for a server that may not know the hash.
+pub(crate) fn wire(command: &Command, in_full: bool) -> Cmd {
     match (script::source(command), command.action) {
-        (Some(script), action) if action.is_called_by_hash() => {
+        (Some(script), action) if action.is_called_by_hash() && !in_full => {
             call(command, "EVALSHA", &script.hash)
         }
         (Some(script), _) => call(command, "EVAL", &script.text),
@@ -44,17 +44,32 @@ pub(crate) fn wire(command: &Command) -> Cmd {
     }
 }
 
-/// The command with its script, for a server that may not know it; `None` if it has none that is called by its hash.
-pub(crate) fn in_full(command: &Command) -> Option<Cmd> {
-    let script = script::source(command)?;
-    let is_by_hash = command.action.is_called_by_hash();
-    is_by_hash.then(|| call(command, "EVAL", &script.text))
-}
-
 fn call(command: &Command, name: &str, script: &str) -> Cmd {
     let mut call = Cmd::with_capacity(9, 192 + script.len() + 2 * command.key.len());
     call.arg(name).arg(script);
     add_arguments(&mut call, command);
+    call
+}
+
+/// One call of a script that runs each of these commands. They must have equally many keys and arguments.
+pub(crate) fn call_each<'a>(script: &Source, commands: impl Iterator<Item = &'a Command>) -> Cmd {
+    // Each command is its number of keys, which is 2, the keys, and the arguments.
+    let (mut all, mut runs) = (Cmd::new(), 0);
+    for command in commands {
+        add_arguments(&mut all, command);
+        runs += 1;
+    }
+    let width = all.args_iter().len() / runs;
+    let mut call = Cmd::with_capacity(4 + width * runs, script.text.len() + 256 * runs);
+    call.arg("EVAL").arg(&script.text).arg(2 * runs);
+    for positions in [1..3, 3..width] {
+        for (index, word) in all.args_iter().enumerate() {
+            if let (Arg::Simple(word), true) = (word, positions.contains(&(index % width))) {
+                call.arg(word);
+            }
+        }
+    }
+    call.arg(runs);
     call
 }
 

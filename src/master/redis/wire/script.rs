@@ -25,15 +25,18 @@ macro_rules! scripts {
 
 scripts! {
     TAKE_FENCED: "take_fenced";
-    TAKE_SHARED: "format/base", "format/lock", "format/queue", "shared/take", "shared/share";
+    TAKE_SHARED: "format/base", "format/lock", "format/queue", "shared/clock", "shared/take", "shared/share";
     RAISE: "raise";
     EXTEND: "extend";
-    EXTEND_SHARED: "format/base", "format/lock", "shared/extend", "shared/share";
+    EXTEND_SHARED: "format/base", "format/lock", "shared/clock", "shared/extend", "shared/share";
     RELEASE: "release";
     RELEASE_AND_WAKE: "format/base", "format/queue", "wake", "release_and_wake";
     RELEASE_SHARED: "format/base", "format/lock", "format/queue", "wake", "shared/release";
     RELEASE_PERMIT: "format/base", "format/queue", "wake", "permit/offer", "permit/release";
     BATCH: "batch";
+    TAKE_EACH_FENCED: "each/begin", "take_fenced", "each/end";
+    TAKE_EACH_SHARED: "format/base", "format/lock", "format/queue", "shared/clock", "each/begin", "shared/take", "shared/share", "each/end";
+    RELEASE_EACH_SHARED: "format/base", "format/lock", "format/queue", "wake", "each/begin", "shared/release", "each/end";
     JOIN: "format/base", "format/lock", "format/queue", "join";
     JOIN_SEMAPHORE: "format/base", "format/lock", "format/queue", "permit/offer", "permit/join";
     READ: "format/base", "format/lock", "format/queue", "read";

@@ -1,8 +1,7 @@
 -- Gives a holder of a shared lock a longer time, if it still has its share. share.lua comes after this.
 -- KEYS[1]: the lock; ARGV[1]: the token; ARGV[2]: milliseconds.
 -- 0: it has none any more, 1: its share lives for at least that.
-local time = redis.call('TIME')
-local now = time[1] * 1000 + math.floor(time[2] / 1000)
+local now = millis()
 local ends = tonumber(redis.call('ZSCORE', KEYS[1], ARGV[1]) or 0)
 local last = ends >= now and read_lock_end(KEYS[1])
 if not last then

@@ -4,6 +4,8 @@
 -- A process that was woken may be taking the lock just now: no other is woken for a share that was refused here.
 if call_typed('ZREM', KEYS[1], ARGV[1]) ~= 1 then
   return 0
+elseif redis.call('EXISTS', unpack(KEYS)) == 0 then
+  return 1
 end
 local last = read_lock_end(KEYS[1])
 if last then

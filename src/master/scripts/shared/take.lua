@@ -2,8 +2,9 @@
 -- KEYS[1]: the lock; KEYS[2]: the queue, unless nobody is to go before; ARGV[1]: the token;
 -- ARGV[2]: milliseconds; ARGV[3]: the process.
 -- 0: it is taken or no lock, 1: granted, 2: others wait.
+local is_used = redis.call('EXISTS', unpack(KEYS)) > 0
 -- Others first: the one that waits may be taking the lock just now, and nobody is to come between.
-if KEYS[2] then
+if is_used and KEYS[2] then
   local first = head(KEYS[2])
   -- Each join gives the queue ten intervals to live. If none has for 1.5 of them, all who are in it are silent.
   local left = first and first ~= ARGV[3] and redis.call('PTTL', KEYS[2]) or 0
@@ -11,13 +12,12 @@ if KEYS[2] then
     return 2
   end
 end
-local kind = redis.call('TYPE', KEYS[1]).ok
+local kind = is_used and redis.call('TYPE', KEYS[1]).ok or 'none'
 local last = kind == 'none' and 0 or read_lock_end(KEYS[1])
 if not last then
   return 0
 end
-local time = redis.call('TIME')
-local now = time[1] * 1000 + math.floor(time[2] / 1000)
+local now = millis()
 local ends = 0
 if kind ~= 'none' then
   for _, expired in ipairs(redis.call('ZRANGEBYSCORE', KEYS[1], '-inf', '(' .. now)) do

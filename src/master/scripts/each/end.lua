@@ -1,0 +1,11 @@
+end
+-- KEYS and ARGV: those of each run, equally many; the last of ARGV: how many runs there are.
+-- The reply of each run, or -1 if it failed. No error ends the call, so an error means that no run was made.
+local runs, replies = tonumber(ARGV[#ARGV]), {}
+local keys, args = #KEYS / runs, (#ARGV - 1) / runs
+for index = 1, runs do
+  local is_done, reply = pcall(run,
+    {unpack(KEYS, (index - 1) * keys + 1, index * keys)}, {unpack(ARGV, (index - 1) * args + 1, index * args)})
+  replies[index] = (not is_done or type(reply) == 'table') and -1 or reply
+end
+return replies
