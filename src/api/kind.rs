@@ -3,20 +3,18 @@
 use std::fmt;
 use std::future::Future;
 use std::ops::Deref;
-use std::slice;
 
 use crate::api::guard::{Guard, Released};
 use crate::api::request::Request;
 use crate::error::{InvalidRequest, LockError, ReleaseError};
 use crate::kinds::exclusive::Exclusive;
-use crate::kinds::fenced::fenced;
 use crate::kinds::shared::Reader;
 
 /// What a request asks for: [`Plain`], [`Fenced`], [`Shared`], [`OneOf`](crate::OneOf), [`SomeOf`](crate::SomeOf),
 /// [`Resume`](crate::Resume) or [`AllOf`](crate::AllOf), and nothing else.
 pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'static {
     /// What is held then.
-    type Guard: Send;
+    type Guard: sealed::Held;
 
     /// Whether `acquire` decides by itself when a drain ends it.
     #[doc(hidden)]
@@ -28,10 +26,9 @@ pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'sta
     ) -> impl Future<Output = Result<Self::Guard, LockError>> + Send;
 
     #[doc(hidden)]
-    fn into_guards(held: Self::Guard) -> Vec<Guard>;
-
-    #[doc(hidden)]
-    fn guards(held: &Self::Guard) -> &[Guard];
+    fn into_guards(held: Self::Guard) -> Vec<Guard> {
+        sealed::Held::into_guards(held)
+    }
 }
 
 /// The kinds that can be [fenced](Request::fenced): [`Plain`] and [`AllOf`](crate::AllOf).
@@ -45,6 +42,32 @@ pub trait Fenceable: Kind {
 
 pub(crate) mod sealed {
     pub trait Sealed {}
+
+    /// One lock or several.
+    pub trait Held: Send {
+        fn into_guards(self) -> Vec<super::Guard>;
+        fn first(&self) -> &super::Guard;
+    }
+}
+
+impl sealed::Held for Guard {
+    fn into_guards(self) -> Vec<Guard> {
+        vec![self]
+    }
+
+    fn first(&self) -> &Guard {
+        self
+    }
+}
+
+impl<T: Deref<Target = Guard> + Into<Guard> + Send> sealed::Held for T {
+    fn into_guards(self) -> Vec<Guard> {
+        vec![self.into()]
+    }
+
+    fn first(&self) -> &Guard {
+        self
+    }
 }
 
 /// A lock for one owner at a time: the usual one.
@@ -74,14 +97,6 @@ impl Fenceable for Plain {
 impl Kind for Plain {
     type Guard = Guard;
 
-    fn into_guards(held: Guard) -> Vec<Guard> {
-        vec![held]
-    }
-
-    fn guards(held: &Guard) -> &[Guard] {
-        slice::from_ref(held)
-    }
-
     async fn acquire(request: &Request<Self>) -> Result<Guard, LockError> {
         let lock = Exclusive::new(request.target(&request.resource)?);
         request.acquire(&lock).await
@@ -91,16 +106,8 @@ impl Kind for Plain {
 impl Kind for Fenced {
     type Guard = FencedGuard;
 
-    fn into_guards(held: FencedGuard) -> Vec<Guard> {
-        vec![held.guard]
-    }
-
-    fn guards(held: &FencedGuard) -> &[Guard] {
-        slice::from_ref(held)
-    }
-
     async fn acquire(request: &Request<Self>) -> Result<FencedGuard, LockError> {
-        let lock = fenced(request.target(&request.resource)?)?;
+        let lock = Exclusive::fenced(request.target(&request.resource)?)?;
         let guard = request.acquire(&lock).await?;
         let fence = guard.fence();
         Ok(FencedGuard {
@@ -112,14 +119,6 @@ impl Kind for Fenced {
 
 impl Kind for Shared {
     type Guard = Guard;
-
-    fn into_guards(held: Guard) -> Vec<Guard> {
-        vec![held]
-    }
-
-    fn guards(held: &Guard) -> &[Guard] {
-        slice::from_ref(held)
-    }
 
     async fn acquire(request: &Request<Self>) -> Result<Guard, LockError> {
         if !request.options.min_hold.is_zero() {

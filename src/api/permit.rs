@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::ops::Deref;
-use std::slice;
 
 use crate::api::guard::{Guard, Released};
 use crate::api::kind::{Kind, sealed};
@@ -21,14 +20,6 @@ impl sealed::Sealed for OneOf {}
 
 impl Kind for OneOf {
     type Guard = Permit;
-
-    fn into_guards(held: Permit) -> Vec<Guard> {
-        vec![held.guard]
-    }
-
-    fn guards(held: &Permit) -> &[Guard] {
-        slice::from_ref(held)
-    }
 
     async fn acquire(request: &Request<Self>) -> Result<Permit, LockError> {
         let permits = check_count(request.kind.permits)?;

@@ -149,7 +149,7 @@ impl Redlock {
     ///
     /// Dropping the future changes nothing.
     pub async fn settled(&self) {
-        self.coordinator.settled().await;
+        self.coordinator.background().unsettled.closed().await;
     }
 
     /// How each master is just now: whether it is connected, whether it would

@@ -7,7 +7,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join_all, select_all};
+use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 
 use crate::api::guard::Guard;
@@ -16,10 +16,9 @@ use crate::api::kind::{Fenceable, Kind, sealed};
 use crate::api::request::Request;
 use crate::error::{ExtendError, InvalidRequest, LeaseTooShort, LockError, ReleaseError};
 use crate::kinds::exclusive::Exclusive;
-use crate::kinds::fenced::fenced;
 use crate::kinds::several;
+use crate::lease::LossReason;
 use crate::lease::target::BATCH;
-use crate::lease::{LossReason, expiring};
 
 /// The most resources of one request. Acquiring many more would use up a good part of the default TTL.
 const MOST: usize = 10_000;
@@ -59,14 +58,6 @@ impl Fenceable for AllOf {
 impl Kind for AllOf {
     type Guard = Guards;
 
-    fn into_guards(held: Guards) -> Vec<Guard> {
-        held.guards
-    }
-
-    fn guards(held: &Guards) -> &[Guard] {
-        held
-    }
-
     async fn acquire(request: &Request<Self>) -> Result<Guards, LockError> {
         let Self {
             resources,
@@ -81,7 +72,7 @@ impl Kind for AllOf {
         for resource in resources.iter() {
             let target = request.target(resource)?;
             locks.push(match is_fenced {
-                true => fenced(target)?,
+                true => Exclusive::fenced(target)?,
                 false => Exclusive::new(target),
             });
         }
@@ -140,9 +131,7 @@ impl Guards {
     /// The [fencing token](crate::FencedGuard::fencing_token) of one resource. `None` if the request was not
     /// [fenced](Request::fenced), or did not name the resource.
     pub fn fencing_token(&self, resource: impl AsRef<[u8]>) -> Option<u64> {
-        self.iter()
-            .find(|guard| guard.resource() == resource.as_ref())?
-            .fence()
+        self.lease.fencing_token_of(resource)
     }
 
     /// The same, under the name that it has in a [section](LeaseHandle::fencing_token_of).
@@ -152,8 +141,7 @@ impl Guards {
 
     /// How much is left of the lease that ends first.
     pub fn remaining(&self) -> Duration {
-        let remaining = self.guards.iter().map(Guard::remaining);
-        remaining.min().unwrap_or_default()
+        self.lease.remaining()
     }
 
     /// Whether all of the locks are held.
@@ -167,9 +155,7 @@ impl Guards {
     ///
     /// [`LeaseTooShort`] if less is left of one of them.
     pub fn ensure(&self, wanted: Duration) -> Result<(), LeaseTooShort> {
-        self.guards
-            .iter()
-            .try_for_each(|guard| guard.ensure(wanted))
+        self.lease.ensure(wanted)
     }
 
     /// Waits until one of the locks is not held any more, and says why: see [`Guard::lost`].
@@ -178,21 +164,17 @@ impl Guards {
     ///
     /// Dropping the future changes nothing; any number of them can wait.
     pub fn lost(&self) -> impl Future<Output = LossReason> + Send + use<> {
-        let lost = select_all(self.guards.iter().map(|guard| Box::pin(guard.lost())));
-        async move { lost.await.0 }
+        self.lease.lost()
     }
 
     /// Waits until no more than `margin` is left of one of the leases, or one is lost: see [`Guard::expiring`], also for cancel safety.
     pub fn expiring(&self, margin: Duration) -> impl Future<Output = ()> + Send + use<> {
-        expiring(
-            self.guards.iter().map(Guard::state).cloned().collect(),
-            margin,
-        )
+        self.lease.expiring(margin)
     }
 
     /// A heartbeat for all of the locks: see [`Guard::beat`].
     pub fn beat(&self) {
-        self.guards.iter().for_each(Guard::beat);
+        self.lease.beat();
     }
 
     /// Extends all leases to this TTL from now: see [`Guard::extend`], also for panics and cancel safety. Returns how
@@ -218,6 +200,16 @@ impl Guards {
     pub async fn release(self) -> Result<(), ReleaseError> {
         let errors = release_all(self.guards).await;
         errors.into_iter().next().map_or(Ok(()), Err)
+    }
+}
+
+impl sealed::Held for Guards {
+    fn into_guards(self) -> Vec<Guard> {
+        self.guards
+    }
+
+    fn first(&self) -> &Guard {
+        &self.guards[0]
     }
 }
 

@@ -138,7 +138,7 @@ impl Redlock {
     async fn released(&self) {
         self.coordinator.activity.users.wait().await;
         self.settled().await;
-        self.coordinator.unconfirmed().closed().await;
+        self.coordinator.background().unconfirmed.closed().await;
     }
 
     /// Waits until a [`shutdown`](Self::shutdown) or [`drain`](Self::drain) begins. Race it with work that holds a guard, or

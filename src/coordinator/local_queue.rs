@@ -14,7 +14,7 @@ use crate::format::token::ProcessName;
 use crate::runtime::mutex::lock;
 use crate::timing::{CONTENDED_FOR, POLL_INTERVAL};
 
-/// That is remembered by the hash of the key. A collision costs one more round trip.
+/// Where other processes wait is remembered by the hash of the key. A collision costs one more round trip.
 const REMEMBERED: usize = 256;
 
 /// How many can hold a lock at a time.

@@ -41,11 +41,20 @@ pub(crate) struct Coordinator {
 struct Process {
     id: u32,
     queue: Arc<LocalQueue>,
-    unsettled: Arc<watch::Sender<()>>,
-    unconfirmed: watch::Sender<()>,
-    upkeep: Arc<watch::Sender<()>>,
+    background: Arc<Background>,
     /// Taking and releasing are fastest over connections in the caller's runtime.
     runtimes: Vec<Arc<Masters>>,
+}
+
+/// Counts what goes on in the background of one process: each such thing keeps a receiver.
+#[derive(Default)]
+pub(crate) struct Background {
+    /// Releases that wait for replies.
+    pub(crate) unsettled: watch::Sender<()>,
+    /// Released locks that may still keep others out.
+    pub(crate) unconfirmed: watch::Sender<()>,
+    /// Rounds that extend, reclaim or check a held lock.
+    pub(crate) upkeep: watch::Sender<()>,
 }
 
 /// The masters, over the connections of one runtime.
@@ -60,10 +69,7 @@ pub(crate) struct Masters {
     pub(crate) queue: Arc<LocalQueue>,
     /// What is entered in the queues of processes for those who wait over these connections. It is a part of their tokens.
     pub(crate) name: ProcessName,
-    /// Each release of this process that goes on in the background has a receiver.
-    unsettled: Arc<watch::Sender<()>>,
-    /// So has each round in which the library's thread extends, reclaims or checks a held lock.
-    upkeep: Arc<watch::Sender<()>>,
+    pub(crate) background: Arc<Background>,
     /// Wakes the monitors of the locks that were acquired over these connections.
     pub(crate) scheduler: Arc<Scheduler>,
     /// Where new requests wait under overload.
@@ -176,8 +182,7 @@ impl Coordinator {
             watches,
             queue: process.queue.clone(),
             name,
-            unsettled: process.unsettled.clone(),
-            upkeep: process.upkeep.clone(),
+            background: process.background.clone(),
             scheduler: Arc::new(Scheduler::new(self.clock)),
             gate: Arc::default(),
             known_locks: Recent::default(),
@@ -194,15 +199,8 @@ impl Coordinator {
         process
     }
 
-    /// Waits until no release of this process goes on in the background.
-    pub(crate) async fn settled(&self) {
-        let unsettled = self.process().unsettled.clone();
-        unsettled.closed().await;
-    }
-
-    /// Each released lock of this process that may still keep others out has a receiver.
-    pub(crate) fn unconfirmed(&self) -> watch::Sender<()> {
-        self.process().unconfirmed.clone()
+    pub(crate) fn background(&self) -> Arc<Background> {
+        self.process().background.clone()
     }
 
     /// The wall-clock time since the Unix epoch.
@@ -224,9 +222,7 @@ impl Process {
         Self {
             id: process::id(),
             queue: Arc::default(),
-            unsettled: Arc::new(watch::Sender::new(())),
-            upkeep: Arc::new(watch::Sender::new(())),
-            unconfirmed: watch::Sender::new(()),
+            background: Arc::default(),
             runtimes: Vec::new(),
         }
     }
@@ -281,21 +277,6 @@ impl Masters {
         wanted
             .map(MasterSet::only)
             .fold(MasterSet::EMPTY, MasterSet::union)
-    }
-
-    /// To be kept during a background round for a held lock.
-    pub(crate) fn begin_upkeep(&self) -> watch::Receiver<()> {
-        self.upkeep.subscribe()
-    }
-
-    /// How many such rounds are under way in this process.
-    pub(crate) fn upkeep(&self) -> usize {
-        self.upkeep.receiver_count()
-    }
-
-    /// To be kept for as long as a release goes on in the background.
-    pub(crate) fn unsettled(&self) -> watch::Receiver<()> {
-        self.unsettled.subscribe()
     }
 }
 

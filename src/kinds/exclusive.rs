@@ -1,11 +1,11 @@
-//! The plain lock: one holder at a time.
+//! The plain lock and the fenced lock: one holder at a time.
 
 use std::sync::Arc;
 
-use crate::error::LockError;
+use crate::error::{InvalidRequest, LockError};
 use crate::lease::LeaseState;
 use crate::lease::target::Target;
-use crate::master::Action;
+use crate::master::{Action, Ask};
 use crate::round::acquire::decide;
 use crate::round::claim::Claim;
 use crate::waiting::limits::WaitLimits;
@@ -13,13 +13,21 @@ use crate::waiting::{Access, Contender, Cue, Place};
 
 pub(crate) struct Exclusive<'a> {
     pub(super) target: Target<'a>,
-    pub(super) take: Action,
+    take: Action,
 }
 
 impl<'a> Exclusive<'a> {
     pub(crate) fn new(target: Target<'a>) -> Self {
         let take = Action::Take(target.terms.ttl());
         Self { target, take }
+    }
+
+    /// The masters count its acquisitions (S16).
+    pub(crate) fn fenced(target: Target<'a>) -> Result<Self, InvalidRequest> {
+        let ttl = target.terms.ttl();
+        let life = target.masters.settings.counter_life(ttl)?;
+        let take = Action::TakeFenced(Ask { ttl, life });
+        Ok(Self { target, take })
     }
 
     pub(super) fn send(&self) -> Box<Claim> {
@@ -34,13 +42,8 @@ impl<'a> Exclusive<'a> {
         limits: &WaitLimits,
     ) -> Result<Arc<LeaseState>, LockError> {
         let target = &self.target;
-        let lease = decide(
-            &mut claim,
-            &target.resource,
-            &target.terms,
-            limits.for_masters(),
-        )
-        .await?;
+        let wait = limits.for_masters();
+        let lease = decide(&mut claim, &target.resource, &target.terms, wait).await?;
         Ok(target.hold(claim, lease, place.take()))
     }
 }

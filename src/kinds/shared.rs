@@ -39,13 +39,8 @@ impl Contender for Reader<'_> {
             _ => Some(target.masters.name),
         };
         let mut claim = target.claim(Action::TakeShared(target.terms.ttl(), queued_as));
-        let lease = decide(
-            &mut claim,
-            &target.resource,
-            &target.terms,
-            limits.for_masters(),
-        )
-        .await?;
+        let wait = limits.for_masters();
+        let lease = decide(&mut claim, &target.resource, &target.terms, wait).await?;
         if let Some(place) = place.take() {
             place.admit_next();
         }

@@ -96,7 +96,7 @@ impl LeaseState {
         alarm.phase = Phase::RestsUntil(at);
         let masters = self.masters();
         if let Some(driver) = masters.scheduler.set((at, alarm.id), self.clone().into()) {
-            self.claim.coordinator().drive(masters, driver);
+            self.claim.coordinator.drive(masters, driver);
         }
     }
 
@@ -114,7 +114,7 @@ impl LeaseState {
             state.alarm.suspects = masters.every();
             masters
                 .watches
-                .insert((self.claim.key().clone(), state.alarm.id), self.clone())
+                .insert((self.claim.key.clone(), state.alarm.id), self.clone())
         })
     }
 
@@ -122,9 +122,7 @@ impl LeaseState {
     pub(super) fn end_monitoring(&self, alarm: Alarm) {
         self.cancel_timer(&alarm);
         if let Some(masters) = alarm.watched {
-            masters
-                .watches
-                .remove(&(self.claim.key().clone(), alarm.id));
+            masters.watches.remove(&(self.claim.key.clone(), alarm.id));
         }
     }
 

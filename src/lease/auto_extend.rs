@@ -71,7 +71,7 @@ impl AutoExtend {
             let began = lease.now();
             self.extend_once(lease, masters).await;
             let mut takeovers = masters.all.iter().filter_map(|master| master.takeover());
-            let repeats = lease.claim.has_margin()
+            let repeats = lease.claim.has_margin
                 && self.retry.is_none()
                 && takeovers.any(|takeover| takeover.is_failover_after(began))
                 && lease.until_told().is_ok()

@@ -30,23 +30,22 @@ impl LeaseState {
         master: usize,
         apply: impl FnOnce(&mut Grant, Option<Takeover>) -> T,
     ) -> T {
-        let (takeover, granted_at) = (
-            masters.all[master].takeover(),
-            self.claim.granted_at(master),
-        );
-        let Grants { acquired, extended } = &mut self.state().grants;
-        let first = || {
-            let (arrived, margin) = granted_at?;
-            let mut grant = Grant::acquired(*acquired, arrived, takeover.unwrap_or_default());
-            grant.record_margin(*acquired, margin, masters.settings.drift);
-            Some(grant)
-        };
-        let before = extended
-            .get(master)
-            .copied()
-            .flatten()
-            .or_else(first)
-            .unwrap_or_default();
+        let takeover = masters.all[master].takeover();
+        let recorded = |extended: &[Option<Grant>]| extended.get(master).copied().flatten();
+        let mut state = self.state();
+        let mut first = Grant::default();
+        if recorded(&state.grants.extended).is_none() {
+            let acquired = state.grants.acquired;
+            // The claim is not locked under the state.
+            drop(state);
+            if let Some((arrived, margin)) = self.claim.granted_at(master) {
+                first = Grant::acquired(acquired, arrived, takeover.unwrap_or_default());
+                first.record_margin(acquired, margin, masters.settings.drift);
+            }
+            state = self.state();
+        }
+        let extended = &mut state.grants.extended;
+        let before = recorded(extended).unwrap_or(first);
         let mut grant = before;
         let result = apply(&mut grant, takeover);
         if grant != before {

@@ -153,10 +153,8 @@ impl LeaseState {
     /// Has the monitor set the key on this master soon.
     fn request_repair(self: &Arc<Self>, master: usize) {
         self.monitor();
-        self.claim
-            .lasting_masters()
-            .watches
-            .changed(master, self.claim.key());
+        let masters = self.claim.lasting_masters();
+        masters.watches.changed(master, &self.claim.key);
     }
 
     /// Why the lease is over, if it is.
@@ -250,12 +248,11 @@ impl LeaseState {
 
     /// What orders the owners of the lock, if it is fenced (S16).
     pub(crate) fn fence(&self) -> Option<u64> {
-        self.claim.fence()
+        self.claim.fence
     }
 
     /// The owner's release.
     pub(crate) fn release(&self) -> Release {
-        self.claim.read_late_grants();
         self.lose(LossReason::Released);
         self.claim.release_for_good()
     }

@@ -44,7 +44,7 @@ impl LeaseState {
     }
 
     async fn remove_stale_key(&self, masters: &Arc<Masters>, master: usize) -> Removal {
-        let (key, own) = (self.claim.key(), self.claim.token());
+        let (key, own) = (&self.claim.key, self.claim.token());
         let query = Query {
             keys: slice::from_ref(key),
             all_members: true,

@@ -14,7 +14,7 @@ pub(super) async fn turn<'a>(
     lease: &LeaseState,
     masters: &'a Masters,
 ) -> Option<impl Send + use<'a>> {
-    let counted = masters.begin_upkeep();
+    let counted = masters.background.upkeep.subscribe();
     let slot = masters.watches.slots.acquire();
     let slot = timeout(lease.until_told().ok()? / 2, slot).await;
     lease.until_told().ok().map(|_| (counted, slot))

@@ -99,14 +99,7 @@ impl Action {
             Action::TakeShared(ttl, _) | Action::Extend { ttl, .. } | Action::Restore(ttl) => {
                 Some(ttl)
             }
-            Action::Raise { .. }
-            | Action::Release
-            | Action::ReleaseAndWake(_)
-            | Action::KeepFor(_)
-            | Action::Join(..)
-            | Action::JoinSemaphore { .. }
-            | Action::Leave(_)
-            | Action::Check => None,
+            _ => None,
         }
     }
 
@@ -191,12 +184,9 @@ impl Command {
 
     /// The milliseconds that go over the wire for this time of the action.
     pub(crate) fn key_life(&self, ttl: Ttl) -> u64 {
-        let least = self
-            .outlives
-            .filter(|_| !self.server.margin.is_zero())
-            .map_or(0, |lease| {
-                lease.as_millis() + self.server.margin.as_millis() as u64
-            });
+        let margin = self.server.margin.as_millis() as u64;
+        let outlives = self.outlives.filter(|_| margin > 0);
+        let least = outlives.map_or(0, |lease| lease.as_millis() + margin);
         ttl.as_millis().max(least)
     }
 
@@ -220,10 +210,7 @@ impl Command {
 
     /// Another key, as it is on the server.
     pub(crate) fn on_server(&self, key: &[u8]) -> Vec<u8> {
-        [
-            self.server.tag.as_deref().unwrap_or_default().as_bytes(),
-            key,
-        ]
-        .concat()
+        let tag = self.server.tag.as_deref().unwrap_or_default();
+        [tag.as_bytes(), key].concat()
     }
 }

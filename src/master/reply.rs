@@ -72,6 +72,7 @@ impl Drop for Inbox {
 }
 
 /// Where one master's reply to a command goes. If this is dropped without a reply, there will be none.
+#[derive(Default)]
 pub(crate) struct ReplyTo {
     inbox: Option<Arc<Shared>>,
     master: usize,
@@ -89,11 +90,7 @@ impl ReplyTo {
 
     /// For a command whose reply nobody waits for.
     pub(crate) fn nobody() -> Self {
-        Self {
-            inbox: None,
-            master: 0,
-            margin_millis: 0,
-        }
+        Self::default()
     }
 
     /// Whether somebody waits for the reply.
@@ -108,13 +105,11 @@ impl ReplyTo {
 
     /// What the master said, and when.
     pub(crate) fn answer(&mut self, reply: Reply, time: Moment) {
-        self.send(
-            reply,
-            Some(Receipt {
-                arrived: time,
-                margin_millis: self.margin_millis,
-            }),
-        );
+        let receipt = Receipt {
+            arrived: time,
+            margin_millis: self.margin_millis,
+        };
+        self.send(reply, Some(receipt));
     }
 
     /// Why the master was not asked, or does not answer.

@@ -20,7 +20,7 @@ use crate::api::guard::Guard;
 use crate::api::kind::{Kind, sealed};
 use crate::api::permit::{check_count, semaphore};
 use crate::api::request::Request;
-use crate::api::several::{AllOf, Guards};
+use crate::api::several::Guards;
 use crate::error::{InvalidRequest, LockError, ReleaseError};
 use crate::format::permits;
 use crate::kinds::exclusive::Exclusive;
@@ -73,14 +73,6 @@ impl sealed::Sealed for SomeOf {}
 
 impl Kind for SomeOf {
     type Guard = Permits;
-
-    fn into_guards(held: Permits) -> Vec<Guard> {
-        AllOf::into_guards(held.guards)
-    }
-
-    fn guards(held: &Permits) -> &[Guard] {
-        held
-    }
 
     async fn acquire(request: &Request<Self>) -> Result<Permits, LockError> {
         let collector = Collector::new(request)?;
@@ -135,6 +127,16 @@ impl Permits {
 impl From<Permits> for Guards {
     fn from(permits: Permits) -> Self {
         permits.guards
+    }
+}
+
+impl sealed::Held for Permits {
+    fn into_guards(self) -> Vec<Guard> {
+        self.guards.into_guards()
+    }
+
+    fn first(&self) -> &Guard {
+        &self.guards[0]
     }
 }
 

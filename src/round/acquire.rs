@@ -75,7 +75,7 @@ async fn is_first_of_a_tie(
     wait: Duration,
     tied_since: &mut Option<Instant>,
 ) -> bool {
-    let (masters, key) = (claim.masters().clone(), claim.key().clone());
+    let (masters, key) = (claim.masters().clone(), claim.key.clone());
     let takes = claim.takes();
     if takes.may_have_agreed().is_empty() {
         return false;
@@ -109,7 +109,7 @@ async fn let_others_go_first(
     terms: &Terms,
     wait: Duration,
 ) -> Result<Lease, Refusal> {
-    let (masters, key) = (claim.masters().clone(), claim.key().clone());
+    let (masters, key) = (claim.masters().clone(), claim.key.clone());
     let takes = claim.takes();
     if let Some(first) = masters.first_in_order(&key, takes.may_answer()) {
         let limit = masters.all[first]
@@ -161,7 +161,7 @@ async fn fence(
     let Some(mut round) = FenceRound::new(quorum, *terms, started, &counts, now) else {
         return Err((Refusal::NoQuorum, claim.takes().report()));
     };
-    claim.set_fencing_token(round.token());
+    claim.fence = Some(round.token());
     if round.is_decided() {
         let decided = round.verdict().outcome();
         return decided.map_err(|refusal| (refusal, claim.takes().report()));

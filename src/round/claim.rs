@@ -18,16 +18,16 @@ use crate::runtime::mutex::lock;
 /// One attempt to take a lock, and the lock if that is won: what was set, or may yet be set, on the masters. Unless it was
 /// released, dropping it [releases](super::release) it on all of them in the background (S6, S17).
 pub(crate) struct Claim {
-    pub(super) coordinator: Arc<Coordinator>,
+    pub(crate) coordinator: Arc<Coordinator>,
     /// Over whose connections it was asked for.
     pub(super) masters: Arc<Masters>,
-    pub(super) key: Arc<[u8]>,
+    pub(crate) key: Arc<[u8]>,
     token: Token,
     take: Action,
     /// Its keys outlive their lease on masters that can fail over (S22).
-    has_margin: bool,
+    pub(crate) has_margin: bool,
     /// What orders the owners (S16), once a quorum knows it.
-    fence: Option<u64>,
+    pub(crate) fence: Option<u64>,
     pub(super) sent: Mutex<Sent>,
 }
 
@@ -124,10 +124,6 @@ impl Claim {
         })
     }
 
-    pub(crate) fn coordinator(&self) -> &Arc<Coordinator> {
-        &self.coordinator
-    }
-
     pub(crate) fn masters(&self) -> &Arc<Masters> {
         &self.masters
     }
@@ -149,10 +145,6 @@ impl Claim {
 
     pub(super) fn command(&self, action: Action) -> Arc<Command> {
         Command::new(action, self.key.clone(), self.token.clone())
-    }
-
-    pub(crate) fn has_margin(&self) -> bool {
-        self.has_margin
     }
 
     /// A command that sets or extends the key for a lease with this TTL.
@@ -206,14 +198,6 @@ impl Claim {
             Action::TakeFenced(ask) => Some(ask.life),
             _ => None,
         }
-    }
-
-    pub(crate) fn set_fencing_token(&mut self, fence: u64) {
-        self.fence = Some(fence);
-    }
-
-    pub(crate) fn fence(&self) -> Option<u64> {
-        self.fence
     }
 
     /// The TTL that it was asked for with.
@@ -316,10 +300,6 @@ impl Claim {
         self.sent().takes.refused()
     }
 
-    pub(crate) fn key(&self) -> &Arc<[u8]> {
-        &self.key
-    }
-
     /// The masters over the connections of the takes, unless their runtime has ended.
     pub(crate) fn live_masters(&self) -> Arc<Masters> {
         match self.masters.have_ended() {
@@ -336,13 +316,9 @@ impl Claim {
 
     /// On how many masters the token was set, late grants included (S8).
     pub(crate) fn granted(&self) -> usize {
-        self.read_late_grants();
-        self.sent().takes.agreed().len()
-    }
-
-    /// Reads the answers to the taking command that came after a quorum had granted it.
-    pub(crate) fn read_late_grants(&self) {
-        self.sent().takes.read();
+        let takes = &mut self.sent().takes;
+        takes.read();
+        takes.agreed().len()
     }
 
     /// What the masters said to the taking command.

@@ -19,7 +19,10 @@ use crate::timing::RELEASE_GRACE;
 impl Claim {
     /// The owner's release: nothing is left to do when the claim is dropped.
     pub(crate) fn release_for_good(&self) -> Release {
-        self.release(&mut self.sent(), Phase::Released)
+        let mut sent = self.sent();
+        // A master may have refused after the quorum was reached.
+        sent.takes.read();
+        self.release(&mut sent, Phase::Released)
     }
 
     /// Releases it in the background, unless the owner has. Not for a process that was forked from the owner's.
@@ -67,7 +70,7 @@ impl Claim {
             Err(_) if wakes() => Action::ReleaseAndWake(self.masters.name),
             Err(_) => Action::Release,
         };
-        let margin = masters.settings.longest_overlap.get() * u32::from(self.has_margin());
+        let margin = masters.settings.longest_overlap.get() * u32::from(self.has_margin);
         let life = Ttl::new(sent.longest.as_duration() + margin).unwrap_or(Ttl::MAX);
         let (command, takes) = (self.command(action), (self.masters.clone(), in_flight));
         let mut release = Release::send(&self.coordinator, &masters, command, life, holders, takes);
@@ -245,14 +248,11 @@ impl Release {
             masters: self.masters.clone(),
             command: self.command.clone(),
             replies: self.replies.take(),
-            ttl: self.ttl,
-            holders: self.holders,
             takes: self.takes.clone(),
-            reclaimed: self.reclaimed,
-            repeated: self.repeated,
             is_in_background: true,
+            ..*self
         };
-        let unsettled = self.masters.unsettled();
+        let unsettled = self.masters.background.unsettled.subscribe();
         let runtime = self.coordinator.lasting_runtime(&self.masters);
         runtime.spawn(async move {
             rest.replies.settle().await;
@@ -264,19 +264,15 @@ impl Release {
     /// Has a shutdown wait until a quorum is known to be free of the token, or the key has expired (P4).
     fn delay_shutdown(&self, owing: MasterSet) -> Confirmations {
         let confirmations = Confirmations::new(self.masters.every().without(owing));
-        let (kept, quorum, ttl) = (
-            confirmations.clone(),
-            self.masters.settings.quorum,
-            self.ttl.as_duration(),
-        );
-        let unconfirmed = self.coordinator.unconfirmed().subscribe();
-        self.coordinator
-            .lasting_runtime(&self.masters)
-            .spawn(async move {
-                let mut free = kept.subscribe();
-                let _ = timeout(ttl, free.wait_for(|free| quorum.is_met_by(free.len()))).await;
-                drop(unconfirmed);
-            });
+        let (kept, quorum) = (confirmations.clone(), self.masters.settings.quorum);
+        let ttl = self.ttl.as_duration();
+        let unconfirmed = self.masters.background.unconfirmed.subscribe();
+        let runtime = self.coordinator.lasting_runtime(&self.masters);
+        runtime.spawn(async move {
+            let mut free = kept.subscribe();
+            let _ = timeout(ttl, free.wait_for(|free| quorum.is_met_by(free.len()))).await;
+            drop(unconfirmed);
+        });
         confirmations
     }
 
@@ -298,12 +294,8 @@ impl Release {
             Action::KeepFor(ttl) => Instant::now().checked_add(ttl.as_duration()),
             _ => None,
         };
-        let confirmations = self
-            .masters
-            .settings
-            .quorum
-            .is_blocked_by(owing.len())
-            .then(|| self.delay_shutdown(owing));
+        let is_blocking = self.masters.settings.quorum.is_blocked_by(owing.len());
+        let confirmations = is_blocking.then(|| self.delay_shutdown(owing));
         for index in owing.iter() {
             let mut release = UnconfirmedRelease {
                 key: self.command.key.clone(),

@@ -44,7 +44,7 @@ pub(crate) async fn enter(masters: &Arc<Masters>, wait: Duration) -> Result<(), 
 }
 
 fn is_behind(masters: &Masters) -> bool {
-    masters.upkeep() >= UPKEEP
+    masters.background.upkeep.receiver_count() >= UPKEEP
 }
 
 /// How many more commands the fastest working quorum has room for: a slow minority holds nobody up.

@@ -92,7 +92,7 @@ impl Guard {
         }
         // Dropping the guard then deletes the old token from masters that missed the swap.
         claim.keep_taken_for(Duration::ZERO);
-        let (key, pending) = (claim.key(), TicketId::random());
+        let (key, pending) = (&claim.key, TicketId::random());
         let swap = |among, from: &Token, to, terms: Terms| {
             let action = Action::Swap(terms.ttl(), Swap::Detach(to));
             let command = Command::new(action, key.clone(), from.clone());

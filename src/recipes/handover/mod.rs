@@ -64,7 +64,7 @@ impl Cleanup {
     /// Its release follows the commands of this claim, on their connections.
     fn new(claim: &Claim, key: &Arc<[u8]>, ticket: TicketId, ttl: Ttl) -> Self {
         Self {
-            coordinator: claim.coordinator().clone(),
+            coordinator: claim.coordinator.clone(),
             masters: claim.live_masters(),
             key: key.clone(),
             ttl,

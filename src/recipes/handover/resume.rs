@@ -1,6 +1,5 @@
 //! Turns a ticket into a guard.
 
-use std::slice;
 use std::sync::Arc;
 
 use tokio::sync::watch;
@@ -55,14 +54,6 @@ impl Kind for Resume {
     type Guard = Guard;
 
     const HANDLES_DRAIN: bool = true;
-
-    fn into_guards(held: Guard) -> Vec<Guard> {
-        vec![held]
-    }
-
-    fn guards(held: &Guard) -> &[Guard] {
-        slice::from_ref(held)
-    }
 
     async fn acquire(request: &Request<Self>) -> Result<Guard, LockError> {
         let (ticket, target) = (&request.kind.0, request.target(&request.resource)?);
@@ -128,9 +119,7 @@ impl Resumer<'_> {
                 return Err(LockError::TicketGone { resource, report });
             }
         };
-        if let Some(fence) = ticket.fence {
-            claim.set_fencing_token(fence);
-        }
+        claim.fence = ticket.fence;
         let lease = target.hold(claim, lease, None);
         if let Some(number) = ticket.permit {
             lease.set_permit(number);

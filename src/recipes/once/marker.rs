@@ -209,7 +209,7 @@ fn restore(masters: &Arc<Masters>, some: MasterSet, key: &Arc<[u8]>, value: &str
 /// A command is only sent while somebody awaits its reply. A shutdown waits for it too.
 fn settle_in_background(mut replies: Replies) {
     let masters = replies.masters().clone();
-    let unsettled = masters.unsettled();
+    let unsettled = masters.background.unsettled.subscribe();
     masters.runtime.spawn(async move {
         replies.settle().await;
         drop(unsettled);

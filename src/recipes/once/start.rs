@@ -6,6 +6,7 @@ use tokio::time::sleep;
 
 use super::Once;
 use super::marker::Marker;
+use crate::api::kind::sealed::Held;
 use crate::core::Refusal;
 use crate::timing::{FIRST_MARKER_POLL, POLL_INTERVAL};
 use crate::waiting::limits::Failure;
@@ -31,7 +32,7 @@ impl<K: Kind> Once<K> {
             if marker.is_committed().await {
                 return Ok(None);
             }
-            match self.claim(&marker, &K::guards(&guard)[0], requested).await {
+            match self.claim(&marker, guard.first(), requested).await {
                 Ok(()) => Ok(Some((guard, marker))),
                 Err(error) if self.is_done_despite(&error, requested).await => Ok(None),
                 Err(error) if error.report().is_none() => Err(error.into()),

@@ -34,7 +34,10 @@ pub(crate) fn wire(command: &Command, in_full: bool) -> Cmd {
         }
         (Some(script), _) => call(command, "EVAL", &script.text),
         (None, Action::Take(ttl) | Action::Restore(ttl)) => {
-            set_if_absent(command, command.key_life(ttl))
+            let mut set = Cmd::with_capacity(6, 96 + command.key.len());
+            set.arg(("SET", &*command.key_on_server(), command.token.as_str()));
+            set.arg(("NX", "PX", command.key_life(ttl)));
+            set
         }
         (None, Action::Leave(process)) => cmd("ZREM")
             .arg(command.queue())
@@ -131,109 +134,73 @@ pub(crate) async fn load(connection: &Connection) -> RedisResult<bool> {
     Ok(loaded.iter().all(Option::is_some))
 }
 
-fn set_if_absent(command: &Command, millis: u64) -> Cmd {
-    let mut set = Cmd::with_capacity(6, 96 + command.key.len());
-    set.arg("SET")
-        .arg(&*command.key_on_server())
-        .arg(command.token.as_str())
-        .arg("NX")
-        .arg("PX")
-        .arg(millis);
-    set
-}
-
+/// Adds the number of keys, the keys and the arguments of the command's script.
 fn add_arguments(script: &mut Cmd, command: &Command) {
-    let token = command.token.as_str();
+    let (key, token) = (&*command.key_on_server(), command.token.as_str());
+    // Without a generation the script has an argument too few, and fails.
+    let counter = |number: u64, life: Ttl| {
+        let generation = command.server.generation.as_deref();
+        (
+            2,
+            key,
+            command.counter(),
+            token,
+            number,
+            life.as_millis(),
+            generation,
+        )
+    };
+    let join = |join: Join| {
+        let interval = POLL_INTERVAL.as_millis() as u64;
+        (join.process.channel(), interval, join.waited_millis)
+    };
     match command.action {
-        Action::TakeFenced(ask) => {
-            add_counter(script, command, command.key_life(ask.ttl), ask.life);
-        }
-        Action::Raise { count, life } => add_counter(script, command, count, life),
+        Action::TakeFenced(ask) => script.arg(counter(command.key_life(ask.ttl), ask.life)),
+        Action::Raise { count, life } => script.arg(counter(count, life)),
         Action::TakeShared(ttl, Some(process)) => {
-            script
-                .arg(2)
-                .arg(&*command.key_on_server())
-                .arg(command.queue());
-            script
-                .arg(token)
-                .arg(command.key_life(ttl))
-                .arg(process.channel());
+            let arguments = (token, command.key_life(ttl), process.channel());
+            script.arg((2, key, command.queue(), arguments))
         }
         Action::TakeShared(ttl, None) | Action::Restore(ttl) | Action::Extend { ttl, .. } => {
-            script.arg(1).arg(&*command.key_on_server()).arg(token);
-            script.arg(command.key_life(ttl));
+            script.arg((1, key, token, command.key_life(ttl)))
         }
-        Action::ReleaseAndWake(process) => {
-            let permit = permits::of(&command.key);
+        Action::ReleaseAndWake(process) => match permits::of(&command.key) {
+            None => script.arg((2, key, command.queue(), token, process.channel())),
             // A permit's release also has the semaphore's queue and its reservations.
-            let shared = permit.map(|(semaphore, _)| {
-                (
-                    command.on_server(&key::queue(&semaphore)),
-                    command.on_server(&key::reservations(&semaphore)),
-                )
-            });
-            script.arg(if shared.is_some() { 4 } else { 2 });
-            script.arg(&*command.key_on_server()).arg(command.queue());
-            script.arg(&shared).arg(token).arg(process.channel());
-            // Without a token, it passes on an offer that no task here can use.
-            script.arg(shared.map(|_| u8::from(command.token.is_none())));
-        }
+            Some((semaphore, _)) => {
+                let queue = command.on_server(&key::queue(&semaphore));
+                let reserved = command.on_server(&key::reservations(&semaphore));
+                script.arg((4, key, command.queue(), queue, reserved));
+                // Without a token, it passes on an offer that no task here can use.
+                script.arg((token, process.channel(), u8::from(command.token.is_none())))
+            }
+        },
         Action::KeepFor(ttl) => {
-            script.arg(1).arg(&*command.key_on_server()).arg(token);
-            script
-                .arg(command.token.min_hold_value())
-                .arg(command.key_life(ttl));
+            let kept = command.token.min_hold_value();
+            script.arg((1, key, token, kept, command.key_life(ttl)))
         }
         Action::Swap(ttl, swap) => {
-            script.arg(1).arg(&*command.key_on_server());
-            script
-                .arg(swap.values(&command.token))
-                .arg(command.key_life(swap.life(ttl)));
+            let life = command.key_life(swap.life(ttl));
+            script.arg((1, key, swap.values(&command.token), life))
         }
-        Action::Join(join, silent) => {
-            script
-                .arg(2)
-                .arg(&*command.key_on_server())
-                .arg(command.queue());
-            add_join(script, join);
-            script.arg(u8::from(command.token.is_shared())).arg(silent);
+        Action::Join(joining, silent) => {
+            let is_shared = u8::from(command.token.is_shared());
+            script.arg((2, key, command.queue(), join(joining), is_shared, silent))
         }
         Action::JoinSemaphore {
-            join,
+            join: joining,
             permits,
             wanted,
         } => {
             script.arg(2 + permits).arg(command.queue());
-            let semaphore = command.key_on_server();
             for number in 0..permits {
-                script.arg(&*permits::permit(&semaphore, number));
+                script.arg(&*permits::permit(key, number));
             }
-            script.arg(command.on_server(&key::reservations(&command.key)));
-            add_join(script, join);
-            script.arg(wanted);
+            let reserved = command.on_server(&key::reservations(&command.key));
+            script.arg((reserved, join(joining), wanted))
         }
-        _ => {
-            script.arg(1).arg(&*command.key_on_server()).arg(token);
-        }
-    }
-}
-
-fn add_join(script: &mut Cmd, join: Join) {
-    script
-        .arg(join.process.channel())
-        .arg(POLL_INTERVAL.as_millis() as u64);
-    script.arg(join.waited_millis);
-}
-
-/// Without a generation the script has an argument too few, and fails.
-fn add_counter(script: &mut Cmd, command: &Command, number: u64, life: Ttl) {
-    script
-        .arg(2)
-        .arg(&*command.key_on_server())
-        .arg(command.counter());
-    script.arg(command.token.as_str()).arg(number);
-    script.arg(life.as_millis());
-    script.arg(command.server.generation.as_deref());
+        _ => script.arg((1, key, token)),
+    };
 }
 
 /// Whether the server refused a command because its keys are in different slots.
