@@ -1,61 +1,43 @@
-//! The manual: the pages of `docs/`.
-//!
-//! The repository has more: `docs/algorithm.md`, `docs/benchmarks.md`, `docs/comparison.md`, `cli/README.md`, `CHANGELOG.md` and
-//! `CONTRIBUTING.md`.
+//! The manual: the pages of `docs/`, and the changelog.
 
-/// Makes a module of each page. A page's link references lead to files. The definitions here come first, so in
-/// rustdoc the same references lead to the modules.
+/// Makes a module of each page. A page's link references lead to files. The definitions of `guide/links.md` come first, so in
+/// rustdoc the same references lead to the modules. A new reference to a page or a section needs a line there.
 macro_rules! pages {
-    ($($name:ident, $file:literal, $summary:literal;)+) => {$(
+    ($($name:ident, $file:literal, $summary:literal $(, $appendix:expr)*;)+) => {$(
         #[doc = $summary]
-        ///
-        /// [README]: crate
-        /// [choosing]: crate::guide::choosing
-        /// [cli]: crate::guide
-        /// [fencing: how it works]: crate::guide::fencing#how-it-works
-        /// [fencing: what is guaranteed]: crate::guide::fencing#what-is-guaranteed
-        /// [fencing: what the resource must do]: crate::guide::fencing#what-the-resource-must-do
-        /// [fencing]: crate::guide::fencing
-        /// [guarded_get.lua]: crate::guide::samples
-        /// [guarded_put.rs]: crate::guide::samples
-        /// [guarded_set.lua]: crate::guide::samples
-        /// [guarded_set.rs]: crate::guide::samples
-        /// [guarded_update.rs]: crate::guide::samples
-        /// [guide]: crate::guide::usage
-        /// [jobs: shut down]: crate::guide::jobs#shut-down
-        /// [jobs]: crate::guide::jobs
-        /// [operations: permissions]: crate::guide::permissions
-        /// [operations: what do you have]: crate::guide::operations
-        /// [operations]: crate::guide::operations
-        /// [permissions]: crate::guide::permissions
-        /// [protocol: keys]: crate::guide::protocol#keys
-        /// [protocol: values]: crate::guide::protocol#values
-        /// [protocol: other data]: crate::guide::protocol#other-data
-        /// [protocol]: crate::guide::protocol
-        /// [runbook]: crate::guide::runbook
-        /// [safety]: crate::guide::safety
-        /// [settings]: crate::guide::settings
-        /// [tls.rs]: crate::guide::samples
         #[doc = ""]
-        #[doc = include_str!(concat!("../docs/", $file))]
+        #[doc = include_str!("guide/links.md")]
+        #[doc = ""]
+        #[doc = include_str!(concat!("../", $file))]
+        $(#[doc = $appendix])*
         pub mod $name {}
     )+};
 }
 
 pages! {
-    choosing, "choosing.md", "Which kind of lock to use.";
-    fencing, "fencing.md", "Tokens with which a resource rejects the late writes of former holders.";
-    jobs, "jobs.md", "Running something once, leader election, hand-over, shutdown, and listing locks.";
-    operations, "operations.md", "Deploying and monitoring the masters.";
-    permissions, "permissions.md", "The ACL rules that each feature needs.";
-    protocol, "protocol.md", "Keys, values and channels on the masters, and mixing with other clients.";
-    runbook, "runbook.md", "Procedures for maintenance and incidents.";
-    safety, "safety.md", "The guarantees, their assumptions, and what happens when one fails.";
-    settings, "settings.md", "All settings, with their defaults.";
-    usage, "guide.md", "Using locks: sections, web services, errors, guards, tests.";
+    algorithm, "docs/algorithm.md", "How locks are acquired, held, released and waited for.";
+    // rustdoc copies no image files, so the chart is inlined below the page.
+    benchmarks, "docs/benchmarks.md", "Measured speed, and how to reproduce it.",
+        "\n## Chart of free locks\n\n<style>img[src='throughput.svg'] { display: none }</style>\n",
+        concat!("<div>\n", include_str!("../docs/throughput.svg"), "</div>");
+    changelog, "CHANGELOG.md", "What each release changed, and how to upgrade.";
+    choosing, "docs/choosing.md", "Which kind of lock to use.";
+    cli, "docs/cli.md", "The `redquorum` command, which runs programs under locks.";
+    comparison, "docs/comparison.md", "Other libraries, and when to use etcd or PostgreSQL instead.";
+    fencing, "docs/fencing.md", "Tokens with which a resource rejects the late writes of former holders.";
+    jobs, "docs/jobs.md", "Running something once, leader election, hand-over, shutdown, and listing locks.";
+    operations, "docs/operations.md", "Deploying and monitoring the masters.";
+    permissions, "docs/permissions.md", "The ACL rules that each feature needs.";
+    protocol, "docs/protocol.md", "Keys, values and channels on the masters, and mixing with other clients.";
+    runbook, "docs/runbook.md", "Procedures for maintenance and incidents.";
+    safety, "docs/safety.md", "The guarantees, their assumptions, and what happens when one fails.";
+    settings, "docs/settings.md", "All settings, with their defaults.";
+    usage, "docs/guide.md", "Using locks: sections, web services, errors, guards, tests.";
 }
 
 /// The samples of the guides, which the tests run.
+///
+/// # `guarded_get.lua`
 ///
 /// A script that reads, and records the token:
 ///
@@ -63,11 +45,15 @@ pages! {
 #[doc = include_str!("../docs/samples/guarded_get.lua")]
 /// ```
 ///
+/// # `guarded_set.lua`
+///
 /// A script that writes only with a token that is not outdated:
 ///
 /// ```lua
 #[doc = include_str!("../docs/samples/guarded_set.lua")]
 /// ```
+///
+/// # `guarded_set.rs`
 ///
 /// The same from Rust:
 ///
@@ -75,17 +61,23 @@ pages! {
 #[doc = include_str!("../docs/samples/guarded_set.rs")]
 /// ```
 ///
+/// # `guarded_put.rs`
+///
 /// A resource behind HTTP:
 ///
 /// ```ignore
 #[doc = include_str!("../docs/samples/guarded_put.rs")]
 /// ```
 ///
+/// # `guarded_update.rs`
+///
 /// A table of a database:
 ///
 /// ```ignore
 #[doc = include_str!("../docs/samples/guarded_update.rs")]
 /// ```
+///
+/// # `tls.rs`
 ///
 /// Masters with client certificates:
 ///

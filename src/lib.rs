@@ -1,20 +1,5 @@
 // These definitions come before the README's own, so that here its links lead to modules.
-//! [choosing]: crate::guide::choosing
-//! [fencing]: crate::guide::fencing
-//! [guide]: crate::guide::usage
-//! [jobs]: crate::guide::jobs
-//! [operations]: crate::guide::operations
-//! [permissions]: crate::guide::permissions
-//! [protocol]: crate::guide::protocol
-//! [runbook]: crate::guide::runbook
-//! [safety]: crate::guide::safety
-//! [settings]: crate::guide::settings
-//! [algorithm]: crate::guide
-//! [benchmarks]: crate::guide
-//! [changelog]: crate::guide
-//! [cli]: crate::guide
-//! [comparison]: crate::guide
-//! [contributing]: crate::guide
+#![cfg_attr(feature = "redis", doc = include_str!("guide/links.md"))]
 #![doc = ""]
 #![cfg_attr(feature = "redis", doc = include_str!("../README.md"))]
 //!
@@ -24,21 +9,21 @@
 //! |---|---|
 //! | read how it is used, what it promises, and how to run it | [`guide`] |
 //! | configure it | [`Builder`] |
-//! | ask for a lock | [`Redlock::lock`], [`Request`] |
+//! | request a lock | [`Redlock::lock`], [`Request`] |
 //! | run a section under it | [`Request::run`], [`Request::run_spawned`], [`LeaseHandle`] |
-//! | hold it by hand | [`Guard`] |
+//! | hold it with a guard | [`Guard`] |
 //! | keep it, and learn of its loss | [`Request::auto_extend`], [`Guard::lost`], [`LossReason`] |
-//! | let a resource refuse the late write of a former owner | [`Request::fenced`], [`FencedGuard`] |
+//! | let a resource reject the late write of a former holder | [`Request::fenced`], [`FencedGuard`] |
 //! | share it: many readers or one writer | [`Request::shared`] |
-//! | have at most so many at a time | [`Request::one_of`], [`Permit`]; [`Request::some_of`], [`Permits`] |
+//! | limit the number of holders: a semaphore | [`Request::one_of`], [`Permit`]; [`Request::some_of`], [`Permits`] |
 //! | lock several resources together | [`Redlock::lock_all`], [`Guards`] |
 //! | handle an order or run a job once, though many hosts try | [`Request::once`], [`Request::once_every`], [`Request::min_hold`] |
 //! | elect a leader | [`Redlock::election`] |
 //! | hand a lock to another process | [`Guard::detach`], [`Redlock::resume`] |
 //! | end the program | [`Redlock::shutdown`] |
-//! | see who has a lock | [`Redlock::inspect`], [`Redlock::list`], [`Builder::owner`] |
-//! | see how the masters are, and what locks survive there | [`Redlock::masters`], [`MasterStates`] |
-//! | find out why a lock was not taken, extended or released | [`LockError`], [`ExtendError`], [`ReleaseError`], [`HoldError`], each with a [`RoundReport`] |
+//! | see who holds a lock | [`Redlock::inspect`], [`Redlock::list`], [`Builder::owner`] |
+//! | check the masters' health, and what locks survive there | [`Redlock::masters`], [`MasterStates`] |
+//! | find out why a lock was not acquired, extended or released | [`LockError`], [`ExtendError`], [`ReleaseError`], [`HoldError`], each with a [`RoundReport`] |
 //! | use it in a program that is not async | [`blocking`] |
 //! | test a service that uses it | `MemoryMaster`, with the feature `testing` |
 //! | see how it decides | [`core`] |
