@@ -236,10 +236,16 @@ async fn each_word_of_the_third_line_is_needed_for_fenced_locks_and_they_are_eno
     }
 }
 
-/// Takes two shares of a lock, extends one, looks who has them, and releases them.
-async fn share(redlock: &Redlock) -> bool {
+/// Takes two shares of a lock beside an expired one, extends one, looks who has them, and releases them.
+async fn share(server: &Server) -> bool {
+    let redlock = redlock(server.addr());
     let take = async || redlock.lock("a").shared().try_once().await;
-    let (Ok(_other), Ok(share)) = (take().await, take().await) else {
+    let Ok(_other) = take().await else {
+        return false;
+    };
+    let expired = "00000000000a0000000000008000800000000000000a";
+    server.run(&format!("ZADD lock:a 1 {expired}")).await;
+    let Ok(share) = take().await else {
         return false;
     };
     let is_extended = share.extend(20 * SECOND).await.is_ok();
@@ -259,7 +265,7 @@ async fn each_word_of_the_fourth_line_is_needed_for_shared_locks_and_they_are_en
         let rules = std::iter::once("redquorum").chain(given.map(|(_, word)| *word));
         set_user(&server, &rules.collect::<Vec<_>>()).await;
         assert_eq!(
-            share(&redlock(server.addr())).await,
+            share(&server).await,
             without.is_none(),
             "without {without:?}"
         );

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use redis::cmd;
-use redquorum::{ExtendError, Guard, LossReason, Redlock, ReleaseError};
+use redquorum::{ExtendError, Guard, LockError, LossReason, Redlock, ReleaseError};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::unconstrained;
@@ -124,7 +124,7 @@ async fn scripts(server: &Server) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s16_each_fenced_lock_of_a_batch_has_its_own_count_or_error() {
-    for count in [4, 64, 200] {
+    for count in [4_u64, 64, 200] {
         let server = Server::start().await;
         on_the_worker(async move {
             let redlock = client(&server);
@@ -172,6 +172,59 @@ async fn read_locks_of_one_or_many_resources_are_batched_and_exclude_writers() {
         })
         .await;
     }
+}
+
+async fn share(redlock: &Redlock, names: &[&str]) -> Vec<Result<Guard, LockError>> {
+    join_all(
+        names
+            .iter()
+            .map(|name| redlock.lock(name).shared().try_once()),
+    )
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn locks_are_released_whatever_their_names_permissions_and_cached_scripts() {
+    for change in [
+        "ACL SETUSER default -eval",
+        "ACL SETUSER default -publish",
+        "SCRIPT FLUSH",
+    ] {
+        let server = Server::start().await;
+        on_the_worker(async move {
+            let redlock = client(&server);
+            redlock
+                .lock("connected")
+                .await
+                .unwrap()
+                .release()
+                .await
+                .unwrap();
+            run(&server, change).await;
+            let shares = share(&redlock, &["a", "{gpu}:permit:3", "b", "c"]).await;
+            run(&server, "ZADD {a}:queue 1 redquorum:00000000000a").await;
+            let released = join_all(shares.into_iter().map(|share| share.unwrap().release())).await;
+            assert!(released.iter().all(Result::is_ok), "{change}: {released:?}");
+            let released = join_all(acquire(&redlock, 4).await.into_iter().map(Guard::release));
+            assert!(released.await.iter().all(Result::is_ok), "{change}");
+            run(&server, "DEL {a}:queue").await;
+            assert!(server.keys().await.is_empty(), "{change}");
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_full_server_grants_no_read_lock_of_a_batch() {
+    let server = Server::start().await;
+    on_the_worker(async move {
+        let redlock = client(&server);
+        let _held = redlock.lock("held").shared().await.unwrap();
+        run(&server, "CONFIG SET maxmemory 1").await;
+        let shares = share(&redlock, &["held", "a", "b", "c"]).await;
+        assert!(shares.iter().all(Result::is_err), "{shares:?}");
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

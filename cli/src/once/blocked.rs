@@ -36,19 +36,22 @@ impl OnceJob<'_> {
     pub async fn explain(&self, redlock: &Redlock, error: LockError) -> Exit {
         let deadline = Instant::now() + COMMIT_TIME;
         // The run that refused this one may have failed by the time of a query.
-        if let LockError::Taken {
-            resource,
-            holder: Some(holder),
-            ..
-        } = error.cause()
-            && resource == self.lock
-            && let Some(owner) = self.running_on(holder)
-        {
-            return Exit::Running(self.lock.to_owned(), self.scope(), owner);
-        }
+        let refuser = match error.cause() {
+            LockError::Taken {
+                resource,
+                holder: Some(holder),
+                ..
+            } if resource == self.lock => self.running_on(holder),
+            _ => None,
+        };
         let advice = loop {
             let is_last = Instant::now() >= deadline;
-            match self.state(redlock).await {
+            let state = match (self.state(redlock).await, &refuser) {
+                // The holder may be a waiter that a half-written marker refuses too.
+                (state @ Ok(State::AlreadyRan | State::Pending(_)), _) | (state, None) => state,
+                (_, Some(owner)) => Ok(State::Running(owner.clone())),
+            };
+            match state {
                 Ok(State::AlreadyRan) => return self.already_ran(),
                 Ok(State::Running(owner)) => {
                     return Exit::Running(self.lock.to_owned(), self.scope(), owner);

@@ -246,6 +246,24 @@ async fn quiet_reports_a_half_written_marker_with_the_command_that_removes_it() 
     .await;
 }
 
+/// A waiter for the same run takes the job's lock again and again, only to be refused by the marker.
+#[tokio::test]
+async fn quiet_reports_a_half_written_marker_while_another_host_has_the_lock() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let job = "a --once x --until-success";
+    run(&host, &format!("{job} -- true")).await.gave(0, "");
+    let who = host.run("redquorum who a --json").await.json();
+    let key = who["markers"][0]["lock"].as_str().unwrap();
+    let committed = who["markers"][0]["holders"][0]["token"].as_str().unwrap();
+    fleet[0].run(&format!("DEL {key}")).await;
+    let _holder = host.start(&format!("redquorum run {job} -- sh idle"));
+    host.pid("pid").await;
+    let pending = committed.strip_suffix("-kept").unwrap();
+    fleet[0].run(&format!("SETEX {key} 600 {pending}")).await;
+    let blocked = run(&host, &format!("{job} -q -w 0s -- true")).await;
+    blocked.gave(75, "half-written");
+}
+
 #[tokio::test]
 async fn quiet_hosts_that_lose_a_simultaneous_start_are_silent() {
     for has_hung_master in [false, true] {

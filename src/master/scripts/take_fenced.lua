@@ -12,8 +12,8 @@ end
 -- Nothing is written to a hash that is no counter (S21). A counter's fields are replication ids or run ids, and one of them
 -- is this generation's or has a count that began at the clock.
 local counter = redis.call('HGETALL', KEYS[2])
-local is_counter = #counter == 0 or #counter == 2 and counter[1] == ARGV[4]
-for index = 1, is_counter and 0 or #counter, 2 do
+local is_counter = #counter == 0
+for index = 1, #counter, 2 do
   local field, value = counter[index], tonumber(string.match(counter[index + 1], '^%-?%d+$') or '')
   if not value or field ~= ARGV[4] and (#field ~= #ARGV[4] and #field ~= 40 or string.find(field, '%W')) then
     is_counter = false

@@ -68,9 +68,9 @@ async fn call(session: &Session, query: Query<'_>, rank: usize) -> Result<(u64, 
     } else {
         1
     };
-    let command = |name: &str, script: &str| -> Cmd {
-        let mut call = cmd(name);
-        call.arg(script).arg(query.keys.len());
+    let command = |in_full: bool| -> Cmd {
+        let mut call = Cmd::new();
+        call.arg(READ.call(in_full)).arg(query.keys.len());
         for key in query.keys {
             call.arg(with_tag(session, key));
         }
@@ -78,12 +78,12 @@ async fn call(session: &Session, query: Query<'_>, rank: usize) -> Result<(u64, 
     };
     let reply = async {
         if session.capabilities.knows_scripts {
-            let reply = session.connection.ask(command("EVALSHA", &READ.hash)).await;
+            let reply = session.connection.ask(command(false)).await;
             if !protocol::is_no_script(&reply) && !protocol::is_not_allowed(&reply) {
                 return reply;
             }
         }
-        session.connection.ask(command("EVAL", &READ.text)).await
+        session.connection.ask(command(true)).await
     };
     let (now, rows): (u64, Vec<Row>) = receive(session, query.timeout, reply).await?;
     (!rows.is_empty())

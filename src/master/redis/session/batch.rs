@@ -174,7 +174,7 @@ pub(crate) fn call(batch: &[Queued]) -> Cmd {
     let bytes =
         BATCH.text.len() + batch.len() * (first.key.len() + first.token.as_str().len() + 16);
     let mut call = Cmd::with_capacity(4 + 2 * batch.len(), bytes);
-    call.arg("EVAL").arg(&BATCH.text).arg(batch.len());
+    call.arg(BATCH.call(true)).arg(batch.len());
     for queued in batch {
         call.arg(&*queued.command.key_on_server());
     }

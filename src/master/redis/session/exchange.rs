@@ -40,18 +40,16 @@ impl Session {
         self.send(commands, form).await
     }
 
-    /// Sends refused commands singly, with their scripts in full. If the server has lost the scripts, they are loaded again.
+    /// Sends refused commands singly. If the server has lost the scripts, they go in full, and are loaded again.
     pub(crate) async fn send_again(&self, refused: Vec<Queued>) -> Vec<Queued> {
-        let sent = self.send(
-            refused,
-            Form {
-                in_full: true,
-                in_batches: false,
-            },
-        );
-        match self.has_lost_scripts.swap(false, Ordering::Relaxed) {
-            true => tokio::join!(protocol::load(&self.connection), sent).1,
-            false => sent.await,
+        let has_lost_scripts = self.has_lost_scripts.swap(false, Ordering::Relaxed);
+        let form = Form {
+            in_full: has_lost_scripts || !self.capabilities.knows_scripts,
+            in_batches: false,
+        };
+        match has_lost_scripts {
+            true => tokio::join!(protocol::load(&self.connection), self.send(refused, form)).1,
+            false => self.send(refused, form).await,
         }
     }
 

@@ -29,10 +29,12 @@ const WRONG_TYPE: [&str; 2] = ["WRONGTYPE", "should be of string type"];
 /// A command as it goes over the wire. `in_full`: with its script, for a server that may not know the hash.
 pub(crate) fn wire(command: &Command, in_full: bool) -> Cmd {
     match (script::source(command), command.action) {
-        (Some(script), action) if action.is_called_by_hash() && !in_full => {
-            call(command, "EVALSHA", &script.hash)
+        (Some(script), action) => {
+            let script = script.call(in_full || !action.is_called_by_hash());
+            let mut call = Cmd::with_capacity(9, 192 + script.1.len() + 2 * command.key.len());
+            add_arguments(call.arg(script), command);
+            call
         }
-        (Some(script), _) => call(command, "EVAL", &script.text),
         (None, Action::Take(ttl) | Action::Restore(ttl)) => {
             let mut set = Cmd::with_capacity(6, 96 + command.key.len());
             set.arg(("SET", &*command.key_on_server(), command.token.as_str()));
@@ -47,13 +49,6 @@ pub(crate) fn wire(command: &Command, in_full: bool) -> Cmd {
     }
 }
 
-fn call(command: &Command, name: &str, script: &str) -> Cmd {
-    let mut call = Cmd::with_capacity(9, 192 + script.len() + 2 * command.key.len());
-    call.arg(name).arg(script);
-    add_arguments(&mut call, command);
-    call
-}
-
 /// One call of a script that runs each of these commands. They must have equally many keys and arguments.
 pub(crate) fn call_each<'a>(script: &Source, commands: impl Iterator<Item = &'a Command>) -> Cmd {
     // Each command is its number of keys, which is 2, the keys, and the arguments.
@@ -64,7 +59,7 @@ pub(crate) fn call_each<'a>(script: &Source, commands: impl Iterator<Item = &'a 
     }
     let width = all.args_iter().len() / runs;
     let mut call = Cmd::with_capacity(4 + width * runs, script.text.len() + 256 * runs);
-    call.arg("EVAL").arg(&script.text).arg(2 * runs);
+    call.arg(script.call(true)).arg(2 * runs);
     for positions in [1..3, 3..width] {
         for (index, word) in all.args_iter().enumerate() {
             if let (Arg::Simple(word), true) = (word, positions.contains(&(index % width))) {
@@ -165,15 +160,15 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
             script.arg((1, key, token, command.key_life(ttl)))
         }
         Action::ReleaseAndWake(process) => match permits::of(&command.key) {
-            None => script.arg((2, key, command.queue(), token, process.channel())),
             // A permit's release also has the semaphore's queue and its reservations.
-            Some((semaphore, _)) => {
+            Some((semaphore, _)) if !command.token.is_shared() => {
                 let queue = command.on_server(&key::queue(&semaphore));
                 let reserved = command.on_server(&key::reservations(&semaphore));
                 script.arg((4, key, command.queue(), queue, reserved));
                 // Without a token, it passes on an offer that no task here can use.
                 script.arg((token, process.channel(), u8::from(command.token.is_none())))
             }
+            _ => script.arg((2, key, command.queue(), token, process.channel())),
         },
         Action::KeepFor(ttl) => {
             let kept = command.token.min_hold_value();

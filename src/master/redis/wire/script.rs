@@ -80,6 +80,14 @@ pub(crate) fn source(command: &Command) -> Option<&'static Source> {
 }
 
 impl Source {
+    /// The first two words of a call.
+    pub(crate) fn call(&self, in_full: bool) -> (&str, &str) {
+        match in_full {
+            true => ("EVAL", &self.text),
+            false => ("EVALSHA", &self.hash),
+        }
+    }
+
     fn of(files: &str) -> Self {
         let text = bare(files);
         let hash = Script::new(&text).get_hash().to_owned();

@@ -16,4 +16,6 @@ if last then
   end
 end
 -- A reader also wakes the next process when it acquires. That one may not have had time to react.
-return KEYS[2] and wake(KEYS[1], KEYS[2], ARGV[2], true) and 2 or 1
+-- The share is gone, so an error would be a wrong answer. Waiters that can't be woken poll (S19).
+local is_allowed, is_woken = pcall(function() return KEYS[2] and wake(KEYS[1], KEYS[2], ARGV[2], true) end)
+return is_allowed and is_woken and 2 or 1

@@ -20,12 +20,16 @@ end
 local now = millis()
 local ends = 0
 if kind ~= 'none' then
-  for _, expired in ipairs(redis.call('ZRANGEBYSCORE', KEYS[1], '-inf', '(' .. now)) do
-    if not is_token(expired) then
+  local expired = redis.call('ZRANGEBYSCORE', KEYS[1], '-inf', '(' .. now)
+  for _, member in ipairs(expired) do
+    if not is_token(member) then
       return 0
     end
   end
-  redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', '(' .. now)
+  -- After any write, a server that is out of memory would grant the rest of a batch.
+  if expired[1] then
+    redis.call('ZREMRANGEBYSCORE', KEYS[1], '-inf', '(' .. now)
+  end
   -- A share that is given back late may be there already, with more time (S10).
   ends = tonumber(redis.call('ZSCORE', KEYS[1], ARGV[1]) or 0)
 end
