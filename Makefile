@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-long check-install interop tls model mutants simulate chaos test-compose test-servers lint docs features bench bench-regression bench-core bench-instructions bench-life ci
+.PHONY: help demo test test-long check-install interop tls model mutants simulate chaos test-compose test-servers lint docs features platforms bench bench-regression bench-core bench-instructions bench-life ci
 
 UNOPTIMISED = --config .cargo/unoptimised.toml
 
@@ -11,8 +11,8 @@ demo: ## Run the demo on five local masters
 	CARGO_INCREMENTAL=0 cargo $(UNOPTIMISED) run -p redquorum-demo -- $(ARGS)
 
 test: ## Run the tests on local masters
-	@scripts/need redis-server cc openssl
-	cargo test
+	@scripts/need redis-server cc openssl perl
+	@scripts/test
 
 test-long: ## Run the long tests of the library and the command line, one at a time
 	@scripts/need redis-server cc git haproxy
@@ -69,6 +69,9 @@ docs: ## Build the documentation; a warning is an error
 features: ## Compile with each feature alone, and check the minimum Rust version
 	scripts/check-features
 	scripts/check-msrv
+
+platforms: ## Type-check everything for macOS, and the library for Windows
+	scripts/check-platforms
 
 bench: ## Compare with the baseline and other libraries (20 minutes); OUT=dir for files of figures
 	@scripts/need redis-server cc

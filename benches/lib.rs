@@ -17,16 +17,12 @@
 mod baseline;
 pub mod clock;
 mod figure;
-pub mod process;
 pub mod program;
 mod subject;
-// Lints for the public interface of a library are not for it.
-#[allow(clippy::new_without_default)]
-#[path = "../tests/support/mod.rs"]
-pub mod support;
 mod turns;
 
 pub use figure::{Bar, Counts, Figure, Reading, median, sorted};
 pub use program::Options;
+pub use redquorum_test_support as support;
 pub use subject::{Client, Masters, Subject, TTL};
 pub use turns::take_turns;

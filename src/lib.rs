@@ -42,6 +42,8 @@
 
 // The links above lead to what the core alone doesn't have.
 #![cfg_attr(not(feature = "redis"), allow(rustdoc::broken_intra_doc_links))]
+// Items show the feature that they need, unless it is the default one.
+#![cfg_attr(docsrs, feature(doc_cfg), doc(auto_cfg(hide(feature = "redis"))))]
 
 pub mod core;
 

@@ -2,15 +2,14 @@
 //! are dropped instead of released, by the thousand (S17). They are a program of their own, because they keep the
 //! library's thread busy, which all tests of a process share.
 
-mod support;
-
 use std::time::Duration;
 
 use futures::future::{Either, select};
 use futures::stream::{StreamExt, iter};
 use redquorum::Redlock;
+use redquorum_test_support as support;
 use support::fleet::Fleet;
-use support::server::random_share;
+use support::rng::random_share;
 use tokio::time::sleep;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -1,8 +1,6 @@
 //! The examples are run as their users would.
 #![cfg(feature = "testing")]
 
-mod support;
-
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -10,8 +8,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
 
+use redquorum_test_support as support;
 use support::fleet::Fleet;
-use support::server::{Server, random};
+use support::rng::random;
+use support::server::Server;
 use support::wait::eventually;
 
 /// Compiles the examples, as `cargo test` does unless it is to run this program alone.

@@ -4,8 +4,6 @@
 //!
 //! There is no harness, since it has threads: a process should be forked that has none.
 
-mod support;
-
 use std::collections::HashSet;
 use std::future::IntoFuture;
 use std::io::{PipeWriter, Read, Write, pipe};
@@ -16,6 +14,7 @@ use std::time::Duration;
 
 use fork::{Fork, fork, waitpid};
 use redquorum::{Guard, LockError, Redlock};
+use redquorum_test_support as support;
 use support::fleet::Fleet;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;

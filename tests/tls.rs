@@ -5,7 +5,6 @@
 
 #[path = "../docs/samples/tls.rs"]
 mod sample;
-mod support;
 
 use std::path::Path;
 use std::process::Command;
@@ -13,11 +12,10 @@ use std::time::Duration;
 
 use redis::{Client, TlsCertificates};
 use redquorum::Builder;
+use redquorum_test_support as support;
 use support::authority::Authority;
+use support::process;
 use support::server::{Server, free_port};
-
-/// In a process that a test has started: the master that it is to use.
-const MASTER: &str = "REDQUORUM_TEST_MASTER";
 
 /// The server asks for no client certificate.
 const NO_CLIENTS: [&str; 2] = ["tls-auth-clients", "no"];
@@ -177,7 +175,7 @@ async fn a_refused_certificate_comes_with_the_remedy() {
 async fn a_stale_variable_beside_a_ca_file_is_ignored_or_named() {
     const NAME: &str = "a_stale_variable_beside_a_ca_file_is_ignored_or_named";
     const CA_FILE: &str = "REDQUORUM_TEST_CA_FILE";
-    if let Ok(master) = std::env::var(MASTER) {
+    if let Some(master) = process::argument::<String>() {
         let builder = support::builder().masters([master]);
         let builder = builder.tls_ca_file(std::env::var(CA_FILE).unwrap());
         if cfg!(any(
@@ -207,34 +205,16 @@ async fn a_stale_variable_beside_a_ca_file_is_ignored_or_named() {
         ("SSL_CERT_FILE", &invalid),
         ("SSL_CERT_DIR", &missing),
     ] {
-        let mut test = again(NAME, &url);
+        let mut test = process::test(NAME, &url);
         test.env(CA_FILE, authority.certificate("authority"));
-        passes(test.env(variable, path));
+        process::assert_passes(test.env(variable, path)).await;
     }
-}
-
-/// The test of this name in a process of its own, for what holds for a whole process.
-/// There, the variable has the master.
-fn again(test: &str, master: &str) -> Command {
-    let mut again = Command::new(std::env::current_exe().unwrap());
-    again.args(["--exact", test]).env(MASTER, master);
-    again
-}
-
-#[track_caller]
-fn passes(test: &mut Command) {
-    let output = test.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(
-        output.status.success() && said.contains("1 passed"),
-        "{said}"
-    );
 }
 
 #[tokio::test]
 async fn ssl_cert_file_names_an_authority_for_urls_but_not_beside_those_of_mozilla() {
     const NAME: &str = "ssl_cert_file_names_an_authority_for_urls_but_not_beside_those_of_mozilla";
-    if let Ok(master) = std::env::var(MASTER) {
+    if let Some(master) = process::argument::<String>() {
         let builder = support::builder().masters([master]);
         if cfg!(feature = "tls-rustls-webpki-roots") {
             assert!(fault(builder).await.contains("UnknownIssuer"));
@@ -246,14 +226,14 @@ async fn ssl_cert_file_names_an_authority_for_urls_but_not_beside_those_of_mozil
     let (server, authority) = (Server::start().await, Authority::new());
     let url = serve(&server, &authority, "here", &NO_CLIENTS).await;
     let file = authority.certificate("authority");
-    passes(again(NAME, &url).env("SSL_CERT_FILE", file));
+    process::assert_passes(process::test(NAME, &url).env("SSL_CERT_FILE", file)).await;
 }
 
 #[cfg(feature = "tls-rustls")]
 #[tokio::test]
 async fn the_crypto_provider_of_the_program_is_used() {
     const NAME: &str = "the_crypto_provider_of_the_program_is_used";
-    if let Ok(master) = std::env::var(MASTER) {
+    if let Some(master) = process::argument::<String>() {
         let mut own = rustls::crypto::ring::default_provider();
         let suites = &mut own.cipher_suites;
         suites.retain(|suite| suite.suite() == rustls::CipherSuite::TLS13_AES_128_GCM_SHA256);
@@ -265,7 +245,7 @@ async fn the_crypto_provider_of_the_program_is_used() {
     let (server, authority) = (Server::start().await, Authority::new());
     let other = ["tls-ciphersuites", "TLS_AES_256_GCM_SHA384"];
     let url = serve(&server, &authority, "here", &[NO_CLIENTS, other].concat()).await;
-    passes(&mut again(NAME, &url));
+    process::assert_passes(&mut process::test(NAME, &url)).await;
 }
 
 /// Arguments for a server that demands a client certificate, and its TLS port.
@@ -287,9 +267,9 @@ fn tls_args(authority: &Authority, name: &str) -> (Vec<String>, u16) {
 #[tokio::test]
 async fn masters_sentinels_and_clusters_work_with_certificate_files() {
     const NAME: &str = "masters_sentinels_and_clusters_work_with_certificate_files";
-    let Ok(topology) = std::env::var(MASTER) else {
+    let Some(topology) = process::argument::<String>() else {
         for topology in ["masters", "sentinel", "impostor", "cluster"] {
-            passes(&mut again(NAME, topology));
+            process::assert_passes(&mut process::test(NAME, &topology)).await;
         }
         return;
     };

@@ -1,11 +1,10 @@
 //! What is said of a server once, however often it is connected to. The tests share one log, and tell
 //! their lines apart by address.
 
-mod support;
-
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
+use redquorum_test_support as support;
 use support::proxy::Proxy;
 use support::server::Server;
 use support::wait::eventually;

@@ -2,12 +2,11 @@
 //! `clock::now`.
 
 use std::error::Error;
-use std::io::{self, Write};
 use std::time::Duration;
 use std::{process, thread};
 
 use redquorum::{Guard, Wait};
-use redquorum_benches::process::Process;
+use redquorum_benches::support::process::{Process, answer, requests, this_program};
 use redquorum_benches::{Client, Masters, Subject, TTL, clock, support};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -54,7 +53,7 @@ impl Want {
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let redlock = || client.redlock().expect("only redquorum has this kind");
         let name = |number: usize| format!("{number:03}");
-        let any = |count| support::server::random() as usize % count;
+        let any = |count| support::rng::random() as usize % count;
         match self {
             Self::Lock => client.hold("lock", TTL, section).await?,
             Self::AnyOf(count) => client.hold(&name(any(count)), TTL, section).await?,
@@ -86,10 +85,9 @@ impl Want {
 
 /// Starts a process for each job, and waits until all are connected.
 pub async fn start(jobs: impl IntoIterator<Item = Job>) -> Vec<Process> {
-    let program = std::env::current_exe().expect("this program");
     let mut contenders = Vec::new();
     for job in jobs {
-        let mut contender = Process::start(&program, [ARGUMENT]);
+        let mut contender = Process::spawn(this_program().arg(ARGUMENT));
         contender.tell(&job).await;
         contenders.push(contender);
     }
@@ -131,14 +129,7 @@ pub async fn run() {
 }
 
 fn told<T: DeserializeOwned>() -> T {
-    let mut line = String::new();
-    io::stdin().read_line(&mut line).expect("the parent lives");
-    serde_json::from_str(&line).expect("the parent speaks JSON")
-}
-
-fn answer(answer: &impl Serialize) {
-    let line = serde_json::to_string(answer).expect("answers become JSON");
-    writeln!(io::stdout(), "{line}").expect("the parent listens");
+    requests().next().expect("the parent lives")
 }
 
 async fn contend(client: Client, task: usize, job: Job, term: Term) -> Vec<Tenure> {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use redquorum_benches::process::Process;
 use redquorum_benches::support::fleet::Fleet;
+use redquorum_benches::support::process::Process;
 use redquorum_benches::{Figure, Masters, Options, Subject, clock, take_turns};
 use tokio::time::sleep;
 

@@ -5,9 +5,9 @@
 use std::process::ExitCode;
 
 use redquorum_benches::Subject::{Redquorum, Released};
-use redquorum_benches::process::Process;
 use redquorum_benches::program::{self, Row};
 use redquorum_benches::support::fleet::Fleet;
+use redquorum_benches::support::process::Process;
 use redquorum_benches::{Bar, Counts, Figure, Options, Reading, take_turns};
 
 const ROWS: [Row; 6] = [

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use redquorum::{LockError, Redlock};
-use redquorum_benches::process::Process;
 use redquorum_benches::support;
 use redquorum_benches::support::masters::{shared, unique};
+use redquorum_benches::support::process::Process;
 
 const PYTHON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/python/bin/python");
 const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/python/other.py");

@@ -258,9 +258,7 @@ impl Builder {
     /// [quarantine](Self::restart_quarantine) of a master that restarted lasts for
     /// this time.
     ///
-    /// If your clients use different TTLs, set the same `max_ttl` in all of them.
-    /// Otherwise a lock may live for longer than the quarantine of another client. Then
-    /// a master that has forgotten the lock can give it to that client.
+    /// It must be the same in all clients [if their TTLs differ](crate::guide::operations#different-ttls).
     pub fn max_ttl(mut self, longest: Duration) -> Self {
         self.settings.max_ttl = Some(longest);
         self

@@ -151,10 +151,8 @@ impl<K: Kind> Request<K> {
     /// cut off. The lock is valid for this time, less the time that it took to take
     /// the lock, less the drift.
     ///
-    /// If it is longer than the TTL of any client's builder, set the same
-    /// [`max_ttl`](crate::Builder::max_ttl) in all clients. Otherwise a master that
-    /// restarted may grant this lock to another client, unless the holder reclaims it in time.
-    /// For that, a lock with a TTL above 10 s is watched on the library's thread after 250 ms.
+    /// If it is longer than the TTL of any client's builder, [set `max_ttl`](crate::guide::operations#different-ttls). A lock with a
+    /// TTL above 10 s is watched on the library's thread after 250 ms, so that it is reclaimed after a master's restart.
     ///
     /// Setting a TTL turns the default of [`survive_failover`](Self::survive_failover) off.
     pub fn ttl(mut self, ttl: Duration) -> Self {

@@ -1,5 +1,5 @@
 use std::borrow::Cow;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::core::Ttl;
@@ -9,7 +9,6 @@ use crate::format::token::{ProcessName, Token};
 use crate::master::queue::{Join, Score};
 
 /// One command: the same for all masters, as a rule.
-#[derive(Clone)]
 pub(crate) struct Command {
     pub(crate) action: Action,
     /// The lock's key: the prefix and the resource.
@@ -19,6 +18,8 @@ pub(crate) struct Command {
     outlives: Option<Ttl>,
     /// What it has for one server alone.
     pub(crate) server: ForServer,
+    /// Its usual form, built once for all masters.
+    pub(super) wire: OnceLock<super::redis::Cmd>,
 }
 
 /// What a command has for the server that it is sent to.
@@ -150,15 +151,13 @@ impl Command {
             token,
             outlives,
             server: ForServer::default(),
+            wire: OnceLock::new(),
         })
     }
 
     /// The same for one server alone.
     pub(crate) fn for_server(&self, server: ForServer) -> Arc<Self> {
-        Arc::new(Self {
-            server,
-            ..self.clone()
-        })
+        self.copy(self.action, server)
     }
 
     /// The same command for a server that keeps no queue.
@@ -168,9 +167,17 @@ impl Command {
             Action::TakeShared(ttl, _) => Action::TakeShared(ttl, None),
             other => other,
         };
+        self.copy(action, self.server.clone())
+    }
+
+    fn copy(&self, action: Action, server: ForServer) -> Arc<Self> {
         Arc::new(Self {
             action,
-            ..self.clone()
+            key: self.key.clone(),
+            token: self.token.clone(),
+            outlives: self.outlives,
+            server,
+            wire: OnceLock::new(),
         })
     }
 

@@ -19,10 +19,7 @@ use crate::timing::RELEASE_GRACE;
 impl Claim {
     /// The owner's release: nothing is left to do when the claim is dropped.
     pub(crate) fn release_for_good(&self) -> Release {
-        let mut sent = self.sent();
-        // A master may have refused after the quorum was reached.
-        sent.takes.read();
-        self.release(&mut sent, Phase::Released)
+        self.release(&mut self.sent(), Phase::Released)
     }
 
     /// Releases it in the background, unless the owner has. Not for a process that was forked from the owner's.
@@ -49,6 +46,8 @@ impl Claim {
     fn release(&self, sent: &mut Sent, phase: Phase) -> Release {
         let before = mem::replace(&mut sent.phase, phase);
         let masters = self.live_masters();
+        // A master may have refused after the quorum was reached.
+        sent.takes.read();
         let is_refused = !sent.takes.refused().is_empty();
         let in_flight = sent.takes.unanswered();
         let in_flight = in_flight.intersection(sent.takes.may_have_agreed());

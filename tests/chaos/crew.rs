@@ -1,19 +1,17 @@
 //! The worker processes, as their parent sees them.
 
-use std::process::Stdio;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+use rustix::process::Signal;
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::timeout;
 
 use crate::WORKER;
-use crate::dice::Dice;
 use crate::protocol::{Id, Job, Report};
 use crate::rule::Rule;
+use crate::support::process::{Answers, Process, this_program};
+use crate::support::rng::Rng;
 
 /// How long a process may take to do what needs no lock.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -46,9 +44,7 @@ pub struct Crew {
 /// Dropping it kills the process.
 struct Worker {
     id: Id,
-    child: Child,
-    /// Closed to have it end.
-    input: Option<ChildStdin>,
+    process: Process,
 }
 
 impl Crew {
@@ -78,12 +74,12 @@ impl Crew {
 
     /// Stops a process (`SIGSTOP`).
     pub async fn stop(&self, seat: usize) {
-        self.seats[seat].lock().await.signal(Signal::STOP);
+        self.seats[seat].lock().await.process.signal(Signal::STOP);
     }
 
     /// Lets it go on.
     pub async fn cont(&self, seat: usize) {
-        self.seats[seat].lock().await.signal(Signal::CONT);
+        self.seats[seat].lock().await.process.signal(Signal::CONT);
     }
 
     /// Kills a process (`SIGKILL`) and starts another in its place.
@@ -91,7 +87,8 @@ impl Crew {
         let mut worker = self.seats[seat].lock().await;
         let killed = News::Killed { worker: worker.id };
         let _ = self.news.send(killed).await;
-        worker.child.kill().await.expect("a child of this process");
+        worker.process.signal(Signal::KILL);
+        worker.process.wait().await;
         *worker = self.worker(seat);
         worker.say(&self.job_of(seat)).await;
     }
@@ -109,9 +106,8 @@ impl Crew {
         let mut faults = Vec::new();
         for (seat, worker) in self.seats.iter().enumerate() {
             let mut worker = worker.lock().await;
-            drop(worker.input.take());
-            match timeout(PATIENCE, worker.child.wait()).await {
-                Ok(Ok(status)) if status.success() => {}
+            match timeout(PATIENCE, worker.process.wait()).await {
+                Ok(status) if status.success() => {}
                 Ok(status) => faults.push(format!("worker {seat} ended with {status:?}")),
                 Err(_) => faults.push(format!("worker {seat} does not end")),
             }
@@ -130,7 +126,7 @@ impl Crew {
     /// Another seed for each process.
     fn job_of(&self, seat: usize) -> Job {
         let turn = self.hired.load(Ordering::Relaxed) * self.seats.len() + seat;
-        let seed = Dice::new(self.job.seed.wrapping_add(turn as u64)).number();
+        let seed = Rng::of(self.job.seed.wrapping_add(turn as u64)).number();
         Job {
             seed,
             ..self.job.clone()
@@ -140,48 +136,27 @@ impl Crew {
 
 impl Worker {
     /// Starts this program again.
-    fn start(id: Id, broken: Option<Rule>) -> (Self, ChildStdout) {
-        let mut child = Command::new(std::env::current_exe().expect("this program"))
-            .arg(WORKER)
-            .env("REDQUORUM_BREAK", broken.map_or("nothing", Rule::name))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .process_group(0)
-            .kill_on_drop(true)
-            .spawn()
-            .expect("a worker starts");
-        let input = child.stdin.take();
-        let output = child.stdout.take().expect("a pipe");
-        (Self { id, child, input }, output)
+    fn start(id: Id, broken: Option<Rule>) -> (Self, Answers) {
+        let mut process = Process::spawn(
+            this_program()
+                .arg(WORKER)
+                .env("REDQUORUM_BREAK", broken.map_or("nothing", Rule::name))
+                .process_group(0),
+        );
+        let answers = process.take_answers();
+        (Self { id, process }, answers)
     }
 
     async fn say(&mut self, what: &impl serde::Serialize) {
-        let line = serde_json::to_string(what).expect("it becomes JSON") + "\n";
         // Whether it has ended, its output tells.
-        if let Some(input) = &mut self.input {
-            let _ = input.write_all(line.as_bytes()).await;
-        }
-    }
-
-    fn signal(&self, signal: Signal) {
-        let pid = self.child.id().and_then(|id| Pid::from_raw(id as i32));
-        // It may have ended by itself, which its output tells.
-        if let Some(pid) = pid {
-            let _ = kill_process(pid, signal);
-        }
+        let _ = self.process.try_tell(what).await;
     }
 }
 
-/// Passes on what a worker says, until it has ended. Its last line may have been cut off.
-async fn pass_on(worker: Id, output: ChildStdout, news: mpsc::Sender<News>) {
-    let mut output = BufReader::new(output);
-    let mut line = String::new();
-    while let Ok(1..) = output.read_line(&mut line).await {
-        if line.ends_with('\n') {
-            let report = serde_json::from_str(&line).expect("workers speak JSON");
-            let _ = news.send(News::Said { worker, report }).await;
-        }
-        line.clear();
+/// Passes on what a worker says, until it has ended.
+async fn pass_on(worker: Id, mut answers: Answers, news: mpsc::Sender<News>) {
+    while let Some(report) = answers.next().await {
+        let _ = news.send(News::Said { worker, report }).await;
     }
     let _ = news.send(News::Gone { worker }).await;
 }

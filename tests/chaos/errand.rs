@@ -12,17 +12,17 @@ use tokio::time::{sleep, timeout};
 
 use crate::PREFIX;
 use crate::clock;
-use crate::dice::Dice;
 use crate::hold::Hold;
 use crate::owned::{Owned, PERMITS, Wanted};
 use crate::protocol::{Asked, End, Lock, Report, Why};
 use crate::rule::Rule;
 use crate::section::Section;
+use crate::support::rng::Rng;
 use crate::worker::tell;
 
 /// One task.
 pub struct Errands {
-    pub dice: Dice,
+    pub dice: Rng,
     pub redlock: Redlock,
     pub plain: MultiplexedConnection,
     pub holds: Arc<AtomicU64>,
@@ -88,7 +88,7 @@ impl Errands {
         while *lines.borrow() == 0 {
             let errand = self.dice.weighted(errands);
             self.go(errand).await;
-            sleep(self.dice.millis(0..20)).await;
+            sleep(self.dice.millis(0, 20)).await;
         }
         self
     }
@@ -146,7 +146,7 @@ impl Errands {
         let Some(owned) = self.take(wanted, true).await else {
             return;
         };
-        for _ in 0..self.dice.below(4) {
+        for _ in 0..self.dice.index(4) {
             self.section().run_under(&owned.holds).await;
             if !owned.extend(self.ttl()).await {
                 return;
@@ -157,7 +157,7 @@ impl Errands {
 
     async fn hold(&mut self, wanted: &Wanted) {
         let (asked, section) = (ask(wanted.wait), self.section());
-        let (holds, length) = (self.holds.clone(), self.dice.millis(50..1_200));
+        let (holds, length) = (self.holds.clone(), self.dice.millis(50, 1_200));
         let section = |lease| async move {
             if let Some(hold) = Hold::begin(&holds, lease, wanted, asked, true) {
                 section.run(&hold).await;
@@ -173,19 +173,19 @@ impl Errands {
     async fn keep(&mut self, wanted: &Wanted) {
         if let Some(owned) = self.take(wanted, true).await {
             self.section().run_under(&owned.holds).await;
-            owned.keep(self.dice.millis(50..1_500)).await;
+            owned.keep(self.dice.millis(50, 1_500)).await;
         }
     }
 
     async fn drop(&mut self, wanted: &Wanted) {
         if let Some(owned) = self.take(wanted, false).await {
-            sleep(self.dice.millis(0..10)).await;
+            sleep(self.dice.millis(0, 10)).await;
             owned.end(End::Dropped);
         }
     }
 
     async fn cancel(&mut self, wanted: &Wanted) {
-        let patience = self.dice.millis(0..30);
+        let patience = self.dice.millis(0, 30);
         let asked = ask(wanted.wait);
         match timeout(patience, self.take(wanted, false)).await {
             Ok(Some(owned)) => owned.release().await,
@@ -206,7 +206,7 @@ impl Errands {
                 sleep(hold.lease.remaining()).await;
             });
             join_all(leases).await;
-            sleep(self.dice.millis(0..300)).await;
+            sleep(self.dice.millis(0, 300)).await;
             owned.end(End::Overslept);
         }
     }
@@ -232,12 +232,12 @@ impl Errands {
     /// Any of the locks, in any way.
     fn wanted(&mut self) -> Wanted {
         let (first, second) = (self.name(), self.name());
-        let (lock, names) = match self.dice.below(self.resources) {
+        let (lock, names) = match self.dice.index(self.resources) {
             ..PERMITS => (Lock::Permit, [format!("{PREFIX}permits"), second]),
             _ => (self.dice.weighted(LOCKS), [first, second]),
         };
         let ttl = self.ttl();
-        let min_hold = match self.dice.below(10) {
+        let min_hold = match self.dice.index(10) {
             0 if lock != Lock::Shared => ttl / 4,
             _ => Duration::ZERO,
         };
@@ -253,21 +253,21 @@ impl Errands {
 
     /// Of a lock that is no permit.
     fn name(&mut self) -> String {
-        let number = PERMITS + self.dice.below(self.resources - PERMITS);
+        let number = PERMITS + self.dice.index(self.resources - PERMITS);
         format!("{PREFIX}{number}")
     }
 
     fn ttl(&mut self) -> Duration {
         match self.broken {
             Some(Rule::Drift) => self.max_ttl,
-            _ => self.max_ttl / self.dice.pick(&[1, 1, 2, 4]),
+            _ => self.max_ttl / *self.dice.pick(&[1, 1, 2, 4]),
         }
     }
 
     fn wait(&mut self) -> Wait {
-        match self.dice.below(8) {
+        match self.dice.index(8) {
             0 => Wait::Forever,
-            _ => Wait::For(self.dice.millis(100..4_000)),
+            _ => Wait::For(self.dice.millis(100, 4_000)),
         }
     }
 
@@ -279,9 +279,9 @@ impl Errands {
         };
         Section {
             plain: self.plain.clone(),
-            length: match self.dice.below(20) < long {
-                true => self.dice.millis(50..400),
-                false => self.dice.millis(0..8),
+            length: match self.dice.index(20) < long {
+                true => self.dice.millis(50, 400),
+                false => self.dice.millis(0, 8),
             },
             checked: self.broken != Some(Rule::Check),
         }

@@ -16,13 +16,12 @@
 //! | `history.rs`, `ledger.rs` | what happened; who had which lock when: the checker |
 //! | `summary.rs`, `timeline.rs` | what is printed; what is drawn |
 //! | `rule.rs` | the rules that can be switched off |
-//! | `clock.rs`, `dice.rs` | a clock that processes share; choices by a seed |
+//! | `clock.rs` | a clock that processes share |
 
 #![allow(unreachable_pub)]
 
 mod clock;
 mod crew;
-mod dice;
 mod errand;
 mod fault;
 mod history;
@@ -37,8 +36,6 @@ mod rule;
 mod run;
 mod section;
 mod summary;
-#[path = "../support/mod.rs"]
-mod support;
 mod timeline;
 mod worker;
 
@@ -47,6 +44,7 @@ use std::time::Duration;
 
 use crate::history::Kind;
 use crate::options::{Command, Options};
+use redquorum_test_support as support;
 
 /// The argument that makes this program a worker.
 const WORKER: &str = "worker";

@@ -14,10 +14,10 @@ use tokio::time::sleep;
 
 use crate::clock;
 use crate::crew::Crew;
-use crate::dice::Dice;
 use crate::fault::{Faults, Kind, Victim};
 use crate::master::{Cut, Master};
 use crate::rule::Rule;
+use crate::support::rng::Rng;
 
 /// How many masters may be without a vote.
 const MINORITY: usize = 2;
@@ -39,7 +39,7 @@ pub struct Nemesis {
     pub masters: Vec<Arc<Master>>,
     pub crew: Arc<Crew>,
     pub faults: Faults,
-    pub dice: Dice,
+    pub dice: Rng,
     pub max_ttl: Duration,
     /// The rule that is switched off: what it does is what shows that.
     pub broken: Option<Rule>,
@@ -118,11 +118,11 @@ impl Nemesis {
                 Some(Rule::Quarantine) => self.ambush().await,
                 Some(Rule::Drift) => {
                     self.advance_clocks(&HashSet::new()).await;
-                    sleep(self.dice.millis(10..200)).await;
+                    sleep(self.dice.millis(10, 200)).await;
                 }
                 Some(Rule::Check) => {
                     self.strike_worker(Kind::Stop, &mut under);
-                    sleep(self.dice.millis(100..500)).await;
+                    sleep(self.dice.millis(100, 500)).await;
                 }
                 _ => self.strike(&mut under).await,
             }
@@ -149,17 +149,17 @@ impl Nemesis {
             kind if under.masters() < MINORITY => self.strike_master(kind, under),
             _ => {}
         }
-        sleep(self.dice.millis(30..300)).await;
+        sleep(self.dice.millis(30, 300)).await;
     }
 
     fn strike_master(&mut self, kind: Kind, under: &mut Under) {
-        let mut number = self.dice.below(self.masters.len());
+        let mut number = self.dice.index(self.masters.len());
         while !under.victims.insert(Victim::Master(number)) {
             number = (number + 1) % self.masters.len();
         }
         let victim = Victim::Master(number);
         let (master, faults) = (self.masters[number].clone(), self.faults.clone());
-        let (max_ttl, length) = (self.max_ttl, self.dice.millis(200..2_500));
+        let (max_ttl, length) = (self.max_ttl, self.dice.millis(200, 2_500));
         let short = length / 8;
         let cut = self.cut(kind);
         under.way.spawn(async move {
@@ -186,8 +186,8 @@ impl Nemesis {
 
     fn cut(&mut self, kind: Kind) -> Option<Cut> {
         match kind {
-            Kind::Delay => Some(Cut::Delay(self.dice.millis(1..150))),
-            Kind::Limit => Some(Cut::Limit(2_000 + self.dice.below(30_000))),
+            Kind::Delay => Some(Cut::Delay(self.dice.millis(1, 150))),
+            Kind::Limit => Some(Cut::Limit(2_000 + self.dice.index(30_000))),
             Kind::BlackHole => Some(Cut::BlackHole),
             Kind::Deaf => Some(Cut::Deaf),
             Kind::Refuse => Some(Cut::Refuse),
@@ -198,13 +198,13 @@ impl Nemesis {
     }
 
     fn strike_worker(&mut self, kind: Kind, under: &mut Under) {
-        let seat = self.dice.below(self.crew.seats());
+        let seat = self.dice.index(self.crew.seats());
         let victim = Victim::Worker(seat);
         if !under.victims.insert(victim) {
             return;
         }
         let (crew, faults) = (self.crew.clone(), self.faults.clone());
-        let length = self.max_ttl / 2 + self.dice.millis(0..2_000);
+        let length = self.max_ttl / 2 + self.dice.millis(0, 2_000);
         under.way.spawn(async move {
             let _mark = faults.begin(kind, victim);
             match kind {
@@ -223,7 +223,7 @@ impl Nemesis {
     /// is on meanwhile.
     async fn lag(&mut self, under: &mut Under) {
         under.all_ended().await;
-        let (delay, length) = (self.dice.millis(20..80), self.dice.millis(500..1_500));
+        let (delay, length) = (self.dice.millis(20, 80), self.dice.millis(500, 1_500));
         let masters = self.masters.iter().enumerate();
         let lag = masters.map(async |(number, master)| {
             let _mark = self.faults.begin(Kind::Lag, Victim::Master(number));
@@ -235,7 +235,7 @@ impl Nemesis {
     /// All masters restart empty at once, while no other fault is on.
     async fn kill_all(&mut self, under: &mut Under) {
         under.all_ended().await;
-        let down = self.dice.millis(0..200);
+        let down = self.dice.millis(0, 200);
         let restarts = self
             .masters
             .iter()
@@ -282,9 +282,9 @@ impl Nemesis {
     /// What shows that a master which restarted empty votes: two masters are cut off, so that locks
     /// are taken on the other three; they come back, and one of the three forgets.
     async fn ambush(&mut self) {
-        let first = self.dice.below(self.masters.len());
+        let first = self.dice.index(self.masters.len());
         let at = |turn: usize| (first + turn) % self.masters.len();
-        let length = self.dice.millis(400..1_000);
+        let length = self.dice.millis(400, 1_000);
         let cut_off = async |number: usize| {
             let _mark = self.faults.begin(Kind::Refuse, Victim::Master(number));
             self.masters[number].disturb(Cut::Refuse, length).await;
@@ -295,6 +295,6 @@ impl Nemesis {
         let mark = self.faults.begin(Kind::Kill, Victim::Master(forgetful));
         self.masters[forgetful].kill(Duration::ZERO).await;
         drop(mark);
-        sleep(self.dice.millis(300..1_000)).await;
+        sleep(self.dice.millis(300, 1_000)).await;
     }
 }

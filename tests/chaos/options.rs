@@ -86,7 +86,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             length: Duration::from_secs(10),
-            seed: crate::support::server::random() % 1_000_000,
+            seed: crate::support::rng::random() % 1_000_000,
             broken: None,
             workers: 4,
             tasks: 6,

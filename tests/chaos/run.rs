@@ -10,7 +10,6 @@ use tokio::time::{Instant, timeout_at};
 use crate::PREFIX;
 use crate::clock;
 use crate::crew::{Crew, News};
-use crate::dice::Dice;
 use crate::fault::Faults;
 use crate::history::{History, Kind};
 use crate::master::Master;
@@ -18,6 +17,7 @@ use crate::nemesis::Nemesis;
 use crate::options::Options;
 use crate::protocol::Job;
 use crate::section;
+use crate::support::rng::Rng;
 use crate::support::server::Server;
 use crate::support::{compose, inspect, wait};
 
@@ -135,7 +135,7 @@ impl Stage {
             masters: self.masters.clone(),
             crew: self.crew.clone(),
             faults: self.history.faults.clone(),
-            dice: Dice::new(options.seed),
+            dice: Rng::of(options.seed),
             max_ttl: MAX_TTL,
             broken: options.broken,
             clocks_due: 0,

@@ -1,7 +1,6 @@
 //! A worker process: it is told a job on standard input, reports on standard output, and ends when
 //! its input does.
 
-use std::io::{self, BufRead, Write};
 use std::panic;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -12,11 +11,11 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::PREFIX;
-use crate::dice::Dice;
 use crate::errand::Errands;
 use crate::protocol::{Job, Report};
 use crate::rule::Rule;
-use crate::support::inspect;
+use crate::support::rng::Rng;
+use crate::support::{inspect, process};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -27,7 +26,9 @@ pub async fn run() {
             what: panicked.to_string(),
         });
     }));
-    let job = first_line();
+    let job = process::requests()
+        .next()
+        .expect("the parent tells the job");
     let lines = lines_of_the_parent();
     let redlock = redlock(&job);
     until_it_locks(&redlock).await;
@@ -39,22 +40,17 @@ pub async fn run() {
 
 /// One line, at once: whoever dies next has said it.
 pub fn tell(report: &Report) {
-    let line = serde_json::to_string(report).expect("reports become JSON") + "\n";
-    let mut output = io::stdout().lock();
-    let written = output.write_all(line.as_bytes());
-    written
-        .and_then(|()| output.flush())
-        .expect("the parent listens");
+    process::answer(report);
 }
 
 async fn work(job: &Job, redlock: &Redlock, mut lines: watch::Receiver<usize>) {
     let plain = inspect::connection(&job.plain).await;
     let holds = Arc::new(AtomicU64::new(0));
-    let mut seeds = Dice::new(job.seed);
+    let mut seeds = Rng::of(job.seed);
     let mut tasks = JoinSet::new();
     for _ in 0..job.tasks {
         let errands = Errands {
-            dice: Dice::new(seeds.number()),
+            dice: Rng::of(seeds.number()),
             redlock: redlock.clone(),
             plain: plain.clone(),
             holds: holds.clone(),
@@ -109,19 +105,12 @@ async fn until_it_locks(redlock: &Redlock) {
 fn lines_of_the_parent() -> watch::Receiver<usize> {
     let (lines, counted) = watch::channel(0);
     std::thread::spawn(move || {
-        for _ in io::stdin().lock().lines().map_while(Result::ok) {
+        for _ in process::requests::<String>() {
             lines.send_modify(|lines| *lines += 1);
         }
         std::process::exit(0);
     });
     counted
-}
-
-fn first_line() -> Job {
-    let mut line = String::new();
-    let read = io::stdin().read_line(&mut line);
-    read.expect("the parent tells the job");
-    serde_json::from_str(&line).expect("the parent speaks JSON")
 }
 
 /// A stopped process would not see that its input has ended.

@@ -6,46 +6,26 @@ use crate::support;
 
 use std::collections::HashSet;
 use std::fs::OpenOptions;
-use std::io::{BufRead, BufReader, Lines, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use redquorum::{Redlock, Wait};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use support::fleet::Fleet;
+use support::process::{self, Process};
 use support::server::Server;
 use support::wait::eventually;
 
 const SECOND: Duration = Duration::from_secs(1);
 const TTL: Duration = Duration::from_millis(500);
 const PROCESSES: usize = 4;
-const MASTERS: &str = "REDQUORUM_TEST_MASTERS";
-const TOKENS: &str = "REDQUORUM_TEST_TOKENS";
-const COUNT: &str = "REDQUORUM_TEST_COUNT";
-const RESOURCE: &str = "REDQUORUM_TEST_RESOURCE";
 
 /// With the quarantine, as a service has it.
-fn redlock(masters: &str, quarantine: bool) -> Redlock {
-    let builder = Redlock::builder().masters(masters.split(','));
+fn redlock(masters: &[String], quarantine: bool) -> Redlock {
+    let builder = Redlock::builder().masters(masters);
     let builder = builder.ttl(TTL).wait(Wait::Forever);
     builder.restart_quarantine(quarantine).build().unwrap()
-}
-
-fn variable(name: &str) -> Option<String> {
-    std::env::var(name).ok()
-}
-
-/// Executes one of the "tests" below as a process of its own.
-fn process(name: &str, variables: &[(&str, String)]) -> Child {
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    let name = format!("fenced_processes::{name}");
-    command.args(["--exact", &name, "--ignored", "--nocapture"]);
-    for (name, value) in variables {
-        command.env(name, value);
-    }
-    let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped());
-    piped.spawn().unwrap()
 }
 
 /// Not a test: a process that takes the lock so often, or until its parent says that
@@ -53,12 +33,12 @@ fn process(name: &str, variables: &[(&str, String)]) -> Child {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by the tests of several processes"]
 async fn owner_that_counts() {
-    let (Some(masters), Some(tokens)) = (variable(MASTERS), variable(TOKENS)) else {
+    let Some((masters, tokens, count)) =
+        process::argument::<(Vec<String>, PathBuf, Option<usize>)>()
+    else {
         return;
     };
-    let count = variable(COUNT).map(|count| count.parse().unwrap());
     let redlock = redlock(&masters, count.is_none());
-    let tokens = PathBuf::from(tokens);
     let mut file = OpenOptions::new().append(true).open(&tokens).unwrap();
     let mut done = 0;
     while count.is_none_or(|count: usize| done < count) && !is_over(&tokens) {
@@ -83,7 +63,7 @@ fn is_over(tokens: &Path) -> bool {
 /// Several processes that write their tokens to one file.
 struct Crew {
     dir: tempfile::TempDir,
-    processes: Vec<Child>,
+    processes: Vec<Process>,
 }
 
 impl Crew {
@@ -91,12 +71,9 @@ impl Crew {
         let dir = tempfile::tempdir().unwrap();
         let tokens = dir.path().join("tokens");
         std::fs::write(&tokens, "").unwrap();
-        let mut variables = vec![
-            (MASTERS, fleet.urls().join(",")),
-            (TOKENS, tokens.display().to_string()),
-        ];
-        variables.extend(count.map(|count| (COUNT, count.to_string())));
-        let processes = (0..PROCESSES).map(|_| process("owner_that_counts", &variables));
+        let argument = (fleet.urls(), tokens, count);
+        let processes =
+            (0..PROCESSES).map(|_| Process::test("fenced_processes::owner_that_counts", &argument));
         Self {
             processes: processes.collect(),
             dir,
@@ -130,19 +107,9 @@ impl Crew {
     }
 
     /// Waits for the processes' ends.
-    fn end(&mut self) {
+    async fn end(&mut self) {
         for process in &mut self.processes {
-            assert!(process.wait().unwrap().success());
-        }
-    }
-}
-
-impl Drop for Crew {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            // One that has ended by itself can't be killed any more.
-            let _ = process.kill();
-            let _ = process.wait();
+            assert!(process.wait().await.success());
         }
     }
 }
@@ -160,7 +127,7 @@ fn assert_increasing(tokens: &[u64]) {
 }
 
 fn how_many() -> usize {
-    variable("REDQUORUM_FENCED").map_or(2_000, |all| all.parse().unwrap())
+    std::env::var("REDQUORUM_FENCED").map_or(2_000, |all| all.parse().unwrap())
 }
 
 #[tokio::test]
@@ -169,7 +136,7 @@ async fn s16_tokens_of_four_processes_increase() {
     let fleet = Fleet::start(5).await;
     let began = Instant::now();
     let mut crew = Crew::start(&fleet, Some(all / PROCESSES));
-    crew.end();
+    crew.end().await;
     let tokens = crew.tokens();
     println!(
         "{} fenced acquisitions in {:?}",
@@ -219,7 +186,7 @@ async fn s16_tokens_of_four_processes_increase_while_masters_come_back_empty() {
         }
     }
     crew.over();
-    crew.end();
+    crew.end().await;
     let tokens = crew.tokens();
     let all = tokens.len();
     let skips = skips(&tokens);
@@ -232,41 +199,32 @@ async fn s16_tokens_of_four_processes_increase_while_masters_come_back_empty() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by the test of a process that is stopped"]
 async fn owner_that_writes() {
-    let (Some(masters), Some(resource)) = (variable(MASTERS), variable(RESOURCE)) else {
+    let Some((masters, resource)) = process::argument::<(Vec<String>, String)>() else {
         return;
     };
     let redlock = redlock(&masters, false);
     let lock = redlock.lock("a").auto_extend().fenced().await.unwrap();
-    println!("\nheld");
+    process::answer(&"held");
     // Some work, in the middle of which it is stopped: then, without another look at
     // its lease, its write.
     let token = lock.fencing_token();
-    let mut line = String::new();
-    std::io::stdin().read_line(&mut line).unwrap();
+    process::requests::<()>().next().unwrap();
     let client = redis::Client::open(resource).unwrap();
     let connection = client.get_multiplexed_async_connection().await;
     let written = guarded_set::set(&mut connection.unwrap(), "stock", "late", token).await;
-    println!("\nwritten {}", written.unwrap());
-}
-
-fn lines(process: &mut Child) -> Lines<BufReader<ChildStdout>> {
-    BufReader::new(process.stdout.take().unwrap()).lines()
+    process::answer(&written.unwrap());
 }
 
 #[tokio::test]
 async fn s16_the_write_of_a_process_that_was_stopped_past_its_lease_is_refused() {
     let fleet = Fleet::start(5).await;
     let resource = Server::start().await;
-    let variables = [
-        (MASTERS, fleet.urls().join(",")),
-        (RESOURCE, resource.url()),
-    ];
-    let mut sleeper = process("owner_that_writes", &variables);
-    let mut said = lines(&mut sleeper).map(Result::unwrap);
-    assert!(said.any(|line| line == "held"));
+    let argument = (fleet.urls(), resource.url());
+    let mut sleeper = Process::test("fenced_processes::owner_that_writes", &argument);
+    assert_eq!(sleeper.answer::<String>().await, "held");
 
-    kill_process(Pid::from_child(&sleeper), Signal::STOP).unwrap();
-    let next = redlock(&fleet.urls().join(","), false);
+    sleeper.signal(Signal::STOP);
+    let next = redlock(&fleet.urls(), false);
     let next = next.lock("a").fenced().await.unwrap();
     let mut connection = resource.connection().await;
     let mut write = async |value| {
@@ -275,11 +233,13 @@ async fn s16_the_write_of_a_process_that_was_stopped_past_its_lease_is_refused()
     };
     assert!(write("mine").await);
 
-    kill_process(Pid::from_child(&sleeper), Signal::CONT).unwrap();
-    sleeper.stdin.take().unwrap().write_all(b"\n").unwrap();
-    let outcome = said.find(|line| line.starts_with("written ")).unwrap();
-    assert_eq!(outcome, "written false");
-    assert!(sleeper.wait().unwrap().success());
+    sleeper.signal(Signal::CONT);
+    sleeper.tell(&()).await;
+    assert!(
+        !sleeper.answer::<bool>().await,
+        "the late write was accepted"
+    );
+    assert!(sleeper.wait().await.success());
     assert_eq!(resource.get("stock").await.unwrap(), b"mine");
     assert!(write("once more").await);
 }

@@ -9,8 +9,6 @@ mod guarded_put;
 mod guarded_set;
 #[path = "../../docs/samples/guarded_update.rs"]
 mod guarded_update;
-#[path = "../support/mod.rs"]
-mod support;
 
 mod acl;
 mod admission;
@@ -49,3 +47,5 @@ mod support_masters;
 mod support_proxy;
 mod support_servers;
 mod voters;
+
+use redquorum_test_support as support;

@@ -2,13 +2,13 @@
 
 use crate::support;
 
-use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use support::fleet::Fleet;
+use support::process::{self, Process};
 use support::server::{DURABLE, Server};
 use support::{inspect, wait};
 
@@ -131,12 +131,12 @@ async fn a_dropped_server_is_gone_even_if_it_was_stopped() {
 #[tokio::test]
 #[ignore = "run by the tests of servers whose parent ends"]
 async fn parent_of_a_server() {
-    let Ok(end) = std::env::var("REDQUORUM_TEST_PARENT") else {
+    let Some(end) = process::argument::<String>() else {
         return;
     };
     let mut server = Server::start().await;
     server.stop();
-    println!("\nserver {} {}", server.addr(), server.dir().display());
+    process::answer(&(server.addr(), server.dir()));
     match end.as_str() {
         "exit" => std::process::exit(0),
         _ => std::future::pending().await,
@@ -144,26 +144,10 @@ async fn parent_of_a_server() {
 }
 
 /// Starts this test program again, as the parent of a (stopped) server.
-fn start_parent(end: &str) -> (std::process::Child, std::net::SocketAddr, PathBuf) {
-    let mut parent = Command::new(std::env::current_exe().unwrap())
-        .args([
-            "--exact",
-            "support_servers::parent_of_a_server",
-            "--ignored",
-            "--nocapture",
-        ])
-        .env("REDQUORUM_TEST_PARENT", end)
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let lines = BufReader::new(parent.stdout.take().unwrap()).lines();
-    let line = lines
-        .map(Result::unwrap)
-        .find(|line| line.starts_with("server "))
-        .unwrap();
-    let mut words = line.split(' ').skip(1);
-    let addr = words.next().unwrap().parse().unwrap();
-    (parent, addr, words.next().unwrap().into())
+async fn start_parent(end: &str) -> (Process, std::net::SocketAddr, PathBuf) {
+    let mut parent = Process::test("support_servers::parent_of_a_server", &end);
+    let (addr, dir) = parent.answer().await;
+    (parent, addr, dir)
 }
 
 async fn assert_gone(addr: std::net::SocketAddr, dir: PathBuf) {
@@ -176,17 +160,17 @@ async fn assert_gone(addr: std::net::SocketAddr, dir: PathBuf) {
 
 #[tokio::test]
 async fn a_server_does_not_outlive_a_killed_parent() {
-    let (mut parent, addr, dir) = start_parent("never");
+    let (mut parent, addr, dir) = start_parent("never").await;
     assert!(TcpStream::connect(addr).is_ok() && dir.exists());
-    parent.kill().unwrap();
-    parent.wait().unwrap();
+    parent.signal(Signal::KILL);
+    parent.wait().await;
     assert_gone(addr, dir).await;
 }
 
 #[tokio::test]
 async fn a_server_does_not_outlive_a_parent_that_exits_without_dropping_it() {
-    let (mut parent, addr, dir) = start_parent("exit");
-    parent.wait().unwrap();
+    let (mut parent, addr, dir) = start_parent("exit").await;
+    parent.wait().await;
     assert_gone(addr, dir).await;
 }
 

@@ -11,7 +11,6 @@ use tokio::task::{JoinSet, spawn_local};
 use tokio::time::sleep;
 
 use super::clock::{ms, now};
-use super::dice::Dice;
 use super::drain;
 use super::nemesis::{Event, Kind};
 use super::progress::results;
@@ -20,6 +19,7 @@ use super::socket::{self, Dialer};
 use super::tie;
 use super::worker::Worker;
 use super::world::World;
+use crate::support::rng::Rng;
 
 pub(crate) fn redlock(world: &World, client: usize) -> Redlock {
     let setting = &world.setting;
@@ -51,7 +51,7 @@ pub(crate) fn redlock(world: &World, client: usize) -> Redlock {
 pub(crate) async fn run(world: Rc<World>, client: usize) {
     let redlock = redlock(&world, client);
     let life = ((now().as_millis() as u64) << 8) + client as u64 + 1;
-    let mut dice = Dice::of(world.setting.seed ^ (life << 32));
+    let mut dice = Rng::of(world.setting.seed ^ (life << 32));
     let ties = spawn_local(tie::run(
         world.clone(),
         redlock.clone(),

@@ -7,11 +7,11 @@ use std::time::{Duration, UNIX_EPOCH};
 use redquorum::{HoldError, LeaseHandle, LockError, Once, Outcome, Redlock, RunHandle, Wait};
 
 use super::clock::{ms, now, wall_time};
-use super::dice::Dice;
 use super::runs::{self, Run};
 use super::setting::{Planted, Setting};
 use super::wish::{Kind, Wish};
 use super::world::World;
+use crate::support::rng::Rng;
 
 /// All requests for one job agree on this.
 #[derive(Clone, Debug)]
@@ -49,12 +49,7 @@ pub(crate) fn is_marker(key: &[u8]) -> bool {
 
 impl Job {
     /// A job with this name, under the lock `resource`.
-    pub(crate) fn named(
-        resource: String,
-        name: String,
-        dice: &mut Dice,
-        setting: &Setting,
-    ) -> Self {
+    pub(crate) fn named(resource: String, name: String, dice: &mut Rng, setting: &Setting) -> Self {
         let remember_for = ms(*dice.pick(&[300, 2000, 60_000, 3_600_000]));
         let schedule = Schedule::Named { name, remember_for };
         Self::new(resource, schedule, dice, setting)
@@ -63,7 +58,7 @@ impl Job {
     pub(crate) fn new(
         resource: String,
         schedule: Schedule,
-        dice: &mut Dice,
+        dice: &mut Rng,
         setting: &Setting,
     ) -> Self {
         let kind = *dice.pick(&[Kind::Alone, Kind::Fenced]);

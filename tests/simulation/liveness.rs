@@ -11,20 +11,19 @@ use tokio::time::{sleep, timeout};
 
 use super::client;
 use super::clock::now;
-use super::dice::Dice;
-use super::master::Master;
 use super::setting::{Planted, Setting};
 use super::sim::Sim;
 use super::world::World;
+use crate::support::rng::Rng;
 
 /// A few dozen messages, and far less than the poll that makes up for a lost wake-up.
 const LONGEST_IDLE: Duration = Duration::from_millis(200);
 
 /// The longest that a message takes.
-const LATENCY: Duration = Duration::from_millis(3);
+pub(crate) const LATENCY: Duration = Duration::from_millis(3);
 
 /// Clients are connected by then.
-const START: Duration = Duration::from_millis(200);
+pub(crate) const START: Duration = Duration::from_millis(200);
 const END: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug)]
@@ -75,25 +74,28 @@ struct Counts {
     grants: Cell<usize>,
 }
 
-/// Runs `tasks` tasks on up to five clients, and calls `check` at each tick.
-fn simulate<F: Future<Output = ()> + 'static>(
-    seed: u64,
-    tasks: usize,
-    until: Duration,
-    latency: Duration,
-    task: impl Fn(Redlock, usize) -> F + Clone + 'static,
-    mut check: impl FnMut(Duration, &[Master]),
-) {
-    let clients = [5, 2, 1, 3][seed as usize % 4];
-    let setting = Setting {
-        clients,
+/// Up to five clients, and no faults.
+pub(crate) fn healthy(seed: u64, latency: Duration) -> Setting {
+    Setting {
+        clients: [5, 2, 1, 3][seed as usize % 4],
         ttls: vec![Duration::from_secs(10)],
         latency: (Duration::from_millis(1), latency),
         faults: Vec::new(),
         old: false,
         master_timeout: None,
         ..Setting::of(seed, Planted::NoQuarantine)
-    };
+    }
+}
+
+/// Deals the tasks to the clients, and calls `check` at each tick until it returns false.
+pub(crate) fn simulate<F: Future<Output = ()> + 'static>(
+    setting: Setting,
+    tasks: usize,
+    until: Duration,
+    task: impl Fn(Redlock, usize) -> F + Clone + 'static,
+    mut check: impl FnMut(&World) -> bool,
+) {
+    let (seed, clients) = (setting.seed, setting.clients);
     let world = World::new(setting, false);
     let mut sim = Sim::new(&world);
     for index in 0..clients {
@@ -111,17 +113,16 @@ fn simulate<F: Future<Output = ()> + 'static>(
             std::future::pending().await
         });
     }
-    while now() < until {
+    while now() < until && check(&world) {
         sim.step();
         assert!(
             !(0..clients).any(|client| sim.has_exited(client)),
             "seed {seed}: a task panicked"
         );
-        check(now(), &world.masters);
     }
 }
 
-async fn contend(load: Load, redlock: Redlock, task: usize, mut dice: Dice, counts: Rc<Counts>) {
+async fn contend(load: Load, redlock: Redlock, task: usize, mut dice: Rng, counts: Rc<Counts>) {
     loop {
         // Arrival order gives well under a second.
         let acquiring = load.acquire(&redlock, task, Wait::Forever);
@@ -167,27 +168,22 @@ fn assert_live(load: Load, seed: u64) {
             load,
             redlock,
             task,
-            Dice::of(seed << 8 | task as u64),
+            Rng::of(seed << 8 | task as u64),
             shared.clone(),
         )
     };
     let mut busy_at = Duration::ZERO;
-    simulate(
-        seed,
-        load.room() + [9, 4, 1][seed as usize % 3],
-        END,
-        LATENCY,
-        task,
-        |now, _| {
-            if counts.waiting.get() == 0 || counts.holding.get() >= load.room() {
-                busy_at = now;
-            }
-            assert!(
-                now - busy_at < LONGEST_IDLE,
-                "{load:?}, seed {seed}: idle since {busy_at:?}"
-            );
-        },
-    );
+    let tasks = load.room() + [9, 4, 1][seed as usize % 3];
+    simulate(healthy(seed, LATENCY), tasks, END, task, |_| {
+        if counts.waiting.get() == 0 || counts.holding.get() >= load.room() {
+            busy_at = now();
+        }
+        assert!(
+            now() - busy_at < LONGEST_IDLE,
+            "{load:?}, seed {seed}: idle since {busy_at:?}"
+        );
+        true
+    });
     assert!(counts.grants.get() > 20, "{load:?}, seed {seed}");
 }
 
@@ -203,7 +199,13 @@ fn assert_winners(load: Load, seed: u64) {
             }
         }
     };
-    simulate(seed, load.room() + 4, 3 * START, LATENCY, task, |_, _| {});
+    simulate(
+        healthy(seed, LATENCY),
+        load.room() + 4,
+        3 * START,
+        task,
+        |_| true,
+    );
     assert_eq!(winners.get(), load.room(), "{load:?}, seed {seed}");
 }
 
@@ -250,12 +252,10 @@ fn a_semaphore_keeps_one_queue_under_jitter() {
     };
     for seed in 0..8 {
         let mut queues = BTreeSet::new();
-        simulate(seed, 12, END / 2, 7 * LATENCY, task, |_, masters| {
-            for master in masters {
-                if master.has_queue() {
-                    queues.insert(master.index);
-                }
-            }
+        simulate(healthy(seed, 7 * LATENCY), 12, END / 2, task, |world| {
+            let with_queue = world.masters.iter().filter(|master| master.has_queue());
+            queues.extend(with_queue.map(|master| master.index));
+            true
         });
         assert_eq!(queues.len(), 1, "seed {seed}");
     }

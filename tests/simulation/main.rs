@@ -6,7 +6,6 @@ mod campaign;
 mod cancelled;
 mod client;
 mod clock;
-mod dice;
 mod drain;
 mod failover;
 mod faithful;
@@ -30,11 +29,10 @@ mod sim;
 mod socket;
 mod sorted_set;
 mod store;
-#[path = "../support/mod.rs"]
-mod support;
 mod tickets;
 mod tie;
 mod timeline;
+mod turns;
 mod wish;
 mod worker;
 mod world;
@@ -42,6 +40,7 @@ mod world;
 use std::ops::Range;
 
 use campaign::Campaign;
+use redquorum_test_support as support;
 use setting::Planted;
 
 /// What the suite must come by: a run in which nothing goes wrong proves little.

@@ -13,6 +13,7 @@ use super::job::is_marker;
 use super::network::{Flaw, Health, Packet, Payload};
 use super::server::{Call, DAY, Next, Server};
 use super::setting::{ENDPOINT_OVERLAP, Planted, Setting};
+use super::store::{Entry, Value};
 use super::world::World;
 
 /// How often a server looks for keys that have expired, in milliseconds.
@@ -239,6 +240,15 @@ impl Master {
             };
             network.quarantine(self.index, mature_at, next == Next::Promoted);
         }
+    }
+
+    /// Sets a key that lives for an hour, as a client that has died may have.
+    pub(crate) fn plant(&self, key: &str, token: &str) {
+        let entry = Entry {
+            value: Value::Text(token.into()),
+            expires: Some(self.skew.read(now()) + 3_600_000),
+        };
+        self.server.borrow_mut().store.set(key.as_bytes(), entry);
     }
 
     pub(crate) fn flush_scripts(&self) {

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use super::client;
 use super::clock::{ms, now};
-use super::dice::Dice;
 use super::master::{Kept, Master};
 use super::network::{Flaw, Health};
 use super::server::Next;
 use super::sim::Sim;
 use super::world::World;
+use crate::support::rng::Rng;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -43,7 +43,7 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// Some of them: a few faults at a time find more than all at once. Those of a master's process are listed twice.
-    pub(crate) fn some(dice: &mut Dice) -> Vec<Self> {
+    pub(crate) fn some(dice: &mut Rng) -> Vec<Self> {
         use Kind::*;
         let share = *dice.pick(&[15, 30, 70]);
         let of_masters = [Kill, Replace, Promote, Stall];
@@ -71,7 +71,7 @@ pub(crate) enum Event {
 
 pub(crate) struct Nemesis {
     world: Rc<World>,
-    dice: Dice,
+    dice: Rng,
     /// The next fault starts then, or at its trigger if that comes first.
     next: Duration,
     trigger: Option<Event>,
@@ -98,7 +98,7 @@ enum End {
 
 impl Nemesis {
     pub(crate) fn new(world: &Rc<World>) -> Self {
-        let mut dice = Dice::of(world.setting.seed ^ 0x6e65_6d65_7369_7300);
+        let mut dice = Rng::of(world.setting.seed ^ 0x6e65_6d65_7369_7300);
         let starts = (0..world.setting.clients).map(|client| (now(), End::StartClient(client)));
         Self {
             next: dice.up_to(world.setting.peace),

@@ -5,16 +5,16 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use super::clock::{ms, now};
-use super::dice::Dice;
 use super::setting::{ENDPOINT_OVERLAP, Setting};
 use super::timeline::Timeline;
+use crate::support::rng::Rng;
 
 /// The most round trips that a connection needs before its first command: TCP, `HELLO`, `INFO`, `CONFIG`, the marker, and
 /// releases that are owed.
 pub(crate) const HANDSHAKE_TRIPS: u32 = 6;
 
 pub(crate) struct Network {
-    dice: Dice,
+    dice: Rng,
     latency: (Duration, Duration),
     quarantine: Duration,
     /// By client and master.
@@ -125,7 +125,7 @@ impl Network {
     pub(crate) fn new(setting: &Setting) -> Self {
         let paths = |_| (0..setting.masters).map(|_| Path::default()).collect();
         Self {
-            dice: Dice::of(setting.seed ^ 0x006e_6574_776f_726b),
+            dice: Rng::of(setting.seed ^ 0x006e_6574_776f_726b),
             latency: setting.latency,
             quarantine: setting.longest_ttl(),
             paths: (0..setting.clients).map(paths).collect(),

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use super::clock::ms;
-use super::dice::Dice;
 use super::failover::Plan;
 use super::master::Skew;
 use super::nemesis::Kind;
 use super::server::Options;
+use crate::support::rng::Rng;
 
 pub(crate) const DEFAULT_TTL: Duration = ms(10_000);
 const DEFAULT_CONNECT_TIMEOUT: Duration = ms(1000);
@@ -103,7 +103,7 @@ pub(crate) enum Planted {
 
 impl Setting {
     pub(crate) fn of(seed: u64, planted: Planted) -> Self {
-        let mut dice = Dice::of(seed);
+        let mut dice = Rng::of(seed);
         let masters = *dice.pick(&[1, 1, 3, 3, 3, 3, 3, 4, 5, 5]);
         let ttls = ttls(&mut dice);
         let is_long = ttls[0] > DEFAULT_TTL;
@@ -168,7 +168,7 @@ impl Setting {
 
     /// One master that fails over, and clients with default settings.
     pub(crate) fn of_failover(seed: u64, planted: Planted) -> Self {
-        let mut dice = Dice::of(seed);
+        let mut dice = Rng::of(seed);
         let plan = Plan::of(seed, &mut dice, planted);
         let (masters, clock_spread) = (plan.nodes(), *dice.pick(&[50, 2000]));
         Self {
@@ -272,7 +272,7 @@ fn time_scale(ttl: Duration) -> Duration {
     if ttl > DEFAULT_TTL { ms(1500) } else { ttl }
 }
 
-fn ttls(dice: &mut Dice) -> Vec<Duration> {
+fn ttls(dice: &mut Rng) -> Vec<Duration> {
     let longest = *dice.pick(&[
         150, 300, 700, 700, 1500, 1500, 1500, 2500, 4000, 4000, 10_000, 30_000,
     ]);
@@ -285,7 +285,7 @@ fn ttls(dice: &mut Dice) -> Vec<Duration> {
 }
 
 /// Within a drift of one per cent.
-fn skew(dice: &mut Dice, spread: u64, planted: Planted) -> Skew {
+fn skew(dice: &mut Rng, spread: u64, planted: Planted) -> Skew {
     let parts_per_million = match planted {
         Planted::NoDrift => 9_000,
         _ => dice.below(17_001) as i64 - 8_500,

@@ -10,13 +10,13 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::clock::{ms, now};
-use super::dice::Dice;
 use super::job::{Failure, Job, Schedule};
 use super::ledger::{self, Relied};
 use super::master::Master;
 use super::nemesis::Event;
 use super::wish::{Kind, Wish};
 use super::world::World;
+use crate::support::rng::Rng;
 
 /// What a tie takes beyond a single attempt: round trips, and time to go on without a silent master.
 const TIE_TRIPS: u32 = 4;
@@ -49,7 +49,7 @@ enum Outcome {
 }
 
 /// Starts ties, the first as a new client, and takes part in those of others.
-pub(crate) async fn run(world: Rc<World>, redlock: Redlock, client: usize, mut dice: Dice) {
+pub(crate) async fn run(world: Rc<World>, redlock: Redlock, client: usize, mut dice: Rng) {
     let ties = world.ties.subscribe();
     let announcing = async {
         while now() < world.setting.chaos {
@@ -77,7 +77,7 @@ async fn take_part(
 }
 
 impl Tie {
-    fn new(world: &World, client: usize, dice: &mut Dice) -> Self {
+    fn new(world: &World, client: usize, dice: &mut Rng) -> Self {
         let Wish { kind, ttl, .. } = Wish::any(dice, &world.setting);
         let others = *dice.pick(&[0, 0, 1, 2, 2, 3]);
         let resource = format!("t{client}-{}", now().as_millis());

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use redquorum::{Guard, LockError, Request};
 
-use super::dice::Dice;
 use super::setting::Setting;
+use crate::support::rng::Rng;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Wish {
@@ -46,7 +46,7 @@ impl Kind {
 }
 
 impl Wish {
-    pub(crate) fn any(dice: &mut Dice, setting: &Setting) -> Self {
+    pub(crate) fn any(dice: &mut Rng, setting: &Setting) -> Self {
         let resource = format!("r{}", dice.index(setting.resources));
         let ttl = *dice.pick(&setting.ttls);
         let permits = Kind::OneOf(setting.permits);

@@ -20,12 +20,12 @@ use tokio::time::{sleep, timeout};
 
 use super::cancelled::Cancelled;
 use super::clock::{ms, now};
-use super::dice::Dice;
 use super::nemesis::Event;
 use super::progress::waiting::Waiter;
 use super::setting::Planted;
 use super::wish::Wish;
 use super::world::World;
+use crate::support::rng::Rng;
 
 /// By how much something may take longer than it was allowed to.
 const SLACK: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ pub(crate) struct Worker {
     redlock: Redlock,
     client: usize,
     number: usize,
-    dice: Dice,
+    dice: Rng,
 }
 
 impl Worker {
@@ -44,7 +44,7 @@ impl Worker {
         redlock: &Redlock,
         client: usize,
         number: usize,
-        dice: Dice,
+        dice: Rng,
     ) -> Self {
         Self {
             world: world.clone(),

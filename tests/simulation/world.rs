@@ -357,11 +357,10 @@ impl World {
     }
 }
 
+type Words = Vec<Vec<u8>>;
+
 /// The commands that one call of `each/` stands for, with their replies.
-fn runs_of_batch<'a>(
-    words: &[Vec<u8>],
-    reply: &'a Reply,
-) -> Option<Vec<(Vec<Vec<u8>>, &'a Reply)>> {
+fn runs_of_batch<'a>(words: &[Vec<u8>], reply: &'a Reply) -> Option<Vec<(Words, &'a Reply)>> {
     let [eval, script, _, rest @ .., runs] = words else {
         return None;
     };

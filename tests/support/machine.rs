@@ -11,6 +11,9 @@ const STEP: Duration = Duration::from_millis(1);
 /// What a test waits for passes through some threads and servers. Each of them may have to wait for the machine.
 const STALLS: u32 = 8;
 
+/// Stalls excuse no more than this: half of what a lost wake-up costs.
+const MOST_EXCUSED: Duration = Duration::from_millis(500);
+
 /// Watches, in a thread of its own, for how long the machine keeps a thread
 /// waiting that wants to run.
 pub struct Watch {
@@ -48,7 +51,7 @@ impl Watch {
         let stall = self.longest_stall();
         println!("took {took:?}; the machine stalled for {stall:?}");
         assert!(
-            took <= limit + STALLS * stall,
+            took <= limit + (STALLS * stall).min(MOST_EXCUSED),
             "took {took:?} instead of {limit:?}; the machine stalled for {stall:?}"
         );
     }

@@ -6,7 +6,7 @@ use tokio::sync::OnceCell;
 
 use super::fleet::Fleet;
 use super::inspect;
-use super::server::random;
+use super::rng::random;
 
 /// Names the masters to use instead of own ones: URLs separated by commas.
 const VARIABLE: &str = "REDQUORUM_TEST_MASTERS";

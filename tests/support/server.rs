@@ -1,7 +1,6 @@
 //! One real `redis-server` as a child process.
 
 use std::fs::{File, OpenOptions};
-use std::hash::{BuildHasher, RandomState};
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
@@ -14,6 +13,7 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tempfile::TempDir;
 
 use super::inspect;
+use super::rng::random;
 
 /// The arguments under which a server loses nothing when it is killed, so that it needs no
 /// quarantine after a restart.
@@ -289,16 +289,6 @@ pub fn free_port() -> u16 {
             return port;
         }
     }
-}
-
-/// A random number, without a further dependency.
-pub fn random() -> u64 {
-    RandomState::new().hash_one(())
-}
-
-/// A random share, from 0 to 1.
-pub fn random_share() -> f64 {
-    random() as f64 / u64::MAX as f64
 }
 
 /// A running child, killed and reaped on drop.

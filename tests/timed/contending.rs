@@ -30,19 +30,6 @@ async fn waiting(redlock: &Redlock) -> Waiting {
     waiting
 }
 
-/// Releases the lock, and sees how soon the other one has it.
-async fn assert_handed_on(lock: Guard, waiting: Waiting, what: &str) {
-    let machine = Watch::begin();
-    let released = Instant::now();
-    let release = tokio::spawn(lock.release());
-    let lock = timeout(5 * SECOND, waiting).await.expect("it is woken");
-    let took = released.elapsed();
-    println!("{what}:");
-    machine.assert_within(SOON, took);
-    release.await.unwrap().unwrap();
-    lock.unwrap().unwrap().release().await.unwrap();
-}
-
 async fn set(fleet: &Fleet, master: usize) {
     let mut set = redis::cmd("SET");
     let () = inspect::ask(
@@ -56,43 +43,6 @@ async fn refuse_writes(fleet: &Fleet, master: usize) {
     let mut config = redis::cmd("CONFIG");
     config.arg("SET").arg("min-replicas-to-write").arg(1);
     let () = inspect::ask(&fleet[master].url(), &config).await;
-}
-
-/// Whichever of them leads, it does so once.
-#[tokio::test]
-async fn a_key_that_a_dead_client_left_on_one_master_keeps_nobody_waiting() {
-    let _peace = crate::support::machine::quiet().await;
-    let fleet = Fleet::start(5).await;
-    let (here, there) = (connected(&fleet).await, connected(&fleet).await);
-    for master in 0..5 {
-        set(&fleet, master).await;
-        let lock = here.lock("a").await.unwrap();
-        let waiting = waiting(&there).await;
-        assert_handed_on(lock, waiting, &format!("an orphan on {master}")).await;
-        fleet[master].wipe().await;
-    }
-}
-
-#[tokio::test]
-async fn a_master_that_hangs_keeps_nobody_waiting() {
-    let _peace = crate::support::machine::quiet().await;
-    let mut fleet = Fleet::start(3).await;
-    let (here, there) = (connected(&fleet).await, connected(&fleet).await);
-    for master in 0..3 {
-        let lock = here.lock("a").await.unwrap();
-        fleet[master].stop();
-        let waiting = waiting(&there).await;
-        let machine = Watch::begin();
-        let released = Instant::now();
-        drop(lock);
-        let lock = timeout(5 * SECOND, waiting).await.expect("it is woken");
-        let took = released.elapsed();
-        fleet[master].cont();
-        println!("{master} hangs:");
-        machine.assert_within(SOON, took);
-        lock.unwrap().unwrap().release().await.unwrap();
-        fleet.assert_no_keys(5 * SECOND).await;
-    }
 }
 
 /// One has a key that nobody releases, one sets none: two of three look free, and

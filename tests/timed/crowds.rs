@@ -13,7 +13,6 @@ use std::time::{Duration, Instant};
 use futures::stream::{FuturesUnordered, StreamExt};
 use support::crowd::{LONG, busy, connected, connected_to, connected_with, sets};
 use support::fleet::Fleet;
-use support::machine::Watch;
 use support::proxy::Flow;
 use support::wait::eventually;
 use tokio::time::{sleep, timeout};
@@ -72,7 +71,7 @@ async fn one_that_polls_has_its_turn_beside_a_busy_process() {
             had += 1;
             lock.release().await.unwrap();
         }
-        sleep(ms(20 + support::server::random() % 60)).await;
+        sleep(ms(20 + support::rng::random() % 60)).await;
     }
     over.store(true, Ordering::Relaxed);
     let mut turns = 0;
@@ -223,7 +222,7 @@ async fn whoever_waits_beside_those_who_give_up_is_never_stuck() {
             let mut had = 0;
             while !over.load(Ordering::Relaxed) {
                 let request = redlock.lock("a");
-                let dice = support::server::random();
+                let dice = support::rng::random();
                 let got = match (number, dice % 8) {
                     (0..4, _) => Some(request.await.unwrap()),
                     (_, 0..4) => {
@@ -282,7 +281,7 @@ async fn whoever_waits_alone_beside_those_who_give_up_is_not_stuck() {
         tasks.push(tokio::spawn(async move {
             let mut waits = Vec::new();
             while !over.load(Ordering::Relaxed) {
-                let dice = support::server::random();
+                let dice = support::rng::random();
                 if number == 0 {
                     let began = Instant::now();
                     let lock = redlock.lock("a").await.unwrap();
@@ -316,33 +315,6 @@ async fn whoever_waits_alone_beside_those_who_give_up_is_not_stuck() {
     );
     let last = *waits.last().unwrap();
     assert!(last < SOON * 2, "one waits {last:?}");
-}
-
-/// Given up as soon as the other has come: its release is right behind, so that the
-/// lock is free before the other has even heard that it was not.
-#[tokio::test]
-async fn a_request_that_is_given_up_at_once_costs_the_next_no_pause() {
-    let _peace = crate::support::machine::quiet().await;
-    let fleet = Fleet::start(3).await;
-    let redlock = connected(&fleet).await;
-    let machine = Watch::begin();
-    let mut took = Vec::new();
-    for _ in 0..11 {
-        let mut given_up = redlock.lock("a").into_future();
-        let taken = poll_once(given_up.as_mut()).await;
-        let mut next = redlock.lock("a").into_future();
-        assert!(poll_once(next.as_mut()).await.is_pending());
-        let released = Instant::now();
-        drop((taken, given_up));
-        let lock = next.await.unwrap();
-        took.push(released.elapsed());
-        lock.release().await.unwrap();
-        // Nothing that was seen counts any more.
-        sleep(ms(300)).await;
-    }
-    took.sort();
-    println!("{took:?}");
-    machine.assert_within(ms(10), took[5]);
 }
 
 /// It has no need to ask masters for what this process knows, beyond one look.

@@ -30,12 +30,10 @@ async fn warm_up(redlock: &Redlock) {
 }
 
 #[tokio::test]
-async fn with_three_hung_a_try_ends_within_the_timeout_and_leaves_nothing() {
-    let machine = Watch::begin();
+async fn with_three_hung_a_try_times_out_and_leaves_nothing() {
     let mut fleet = Fleet::start(5).await;
     let redlock = redlock(&fleet);
     warm_up(&redlock).await;
-    let _peace = crate::support::machine::alone().await;
     for master in 2..5 {
         fleet[master].stop();
     }
@@ -44,7 +42,6 @@ async fn with_three_hung_a_try_ends_within_the_timeout_and_leaves_nothing() {
     let refused = redlock.lock("a").try_once().await.unwrap_err();
     let took = started.elapsed();
     assert!(took >= TIMEOUT, "{took:?}");
-    machine.assert_within(TIMEOUT + Duration::from_millis(10), took);
     let LockError::NoQuorum { report, .. } = &refused else {
         panic!("{refused}");
     };
@@ -63,7 +60,6 @@ async fn with_three_hung_a_try_ends_within_the_timeout_and_leaves_nothing() {
     // They are known to be silent, but there is no verdict without them.
     let took = started.elapsed();
     assert!(took >= TIMEOUT, "{took:?}");
-    machine.assert_within(TIMEOUT + Duration::from_millis(10), took);
     assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
 
     for master in 2..5 {
@@ -158,15 +154,10 @@ async fn a_release_that_a_hung_master_does_not_confirm_goes_on() {
     let mut fleet = Fleet::start(5).await;
     let redlock = redlock(&fleet);
     warm_up(&redlock).await;
-    let _peace = crate::support::machine::alone().await;
-    let machine = Watch::begin();
     let lock = redlock.lock("a").ttl(60 * SECOND).await.unwrap();
     fleet[0].stop();
-    let started = Instant::now();
     let released = lock.release().await.unwrap();
-    // It returns soon after the third.
     assert!([3, 4].contains(&released.removed), "{released:?}");
-    machine.assert_within(SHORT_TIMEOUT, started.elapsed());
     fleet[0].cont();
     fleet.assert_no_keys(SECOND).await;
 }

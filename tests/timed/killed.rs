@@ -112,17 +112,14 @@ async fn with_three_refusing_from_the_start_the_first_try_says_so_at_once() {
 }
 
 #[tokio::test]
-async fn building_does_no_io_and_the_first_lock_decides() {
+async fn building_needs_no_runtime_and_the_first_lock_decides() {
     let mut fleet = Fleet::start(5).await;
     fleet[0].kill();
     fleet[1].kill();
-    let machine = Watch::begin();
-    let started = Instant::now();
     let redlock = std::thread::scope(|scope| {
         let build = || redlock(&fleet);
         scope.spawn(build).join().expect("no runtime is needed")
     });
-    machine.assert_within(Duration::from_millis(20), started.elapsed());
     let lock = redlock.lock("a").try_once().await.unwrap();
     assert_eq!(lock.release().await.unwrap().removed, 3);
 

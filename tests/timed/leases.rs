@@ -4,16 +4,15 @@
 
 use crate::support;
 
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use futures::stream::{StreamExt, iter};
 use redquorum::{Builder, LockError, LossReason, Redlock, Wait};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use support::fleet::Fleet;
 use support::machine::Watch;
-use support::server::random_share;
+use support::process::{self, Process};
+use support::rng::random_share;
 use tokio::time::sleep;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -168,14 +167,14 @@ async fn s10_s12_a_release_that_races_an_extension_leaves_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by the test of a process that is stopped"]
 async fn owner_that_is_stopped() {
-    let Ok(urls) = std::env::var("REDQUORUM_TEST_OWNER") else {
+    let Some(urls) = process::argument::<Vec<String>>() else {
         return;
     };
-    let redlock = connected(support::builder().masters(urls.split(','))).await;
+    let redlock = connected(support::builder().masters(urls)).await;
     let request = redlock.lock("a").ttl(SECOND).auto_extend();
     let lock = request.await.unwrap();
     let lost = lock.lost_token();
-    println!("\nheld");
+    process::answer(&"held");
     let stopped = tokio::task::spawn_blocking(move || {
         let mut looked = Instant::now();
         loop {
@@ -195,7 +194,7 @@ async fn owner_that_is_stopped() {
     let (lock, valid, told) = stopped.await.unwrap();
     let reason = lock.lost().await;
     let released = lock.release().await.is_ok();
-    println!("\nvalid {valid} {} {released} {reason}", told.as_micros());
+    process::answer(&(valid, told, released, reason.to_string()));
 }
 
 #[tokio::test]
@@ -203,41 +202,25 @@ async fn s11_a_process_that_was_stopped_past_its_ttl_is_told_at_once_and_harms_n
     let _peace = crate::support::machine::quiet().await;
     let fleet = Fleet::start(5).await;
     let other = connected(builder(&fleet)).await;
-    let mut owner = Command::new(std::env::current_exe().unwrap())
-        .args([
-            "--exact",
-            "leases::owner_that_is_stopped",
-            "--ignored",
-            "--nocapture",
-        ])
-        .env("REDQUORUM_TEST_OWNER", fleet.urls().join(","))
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut lines = BufReader::new(owner.stdout.take().unwrap())
-        .lines()
-        .map(Result::unwrap);
-    assert!(lines.any(|line| line == "held"));
+    let mut owner = Process::test("leases::owner_that_is_stopped", &fleet.urls());
+    assert_eq!(owner.answer::<String>().await, "held");
     // It is kept for longer than its TTL.
     sleep(2 * SECOND).await;
     let refused = other.lock("a").try_once().await;
     assert!(matches!(refused, Err(LockError::Taken { .. })));
 
-    kill_process(Pid::from_child(&owner), Signal::STOP).unwrap();
+    owner.signal(Signal::STOP);
     let next = other.lock("a").ttl(60 * SECOND).wait(3 * SECOND).await;
     let next = next.unwrap();
     let before = fleet.get("a").await;
     let machine = Watch::begin();
-    kill_process(Pid::from_child(&owner), Signal::CONT).unwrap();
+    owner.signal(Signal::CONT);
 
-    let line = lines.find(|line| line.starts_with("valid ")).unwrap();
-    assert!(owner.wait().unwrap().success());
-    println!("stopped past its TTL: {line}");
-    let words: Vec<_> = line.split(' ').collect();
-    assert_eq!(words[1], "false", "at the first look");
-    let told = Duration::from_micros(words[2].parse().unwrap());
+    let (valid, told, released, reason): (bool, Duration, bool, String) = owner.answer().await;
+    assert!(owner.wait().await.success());
+    assert!(!valid, "at the first look");
     machine.assert_within(ms(20), told);
-    assert_eq!(words[3], "false", "it was not held any more");
+    assert!(!released, "it was not held any more: {reason}");
     let token = Some(next.token().as_bytes().to_vec());
     let after = fleet.get("a").await;
     let has = |value: &&Option<Vec<u8>>| **value == token;

@@ -2,9 +2,6 @@
 //! the `redis` suite never run beside them.
 #![allow(unreachable_pub)]
 
-#[path = "../support/mod.rs"]
-mod support;
-
 mod cancelling;
 mod contending;
 mod crowds;
@@ -22,6 +19,6 @@ mod several;
 mod shared;
 mod some_permits;
 mod threads;
-mod ties;
-mod turns;
 mod wakeup;
+
+use redquorum_test_support as support;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use support::crowd::connected;
 use support::fleet::Fleet;
-use support::server::random;
+use support::rng::random;
 use tokio::time::{sleep, timeout};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

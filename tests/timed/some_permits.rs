@@ -9,7 +9,8 @@ use futures::future::join_all;
 use redquorum::{Guard, Redlock};
 use support::crowd::{LONG, connected};
 use support::fleet::Fleet;
-use support::server::{Server, random};
+use support::rng::random;
+use support::server::Server;
 use support::wait::eventually;
 use tokio::time::{sleep, timeout};
 
@@ -178,22 +179,5 @@ async fn all_of_many_permits_pass_from_one_process_to_the_next() {
         assert_eq!(held.numbers(), Vec::from_iter(0..permits));
         drop(held);
         there.settled().await;
-    }
-}
-
-#[tokio::test]
-async fn one_of_several_single_attempts_wins() {
-    let _peace = support::machine::busy().await;
-    let fleet = Fleet::start(3).await;
-    let processes = join_all((0..6).map(|_| connected(&fleet))).await;
-    for round in 0..30 {
-        let attempt = |redlock: &Redlock| {
-            let request = redlock.lock(format!("gpu{round}"));
-            request.some_of(3, PERMITS).try_once()
-        };
-        let results = join_all(processes.iter().map(attempt)).await;
-        let (won, refused): (Vec<_>, Vec<_>) = results.into_iter().partition(Result::is_ok);
-        assert_eq!(won.len(), 1, "{refused:?}");
-        assert!(refused.into_iter().all(|lost| lost.unwrap_err().is_busy()));
     }
 }

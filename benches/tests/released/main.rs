@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use redquorum::{LockKind, Redlock};
-use redquorum_benches::process::Process;
+use redquorum_benches::support::process::Process;
 use redquorum_benches::support::{self, fleet::Fleet};
 
 const RELEASES: [&str; 3] = ["7c263dc", "9b23a16", "ca9a13c"];

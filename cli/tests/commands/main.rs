@@ -12,8 +12,6 @@ mod progress;
 mod released;
 mod shell;
 mod supervision;
-#[path = "../../../tests/support/mod.rs"]
-mod support;
 mod terminal;
 mod waiting;
 mod warnings;
@@ -22,8 +20,10 @@ use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use redquorum_test_support as support;
 use rustix::process::{Pid, Signal, kill_process};
 use support::fleet::Fleet;
+use support::process::is_running as runs;
 use support::wait::eventually;
 use tokio::process::{Child, Command};
 
@@ -71,12 +71,6 @@ async fn sleeper(fleet: &Fleet, options: &[&str], before: &str) -> (Child, Pid) 
     };
     eventually("it runs", 10 * SECOND, async || number().await.is_some()).await;
     (child, Pid::from_raw(number().await.unwrap()).unwrap())
-}
-
-/// Whether the process is there. One that has ended may still wait for its parent to hear of it.
-fn runs(process: Pid) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{process}/stat"));
-    stat.is_ok_and(|stat| !stat.contains(") Z "))
 }
 
 #[tokio::test]

@@ -53,15 +53,13 @@ async fn the_monthly_job_of_the_manual_goes_by_local_time() {
     let recipe = lines
         .find(|line| line.starts_with("redquorum run"))
         .unwrap();
-    for (day, program_status, status) in [
-        ("2027-02-27", 0, 0),
-        ("2027-02-28", 3, 3),
-        ("2027-03-01", 0, 0),
-        ("2027-03-30", 0, 75),
-        ("2027-03-31", 0, 0),
-    ] {
+    // From noon on 27 February 2027.
+    for (days, program_status, status) in [(0, 0, 0), (1, 3, 3), (2, 0, 0), (31, 0, 75), (32, 0, 0)]
+    {
         host.write("send-invoices", format!("#!/bin/sh\nexit {program_status}"));
-        let date = format!("date() {{ env TZ=LOC-13 date -d '{day} 12:00 UTC' \"$@\"; }}");
+        let noon = 1_803_729_600 + days * 86_400;
+        let print = format!("print strftime(substr($ARGV[0], 1), localtime {noon})");
+        let date = format!("date() {{ env TZ=LOC-13 perl -MPOSIX -e '{print}' \"$@\"; }}");
         let script = format!("{date}; chmod +x send-invoices; {recipe}");
         host.run(&script).await.gave(status, "");
     }

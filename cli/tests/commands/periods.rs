@@ -7,7 +7,8 @@ use tokio::time::sleep;
 
 use crate::shell::{Host, Ran};
 use crate::support::fleet::Fleet;
-use crate::support::server::{DURABLE, random};
+use crate::support::rng::random;
+use crate::support::server::DURABLE;
 
 const HOSTS: usize = 6;
 const MASTERS: usize = 5;

@@ -16,6 +16,8 @@ use crate::support::wait::until;
 /// Only a failing test waits for this long.
 pub const LIMIT: Duration = Duration::from_secs(30);
 
+const NEW_SESSION: &str = "use POSIX (); POSIX::setsid(); $SIG{$_} = 'DEFAULT' for qw(HUP INT QUIT TERM TSTP TTIN TTOU USR1 USR2); exec @ARGV";
+
 /// A working directory with `config.toml`, and `idle`: `sh idle NAME` writes its pid to NAME and waits until
 /// the file `stop` appears or the directory is removed.
 pub struct Host(TempDir);
@@ -70,13 +72,13 @@ impl Host {
         Pid::from_raw(self.read(file).trim().parse().unwrap()).unwrap()
     }
 
-    /// In a new session, so that it makes no difference whether the tests have a terminal. A test runner in the
-    /// background ignores SIGINT and SIGQUIT, which `env` undoes.
+    /// In a new session, so that it makes no difference whether the tests have a terminal, and without the signals that a test
+    /// runner in the background ignores. Perl is there on macOS too.
     pub fn command(&self, script: &str) -> Command {
         let bin = Path::new(env!("CARGO_BIN_EXE_redquorum")).parent().unwrap();
-        let mut command = Command::new("setsid");
+        let mut command = Command::new("perl");
         command
-            .args(["env", "--default-signal", "sh", "-c", script])
+            .args(["-e", NEW_SESSION, "sh", "-c", script])
             .current_dir(self.0.path())
             .env_clear()
             .env(

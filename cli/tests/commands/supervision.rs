@@ -6,8 +6,11 @@ use crate::runs;
 use crate::shell::{Host, LIMIT};
 use crate::support::wait::eventually;
 
-/// A pipeline, a child in its own process group, and a daemon in its own session.
-const FAMILY: &str = "(setsid sh idle p0 &); timeout 100 sh idle p1 & sh idle p2 | sh idle p3";
+/// A pipeline, a child in its own process group, and a daemon in its own session. Only on Linux are those two a part of the job.
+const FAMILY: &str = match cfg!(target_os = "linux") {
+    true => "(setsid sh idle p0 &); timeout 100 sh idle p1 & sh idle p2 | sh idle p3",
+    false => "(sh idle p0 &); sh idle p1 & sh idle p2 | sh idle p3",
+};
 
 async fn family(host: &Host) -> Vec<Pid> {
     let mut pids = Vec::new();
@@ -130,6 +133,7 @@ async fn each_signal_arrives_once() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn nohup_protects_the_job_and_the_waiter() {
     let (host, fleet) = Host::with_masters(1).await;
     let masks = "grep -E 'SigIgn|SigBlk' /proc/self/status";
@@ -157,6 +161,7 @@ async fn nohup_protects_the_job_and_the_waiter() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn orphans_are_adopted_and_reaped() {
     let (host, _fleet) = Host::with_masters(1).await;
     let run = host.start("redquorum run a -- sh -c '(sh idle orphan &); sh idle'");
@@ -218,6 +223,7 @@ async fn a_job_that_cannot_be_killed_is_reported_with_its_pid() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 async fn a_program_in_a_session_of_its_own_keeps_the_lock_and_gets_signals() {
     let (host, fleet) = Host::with_masters(1).await;
     let run = host.start("redquorum run a -- setsid sh idle >log 2>&1");

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{Read, Write};
 
 use nix::fcntl::OFlag;
-use nix::pty::{grantpt, posix_openpt, ptsname_r, unlockpt};
+use nix::pty::{grantpt, posix_openpt, unlockpt};
 
 use crate::runs;
 use crate::shell::{Host, LIMIT, Running};
@@ -26,7 +26,8 @@ impl Terminal {
             posix_openpt(OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)
                 .unwrap();
         grantpt(&pty).and_then(|()| unlockpt(&pty)).unwrap();
-        let device = ptsname_r(&pty).unwrap();
+        let device = rustix::pty::ptsname(&pty, Vec::new()).unwrap();
+        let device = device.to_str().unwrap();
         host.write("ask", "echo asking; read word </dev/tty; echo got-$word");
         let mut terminal = Self {
             pty: std::os::fd::OwnedFd::from(pty).into(),

@@ -4,9 +4,11 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use redquorum::{Guard, Guards, Leadership, Redlock};
+use rustix::process::Pid;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Child;
 
+use crate::support::process::is_running;
 use crate::support::wait::eventually;
 use crate::target::{Target, until_all_vote};
 use crate::{LIMIT, SECOND};
@@ -19,7 +21,7 @@ pub struct Holder {
     several: Guards,
     leader: Leadership,
     /// The process of the job.
-    job: u32,
+    job: Pid,
     _run: Child,
     redlock: Redlock,
 }
@@ -56,7 +58,7 @@ impl Holder {
             single,
             several: several.await.unwrap(),
             leader: redlock.election("leader").campaign().await.unwrap(),
-            job: lines.next_line().await.unwrap().unwrap().parse().unwrap(),
+            job: Pid::from_raw(lines.next_line().await.unwrap().unwrap().parse().unwrap()).unwrap(),
             _run: run,
             redlock,
         }
@@ -76,8 +78,7 @@ impl Holder {
 
     pub fn holds(&self, wanted: &str) -> bool {
         if wanted == JOB {
-            let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.job));
-            return stat.is_ok_and(|stat| !stat.contains(") Z "));
+            return is_running(self.job);
         }
         self.guards()
             .any(|guard| name(guard) == wanted && guard.is_valid())

@@ -8,10 +8,10 @@ mod contender;
 mod endpoint;
 mod holder;
 mod sentinel;
-#[path = "../../../tests/support/mod.rs"]
-mod support;
 mod target;
 mod trial;
+
+use redquorum_test_support as support;
 
 use std::time::Duration;
 

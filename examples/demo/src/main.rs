@@ -40,16 +40,6 @@ mod figures;
 mod progress;
 mod restart;
 mod summary;
-#[allow(dead_code)]
-#[path = "../../../tests/support"]
-mod support {
-    pub mod fleet;
-    pub mod inspect;
-    pub mod proxy;
-    pub mod resp;
-    pub mod server;
-    pub mod wait;
-}
 mod worker;
 
 use std::error::Error;
@@ -57,6 +47,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use redquorum::Redlock;
+use redquorum_test_support as support;
 
 use crate::counter::Counter;
 use crate::crew::{Crew, Job};

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use ::redis as client_crate;
-pub(crate) use ::redis::Client as RedisClient;
+pub(crate) use ::redis::{Client as RedisClient, Cmd};
 use tokio::task::AbortHandle;
 
 use self::link::{Link, State};

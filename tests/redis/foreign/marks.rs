@@ -36,7 +36,7 @@ async fn lock_beside(server: &Server, tag: &str, keys: &[&str], builder: impl Fn
         }
     };
     stream::iter(Data::all().enumerate())
-        .for_each_concurrent(8, check)
+        .for_each_concurrent(None, check)
         .await;
 }
 

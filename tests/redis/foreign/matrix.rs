@@ -2,7 +2,6 @@
 //!
 //! A seed decides which cases run side by side, and which masters have the data. `SEED=7` sets another.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::AssertUnwindSafe;
 
 use futures::future::join_all;
@@ -18,6 +17,7 @@ use super::kind::Kind;
 use super::{PATIENCE, builder, connect};
 use crate::support;
 use crate::support::fleet::Fleet;
+use crate::support::rng::Rng;
 use crate::support::server::Server;
 
 /// Most of the running cases sleep until a waiter polls.
@@ -43,12 +43,6 @@ fn seed() -> u64 {
     std::env::var("SEED").map_or(0, |seed| seed.parse().expect("SEED is a number"))
 }
 
-fn random(input: impl Hash) -> usize {
-    let mut hasher = DefaultHasher::new();
-    (seed(), input).hash(&mut hasher);
-    hasher.finish() as usize
-}
-
 /// The selected operations with all data, shuffled.
 pub fn cases(select: impl Fn(Kind, Operation) -> bool) -> Vec<(Kind, Operation, Data)> {
     let mut cases = Vec::new();
@@ -59,7 +53,8 @@ pub fn cases(select: impl Fn(Kind, Operation) -> bool) -> Vec<(Kind, Operation, 
             }
         }
     }
-    cases.sort_by_cached_key(|case| random(format!("{case:?}")));
+    let mut rng = Rng::of(seed());
+    cases.sort_by_cached_key(|_| rng.number());
     cases
 }
 
@@ -75,12 +70,13 @@ pub async fn run(
     // Where the masters differ, a read needs all three, and by default the last has only the short timeout.
     let of_three = clients(support::pin_timeout(builder(urls))).await;
     let run_case = async |(number, (kind, operation, data))| {
-        let (layout, clients, occupied, blocks_quorum) = match random(number) % 9 {
-            master @ 0..3 => ("1 of 3", &of_three, &masters[master..=master], false),
-            3..5 => ("2 of 3", &of_three, &masters[1..], true),
-            5..7 => ("3 of 3", &of_three, &masters[..], true),
-            _ => ("1 of 1", &of_one, &masters[..1], true),
-        };
+        let (layout, clients, occupied, blocks_quorum) =
+            match Rng::of(seed() ^ number as u64).index(9) {
+                master @ 0..3 => ("1 of 3", &of_three, &masters[master..=master], false),
+                3..5 => ("2 of 3", &of_three, &masters[1..], true),
+                5..7 => ("3 of 3", &of_three, &masters[..], true),
+                _ => ("1 of 1", &of_one, &masters[..1], true),
+            };
         let name = format!("case-{number:04}");
         let label = format!("{kind:?}, {operation:?}, {data:?} on {layout}");
         let snapshots = Vec::new();

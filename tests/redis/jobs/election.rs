@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use redquorum::{Leadership, LossReason};
 use rustix::process::Signal;
 
-use super::process::{self, Process};
 use super::{PATIENCE, builder};
 use crate::support;
 use crate::support::fleet::Fleet;
+use crate::support::process::{self, Process};
 use crate::support::proxy::{Flow, Proxy};
 use crate::support::wait::until_some;
 
@@ -19,7 +19,7 @@ const TTL: Duration = Duration::from_secs(1);
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "a child process of other tests"]
 async fn candidate() {
-    let Some(urls) = process::masters() else {
+    let Some(urls) = process::argument() else {
         return;
     };
     let election = support::pin_timeout(builder(urls))
@@ -40,14 +40,14 @@ async fn candidate() {
             won.lock().unwrap().take();
         }
     });
-    for request in process::requests() {
+    for request in process::requests::<String>() {
         let resigning = office.lock().unwrap().take_if(|_| request == "resign");
         if let Some(leadership) = resigning {
             leadership.resign().await.unwrap();
         }
         let office = office.lock().unwrap();
         let valid = office.as_ref().filter(|leadership| leadership.is_valid());
-        process::answer(valid.map_or(0, Leadership::term));
+        process::answer(&valid.map_or(0, Leadership::term));
     }
 }
 
@@ -59,8 +59,8 @@ struct Candidate {
 impl Candidate {
     /// Asks for its term. Once a leader has been seen, no earlier one may claim to lead.
     async fn ask(&mut self, request: &str, latest: &mut u64) -> bool {
-        self.process.send(request).await;
-        let term: u64 = self.process.receive().await.parse().unwrap();
+        self.process.tell(&request).await;
+        let term: u64 = self.process.answer().await;
         assert!(
             term == 0 || term >= *latest,
             "two leaders: {term} and {latest}"
@@ -95,7 +95,7 @@ async fn one_successor_follows_a_leader_that_resigns_or_is_stopped_cut_off_or_ki
     for _ in 0..5 {
         let proxies = fleet.proxies().await;
         let urls: Vec<_> = proxies.iter().map(Proxy::url).collect();
-        let process = Process::start("election::candidate", &urls);
+        let process = Process::test("jobs::election::candidate", &urls);
         candidates.push(Candidate { process, proxies });
     }
     let mut latest = 0;

@@ -4,27 +4,27 @@ use std::time::Duration;
 
 use redquorum::{LockError, Redlock};
 
-use super::process::{self, Process};
 use super::{MINUTE, PATIENCE, builder};
 use crate::support;
 use crate::support::fleet::Fleet;
+use crate::support::process::{self, Process};
 use crate::support::shards::Shards;
 
 /// Resumes each ticket and answers with the fencing token. It keeps the guard until it reads an empty line.
 #[tokio::test]
 #[ignore = "a child process of other tests"]
 async fn resumer() {
-    let Some(urls) = process::masters() else {
+    let Some(urls) = process::argument() else {
         return;
     };
     let redlock = builder(urls).ttl(MINUTE).wait(MINUTE).build().unwrap();
-    let mut requests = process::requests();
+    let mut requests = process::requests::<String>();
     while let Some(ticket) = requests.next() {
         let resumed = redlock.resume(&ticket.parse().unwrap()).await;
         match &resumed {
-            Ok(guard) => process::answer(guard.lease().fencing_token().unwrap()),
-            Err(LockError::TicketGone { .. }) => process::answer("gone"),
-            Err(error) => process::answer(error),
+            Ok(guard) => process::answer(&guard.lease().fencing_token().unwrap().to_string()),
+            Err(LockError::TicketGone { .. }) => process::answer(&"gone"),
+            Err(error) => process::answer(&error.to_string()),
         }
         requests.next();
     }
@@ -34,22 +34,22 @@ async fn ten_processes_resume_each_ticket(tickets: usize) {
     let mut fleet = Fleet::start(5).await;
     fleet[2].kill();
     let web = builder(fleet.urls()).build().unwrap();
-    let mut resumers = [(); 10].map(|()| Process::start("handover::resumer", &fleet.urls()));
+    let mut resumers = [(); 10].map(|()| Process::test("jobs::handover::resumer", &fleet.urls()));
     for _ in 0..tickets {
         let guard = web.lock("export").fenced().await.unwrap();
         let fence = guard.fencing_token().to_string();
         let ticket = guard.detach(MINUTE).await.unwrap().to_string();
         for resumer in &mut resumers {
-            resumer.send(&ticket).await;
+            resumer.tell(&ticket).await;
         }
         let mut answers = Vec::new();
         for resumer in &mut resumers {
-            answers.push(resumer.receive().await);
+            answers.push(resumer.answer::<String>().await);
         }
         answers.retain(|answer| answer != "gone");
         assert_eq!(answers, [fence]);
         for resumer in &mut resumers {
-            resumer.send("").await;
+            resumer.tell(&"").await;
         }
     }
 }

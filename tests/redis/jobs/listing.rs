@@ -4,11 +4,11 @@ use redis::cmd;
 use redquorum::{Builder, HolderState, LockKind, LossReason};
 use tokio::time::timeout;
 
-use super::process::{self, Process};
 use super::{MINUTE, PATIENCE, builder};
 use crate::support;
 use crate::support::fleet::Fleet;
 use crate::support::inspect::ask;
+use crate::support::process::{self, Process};
 use crate::support::sentinels::{GROUP, Group};
 use crate::support::shards::Shards;
 use crate::support::wait::eventually;
@@ -163,13 +163,13 @@ async fn without_scan_list_names_the_cause_and_find_works() {
 #[tokio::test]
 #[ignore = "a child process of other tests"]
 async fn lister() {
-    let Some(urls) = process::masters() else {
+    let Some(urls) = process::argument() else {
         return;
     };
-    process::answer(builder(urls).build().unwrap().list("").await.unwrap().len());
+    process::answer(&builder(urls).build().unwrap().list("").await.unwrap().len());
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     process::answer(
-        status
+        &status
             .lines()
             .find(|line| line.starts_with("VmHWM"))
             .unwrap_or_default(),
@@ -193,11 +193,11 @@ async fn list_among(locks: usize, others: usize) {
             }
         }
     }
-    let mut lister = Process::start("listing::lister", &fleet.urls());
-    assert_eq!(lister.receive().await, locks.to_string());
+    let mut lister = Process::test("jobs::listing::lister", &fleet.urls());
+    assert_eq!(lister.answer::<usize>().await, locks);
     println!(
         "{locks} locks among {others} keys: {}",
-        lister.receive().await
+        lister.answer::<String>().await
     );
     assert_eq!(fleet[0].commandstats("keys").await, 0);
 }

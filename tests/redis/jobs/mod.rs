@@ -6,7 +6,6 @@ mod leases;
 mod listing;
 mod once;
 mod orders;
-mod process;
 mod shutdown;
 
 use std::time::Duration;

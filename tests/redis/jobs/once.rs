@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{PATIENCE, builder};
 use crate::support::fleet::Fleet;
-use crate::support::server::random_share;
+use crate::support::rng::random_share;
 use crate::support::wait::eventually;
 
 /// Ten hosts start up to a quarter of a period before or after each boundary.

@@ -6,10 +6,10 @@ use redquorum::{HoldError, Outcome, Redlock};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::process::{self, Process};
 use super::{PATIENCE, builder};
 use crate::support::fleet::Fleet;
-use crate::support::server::{random, random_share};
+use crate::support::process::{self, Process};
+use crate::support::rng::{random, random_share};
 use crate::support::shards::Shards;
 use crate::support::wait::eventually;
 
@@ -33,10 +33,10 @@ async fn charge(redlock: Redlock, order: usize) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a child process of other tests"]
 async fn shop() {
-    let Some(urls) = process::masters() else {
+    let Some(urls) = process::argument() else {
         return;
     };
-    let mut requests = process::requests();
+    let mut requests = process::requests::<String>();
     let quarantine = requests.next().unwrap().parse().unwrap();
     let redlock = builder(urls)
         .restart_quarantine(quarantine)
@@ -49,7 +49,7 @@ async fn shop() {
             async move { charging.await.then(|| order.to_string()) }
         });
         let charged = JoinSet::from_iter(orders).join_all().await;
-        process::answer(Vec::from_iter(charged.into_iter().flatten()).join(" "));
+        process::answer(&Vec::from_iter(charged.into_iter().flatten()).join(" "));
     }
 }
 
@@ -82,11 +82,11 @@ async fn fail_at_random(fleet: &mut Fleet, restarts: bool, faults: &mut usize) {
 
 /// Two processes get each order at the same time, and the third this many batches later.
 async fn three_processes(mut fleet: Fleet, orders: usize, lag: usize, restarts: bool) {
-    let mut shops = [(); 3].map(|()| Process::start("orders::shop", &fleet.urls()));
+    let mut shops = [(); 3].map(|()| Process::test("jobs::orders::shop", &fleet.urls()));
     let (batches, mut charges, mut faults) = (orders / BATCH, vec![0; orders], 0);
     let selling = async {
         for shop in &mut shops {
-            shop.send(&restarts.to_string()).await;
+            shop.tell(&restarts.to_string()).await;
         }
         for step in 0..batches + lag {
             let due = [step, step, step.wrapping_sub(lag)].into_iter();
@@ -95,10 +95,10 @@ async fn three_processes(mut fleet: Fleet, orders: usize, lag: usize, restarts: 
                 .filter(|(batch, _)| *batch < batches)
                 .collect();
             for (batch, shop) in &mut due {
-                shop.send(&batch.to_string()).await;
+                shop.tell(&batch.to_string()).await;
             }
             for (_, shop) in due {
-                for order in shop.receive().await.split_whitespace() {
+                for order in shop.answer::<String>().await.split_whitespace() {
                     charges[order.parse::<usize>().unwrap()] += 1;
                 }
             }

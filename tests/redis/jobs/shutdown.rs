@@ -4,14 +4,14 @@ use std::future::pending;
 
 use tokio::sync::oneshot;
 
-use super::process::{self, Process};
 use super::{MINUTE, PATIENCE, builder};
 use crate::support::fleet::Fleet;
+use crate::support::process::{self, Process};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a child process of other tests"]
 async fn service() {
-    let Some(urls) = process::masters() else {
+    let Some(urls) = process::argument() else {
         return;
     };
     let redlock = builder(urls).ttl(MINUTE).build().unwrap();
@@ -28,7 +28,7 @@ async fn service() {
                 .hold(|_| pending::<()>()),
         );
     }
-    process::answer(redlock.shutdown(PATIENCE).await.is_ok());
+    process::answer(&redlock.shutdown(PATIENCE).await.is_ok());
     std::process::exit(0);
 }
 
@@ -36,8 +36,8 @@ async fn service() {
 async fn twenty_exits_leave_no_lock_of_a_spawned_job() {
     let fleet = Fleet::start(3).await;
     for _ in 0..20 {
-        let mut service = Process::start("shutdown::service", &fleet.urls());
-        assert_eq!(service.receive().await, "true");
+        let mut service = Process::test("jobs::shutdown::service", &fleet.urls());
+        assert!(service.answer::<bool>().await);
         fleet.assert_no_keys(PATIENCE).await;
     }
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::clock::ms;
-use crate::dice::Dice;
 use crate::setting::{DEFAULT_TTL, ENDPOINT_OVERLAP, Planted};
+use crate::support::rng::Rng;
 use crate::world::World;
 
 pub(super) const SERVERS: usize = 3;
@@ -117,7 +117,7 @@ pub(super) enum ClientFaultKind {
 }
 
 impl Plan {
-    pub(crate) fn of(seed: u64, dice: &mut Dice, planted: Planted) -> Self {
+    pub(crate) fn of(seed: u64, dice: &mut Rng, planted: Planted) -> Self {
         let (route, kind) = SCENARIOS[seed as usize % SCENARIOS.len()];
         let route = route.unwrap_or(*dice.pick(&[Route::Sentinel, Route::Endpoint]));
         let mut failovers = Vec::new();
@@ -243,7 +243,7 @@ impl Plan {
 }
 
 impl Failover {
-    fn new(dice: &mut Dice, route: Route, kind: Kind, old: usize, begins: Duration) -> Self {
+    fn new(dice: &mut Rng, route: Route, kind: Kind, old: usize, begins: Duration) -> Self {
         let promoted = match kind {
             Kind::Forced => begins,
             Kind::Coordinated => begins + ms(1) + dice.up_to(ms(300)),
@@ -304,7 +304,7 @@ impl Failover {
 
 impl Client {
     /// The first client is on the old side from the start, and the second reaches the new.
-    fn new(dice: &mut Dice, index: usize, failover: Duration) -> Self {
+    fn new(dice: &mut Rng, index: usize, failover: Duration) -> Self {
         let (side, latest) = match index {
             0 => (Side::Old, Duration::ZERO),
             1 => (*dice.pick(&[Side::New, Side::Both]), ms(300)),
@@ -327,7 +327,7 @@ impl Client {
 
 impl ClientFault {
     /// It hits one of the clients that run from the start.
-    fn new(dice: &mut Dice, failover: Duration) -> Self {
+    fn new(dice: &mut Rng, failover: Duration) -> Self {
         use ClientFaultKind::*;
         let begins = (failover + dice.up_to(ms(8000))).saturating_sub(ms(3000));
         let begins = begins.max(ms(400));

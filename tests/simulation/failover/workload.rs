@@ -13,10 +13,10 @@ use tokio::time::sleep;
 use super::checks;
 use super::plan::{NEVER, Plan, Route};
 use crate::clock::{ms, now};
-use crate::dice::Dice;
 use crate::ledger::Relied;
 use crate::setting::{DEFAULT_TTL, Planted};
 use crate::socket::{self, Dialer, ENDPOINT};
+use crate::support::rng::Rng;
 use crate::wish::{Kind, Wish};
 use crate::world::World;
 
@@ -45,13 +45,13 @@ struct Task {
     world: Rc<World>,
     redlock: Redlock,
     client: usize,
-    dice: Dice,
+    dice: Rng,
 }
 
 pub(super) async fn run(world: Rc<World>, client: usize) {
     let redlock = redlock(&world, client);
     let life = ((now().as_millis() as u64) << 8) + client as u64 + 1;
-    let mut dice = Dice::of(world.setting.seed ^ (life << 32));
+    let mut dice = Rng::of(world.setting.seed ^ (life << 32));
     let mut task = || Task {
         world: world.clone(),
         redlock: redlock.clone(),

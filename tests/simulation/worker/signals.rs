@@ -11,8 +11,8 @@ use tokio::time::sleep;
 
 use super::Worker;
 use crate::clock::{TICK, ms, now};
-use crate::dice::Dice;
 use crate::setting::Planted;
+use crate::support::rng::Rng;
 use crate::wish::Wish;
 
 pub(super) struct Heartbeat {
@@ -23,7 +23,7 @@ pub(super) struct Heartbeat {
 }
 
 impl Heartbeat {
-    pub(super) fn new(ttl: Duration, dice: &mut Dice) -> Self {
+    pub(super) fn new(ttl: Duration, dice: &mut Rng) -> Self {
         let start = dice.up_to(ttl / 2);
         Self {
             timeout: ms(30) + dice.up_to(ttl / 2),

@@ -15,14 +15,12 @@ use super::{SOON, TTL, assert_all_ok, builder, old_client, until_voting};
 use crate::support::fleet::Fleet;
 use crate::support::inspect::ask;
 use crate::support::machine::{alone, quiet};
+use crate::support::process;
 use crate::support::server::Server;
 use crate::support::shards::Shards;
 use crate::support::wait::eventually;
 
 const STALL: Duration = Duration::from_millis(500);
-
-/// Set for the process that runs [`stopped_client`].
-const CHILD: &str = "REDQUORUM_STOPPED_CLIENT";
 
 /// The connections on which these servers were last sent a write or a script.
 async fn lock_connections(urls: &[String]) -> BTreeSet<String> {
@@ -155,10 +153,9 @@ async fn p2_a_blocked_runtime_causes_no_error() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "a child process of other tests"]
 async fn stopped_client() {
-    let Ok(urls) = std::env::var(CHILD) else {
+    let Some(urls) = process::argument::<Vec<String>>() else {
         return;
     };
-    let urls: Vec<_> = urls.split(',').map(str::to_owned).collect();
     let (pid, seconds) = (std::process::id(), STALL.as_secs_f64());
     let script = format!("kill -STOP {pid}; sleep {seconds}; kill -CONT {pid}");
     works_through(&old_client(&urls).await, &urls, async || {
@@ -172,14 +169,8 @@ async fn stopped_client() {
 async fn p2_a_stall_of_the_client_process_causes_no_error() {
     let _alone = alone().await;
     let fleet = Fleet::start(3).await;
-    let output = Command::new(std::env::current_exe().unwrap())
-        .args(["stalls::stopped_client", "--ignored"])
-        .env(CHILD, fleet.urls().join(","))
-        .output()
-        .await
-        .unwrap();
-    let report = String::from_utf8_lossy(&output.stdout);
-    assert!(report.contains("ok. 1 passed"), "{report}");
+    let mut client = process::test("progress::stalls::stopped_client", &fleet.urls());
+    process::assert_passes(&mut client).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

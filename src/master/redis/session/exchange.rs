@@ -137,7 +137,7 @@ impl Session {
                 pipeline.add_command(protocol::track_next_read());
             }
             pipeline.add_command(match call {
-                [only] => self.on_wire(&only.command, form.in_full),
+                [only] => self.on_wire(&only.command, form.in_full).into_owned(),
                 batch => batch::call(batch),
             });
         }

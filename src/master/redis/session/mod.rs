@@ -6,6 +6,7 @@ pub(super) mod exchange;
 pub(super) mod handshake;
 pub(super) mod sender;
 
+use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -216,12 +217,15 @@ impl Session {
     }
 
     /// The command as this server takes it.
-    pub(crate) fn on_wire(&self, command: &Command, in_full: bool) -> Cmd {
+    pub(crate) fn on_wire<'a>(&self, command: &'a Command, in_full: bool) -> Cow<'a, Cmd> {
         // Without a script, a release takes Valkey 9 0.6 µs and not 4.2.
         let is_wanted = !self.capabilities.takes_scripts || command.action == Action::Release;
         let comparing = self.capabilities.comparing.filter(|_| is_wanted);
-        let without_script = comparing.and_then(|comparing| comparing.without_script(command));
-        without_script.unwrap_or_else(|| protocol::wire(command, in_full))
+        match comparing.and_then(|comparing| comparing.without_script(command)) {
+            Some(own) => Cow::Owned(own),
+            None if in_full => Cow::Owned(protocol::wire(command, true)),
+            None => Cow::Borrowed(command.wire.get_or_init(|| protocol::wire(command, false))),
+        }
     }
 
     /// What else can be sent if the server has refused a script. A plain `SET NX` is never sent twice, whatever

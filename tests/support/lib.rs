@@ -1,9 +1,4 @@
-//! What the tests stand on: real servers, a proxy that breaks connections, and waiting.
-//!
-//! Test files say `mod support;`, examples and benches
-//! `#[path = "../tests/support/mod.rs"] mod support;`. Each uses a part of it.
-
-#![allow(dead_code, unreachable_pub)]
+//! What the tests stand on: real servers, a proxy that breaks connections, child processes, seeded chance, and waiting.
 
 pub mod authority;
 pub mod bus;
@@ -14,8 +9,10 @@ pub mod imitation;
 pub mod inspect;
 pub mod machine;
 pub mod masters;
+pub mod process;
 pub mod proxy;
 pub mod resp;
+pub mod rng;
 pub mod sentinels;
 pub mod server;
 pub mod shards;
