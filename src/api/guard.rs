@@ -27,8 +27,6 @@ pub struct Guard {
     lease: Arc<LeaseState>,
     /// A shutdown waits for it.
     _active: TaskTrackerToken,
-    /// Saves the drop a system call.
-    is_released: bool,
 }
 
 /// A lock that was held until it was released.
@@ -46,11 +44,7 @@ pub struct Released {
 impl Guard {
     pub(crate) fn new(lease: Arc<LeaseState>) -> Self {
         let _active = lease.claim().coordinator.activity.users.token();
-        Self {
-            lease,
-            _active,
-            is_released: false,
-        }
+        Self { lease, _active }
     }
 
     /// What is locked, as it was asked for: without the key prefix.
@@ -232,7 +226,7 @@ impl Guard {
     ///
     /// If the future is dropped, even before its first poll, the lock is released in
     /// the background.
-    pub async fn release(mut self) -> Result<Released, ReleaseError> {
+    pub async fn release(self) -> Result<Released, ReleaseError> {
         let was_over = !self.is_valid();
         if was_over && self.lease.masters().are_foreign() {
             // The lock is that of the process from which this one was forked.
@@ -240,7 +234,6 @@ impl Guard {
             return Err(ReleaseError::NotHeld { report });
         }
         let mut release = self.lease.release();
-        self.is_released = true;
         let verdict = release.confirm().await;
         // Masters that restarted lack the key, but their quarantine has kept others out (S20). It keeps no minimum hold.
         let is_only_forgotten = verdict == ReleaseVerdict::NotHeld
@@ -278,9 +271,7 @@ impl Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        if !self.is_released {
-            self.lease.abandon();
-        }
+        self.lease.abandon();
     }
 }
 
