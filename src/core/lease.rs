@@ -62,6 +62,12 @@ impl Terms {
         let lease = self.lease(started);
         (lease.validity(now) > self.min_validity).then_some(lease)
     }
+
+    /// Whether a key that gets this TTL at `now` or later outlives both the lease `old` and its extension to `ttl`. Only then
+    /// may a master overwrite the key's TTL without comparing (S10).
+    pub fn covers(self, ttl: Ttl, old: Lease, now: Moment) -> bool {
+        ttl <= self.ttl && old.deadline() <= self.lease(now).deadline()
+    }
 }
 
 /// How long a lock may be relied on.

@@ -159,8 +159,8 @@ impl LeaseState {
         let mut has_removed_stale_keys = false;
         let (old, verdict, replies, extension, limit) = loop {
             let missing = self.missing(masters);
-            let send = || self.claim.extend(masters, missing, terms.ttl());
             let old = self.lease();
+            let send = || self.claim.extend(masters, missing, terms.ttl(), old);
             let Some((sets, mut replies)) = old.is_valid(self.now()).then(send).flatten() else {
                 return Err(self.found_expired(Duration::ZERO, RoundReport::default()));
             };

@@ -62,8 +62,9 @@ pub(crate) enum Action {
     /// Give the key this time from now if its value is the token, and if it has less.
     Extend {
         ttl: Ttl,
-        /// For how long the lock was taken, or the rest of its minimum hold.
-        taken: Ttl,
+        /// What a server that can't compare TTLs gives the key instead: the lock's first TTL, or the rest of its minimum hold.
+        /// So it does not matter which extension comes last (S10). `None` if that would be too short: such a server refuses.
+        fixed: Option<Ttl>,
         /// The TTL that the quarantine goes by. A short round must not shorten it (S13).
         voting_on: Ttl,
     },

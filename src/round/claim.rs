@@ -205,13 +205,14 @@ impl Claim {
         self.take.ttl().expect("taking gives a time")
     }
 
-    /// Asks all masters to extend the key, over any connections. On those in `missing` the key is set first, if it is free (S9).
+    /// Asks all masters to extend the key of the lease `old`, over any connections. On those in `missing` the key is set first, if it is free (S9).
     /// Returns the replies to both commands; `None` if a release was sent before.
     pub(crate) fn extend(
         &self,
         masters: &Arc<Masters>,
         missing: MasterSet,
         ttl: Ttl,
+        old: Lease,
     ) -> Option<(Option<Replies>, Replies)> {
         let mut sent = self.sent();
         if sent.phase != Phase::Asked || self.masters.are_foreign() {
@@ -224,12 +225,15 @@ impl Claim {
             sent.record_sets(&sets);
             sets
         });
-        let taken = sent.or_min_hold(self.ttl());
+        let first = sent.or_min_hold(self.ttl());
+        let fixed = Terms::new(first, masters.settings.drift, Duration::ZERO)
+            .is_ok_and(|terms| terms.covers(ttl, old, sent.takes.now()))
+            .then_some(first);
         let voting_on = ttl.max(self.ttl());
         let command = self.write(
             Action::Extend {
                 ttl,
-                taken,
+                fixed,
                 voting_on,
             },
             voting_on,
@@ -271,7 +275,7 @@ impl Claim {
         sent.record_sets(&sets);
         let lengthen = Action::Extend {
             ttl,
-            taken: ttl,
+            fixed: Some(ttl),
             voting_on: ttl,
         };
         let command = self.write(lengthen, self.ttl());
@@ -392,12 +396,12 @@ mod tests {
             Action::Take(ttl),
             false,
         );
-        let all = MasterSet::first(3);
-        assert!(claim.extend(&live_masters, all, ttl).is_some());
+        let (all, old) = (MasterSet::first(3), Lease::until(Moment::default()));
+        assert!(claim.extend(&live_masters, all, ttl, old).is_some());
         claim.release_the_lost();
-        assert!(claim.extend(&live_masters, all, ttl).is_none());
+        assert!(claim.extend(&live_masters, all, ttl, old).is_none());
         drop(claim.release_for_good());
-        assert!(claim.extend(&live_masters, all, ttl).is_none());
+        assert!(claim.extend(&live_masters, all, ttl, old).is_none());
         drop(claim);
         redlock.settled().await;
         for master in &masters {

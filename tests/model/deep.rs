@@ -1,5 +1,4 @@
-//! More of everything, by command:
-//! `cargo test --release --test model deep -- --ignored --nocapture --test-threads=1`.
+//! Larger bounds: `make model`.
 
 use super::event::Event::*;
 use super::exploration::explore;
@@ -141,6 +140,22 @@ fn s10_a_late_extension() {
         promises: &[Promise::OneHolder, Promise::OnQuorum],
         expects: &[GrantedA, GrantedB, Renewed, ExtensionUnknown, StrayExecuted],
         ..Setting::new("1+1 rounds, 2 extensions, 1 connection astray")
+    };
+    explore::<3>(setting).holds();
+}
+
+#[test]
+#[ignore = "deep"]
+fn s10_a_late_extension_to_a_fixed_ttl() {
+    let setting = Setting {
+        extensions: [2, 0],
+        shorter: 1,
+        fixed_ttl: Some(2),
+        reconnects: 1,
+        kills: false,
+        promises: &[Promise::OneHolder, Promise::OnQuorum],
+        expects: &[GrantedA, GrantedB, Renewed, ExtensionUnknown, StrayExecuted],
+        ..Setting::new("2 extensions to a fixed TTL, 1 astray")
     };
     explore::<3>(setting).holds();
 }

@@ -49,13 +49,14 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
         let ttl = self.setting.ttl(client, request.extension);
         let this = &mut self.world.columns[master].master;
         let mut vote = this.execute(request.kind, token, ttl, self.setting, &mut self.events);
+        let shortens = self.setting.is(Mutation::ExtensionShortens);
         if request.kind == Kind::Extend
             && vote == Vote::Yes
-            && self.setting.is(Mutation::ExtensionShortens)
+            && let Some(left) = self.setting.fixed_ttl.or(shortens.then_some(ttl))
         {
             this.keys[client] = Some(Key {
                 round: token.round,
-                left: ttl,
+                left,
             });
         }
         if vote == Vote::Yes && self.setting.fenced {

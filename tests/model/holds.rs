@@ -161,6 +161,18 @@ fn s09_s10_an_owner_and_two_extensions() {
 }
 
 #[test]
+fn s10_masters_that_cannot_compare_ttls() {
+    let setting = Setting {
+        extensions: [2, 0],
+        shorter: 1,
+        fixed_ttl: Some(1),
+        expects: &[GrantedA, GrantedB, Renewed, ExtensionUnknown],
+        ..Setting::new("1+1 rounds, extensions to a fixed TTL")
+    };
+    explore::<3>(setting).holds();
+}
+
+#[test]
 fn s09_s13_an_extension_a_crash_and_a_rival() {
     let setting = Setting {
         extensions: [1, 0],

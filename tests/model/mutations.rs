@@ -137,6 +137,23 @@ fn s10_an_extension_that_shortens_keys() {
 }
 
 #[test]
+fn s10_a_fixed_ttl_below_the_lease_or_the_extension() {
+    for (mutation, shorter, steps) in [
+        (Mutation::FixedBelowLease, 1, 13),
+        (Mutation::FixedBelowExtension, 0, 17),
+    ] {
+        let setting = Setting {
+            extensions: [1, 0],
+            shorter,
+            fixed_ttl: Some(1),
+            mutation: Some(mutation),
+            ..broken("S10: a fixed TTL is too short", &[Promise::OneHolder])
+        };
+        explore::<3>(setting).breaks(Promise::OneHolder, steps);
+    }
+}
+
+#[test]
 fn s13_a_quarantine_of_the_shorter_ttl_is_a_tick_too_short() {
     let setting = Setting {
         crashes: 1,

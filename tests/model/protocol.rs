@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use redquorum::core::Lease;
 use redquorum::core::{AcquireVerdict, Refusal};
 use stateright::{Model, Property};
 
@@ -10,7 +11,8 @@ use super::client::Phase;
 use super::count::Count;
 use super::event::{Events, Seen};
 use super::link::Answer;
-use super::setting::Setting;
+use super::setting::{Mutation, Setting};
+use super::small::{NOW, terms, ticks};
 use super::step::Step;
 use super::world::World;
 
@@ -144,7 +146,10 @@ impl<const N: usize, const C: usize> Protocol<N, C> {
             }
             Phase::Held { left } => {
                 actions.push(Action::Release { client });
-                if left > 0 && me.extension < self.setting.extensions[client] {
+                if left > 0
+                    && me.extension < self.setting.extensions[client]
+                    && self.can_extend(self.setting.ttl(client, me.extension + 1), left)
+                {
                     let choices = self.distinct_masters(world).map(Some).chain([None]);
                     actions.extend(choices.map(|repairs| Action::Extend { client, repairs }));
                 }
@@ -154,6 +159,19 @@ impl<const N: usize, const C: usize> Protocol<N, C> {
             }
             Phase::Releasing { .. } => actions.push(Action::TimeOut { client }),
         }
+    }
+
+    /// Whether masters accept an extension to `ttl` of a lease with so much left. One that all refuse changes nothing.
+    fn can_extend(&self, ttl: u8, left: u8) -> bool {
+        let (ttl, left) = match self.setting.mutation {
+            Some(Mutation::FixedBelowLease) => (ttl, 0),
+            Some(Mutation::FixedBelowExtension) => (1, left),
+            _ => (ttl, left),
+        };
+        self.setting.fixed_ttl.is_none_or(|fixed| {
+            let old = Lease::until(NOW.after(ticks(left)));
+            terms(fixed, self.setting.drift).covers(terms(ttl, 0).ttl(), old, NOW)
+        })
     }
 
     /// Whether its round was refused, and has a grant to keep.

@@ -22,6 +22,9 @@ pub(crate) struct Setting<const C: usize = 2> {
     pub(crate) ttl: [u8; C],
     /// By how much the TTL of each client's first extension is shorter.
     pub(crate) shorter: u8,
+    /// Masters can't compare TTLs: every extension gives the key this one. A round or an extension with a longer TTL stands for
+    /// a lease that was extended where masters could compare.
+    pub(crate) fixed_ttl: Option<u8>,
     pub(crate) drift: u8,
     /// For how long a master that lost its memory has no vote.
     pub(crate) quarantine: u8,
@@ -91,6 +94,10 @@ pub(crate) enum Mutation {
     ReseedCounts,
     /// An extension gives the key its TTL, whatever the key has left.
     ExtensionShortens,
+    /// A fixed TTL is used, even if the lease is longer.
+    FixedBelowLease,
+    /// A fixed TTL is used, even if the extension is longer.
+    FixedBelowExtension,
     /// A server that takes another's place is as old as it says.
     AgeBelieved,
     /// A fenced lock is held as soon as it is granted, whoever knows its token.
@@ -127,6 +134,7 @@ impl<const C: usize> Setting<C> {
             reasks: 0,
             ttl: [2; C],
             shorter: 0,
+            fixed_ttl: None,
             drift: 0,
             quarantine: 2,
             crashes: 0,

@@ -76,22 +76,26 @@ async fn s10_a_lock_is_extended_and_never_shortened_without_the_permission_pttl(
     let url = fleet[0].url();
     inspect::ask::<()>(&url, redis::cmd("ACL").arg(Vec::from_iter(line.split(' ')))).await;
     let builder = support::builder().masters([url.replace("://", "://redquorum:password@")]);
-    let lock = builder
-        .key_prefix("lock:")
-        .build()
-        .unwrap()
-        .lock("a")
-        .await
-        .unwrap();
+    let redlock = builder.key_prefix("lock:").build().unwrap();
+    let lock = redlock.lock("a").ttl(60 * SECOND).await.unwrap();
+    let left = async || inspect::ask::<u64>(&url, redis::cmd("PTTL").arg("lock:a")).await;
+    fleet[0].run("PEXPIRE lock:a 10000").await;
+    lock.extend(30 * SECOND).await.unwrap();
+    assert!(left().await > 20_000);
     let extended = lock.extend(600 * SECOND).await;
     let version = inspect::info(&url, "server", "redis_version")
         .await
         .unwrap();
-    if version.starts_with("6.") {
-        return assert!(extended.unwrap_err().to_string().contains("+pttl"));
+    let is_old = version.starts_with("6.");
+    if is_old {
+        assert!(extended.unwrap_err().to_string().contains("+pttl"));
+        fleet[0].run("ACL SETUSER redquorum +pttl").await;
+        lock.extend(600 * SECOND).await.unwrap();
+        fleet[0].run("ACL SETUSER redquorum -pttl").await;
+    } else {
+        extended.unwrap();
     }
-    extended.unwrap();
-    lock.extend(20 * SECOND).await.unwrap();
-    assert!(inspect::ask::<u64>(&url, redis::cmd("PTTL").arg("lock:a")).await > 500_000);
+    assert_eq!(lock.extend(20 * SECOND).await.is_err(), is_old);
+    assert!(left().await > 500_000);
     lock.release().await.unwrap();
 }

@@ -344,6 +344,7 @@ impl Pair {
         let subscribe = words(&["SUBSCRIBE", PROCESSES[0]]);
         pair.connections[0].ask(&subscribe).await;
         let call = Call {
+            cannot_compare_ttls: false,
             client: pair.clients[0],
             now: pair.now(),
         };
@@ -367,6 +368,7 @@ impl Pair {
     async fn both(&mut self, step: &Step) -> (Vec<u8>, Vec<u8>) {
         let real = self.connections[step.connection].ask(&step.words).await;
         let call = Call {
+            cannot_compare_ttls: false,
             client: self.clients[step.connection],
             now: self.now(),
         };

@@ -89,6 +89,7 @@ const WANTED: &[&str] = &[
     "an extension found the lease lost",
     "an extension was renewed",
     "an extension was undecided",
+    "an extension was too long to set without comparing",
     "a process queued",
     "a process woke the next",
     "another server took a master's place",

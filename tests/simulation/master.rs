@@ -125,6 +125,7 @@ impl Master {
         if let Some(session) = self.sessions.borrow_mut().get_mut(&connection) {
             session.unread.extend_from_slice(bytes);
             let call = Call {
+                cannot_compare_ttls: false,
                 client: session.id,
                 now: self.skew.read(now()),
             };

@@ -96,6 +96,8 @@ impl Interpreter {
                 reply => into_lua(lua, reply),
             };
             redis.set("pcall", scope.create_function(protected_call)?)?;
+            let error_reply = |lua: &Lua, text: String| status(lua, "err", &text);
+            redis.set("error_reply", scope.create_function(error_reply)?)?;
             let globals = self.lua.globals();
             globals.set("redis", redis)?;
             globals.set("KEYS", self.strings(keys)?)?;
@@ -152,6 +154,9 @@ fn from_lua(value: Value) -> Reply {
         Value::String(text) => Reply::Bulk(text.as_bytes().to_vec()),
         Value::Boolean(true) => Reply::Int(1),
         Value::Table(table) if table.contains_key("ok").unwrap_or(false) => Reply::Okay,
+        Value::Table(table) if table.contains_key("err").unwrap_or(false) => {
+            Reply::error(table.get::<String>("err").expect("an error is text"))
+        }
         Value::Table(table) => {
             let items = table.sequence_values().map_while(Result::ok);
             Reply::Array(items.map(from_lua).collect())

@@ -99,6 +99,8 @@ pub(crate) struct Call {
     pub(crate) client: i64,
     /// In milliseconds of the server's clock.
     pub(crate) now: u64,
+    /// Neither `PTTL` nor `PEXPIRE GT` works, as before Redis 7 without `+pttl`.
+    pub(crate) cannot_compare_ttls: bool,
 }
 
 impl Server {
@@ -281,6 +283,11 @@ impl Server {
             }
             self.scripts.insert(script::hash(source), source.to_owned());
         }
+        let call = Call {
+            // Only for extensions, so that clients can still read locks.
+            cannot_compare_ttls: self.options.old && source.contains("'GT'"),
+            ..call
+        };
         script::run(self, call, source, &rest[..keys], &rest[keys..])
     }
 

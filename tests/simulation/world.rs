@@ -294,8 +294,10 @@ impl World {
                 ledger.released(master, token, Duration::MAX);
             }
             // A detach or a resume.
-            [b"EVAL", _, b"1", key, _, value, _] => self.renewed(master, key, value),
-            [b"EVAL", _, b"1", key, token, _] => {
+            [b"EVAL", _, b"1", key, _, value, _] if !is_number(value) => {
+                self.renewed(master, key, value);
+            }
+            [b"EVAL", _, b"1", key, token, _] | [b"EVAL", _, b"1", key, token, _, _] => {
                 self.extended(master, key, token, reply);
                 let extended = &mut self.traffic.borrow_mut().extended;
                 extended.insert(token.to_vec());
@@ -384,10 +386,14 @@ fn runs_of_batch<'a>(words: &[Vec<u8>], reply: &'a Reply) -> Option<Vec<(Words, 
 /// The lengthening of a marker, or a swap to a ticket.
 fn is_halfway(words: &[Vec<u8>]) -> bool {
     match words {
-        [eval, _, _, key, token, _] => eval == b"EVAL" && is_marker(key) && token != b"0",
+        [eval, _, _, key, _, ttl, _] if is_number(ttl) => eval == b"EVAL" && is_marker(key),
         [eval, _, _, _, _, value, _] => eval == b"EVAL" && value.ends_with(b"-ticket"),
         _ => false,
     }
+}
+
+fn is_number(word: &[u8]) -> bool {
+    word.iter().all(u8::is_ascii_digit)
 }
 
 fn is_process(word: &[u8]) -> bool {

@@ -20,6 +20,9 @@ impl Server {
             return refusal;
         }
         match (&*command, args) {
+            ("PTTL", _) | ("PEXPIRE", [_, _, _]) if call.cannot_compare_ttls => {
+                Reply::error("ERR The user executing the script can't run this command")
+            }
             ("GET", [key]) => self.get(call, key),
             ("MGET", keys @ [_, ..]) => {
                 let value = |key: &Vec<u8>| match self.get(call, key) {

@@ -87,6 +87,9 @@ impl Worker {
                 Some(Fault::Unreachable { .. }) => "a master was not reached",
                 Some(Fault::Broken { .. }) => "a connection broke under a command",
                 Some(Fault::Quarantined { .. }) => "the quarantine refused a vote",
+                Some(Fault::Rejected { cause }) if cause.contains("needs +pttl") => {
+                    "an extension was too long to set without comparing"
+                }
                 Some(other) => {
                     self.breaks(format_args!("a fault that can't be: {other}"));
                     continue;

@@ -124,7 +124,7 @@ mod tests {
             Action::Take(ttl),
             Action::Extend {
                 ttl,
-                taken: ttl,
+                fixed: None,
                 voting_on: ttl,
             },
             Action::Release,

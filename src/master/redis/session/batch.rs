@@ -211,7 +211,7 @@ mod tests {
         let [taken, longer] = [1, 2].map(|seconds| Ttl::new(Duration::from_secs(seconds)).unwrap());
         let extend = |ttl| Action::Extend {
             ttl,
-            taken,
+            fixed: None,
             voting_on: ttl,
         };
         let actions = [

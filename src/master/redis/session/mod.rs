@@ -159,9 +159,7 @@ impl Session {
         if action.counts() && self.status.generation.is_none() {
             return Some(Fault::NoGeneration);
         }
-        if !self.capabilities.takes_scripts
-            && let Action::Extend { ttl, taken, .. } = action
-            && ttl > taken
+        if !self.capabilities.takes_scripts && matches!(action, Action::Extend { fixed: None, .. })
         {
             return Some(Fault::Rejected {
                 cause: "without scripts, it can't extend a lock to more than its first TTL".into(),

@@ -38,9 +38,6 @@ impl Comparing {
     }
 
     /// The command for a server that takes no scripts: what only a script can do is `None`.
-    ///
-    /// `SET … IFEQ` can shorten the time of a key. So a lock is always extended to the time for which it was taken:
-    /// then it does not matter which extension comes last (S10).
     pub(crate) fn without_script(self, command: &Command) -> Option<Cmd> {
         if command.token.is_shared() {
             return None;
@@ -48,7 +45,7 @@ impl Comparing {
         let (key, token) = (command.key_on_server(), command.token.as_str());
         let (value, ttl) = match command.action {
             Action::Release | Action::ReleaseAndWake(_) => return Some(self.delete(&key, token)),
-            Action::Extend { taken, .. } => (token.to_owned(), taken),
+            Action::Extend { fixed, .. } => (token.to_owned(), fixed?),
             Action::KeepFor(ttl) => (command.token.min_hold_value(), ttl),
             Action::Swap(ttl, swap) => {
                 let (old, new) = swap.values(&command.token);

@@ -156,6 +156,10 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
             let arguments = (token, command.key_life(ttl), process.channel());
             script.arg((2, key, command.queue(), arguments))
         }
+        Action::Extend { ttl, fixed, .. } if !command.token.is_shared() => {
+            let fixed = fixed.map(|fixed| command.key_life(fixed));
+            script.arg((1, key, token, command.key_life(ttl), fixed))
+        }
         Action::TakeShared(ttl, None) | Action::Restore(ttl) | Action::Extend { ttl, .. } => {
             script.arg((1, key, token, command.key_life(ttl)))
         }
