@@ -10,9 +10,9 @@ demo: ## Run the demo on five local masters
 	@scripts/need redis-server cc
 	CARGO_INCREMENTAL=0 cargo $(UNOPTIMISED) run -p redquorum-demo -- $(ARGS)
 
-test: ## Run the tests on local masters
+test: ## Run the tests on local masters; ALL=1 adds the slow ones
 	@scripts/need redis-server cc openssl perl
-	@scripts/test
+	@ALL=$(ALL) scripts/test
 
 test-long: ## Run the long tests of the library and the command line, one at a time
 	@scripts/need redis-server cc git haproxy

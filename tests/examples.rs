@@ -13,6 +13,7 @@ use support::fleet::Fleet;
 use support::rng::random;
 use support::server::Server;
 use support::wait::eventually;
+use tempfile::NamedTempFile;
 
 /// Compiles the examples, as `cargo test` does unless it is to run this program alone.
 static COMPILED: LazyLock<()> = LazyLock::new(|| {
@@ -92,8 +93,8 @@ async fn one_of_ten_hosts_runs_the_job() {
     assert_eq!(ran, 1);
 }
 
-/// An instance of the shop, and its address.
-struct Shop(Child, String);
+/// An instance of the shop, its address, and its log.
+struct Shop(Child, String, NamedTempFile);
 
 impl Shop {
     fn open(fleet: &Fleet, store: &Server) -> Self {
@@ -102,12 +103,14 @@ impl Shop {
         command
             .env("STORE", store.url())
             .env("ADDRESS", "127.0.0.1:0");
+        let log = NamedTempFile::new().unwrap();
+        command.stderr(log.reopen().unwrap());
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut line = String::new();
         let output = child.stdout.take().unwrap();
         BufReader::new(output).read_line(&mut line).unwrap();
         let address = line.trim().rsplit_once(' ').unwrap().1.to_owned();
-        Self(child, address)
+        Self(child, address, log)
     }
 
     /// Asks for something; disconnects after this time if there is no answer by then.
@@ -129,6 +132,8 @@ impl Drop for Shop {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
+        // Shown only if the test fails.
+        eprint!("{}", std::fs::read_to_string(&self.2).unwrap());
     }
 }
 

@@ -23,7 +23,16 @@ async fn all(redlock: &Redlock, permits: usize) -> Vec<Permit> {
 
 #[tokio::test(start_paused = true)]
 async fn s18_there_are_so_many_permits_and_no_number_twice() {
-    for permits in [1, 2, 3, 64, 1_024] {
+    assert_permits(&[1, 2, 3, 64]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn s18_the_largest_semaphore_has_all_its_permits() {
+    assert_permits(&[1_024]).await;
+}
+
+async fn assert_permits(sizes: &[usize]) {
+    for &permits in sizes {
         let masters = masters::<3>();
         let redlock = redlock(&masters);
         let held = all(&redlock, permits).await;

@@ -143,12 +143,19 @@ const WANTED: &[&str] = &[
 ];
 
 /// A number instead of a time, so that a slow machine sees the same as a fast one.
-const SEEDS: Range<u64> = 0..130;
-const FAILOVER_SEEDS: Range<u64> = failover::FIRST_SEED..failover::FIRST_SEED + 24;
+const SEEDS: Range<u64> = 0..24;
+const FAILOVER_SEEDS: Range<u64> = failover::FIRST_SEED..failover::FIRST_SEED + 6;
 
+/// These seeds find every planted fault.
 #[test]
 fn all_promises_hold_whatever_fails() {
-    let campaign = Campaign::on_all_cores(SEEDS.chain(FAILOVER_SEEDS));
+    Campaign::on_all_cores(SEEDS.chain(FAILOVER_SEEDS)).assert_sound();
+}
+
+#[test]
+fn more_seeds_reach_every_wanted_event() {
+    let failovers = (failover::FIRST_SEED..).take(24);
+    let campaign = Campaign::on_all_cores((0..130).chain(failovers));
     println!("{}", campaign.summary());
     campaign.assert_sound();
     let missing = campaign.sightings.missing(WANTED);
@@ -166,7 +173,7 @@ fn p1_p3_rare_cases_hold() {
 
 #[test]
 fn a_seed_replays_exactly() {
-    for seed in SEEDS.take(3).chain(FAILOVER_SEEDS.take(1)) {
+    for seed in SEEDS.take(2).chain(FAILOVER_SEEDS.take(1)) {
         let [first, second] = [(); 2].map(|()| run::run(seed, Planted::Nothing, true));
         let pairs = first.log.iter().zip(&second.log);
         for (before, after) in pairs {

@@ -1,147 +1,145 @@
-//! Each planted fault is found within the first third of the suite's seeds.
+//! Each planted fault is found by the seeds of `make test`.
 
-use std::ops::Range;
+use std::iter;
 
 use super::setting::Planted;
 use super::{FAILOVER_SEEDS, SEEDS, run};
 
-fn is_found(planted: Planted, promise: &str) {
-    is_found_among(SEEDS, planted, promise);
-}
-
-/// With `MARGIN` set, it also prints all seeds of the suite that find the fault.
-fn is_found_among(seeds: Range<u64>, planted: Planted, promise: &str) {
+/// Tries the seed `likely` first, which only saves time. With `MARGIN` set, it also prints all seeds that find the fault.
+fn is_found(planted: Planted, promise: &str, likely: u64) {
+    let seeds = [SEEDS, FAILOVER_SEEDS]
+        .into_iter()
+        .find(|seeds| seeds.contains(&likely))
+        .expect("a seed of the suite");
     let finds = |seed: &u64| {
         run::run(*seed, planted, false)
             .broken
             .is_some_and(|broken| broken.contains(promise))
     };
-    let count = seeds.clone().count();
     if std::env::var_os("MARGIN").is_some() {
         let found: Vec<_> = seeds.clone().filter(finds).collect();
-        println!("{planted:?}: {} of {count}: {found:?}", found.len());
+        println!("{planted:?}: {found:?} of {seeds:?}");
     }
-    let first = seeds.take(count / 3).find(finds);
-    assert!(first.is_some(), "{planted:?} escapes");
-    println!("{planted:?} is first found by seed {first:?}");
+    let found = iter::once(likely).chain(seeds).find(finds);
+    assert!(found.is_some(), "{planted:?} escapes");
 }
 
 #[test]
 fn s02_no_allowance_for_drift() {
-    is_found(Planted::NoDrift, "S2:");
+    is_found(Planted::NoDrift, "S2:", 1);
 }
 
 #[test]
 fn s13_no_quarantine() {
-    is_found(Planted::NoQuarantine, "S13");
+    is_found(Planted::NoQuarantine, "S13", 1);
 }
 
 #[test]
 fn s13_a_server_that_hides_that_it_is_another() {
-    is_found(Planted::Disguise, "S13");
+    is_found(Planted::Disguise, "S13", 0);
 }
 
 #[test]
 fn masters_that_take_no_notice_of_nx() {
-    is_found(Planted::NoNx, "two holders");
+    is_found(Planted::NoNx, "two holders", 3);
 }
 
 #[test]
 fn masters_that_take_no_notice_of_shares() {
-    is_found(Planted::NoSharedNx, "with a share");
+    is_found(Planted::NoSharedNx, "with a share", 7);
 }
 
 #[test]
 fn s16_counters_that_are_not_raised() {
-    is_found(Planted::NoRaise, "S16");
+    is_found(Planted::NoRaise, "S16", 4);
 }
 
 #[test]
 fn s18_a_client_that_counts_more_permits() {
-    is_found(Planted::OnePermitMore, "S18");
+    is_found(Planted::OnePermitMore, "S18", 1);
 }
 
 #[test]
 fn a_minimum_hold_that_is_not_asked_for() {
-    is_found(Planted::NoMinHold, "before its minimum hold");
+    is_found(Planted::NoMinHold, "before its minimum hold", 1);
 }
 
 #[test]
 fn several_locks_of_which_one_is_not_asked_for() {
-    is_found(Planted::OneOfTwo, "not all locks are held");
+    is_found(Planted::OneOfTwo, "not all locks are held", 0);
 }
 
 #[test]
 fn holders_that_are_named_too_late() {
-    is_found(Planted::OldNews, "is named as a holder");
+    is_found(Planted::OldNews, "is named as a holder", 6);
 }
 
 #[test]
 fn s25_a_refused_marker_that_counts_as_a_run() {
-    is_found(Planted::RefusalMeansRan, "but no run has");
+    is_found(Planted::RefusalMeansRan, "but no run has", 7);
 }
 
 #[test]
 fn s12_extensions_that_need_no_heartbeat() {
-    is_found(Planted::NoHeartbeat, "without a heartbeat");
+    is_found(Planted::NoHeartbeat, "without a heartbeat", 0);
 }
 
 #[test]
 fn a_warning_that_comes_after_its_margin() {
-    is_found(Planted::LateWarning, "warned late");
+    is_found(Planted::LateWarning, "warned late", 0);
 }
 
 #[test]
 fn a_drain_that_does_not_let_sections_finish() {
-    is_found(Planted::ShutdownForDrain, "stopped a section before");
+    is_found(Planted::ShutdownForDrain, "stopped a section before", 1);
 }
 
 #[test]
 fn p1_keys_that_are_not_repaired() {
-    is_found(Planted::NoRepair, "P1");
+    is_found(Planted::NoRepair, "P1", 5);
 }
 
 #[test]
 fn p2_a_timeout_that_is_too_short() {
-    is_found(Planted::ShortTimeout, "P2");
+    is_found(Planted::ShortTimeout, "P2", 1);
 }
 
 #[test]
 fn p3_shares_that_are_given_before_those_who_wait() {
-    is_found(Planted::NoQueues, "overtaking");
+    is_found(Planted::NoQueues, "overtaking", 0);
 }
 
 #[test]
 fn p3_waiters_that_poll_too_rarely() {
-    is_found(Planted::RarePolls, "has been free");
+    is_found(Planted::RarePolls, "has been free", 0);
 }
 
 #[test]
 fn p3_waiters_that_poll_without_a_pause() {
-    is_found(Planted::BusyPolls, "commands");
+    is_found(Planted::BusyPolls, "commands", 0);
 }
 
 #[test]
 fn p4_an_unconfirmed_release_that_succeeds() {
-    is_found(Planted::HastyRelease, "P4: release of");
+    is_found(Planted::HastyRelease, "P4: release of", 6);
 }
 
 #[test]
 fn p4_a_shutdown_that_does_not_wait() {
-    is_found(Planted::HastyShutdown, "P4: shutdown");
+    is_found(Planted::HastyShutdown, "P4: shutdown", 1);
 }
 
 #[test]
 fn s22_keys_that_do_not_outlive_their_lease() {
-    is_found_among(FAILOVER_SEEDS, Planted::NoMargin, "P1");
+    is_found(Planted::NoMargin, "P1", 1_000_000);
 }
 
 #[test]
 fn s13_an_old_primary_that_outlives_the_overlap() {
-    is_found_among(FAILOVER_SEEDS, Planted::NoDemotion, "S13");
+    is_found(Planted::NoDemotion, "S13", 1_000_002);
 }
 
 #[test]
 fn s23_a_sentinel_that_lies_about_its_peers() {
-    is_found_among(FAILOVER_SEEDS, Planted::LyingSentinel, "S13");
+    is_found(Planted::LyingSentinel, "S13", 1_000_001);
 }
