@@ -226,7 +226,9 @@ impl Claim {
             sets
         });
         let first = sent.or_min_hold(self.ttl());
-        let fixed = Terms::new(first, masters.settings.drift, Duration::ZERO)
+        // A margin counts from the end of the lease, so only the first TTL gives the same life each time.
+        let longest = if self.has_margin { self.ttl() } else { first };
+        let fixed = Terms::new(longest, masters.settings.drift, Duration::ZERO)
             .is_ok_and(|terms| terms.covers(ttl, old, sent.takes.now()))
             .then_some(first);
         let voting_on = ttl.max(self.ttl());

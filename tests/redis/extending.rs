@@ -76,7 +76,8 @@ async fn s10_a_lock_is_extended_and_never_shortened_without_the_permission_pttl(
     let url = fleet[0].url();
     inspect::ask::<()>(&url, redis::cmd("ACL").arg(Vec::from_iter(line.split(' ')))).await;
     let builder = support::builder().masters([url.replace("://", "://redquorum:password@")]);
-    let redlock = builder.key_prefix("lock:").build().unwrap();
+    let builder = builder.key_prefix("lock:");
+    let redlock = builder.clone().build().unwrap();
     let lock = redlock.lock("a").ttl(60 * SECOND).await.unwrap();
     let left = async || inspect::ask::<u64>(&url, redis::cmd("PTTL").arg("lock:a")).await;
     fleet[0].run("PEXPIRE lock:a 10000").await;
@@ -98,4 +99,14 @@ async fn s10_a_lock_is_extended_and_never_shortened_without_the_permission_pttl(
     assert_eq!(lock.extend(20 * SECOND).await.is_err(), is_old);
     assert!(left().await > 500_000);
     lock.release().await.unwrap();
+
+    // A minimum hold covers a longer extension, but not its margin.
+    for has_margin in [false, true] {
+        let builder = builder.clone().survive_failover(has_margin);
+        let request = builder.build().unwrap().lock(has_margin.to_string());
+        let request = request.ttl(60 * SECOND).min_hold(600 * SECOND);
+        let lock = request.auto_extend().await.unwrap();
+        let extended = lock.extend(120 * SECOND).await;
+        assert_eq!(extended.is_err(), is_old && has_margin);
+    }
 }
