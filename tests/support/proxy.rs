@@ -411,7 +411,8 @@ async fn serve(state: Arc<State>, mut client: TcpStream) {
     let _ = client.set_nodelay(true);
     loop {
         tokio::select! {
-            () = forward(&state, &mut client, &mut master) => return,
+            // Nothing that is sent after a cut may pass.
+            biased;
             cut = cuts.recv() => match cut {
                 Ok(Cut::Reset) => {
                     reset(&client);
@@ -423,6 +424,7 @@ async fn serve(state: Arc<State>, mut client: TcpStream) {
                 },
                 _ => break,
             },
+            () = forward(&state, &mut client, &mut master) => return,
         }
     }
     drop(master);
