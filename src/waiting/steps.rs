@@ -16,6 +16,9 @@ use crate::timing::POLL_INTERVAL;
 /// The waiter backs off after a master has reported the lock free this many times in a row, and each attempt has failed.
 const FALSE_ALARMS: u32 = 3;
 
+/// Every second poll probes, because the master with the queue may have a key that a dead client left on a minority.
+const PROBE_AFTER: Duration = POLL_INTERVAL.saturating_add(POLL_INTERVAL.checked_div(2).unwrap());
+
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Step {
     /// Wait for the tasks of this process that are ahead.
@@ -29,8 +32,8 @@ pub(super) enum Step {
     Sleep(Duration, Option<u32>),
     /// Sleep outside of any master's queue.
     BackOff,
-    /// Read the key on this master.
-    Probe(usize),
+    /// Read the key on other masters than the one with the queue, first on these that have refused the request.
+    Probe(MasterSet),
     Try(Trigger),
 }
 
@@ -65,7 +68,7 @@ pub(super) enum Event {
     /// The step ended with no new information about the lock.
     Done,
     BackedOff,
-    /// Whether the key is free on the master that was probed.
+    /// Whether the key is free on any master that was probed.
     Probed(bool),
 }
 
@@ -90,6 +93,7 @@ pub(super) struct State {
     candidates: Option<MasterSet>,
     turn: Turn,
     next_poll: Duration,
+    next_probe: Duration,
     false_alarms: u32,
     /// The score of the first process in the queue, and the time from which that process counts as unresponsive unless the score changes.
     ahead: Option<(Score, Duration)>,
@@ -107,6 +111,7 @@ impl State {
         Self {
             all,
             refusers: Some(all),
+            next_probe: PROBE_AFTER,
             ..Self::default()
         }
     }
@@ -179,9 +184,12 @@ impl State {
             Event::Slept(sleep) if sleep < POLL_INTERVAL && facts.waited < self.next_poll => {
                 Step::AwaitTurn
             }
-            Event::Slept(_) => match self.master_to_probe(facts) {
-                Some(master) => Step::Probe(master),
-                None => self.poll(facts),
+            Event::Slept(_) => match self.refusers {
+                Some(refusers) if self.next_probe <= facts.waited => {
+                    self.next_probe = facts.waited + PROBE_AFTER;
+                    Step::Probe(refusers)
+                }
+                _ => self.poll(facts),
             },
             Event::Probed(false) => self.poll(facts),
             _ => Step::AwaitTurn,
@@ -262,14 +270,6 @@ impl State {
     fn back_off(&mut self) -> Step {
         self.has_backed_off = true;
         Step::BackOff
-    }
-
-    /// Picks one of the refusing masters in rotation, every two seconds. The master with the queue may be the only one that still
-    /// has the key, for example a key left by a client that died.
-    fn master_to_probe(&self, facts: Facts) -> Option<usize> {
-        let (seconds, refusers) = (facts.waited.as_secs() as usize, self.refusers?);
-        let master = refusers.iter().nth(seconds / 2 % refusers.len().max(1));
-        master.filter(|_| seconds.is_multiple_of(2))
     }
 
     /// Returns whether to check, after a refusal, that the key is a lock at all. Masters keep no queue for other data, so only

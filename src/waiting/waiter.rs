@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::time::timeout;
 
 use super::join::Joiner;
@@ -13,6 +14,7 @@ use super::steps::{Event, Facts, State, Step};
 use super::{Access, Place, Trigger};
 use crate::coordinator::Masters;
 use crate::coordinator::local_queue::{Source, Turn};
+use crate::core::MasterSet;
 use crate::error::LockError;
 use crate::master::read::{Content, Query};
 use crate::timing::{POLL_INTERVAL, WAKE_REACTION};
@@ -95,7 +97,7 @@ impl<'a> Waiter<'a> {
                     let _ = timeout(self.scale_sleep(limits.retry_delay()), place.woken()).await;
                     Event::BackedOff
                 }
-                Step::Probe(master) => Event::Probed(Box::pin(self.is_free_on(master)).await),
+                Step::Probe(refusers) => Event::Probed(Box::pin(self.probe(refusers)).await),
             };
         }
     }
@@ -122,9 +124,22 @@ impl<'a> Waiter<'a> {
         sleep.max((POLL_INTERVAL * pollers / POLL_RATE).min(POLL_INTERVAL * LONGEST_POLL))
     }
 
+    /// Returns whether the lock may be free although the master with the queue has its key. It reads as many masters as block a
+    /// quorum together with that one, so a lock that is free on a quorum is free on one of them (P3).
+    async fn probe(&self, refusers: MasterSet) -> bool {
+        let masters = self.joiner.masters;
+        let _slot = masters.queue.joins.admit().await;
+        let others = refusers
+            .iter()
+            .chain(masters.every().without(refusers).iter());
+        let others = others.filter(|master| Some(*master) != self.joiner.joined);
+        let count = masters.all.len() - masters.settings.quorum.needed();
+        let reads = others.take(count).map(|master| self.is_free_on(master));
+        join_all(reads).await.contains(&true)
+    }
+
     async fn is_free_on(&self, master: usize) -> bool {
         let Joiner { masters, key, .. } = self.joiner;
-        let _slot = masters.queue.joins.admit().await;
         let query = Query {
             keys: std::slice::from_ref(key),
             all_members: false,

@@ -14,6 +14,7 @@ mod job;
 mod journal;
 mod late_writes;
 mod ledger;
+mod leftovers;
 mod liveness;
 mod markers;
 mod master;
@@ -187,7 +188,8 @@ fn more_seeds_reach_every_wanted_event() {
 }
 
 /// Cases that fewer than one in 300 seeds have: a writer that queues on the wrong master behind short read locks, and a reader that
-/// can't remove a stale key yet; a repair after a missed heartbeat, a tie beside a dead master of four, and a detach in quarantine.
+/// can't remove a stale key yet; a repair after a missed heartbeat, a tie beside a dead master of four, and a detach in quarantine;
+/// a batch of extensions that is refused after the release, and readers that queue behind a leftover key.
 #[test]
 fn p1_p3_rare_cases_hold() {
     Campaign::on_all_cores(setting::RARE_SEEDS.into_iter()).assert_sound();

@@ -18,7 +18,9 @@ const DEFAULT_CONNECT_TIMEOUT: Duration = ms(1000);
 pub(crate) const ENDPOINT_OVERLAP: Duration = ms(15_000);
 
 /// Seeds that are kept for a rare case. They reach it with one set of connections.
-pub(crate) const RARE_SEEDS: [u64; 7] = [217, 263, 1044, 7693, 1_000_672, 1_000_838, 1_000_894];
+pub(crate) const RARE_SEEDS: [u64; 9] = [
+    217, 263, 1044, 7693, 9041, 9151, 1_000_672, 1_000_838, 1_000_894,
+];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Setting {
