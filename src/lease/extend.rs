@@ -164,7 +164,10 @@ impl LeaseState {
                 sets,
                 counted: MasterSet::EMPTY,
             };
-            let verdict = round::run(&mut round, &mut replies, limit, &mut counter).await;
+            let counting = round::run(&mut round, &mut replies, limit, &mut counter);
+            let Some(verdict) = self.unless_ended(counting).await else {
+                return Err(self.found_expired(replies.elapsed(), replies.report()));
+            };
             // Masters that have not answered yet may be needed for the next verdict.
             let in_the_way = masters.every().without(replies.agreed());
             let may_remove = !counter.extension.voted_no.is_empty()
@@ -181,7 +184,7 @@ impl LeaseState {
             };
             break (verdict, replies, counter, limit);
         };
-        let elapsed = self.now().since(replies.started());
+        let elapsed = replies.elapsed();
         let result = match verdict {
             ExtendVerdict::Renewed(lease) => {
                 if purpose != Purpose::Repair && !self.renew(&counter.extension, lease) {
@@ -207,7 +210,11 @@ impl LeaseState {
             }),
         };
         if !replies.is_complete() || !counter.extension.voted_no.is_empty() {
-            self.spawn(counter.finish(replies, limit, result.is_ok()));
+            let (lease, is_confirmed) = (self.clone(), result.is_ok());
+            self.spawn(async move {
+                let finishing = counter.finish(replies, limit, is_confirmed);
+                lease.unless_ended(finishing).await;
+            });
         }
         result
     }

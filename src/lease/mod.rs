@@ -202,15 +202,29 @@ impl LeaseState {
     /// Waits until the lease is over (S11). The monitor detects the loss, so it does not matter how often this is polled.
     pub(crate) async fn lost(self: Arc<Self>) -> LossReason {
         self.watch();
+        self.until(|| self.loss()).await
+    }
+
+    /// Runs `work`, and drops it when the lease has ended. That cancels its commands, so that none is resent after the release (S12).
+    async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.until(|| self.state().loss.as_ref().map(drop)) => None,
+            done = work => Some(done),
+        }
+    }
+
+    /// Waits until `find` returns something. It is called at each poll.
+    async fn until<T>(&self, find: impl Fn() -> Option<T>) -> T {
         loop {
             let mut changed = pin!(self.changed.notified());
             changed.as_mut().enable();
-            let over = poll_fn(|context| match self.expire_if_due() {
-                Err(over) => Poll::Ready(Some(over)),
-                Ok(_) => changed.as_mut().poll(context).map(|()| None),
+            let found = poll_fn(|context| match find() {
+                None => changed.as_mut().poll(context).map(|()| None),
+                found => Poll::Ready(found),
             });
-            if let Some(over) = over.await {
-                return over;
+            if let Some(found) = found.await {
+                return found;
             }
         }
     }

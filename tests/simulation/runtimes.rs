@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::clock::{ms, now};
 use super::liveness::{LATENCY, healthy};
 use super::master::Master;
-use super::network::{Flaw, Set};
+use super::network::{Flaw, Health, Set};
 use super::process::DropOrder;
 use super::setting::{DEFAULT_TTL, Setting};
 use super::sim::Sim;
@@ -190,4 +190,26 @@ fn s20_releases_follow_the_repairs_of_the_library_before_the_process_exits() -> 
     assert!(now() < SENT + DELAY, "the repairs are still on their way");
     sim.kill(0);
     leaves_no_key(&world, &mut sim)
+}
+
+/// An extension that waits for a hung master ends with its lease, and so keeps no connection open.
+#[test]
+fn s12_an_extension_ends_at_the_release() -> Result<(), String> {
+    let mut settings = (0..).map(|seed| healthy(seed, LATENCY));
+    let world = World::new(settings.find(|each| each.masters == 3).unwrap(), false);
+    let (mut sim, shared) = (Sim::new(&world), world.clone());
+    let released = DEFAULT_TTL / 3 + ms(200);
+    sim.start(0, async move {
+        let redlock = client::redlock(&shared, 0);
+        let guard = redlock.lock("a").auto_extend().await.unwrap();
+        sleep(released - now()).await;
+        guard.release().await.unwrap();
+        drop(redlock);
+        pending().await
+    });
+    run_until(&world, &mut sim, SENT)?;
+    world.network().set_master(MASTER, Health::Stalled);
+    run_until(&world, &mut sim, released + ms(200))?;
+    assert_eq!(world.masters[0].connections().len(), 0);
+    Ok(())
 }
