@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::coordinator::Masters;
+use crate::coordinator::{Coordinator, Masters};
 use crate::core::{AcquireRound, MasterSet, Refusal, Ttl, Vote};
 use crate::error::{LockError, as_text};
 use crate::format::swap::{Swap, TicketId};
@@ -150,6 +150,7 @@ impl Pending {
 /// When dropped, takes back a commit in two steps, as `unlock` does: a request copies the marker to any master that lacks it, so all
 /// copies are replaced before any is deleted.
 struct Undo {
+    coordinator: Arc<Coordinator>,
     masters: Arc<Masters>,
     replace: Arc<Command>,
     /// For the pending value, the committed one, and its replacement.
@@ -165,6 +166,7 @@ impl Undo {
         let replace = Action::Swap(ttl, Swap::Detach(stand_in));
         let values = [claim.token().clone(), committed.clone(), stand_in.token()];
         Self {
+            coordinator: claim.coordinator.clone(),
             masters: claim.live_masters(),
             replace: Command::new(replace, key.clone(), committed),
             removals: Some(values.map(|value| Cleanup::new(claim, key, value, claim.ttl()))),
@@ -187,10 +189,17 @@ impl Drop for Undo {
         };
         let mut swaps = Replies::send(&self.masters, &self.replace);
         let (replace, limit) = (self.replace.clone(), limit_for_all(&self.masters));
-        self.masters.spawn_unsettled(async move {
+        // The caller's runtime may be ending.
+        let background = self.coordinator.background_masters(&self.masters);
+        background.clone().spawn_unsettled(async move {
             swaps
                 .await_reachable(limit, Some(&replace), |_| false)
                 .await;
+            if !Arc::ptr_eq(&background, swaps.masters()) {
+                Replies::send_to(swaps.unanswered(), &background, &replace)
+                    .await_reachable(limit, None, |_| false)
+                    .await;
+            }
             drop(removals);
         });
     }

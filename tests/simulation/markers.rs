@@ -1,5 +1,6 @@
 //! Jobs in situations that random seeds rarely reach. The checks are those of every seed.
 
+use std::cell::Cell;
 use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use super::job::{Failure, Job, Schedule};
 use super::liveness::{LATENCY, healthy};
 use super::master::{Kept, Master};
 use super::network::{Flaw, Health};
+use super::process::DropOrder;
 use super::server::Next;
 use super::setting::{Planted, Setting};
 use super::sim::Sim;
@@ -57,6 +59,19 @@ fn start(sim: &mut Sim, world: &Rc<World>, client: usize, jobs: Vec<Job>, length
 fn run_for(sim: &mut Sim, world: &World, time: Duration) {
     let end = now() + time;
     while now() < end {
+        run::step(world, sim).unwrap();
+    }
+}
+
+/// Runs until the first master has the job's committed marker.
+fn run_until_commit(sim: &mut Sim, world: &World, job: &Job) {
+    let marker = job.markers(0, now()).remove(0).name;
+    let is_committed = |master: &Master| {
+        master
+            .token(&marker)
+            .is_some_and(|value| value.ends_with("-kept"))
+    };
+    while !world.masters.iter().any(is_committed) {
         run::step(world, sim).unwrap();
     }
 }
@@ -126,6 +141,51 @@ fn s25_a_run_that_is_dropped_before_its_start_does_not_use_up_the_job() {
     }
 }
 
+/// The commit is taken back over the library's connections, while duplicates restore what they find missing.
+#[test]
+fn s25_a_run_whose_runtime_ends_before_its_start_does_not_use_up_the_job() {
+    for order in [DropOrder::TasksFirst, DropOrder::ConnectionsFirst] {
+        let mut setting = setting();
+        setting.has_two_sets = true;
+        let world = World::new(setting, false);
+        let (mut sim, job) = (Sim::new(&world), job(0, false));
+        for master in [1, 2] {
+            let flaw = Flaw {
+                delay: ms(20),
+                ..Flaw::default()
+            };
+            world.network().set_path(0, master, flaw);
+        }
+        let kept = Rc::new(Cell::new(None));
+        let (shared, first, shelf) = (world.clone(), job.clone(), kept.clone());
+        sim.start(0, async move {
+            let redlock = client::redlock(&shared, 0);
+            shelf.set(Some(redlock.clone()));
+            let request = first.request((&shared, &redlock, 0), Wait::Forever, async |_| Ok(()));
+            panic!("the request has ended: {:?}", request.await.is_ok());
+        });
+        run_until_commit(&mut sim, &world, &job);
+        sim.replace_runtime(0, order, async move {
+            let _redlock = kept.take();
+            pending().await
+        });
+        let shared = world.clone();
+        sim.start(1, async move {
+            let redlock = client::redlock(&shared, 1);
+            let section = async |_| {
+                shared.served.update(|count| count + 1);
+                Ok(())
+            };
+            loop {
+                let _ = job.request((&shared, &redlock, 1), Wait::No, section).await;
+                sleep(ms(10)).await;
+            }
+        });
+        run_for(&mut sim, &world, ms(3_000));
+        assert_eq!(world.served.get(), 1, "{order:?}");
+    }
+}
+
 #[test]
 fn s25_a_run_that_loses_its_lock_before_its_start_does_not_use_up_the_job() {
     let world = World::new(setting(), false);
@@ -137,15 +197,7 @@ fn s25_a_run_that_loses_its_lock_before_its_start_does_not_use_up_the_job() {
         assert!(request.await.is_err());
         pending().await
     });
-    let marker = job.markers(0, now()).remove(0).name;
-    let is_committed = |master: &Master| {
-        master
-            .token(&marker)
-            .is_some_and(|value| value.ends_with("-kept"))
-    };
-    while !world.masters.iter().any(is_committed) {
-        run::step(&world, &mut sim).unwrap();
-    }
+    run_until_commit(&mut sim, &world, &job);
     world.network().set_client(0, Health::Stalled);
     run_for(&mut sim, &world, ms(11_000));
     world.network().set_client(0, Health::Up);

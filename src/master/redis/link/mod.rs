@@ -31,6 +31,8 @@ use crate::master::{
 use crate::runtime::mutex::lock;
 use crate::timing::LONGEST_TIMEOUT;
 
+const ENDED: &str = "the runtime of the connection has ended";
+
 /// The connection state and command queue of one master. Only the supervisor changes the state.
 pub(crate) struct Link {
     pub(crate) route: Route,
@@ -68,6 +70,8 @@ struct SendQueue {
     commands: Vec<Queued>,
     /// The waker of the sending task. Taken when a command is queued.
     sender: Option<Waker>,
+    /// The link's tasks have ended, so nothing would send a command.
+    has_ended: bool,
 }
 
 fn enqueue(
@@ -146,6 +150,7 @@ impl Link {
                 state: State::Connecting,
                 commands: Vec::new(),
                 sender: None,
+                has_ended: false,
             }),
             reply_timeout: AtomicU64::new(0),
             changed: Notify::new(),
@@ -221,6 +226,7 @@ impl Link {
     pub(crate) fn send(&self, command: &Arc<Command>, now: Moment, need: Need, mut reply: ReplyTo) {
         let queue = lock(&self.queue);
         let refusal = match &queue.state {
+            _ if queue.has_ended => Some(Fault::unreachable(ENDED)),
             State::Connecting => None,
             // The supervisor is about to reconnect, so the command waits for the next connection.
             State::Up(session) if session.is_broken.load(Ordering::Relaxed) => None,
@@ -380,6 +386,13 @@ impl Link {
         for mut queued in queued {
             queued.reply.refuse(fault.clone());
         }
+    }
+
+    /// Called when the link's tasks have ended. Fails all commands, so that nobody waits for them, and passes the releases on.
+    pub(crate) fn end(&self) {
+        lock(&self.queue).has_ended = true;
+        self.refuse_queued(&Fault::unreachable(ENDED));
+        self.unconfirmed.close(self.last_connection());
     }
 
     /// Why the last connection was lost, or could not be made.

@@ -57,12 +57,12 @@ pub(crate) fn start(link: &Arc<Link>) -> AbortHandle {
     supervisor.abort_handle()
 }
 
-/// Shared by the link's two tasks. When both have ended, perhaps with their runtime, it passes the unconfirmed releases on.
+/// Shared by the link's two tasks. When both have ended, perhaps with their runtime, it ends the link.
 struct Supervised(Arc<Link>);
 
 impl Drop for Supervised {
     fn drop(&mut self) {
-        self.0.unconfirmed.close(self.0.last_connection());
+        self.0.end();
     }
 }
 
