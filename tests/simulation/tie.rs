@@ -179,12 +179,10 @@ impl Tie {
             _ if timeout > *ttl / 3 => return,
             _ => (trips + TIE_TRIPS, TIE_BREAK),
         };
-        // A master that fails between two rounds costs a timeout, and then the request starts again.
-        let timeouts = if kind.trips() + marker_trips > 1 {
-            2
-        } else {
-            1
-        };
+        // A master that fails between two rounds costs a timeout, and then the request starts again. With an explicit timeout, a
+        // silent master costs a tie as much.
+        let is_slow_tie = attempts.len() > 1 && world.setting.master_timeout.is_some();
+        let timeouts = 1 + u32::from(kind.trips() + marker_trips > 1 || is_slow_tie);
         // A job also waits for masters beyond the quorum, and must keep its lock meanwhile.
         let lasted = (now() - 2 * timeout).saturating_sub(last.began);
         let waited = lasted.min(world.setting.marker_timeout()) * u32::from(self.job.is_some());

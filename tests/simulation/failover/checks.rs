@@ -153,10 +153,11 @@ fn is_protected(plan: &Plan, failover: &Failover, lease: &Lease) -> bool {
 }
 
 /// While a new primary refuses writes, keys use up their margin. They get it back at the next extension, unless another failover
-/// comes first.
+/// comes first. And a connection may not notice that its server was demoted and promoted again.
 fn follows_too_soon(plan: &Plan, failover: &Failover) -> bool {
     let first = &plan.failovers[0];
     let has_refused = plan.needs_replica && first.promoted < first.followed;
     let renewed = first.followed + DEFAULT_TTL / 3 + REPLY;
-    has_refused && first.begins < failover.begins && failover.begins < renewed
+    let goes_back = failover.new == first.old;
+    (has_refused || goes_back) && first.begins < failover.begins && failover.begins < renewed
 }

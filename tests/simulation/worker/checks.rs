@@ -10,13 +10,26 @@ use tokio::time::timeout;
 use super::{SLACK, Worker};
 use crate::clock::{ms, now};
 use crate::ledger;
-use crate::network::Set;
+use crate::network::{HANDSHAKE_TRIPS, Set};
 
 impl Worker {
     /// The time limit for so many rounds.
     pub(super) fn rounds(&self, count: u32) -> Duration {
         let setting = &self.world.setting;
         count * setting.timeout(setting.longest_ttl()) + SLACK
+    }
+
+    /// How long a single attempt may wait for the first connections of a new client.
+    pub(super) fn first_connections(&self) -> Duration {
+        let (network, setting) = (self.world.network(), &self.world.setting);
+        let has_connected = |master| {
+            let history = network.history(self.client, Set::Caller, master);
+            let mut statuses = history.during(network.started_at[self.client], now());
+            statuses.any(|(.., status)| status.is_connected)
+        };
+        let connected = (0..setting.masters).filter(|master| has_connected(*master));
+        let lacks_quorum = connected.count() <= setting.masters / 2;
+        u32::from(lacks_quorum) * HANDSHAKE_TRIPS * setting.connect_timeout
     }
 
     /// How much longer than its timeout a round may take: it waits for two measured round trips and 10 ms, up to a second.

@@ -1,6 +1,7 @@
 //! Acquires, extends and releases guards.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use redquorum::{ExtendError, Guard, ReleaseError, Wait};
 use tokio::time::{sleep, timeout};
@@ -133,6 +134,7 @@ impl Worker {
     pub(super) async fn take(&mut self, wish: &Wish, wait: Wait) -> Option<(Relied, Guard)> {
         let limit = self.rounds(4);
         let limit = match wait {
+            Wait::No | Wait::For(Duration::ZERO) => limit + self.first_connections(),
             Wait::For(wait) => wait + limit,
             _ => limit,
         };
