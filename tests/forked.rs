@@ -13,6 +13,7 @@ use std::process::exit;
 use std::time::Duration;
 
 use fork::{Fork, fork, waitpid};
+use futures::FutureExt;
 use redquorum::{Guard, LockError, Redlock};
 use redquorum_test_support as support;
 use support::fleet::Fleet;
@@ -79,7 +80,10 @@ fn s17_a_worker_that_drops_its_copies_leaves_the_lock_of_its_parent(fleet: &Flee
     let worker = in_a_fork(|| {
         let is_valid = copied.as_ref().is_some_and(|(lock, _)| lock.is_valid());
         assert!(!is_valid, "the lock is the parent's");
-        drop(copied.take());
+        let (lock, runtime) = copied.take().unwrap();
+        assert!(lock.loss().is_some() && lock.lost_token().is_cancelled());
+        assert!(lock.lost().now_or_never().is_some());
+        drop((lock, runtime));
         single_threaded().block_on(async {
             drop(redlock.lock("worker").await.unwrap());
             let settled = timeout(PATIENCE, redlock.settled()).await;

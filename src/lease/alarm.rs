@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Wake;
 use std::time::Duration;
 
+use super::LeaseState;
 use super::monitor::{self, Monitor};
-use super::{LeaseState, LossReason};
 use crate::coordinator::Masters;
 use crate::coordinator::watches::Watcher;
 use crate::core::{MasterSet, Moment};
@@ -43,15 +43,6 @@ impl LeaseState {
     pub(super) fn monitor(self: &Arc<Self>) {
         if self.state().alarm.watched.is_none() {
             self.wake_monitor_within(MONITOR_DELAY);
-        }
-    }
-
-    /// Like `monitor`, for a caller that waits for the loss. A forked child has no scheduler, so an unmonitored lease ends there.
-    pub(super) fn watch(self: &Arc<Self>) {
-        let is_off = self.state().alarm.phase == Phase::Off;
-        match is_off && self.masters().is_forked() {
-            true => drop(self.lose(LossReason::Expired)),
-            false => self.monitor(),
         }
     }
 

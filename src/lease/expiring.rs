@@ -24,7 +24,7 @@ pub(crate) async fn expiring(leases: Vec<Arc<LeaseState>>, margin: Duration) {
         let Some(spare) = time_to_spare(&leases, margin) else {
             return;
         };
-        leases.iter().for_each(LeaseState::watch);
+        leases.iter().for_each(LeaseState::monitor);
         let mut timer = pin!({
             // The caller's executor need not have a timer.
             let runtime = leases[0].claim.background_runtime();

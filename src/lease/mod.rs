@@ -165,9 +165,12 @@ impl LeaseState {
         }
     }
 
-    /// Why the lease is over, if it is.
+    /// Why the lease is over, if it is. In a forked child it always is; a thread of the parent may have had the state locked.
     pub(crate) fn loss(&self) -> Option<LossReason> {
-        self.expire_if_due().err()
+        match self.masters().is_forked() {
+            true => Some(LossReason::Expired),
+            false => self.expire_if_due().err(),
+        }
     }
 
     /// Starts automatic extension. It runs for `max_hold` from now, while the last beat is more recent than `heartbeat`.
@@ -187,7 +190,7 @@ impl LeaseState {
 
     /// Records a heartbeat. After the deadline it has no effect, not even on the reason of the loss.
     pub(crate) fn beat(self: &Arc<Self>) {
-        if self.masters().is_forked() || self.expire_if_due().is_err() {
+        if self.loss().is_some() {
             return;
         }
         let mut state = self.state();
@@ -201,8 +204,11 @@ impl LeaseState {
 
     /// Waits until the lease is over (S11). The monitor detects the loss, so it does not matter how often this is polled.
     pub(crate) async fn lost(self: Arc<Self>) -> LossReason {
-        self.watch();
-        self.until(|| self.loss()).await
+        if let Some(loss) = self.loss() {
+            return loss;
+        }
+        self.monitor();
+        self.until(|| self.expire_if_due().err()).await
     }
 
     /// Runs `work`, and drops it when the lease has ended. That cancels its commands, so that none is resent after the release (S12).
@@ -252,18 +258,14 @@ impl LeaseState {
 
     /// A token that is cancelled when the lease is over.
     pub(crate) fn lost_token(self: &Arc<Self>) -> CancellationToken {
-        let token = {
-            let mut state = self.state();
-            if let Some(token) = &state.lost_token {
-                return token.clone();
-            }
-            let token = CancellationToken::new();
-            state.lost_token = Some(token.clone());
-            token
-        };
-        match self.expire_if_due() {
-            Ok(_) => self.watch(),
-            Err(_) => token.cancel(),
+        let mut token = CancellationToken::new();
+        if self.loss().is_none() {
+            token = self.state().lost_token.get_or_insert(token).clone();
+            self.monitor();
+        }
+        // The lease may have ended before the token was stored.
+        if self.loss().is_some() {
+            token.cancel();
         }
         token
     }
