@@ -183,7 +183,7 @@ pub(crate) fn read(command: &Command, answer: RedisResult<Value>) -> Reply {
         (Action::Swap(..), Ok(Value::Nil)) => Ok(Answer::No),
         (Action::Extend { .. } | Action::KeepFor(_), Ok(Value::Okay)) => Ok(Answer::Yes),
         (Action::Extend { .. } | Action::KeepFor(_), Ok(Value::Nil)) => Ok(Answer::No),
-        (action, Ok(Value::Int(answer @ 0..=1))) if !is_plain(action) => Ok(match answer {
+        (_, Ok(Value::Int(answer @ 0..=1))) if !is_plain(command) => Ok(match answer {
             0 => Answer::No,
             _ => Answer::Yes,
         }),
@@ -224,8 +224,11 @@ fn out_of_step() -> Fault {
 }
 
 /// Whether it is a plain command that never replies with an integer.
-fn is_plain(action: Action) -> bool {
-    matches!(action, Action::Take(_) | Action::Check | Action::ReadMarker)
+fn is_plain(command: &Command) -> bool {
+    match command.action {
+        Action::Restore(_) => !command.token.is_shared(),
+        action => matches!(action, Action::Take(_) | Action::Check | Action::ReadMarker),
+    }
 }
 
 fn counted(count: i64) -> Reply {
@@ -283,6 +286,15 @@ fn error_text(error: &RedisError) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::format::token::Token;
+
+    #[test]
+    fn an_integer_is_no_answer_to_a_set() {
+        for action in [Action::Take(Ttl::MIN), Action::Restore(Ttl::MIN)] {
+            let command = Command::new(action, [1].into(), Token::none(false));
+            assert_eq!(read(&command, Ok(Value::Int(1))), Err(out_of_step()));
+        }
+    }
 
     #[test]
     fn s16_a_count_that_is_not_exact_is_none() {
