@@ -1,5 +1,5 @@
 use std::borrow::Cow;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::core::Ttl;
@@ -7,6 +7,7 @@ use crate::format::key;
 use crate::format::swap::Swap;
 use crate::format::token::{ProcessName, Token};
 use crate::master::queue::{Join, Score};
+use crate::master::redis::Encoded;
 
 /// One command, usually shared by all masters.
 pub(crate) struct Command {
@@ -17,8 +18,7 @@ pub(crate) struct Command {
     /// The TTL of the lease that the key must outlive on a master that can fail over (S22).
     outlives: Option<Ttl>,
     pub(crate) server: ForServer,
-    /// The encoded command without server-specific parts, built once for all masters.
-    pub(super) wire: OnceLock<super::redis::Cmd>,
+    pub(super) encoded: Encoded,
 }
 
 /// The server-specific parts of a command.
@@ -149,7 +149,7 @@ impl Command {
             token,
             outlives,
             server: ForServer::default(),
-            wire: OnceLock::new(),
+            encoded: Encoded::default(),
         })
     }
 
@@ -175,7 +175,7 @@ impl Command {
             token: self.token.clone(),
             outlives: self.outlives,
             server,
-            wire: OnceLock::new(),
+            encoded: Encoded::default(),
         })
     }
 

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use ::redis as client_crate;
-pub(crate) use ::redis::{Client as RedisClient, Cmd};
+pub(crate) use ::redis::Client as RedisClient;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
@@ -33,6 +33,7 @@ pub(crate) use self::route::timeouts::Timeouts;
 pub use self::route::url::InvalidUrl;
 pub(crate) use self::route::{CredentialSources, Route, TlsFiles};
 pub use self::route::{Credentials, CredentialsRequest};
+pub(super) use self::session::encoding::Encoded;
 pub(super) use self::wire::server_error::ServerError;
 use super::{Command, Fault, Master, MasterState, Need, ReplyTo, UnconfirmedRelease};
 use crate::core::{Moment, Takeover, Ttl};

@@ -2,7 +2,9 @@
 //!
 //! `batch.lua` releases, extends or checks exclusive locks. The scripts of fenced and read locks run in a loop (`each/`).
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::mem;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use ::redis::{Cmd, Value};
 
@@ -57,62 +59,96 @@ impl Class {
     }
 }
 
-/// Which kinds of batch a connection uses: all, until a reply shows that single commands are cheaper.
-#[derive(Default)]
-pub(crate) struct Batching {
-    single_extensions: AtomicBool,
-    single_releases: AtomicBool,
-    single_scripts: AtomicBool,
+/// A set of kinds of batch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Batches(u8);
+
+/// The calls of a pipeline, each a single command or a batch.
+pub(super) struct Calls {
+    /// The positions of the commands in the queue, in the order in which they are sent.
+    order: Vec<usize>,
+    /// The part of `order` that each call has.
+    parts: Vec<Range<usize>>,
 }
 
-impl Batching {
-    fn is_single(&self, class: Class) -> Option<&AtomicBool> {
-        match class {
-            Class::Extend(_) => Some(&self.single_extensions),
-            Class::Release | Class::Check => Some(&self.single_releases),
-            _ => class.each().map(|_| &self.single_scripts),
-        }
+impl Calls {
+    pub(super) fn len(&self) -> usize {
+        self.parts.len()
     }
 
-    fn allows(&self, class: Class) -> bool {
-        self.is_single(class)
-            .is_some_and(|is_single| !is_single.load(Ordering::Relaxed))
+    pub(super) fn iter(&self) -> impl Iterator<Item = &[usize]> {
+        self.parts.iter().map(|part| &self.order[part.clone()])
+    }
+}
+
+impl Batches {
+    pub(super) const NONE: Self = Self(0);
+
+    fn of(class: Class) -> Self {
+        Self(match class {
+            Class::Extend(_) => 1,
+            Class::Release | Class::Check => 2,
+            Class::ReleaseShared | Class::TakeFenced | Class::TakeShared => 4,
+            Class::Restore | Class::Other => 0,
+        })
     }
 
-    /// Puts the commands of each batch side by side. Returns how many commands each call has: 1 for a single command.
+    fn allows(self, class: Class) -> bool {
+        self.0 & Self::of(class).0 != 0
+    }
+
+    /// Groups the commands into calls.
     ///
     /// A holder's command may overtake commands for other keys, but none for its own (S7). Other commands overtake nothing. So
     /// `release a, take a, release b, take b` becomes `release [a, b], take a, take b`.
-    pub(crate) fn arrange(&self, commands: &mut Vec<Queued>) -> Vec<usize> {
-        let classes = commands.iter().map(|queued| Class::of(&queued.command));
-        if classes.filter(|class| self.allows(*class)).count() < MIN_BATCH {
-            return vec![1; commands.len()];
+    pub(super) fn arrange(self, commands: &[Queued]) -> Calls {
+        let class = |index: usize| Class::of(&commands[index].command);
+        let alone = |place: usize| place..place + 1;
+        let mut order = Vec::from_iter(0..commands.len());
+        let batchable = order.iter().filter(|index| self.allows(class(**index)));
+        if batchable.count() < MIN_BATCH {
+            let parts = (0..order.len()).map(alone).collect();
+            return Calls { order, parts };
         }
-        let mut ranked: Vec<_> = ranks(commands)
-            .into_iter()
-            .zip(commands.drain(..))
-            .collect();
-        ranked.sort_by_key(|(rank, _)| *rank);
-        let mut calls = Vec::new();
+        let ranks = ranks(commands);
+        order.sort_by_key(|index| ranks[*index]);
         // `batch.lua` reads all keys first, so a key may appear only once. The looping scripts allow repeats.
-        let is_alike = |(first, one): &(_, Queued), (second, next): &(_, Queued)| {
-            let class = Class::of(&one.command);
-            class == Class::of(&next.command) && (first == second || class.each().is_some())
+        let is_alike = |one: &usize, next: &usize| {
+            class(*one) == class(*next)
+                && (ranks[*one] == ranks[*next] || class(*one).each().is_some())
         };
-        for same in ranked.chunk_by(is_alike) {
-            match same.len() >= MIN_BATCH && self.allows(Class::of(&same[0].1.command)) {
-                true => calls.push(same.len()),
-                false => calls.extend(same.iter().map(|_| 1)),
+        let (mut parts, mut end) = (Vec::with_capacity(order.len()), 0);
+        for same in order.chunk_by(is_alike) {
+            let part = end..end + same.len();
+            end = part.end;
+            match same.len() >= MIN_BATCH && self.allows(class(same[0])) {
+                true => parts.push(part),
+                false => parts.extend(part.map(alone)),
             }
         }
-        commands.extend(ranked.into_iter().map(|(_, queued)| queued));
-        calls
+        Calls { order, parts }
+    }
+}
+
+/// Which kinds of batch a connection uses: all, until a reply shows that single commands are cheaper.
+#[derive(Default)]
+pub(crate) struct Batching {
+    given_up: AtomicU8,
+}
+
+impl Batching {
+    pub(super) fn allowed(&self) -> Batches {
+        Batches(!self.given_up.load(Ordering::Relaxed))
     }
 
     /// Splits a batch's reply into the reply that each command would have got alone. A failed command has `None`, and must be resent
     /// to get its error. Returns `None` if the reply is not from the script.
-    pub(crate) fn results(&self, batch: &[Queued], answer: Value) -> Option<Vec<Option<Value>>> {
-        let class = Class::of(&batch[0].command);
+    pub(super) fn results<'a>(
+        &self,
+        batch: impl ExactSizeIterator<Item = &'a Command> + Clone,
+        answer: Value,
+    ) -> Option<Vec<Option<Value>>> {
+        let (class, size) = (Class::of(batch.clone().next()?), batch.len());
         let (results, prefers_single) = match answer {
             Value::Array(replies) if class.each().is_some() => {
                 let unless_failed = |reply| (reply != Value::Int(-1)).then_some(reply);
@@ -122,7 +158,7 @@ impl Batching {
             }
             Value::BulkString(text) if class.each().is_none() => {
                 let digits = text.strip_suffix(b"!").unwrap_or(&text);
-                let mut tokens = batch.iter().map(|queued| queued.command.token.as_str());
+                let mut tokens = batch.map(|command| command.token.as_str());
                 let alone = |digit: &u8| match (class, digit, tokens.next()?) {
                     (Class::Check, b'0', _) => Some(Value::Nil),
                     (Class::Check, b'1', token) => Some(Value::BulkString(token.into())),
@@ -138,9 +174,11 @@ impl Batching {
             }
             _ => return None,
         };
-        self.is_single(class)?
-            .fetch_or(prefers_single, Ordering::Relaxed);
-        (results.len() == batch.len()).then_some(results)
+        if prefers_single {
+            self.given_up
+                .fetch_or(Batches::of(class).0, Ordering::Relaxed);
+        }
+        (results.len() == size).then_some(results)
     }
 }
 
@@ -152,9 +190,14 @@ fn ranks(commands: &[Queued]) -> Vec<(usize, Class)> {
         .map(|queued| fnv1a(&queued.command.key))
         .collect();
     let mut ranks: Vec<(usize, Class)> = Vec::with_capacity(commands.len());
-    let mut last_stage = 0;
+    // Most keys come once. This filter spares them the search.
+    let (mut last_stage, mut may_repeat) = (0, [false; 1024]);
     for (index, queued) in commands.iter().enumerate() {
-        let previous = keys[..index].iter().rposition(|key| *key == keys[index]);
+        let earlier = match mem::replace(&mut may_repeat[keys[index] as usize % 1024], true) {
+            true => &keys[..index],
+            false => &[],
+        };
+        let previous = earlier.iter().rposition(|key| *key == keys[index]);
         let stage = previous.map_or(0, |previous| ranks[previous].0 + 1);
         last_stage = last_stage.max(stage);
         ranks.push(match Class::of(&queued.command) {
@@ -166,20 +209,20 @@ fn ranks(commands: &[Queued]) -> Vec<(usize, Class)> {
 }
 
 /// The call for one batch. It has the script in full, so that a flushed script cache can't reorder it.
-pub(crate) fn call(batch: &[Queued]) -> Cmd {
-    let first = &batch[0].command;
+pub(super) fn call<'a>(batch: impl ExactSizeIterator<Item = &'a Command> + Clone) -> Cmd {
+    let first = batch.clone().next().expect("a batch is not empty");
     if let Some(script) = Class::of(first).each() {
-        return protocol::call_each(script, batch.iter().map(|queued| &*queued.command));
+        return protocol::call_each(script, batch);
     }
     let bytes =
         BATCH.text.len() + batch.len() * (first.key.len() + first.token.as_str().len() + 16);
     let mut call = Cmd::with_capacity(4 + 2 * batch.len(), bytes);
     call.arg(BATCH.call(true)).arg(batch.len());
-    for queued in batch {
-        call.arg(&*queued.command.key_on_server());
+    for command in batch.clone() {
+        call.arg(&*command.key_on_server());
     }
-    for queued in batch {
-        call.arg(queued.command.token.as_str());
+    for command in batch {
+        call.arg(command.token.as_str());
     }
     match Class::of(first) {
         Class::Extend(millis) => call.arg(millis),
@@ -191,7 +234,6 @@ pub(crate) fn call(batch: &[Queued]) -> Cmd {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::time::Duration;
 
     use proptest::prelude::*;
@@ -222,30 +264,13 @@ mod tests {
             extend(longer),
             Action::Check,
         ];
-        let command = |(action, key): &(usize, u8)| {
-            Command::new(actions[*action], [*key].into(), Token::none(false))
+        let queued = |(action, key): &(usize, u8)| Queued {
+            command: Command::new(actions[*action], [*key].into(), Token::none(false)),
+            reply: ReplyTo::nobody(),
         };
-        let commands: Vec<_> = given.iter().map(command).collect();
-        let mut queue = commands
-            .iter()
-            .cloned()
-            .map(|command| Queued {
-                command,
-                reply: ReplyTo::nobody(),
-            })
-            .collect();
-        let calls = Batching::default().arrange(&mut queue);
-        let index = |queued: &Queued| {
-            commands
-                .iter()
-                .position(|command| Arc::ptr_eq(command, &queued.command))
-                .unwrap()
-        };
-        let mut order = queue.iter().map(index);
-        calls
-            .into_iter()
-            .map(|size| order.by_ref().take(size).collect())
-            .collect()
+        let queue: Vec<_> = given.iter().map(queued).collect();
+        let calls = Batching::default().allowed().arrange(&queue);
+        calls.iter().map(Vec::from).collect()
     }
 
     #[test]

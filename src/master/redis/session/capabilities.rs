@@ -9,7 +9,7 @@ use crate::master::redis::wire::comparing::Comparing;
 use crate::master::redis::wire::protocol;
 use crate::master::redis::wire::server_error::ServerError;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Capabilities {
     /// Its command to delete a lock without a script.
     pub(crate) comparing: Option<Comparing>,

@@ -2,16 +2,16 @@
 
 pub(super) mod batch;
 pub(super) mod capabilities;
+pub(super) mod encoding;
 pub(super) mod exchange;
 pub(super) mod handshake;
 pub(super) mod sender;
 
-use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use ::redis::{Cmd, RedisResult, Value, cmd};
+use ::redis::{RedisResult, Value, cmd};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -271,18 +271,6 @@ impl Session {
         }
     }
 
-    /// Encodes the command for this server.
-    pub(crate) fn on_wire<'a>(&self, command: &'a Command, in_full: bool) -> Cow<'a, Cmd> {
-        // Without a script, a release takes Valkey 9 0.6 µs and not 4.2.
-        let is_wanted = !self.capabilities.takes_scripts || command.action == Action::Release;
-        let comparing = self.capabilities.comparing.filter(|_| is_wanted);
-        match comparing.and_then(|comparing| comparing.without_script(command)) {
-            Some(own) => Cow::Owned(own),
-            None if in_full => Cow::Owned(protocol::wire(command, true)),
-            None => Cow::Borrowed(command.wire.get_or_init(|| protocol::wire(command, false))),
-        }
-    }
-
     /// The command to send instead if the server refused a script. A plain `SET NX` is never sent twice, whatever the error.
     /// Releasing or extending twice is harmless (S7).
     pub(crate) fn fallback(
@@ -350,17 +338,6 @@ impl Session {
             _ => {}
         }
         eligibility.mark_quarantine(command.action, reply, self.term(), asked)
-    }
-
-    /// Whether to request invalidations for the command's key. Not for the extension of a read lock, whose key changes with each
-    /// holder.
-    pub(crate) fn is_tracked(&self, command: &Command) -> bool {
-        let wants_tracking = match command.action {
-            Action::Check => true,
-            Action::Extend { .. } => self.capabilities.takes_scripts && !command.token.is_shared(),
-            _ => false,
-        };
-        self.capabilities.tracks && wants_tracking
     }
 }
 

@@ -100,12 +100,11 @@ impl<'a> Pipelines<'a> {
     }
 }
 
-/// Splits the queue into pipelines.
-fn split_into_pipelines(queue: Vec<Queued>) -> impl Iterator<Item = Vec<Queued>> {
-    let mut queue = VecDeque::from(queue);
-    iter::from_fn(move || match queue.len() {
-        0 => None,
-        1..=MAX_PIPELINE => Some(mem::take(&mut queue).into()),
-        _ => Some(queue.drain(..MAX_PIPELINE).collect()),
-    })
+/// Splits the queue into pipelines. One that fits keeps its vector.
+fn split_into_pipelines(mut queue: Vec<Queued>) -> impl Iterator<Item = Vec<Queued>> {
+    let mut rest = queue.split_off(queue.len().min(MAX_PIPELINE)).into_iter();
+    let further = iter::repeat_with(move || rest.by_ref().take(MAX_PIPELINE).collect());
+    iter::once(queue)
+        .chain(further)
+        .take_while(|commands| !commands.is_empty())
 }

@@ -7,7 +7,7 @@ use crate::master::redis::route::Connection;
 use crate::master::{Action, Command};
 
 /// A server's compare-and-delete command. Such a server also has `SET … IFEQ`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Comparing {
     /// `DELIFEQ` (Valkey 9).
     DelIfEq,
