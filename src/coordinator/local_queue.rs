@@ -125,7 +125,7 @@ pub(crate) enum Source {
 }
 
 impl Source {
-    fn master(self) -> Option<usize> {
+    pub(crate) fn master(self) -> Option<usize> {
         match self {
             Self::Queue(master) | Self::Tracking(master) => Some(master.into()),
             Self::Undecided | Self::Backoff => None,

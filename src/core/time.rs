@@ -1,3 +1,4 @@
+use std::fmt;
 use std::time::Duration;
 
 use thiserror::Error;
@@ -6,23 +7,41 @@ use thiserror::Error;
 /// same for all moments of one process, and means nothing outside of it.
 ///
 /// No arithmetic on moments overflows: it stops at the ends of [`Duration`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Moment(Duration);
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+// Without the padding of a `Duration`, because a held lock stores five moments for each master.
+#[repr(Rust, packed(4))]
+pub struct Moment {
+    seconds: u64,
+    nanos: u32,
+}
 
 impl Moment {
     /// The moment at this distance from the origin.
     pub const fn from_origin(distance: Duration) -> Self {
-        Self(distance)
+        Self {
+            seconds: distance.as_secs(),
+            nanos: distance.subsec_nanos(),
+        }
     }
 
     /// How long after `earlier` this is; zero if it is not.
     pub const fn since(self, earlier: Moment) -> Duration {
-        self.0.saturating_sub(earlier.0)
+        self.distance().saturating_sub(earlier.distance())
     }
 
     /// The moment this much later.
     pub const fn after(self, delay: Duration) -> Moment {
-        Moment(self.0.saturating_add(delay))
+        Self::from_origin(self.distance().saturating_add(delay))
+    }
+
+    const fn distance(self) -> Duration {
+        Duration::new(self.seconds, self.nanos)
+    }
+}
+
+impl fmt::Debug for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Moment").field(&self.distance()).finish()
     }
 }
 

@@ -175,11 +175,12 @@ impl Progress<'_> {
     async fn wait_for(
         &mut self,
         index: usize,
-        refused: Option<LockError>,
+        mut refused: Option<LockError>,
         limits: &WaitLimits,
     ) -> Result<(), Refused> {
         let (lock, began) = (self.locks[index], Instant::now());
-        let mut waiting = pin!(waiting::wait(lock, None, refused, limits));
+        let mut waiting =
+            pin!(async { waiting::wait(lock, &mut None, &mut refused, limits).await });
         let won = tokio::select! {
             biased;
             won = &mut waiting => won,

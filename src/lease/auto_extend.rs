@@ -13,7 +13,6 @@ use crate::timing::{EXTENSION_GRID, REPAIR_PAUSE};
 
 pub(super) struct AutoExtend {
     terms: Terms,
-    renewal: Renewal,
     /// When to retry an undecided extension.
     retry: Option<Moment>,
     /// Extensions are brought forward to a multiple of [`EXTENSION_GRID`].
@@ -25,12 +24,10 @@ pub(super) struct AutoExtend {
 impl AutoExtend {
     /// With many locks, extensions are aligned so that they form batches, unless that would make them much more frequent.
     pub(super) fn new(terms: Terms, is_among_many: bool) -> Self {
-        let renewal = Renewal::new(terms);
         Self {
             terms,
-            renewal,
             retry: None,
-            is_aligned: is_among_many && renewal.period() >= 10 * EXTENSION_GRID,
+            is_aligned: is_among_many && Renewal::new(terms).period() >= 10 * EXTENSION_GRID,
             is_periodic: true,
         }
     }
@@ -57,7 +54,7 @@ impl AutoExtend {
         if !self.is_periodic {
             return None;
         }
-        let mut pause = self.renewal.pause(lease.lease().validity(now));
+        let mut pause = Renewal::new(self.terms).pause(lease.lease().validity(now));
         if self.is_aligned {
             let past_grid =
                 now.after(pause).since(Moment::default()).as_nanos() % EXTENSION_GRID.as_nanos();

@@ -228,7 +228,7 @@ impl<'a> Collector<'a> {
             }
             if missing() > 0 {
                 let won = match defers_to_waiters {
-                    true => waiting::wait(&self.semaphore, None, None, limits).await,
+                    true => waiting::wait(&self.semaphore, &mut None, &mut None, limits).await,
                     false => waiting::acquire(&self.semaphore, limits).await,
                 };
                 match won {

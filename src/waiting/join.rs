@@ -29,8 +29,6 @@ pub(super) struct Joiner<'a> {
     pub(super) began: Instant,
     /// The lower bound of the reply timeout. It grows when masters are slow.
     pub(super) min_timeout: Duration,
-    /// The master that answered the last join.
-    pub(super) joined: Option<usize>,
     /// The join that the preferred master has not answered in time.
     late: Option<Box<Replies>>,
     /// The master that tracks the key for this waiter (`CLIENT TRACKING`).
@@ -48,7 +46,6 @@ impl<'a> Joiner<'a> {
             access,
             began: now,
             min_timeout: Duration::ZERO,
-            joined: None,
             late: None,
             tracker: None,
             next_tracking: now,
@@ -99,7 +96,6 @@ impl<'a> Joiner<'a> {
                 self.late.get_or_insert_with(|| reply.into());
                 self.tracker = None;
             } else if let Some(advice) = reply.advice() {
-                self.joined = Some(master);
                 return Event::Advised(advice, masters.all[master].tracks());
             }
             plan.among = plan.among.without(MasterSet::only(master));

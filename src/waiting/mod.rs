@@ -107,34 +107,34 @@ pub(crate) async fn acquire<C: Contender>(
         // permit. So wake the local waiters.
         masters.queue.on_released(key);
     }
-    wait(contender, place, refused, limits).await
+    wait(contender, &mut place, &mut refused, limits).await
 }
 
 /// Alternates between waiting and attempts. The end of the wait triggers a last attempt, so that the error is up to date.
 ///
-/// Thousands of requests may sleep in here, so whatever they do between two sleeps is boxed.
+/// Thousands of requests may sleep in here, so whatever they do between two sleeps is boxed, and the large arguments are borrowed.
 pub(crate) async fn wait<C: Contender>(
     contender: &C,
-    mut place: Option<Place>,
-    mut refused: Option<LockError>,
+    place: &mut Option<Place>,
+    refused: &mut Option<LockError>,
     limits: &WaitLimits,
 ) -> Result<Arc<LeaseState>, LockError> {
     let (Target { masters, key, .. }, access) = (contender.target(), contender.access());
     let mut waiter = Waiter::new(masters, key, access);
     let (mut ticket, mut undecided) = (None, Undecided::default());
     loop {
-        let (trigger, _slot) = if let Some(error) = &refused
+        let (trigger, _slot) = if let Some(error) = &*refused
             && Undecided::applies(error, limits)
             && Box::pin(undecided.should_retry(contender, error, limits)).await
         {
             (Trigger::First, None)
         } else {
             let mut refusal_kind = None;
-            if let Some(error) = &refused
+            if let Some(error) = &*refused
                 && !limits.left().is_zero()
                 && waiter.should_check_key(error)
             {
-                Box::pin(check_key(contender, limits, &mut refused)).await;
+                Box::pin(check_key(contender, limits, refused)).await;
             }
             if let Some(error) = refused.take() {
                 waiter.note(&error);
@@ -156,12 +156,12 @@ pub(crate) async fn wait<C: Contender>(
                 () = limits.outage().until_check(queued) => (Trigger::Retry, None),
             }
         };
-        match Box::pin(contender.attempt(trigger, &mut place, limits)).await {
+        match Box::pin(contender.attempt(trigger, place, limits)).await {
             Ok(won) => {
                 limits.note_granted();
                 return Ok(won);
             }
-            Err(error) => refused = Some(error),
+            Err(error) => *refused = Some(error),
         }
     }
 }

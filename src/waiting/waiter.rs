@@ -97,7 +97,7 @@ impl<'a> Waiter<'a> {
                     let _ = timeout(self.scale_sleep(limits.retry_delay()), place.woken()).await;
                     Event::BackedOff
                 }
-                Step::Probe(refusers) => Event::Probed(Box::pin(self.probe(refusers)).await),
+                Step::Probe(refusers) => Event::Probed(Box::pin(self.probe(place, refusers)).await),
             };
         }
     }
@@ -126,13 +126,14 @@ impl<'a> Waiter<'a> {
 
     /// Returns whether the lock may be free although the master with the queue has its key. It reads as many masters as block a
     /// quorum together with that one, so a lock that is free on a quorum is free on one of them (P3).
-    async fn probe(&self, refusers: MasterSet) -> bool {
+    async fn probe(&self, place: &Place, refusers: MasterSet) -> bool {
         let masters = self.joiner.masters;
         let _slot = masters.queue.joins.admit().await;
+        let joined = place.with_line(|line| line.source.master()).flatten();
         let others = refusers
             .iter()
             .chain(masters.every().without(refusers).iter());
-        let others = others.filter(|master| Some(*master) != self.joiner.joined);
+        let others = others.filter(|master| Some(*master) != joined);
         let count = masters.all.len() - masters.settings.quorum.needed();
         let reads = others.take(count).map(|master| self.is_free_on(master));
         join_all(reads).await.contains(&true)
