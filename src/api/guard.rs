@@ -109,7 +109,7 @@ impl Guard {
 
     /// On how many masters the lock was granted, late answers included.
     pub fn granted(&self) -> usize {
-        self.lease.claim().granted()
+        self.lease.claim().granted_by().len()
     }
 
     /// Extends the lease to this TTL from now, if a quorum of masters still has

@@ -195,15 +195,6 @@ impl Claim {
         self.take.ttl().expect("a request has a TTL")
     }
 
-    /// When this master's grant arrived, if it made one (S8).
-    pub(crate) fn granted_at(&self, master: usize) -> Option<Moment> {
-        let takes = &mut self.sent().takes;
-        takes.read();
-        takes
-            .arrived(master)
-            .filter(|_| takes.agreed().contains(master))
-    }
-
     /// Asks some of the masters whether they still have the token, over any connections. They then report changes of the key.
     pub(crate) fn check(&self, masters: &Arc<Masters>, some: MasterSet) -> Replies {
         let command = self.command(Action::Check);
@@ -229,11 +220,11 @@ impl Claim {
         self.sent().place = Some(place);
     }
 
-    /// On how many masters the token was set, late grants included (S8).
-    pub(crate) fn granted(&self) -> usize {
+    /// The masters that granted the request, late ones included (S8).
+    pub(crate) fn granted_by(&self) -> MasterSet {
         let takes = &mut self.sent().takes;
         takes.read();
-        takes.agreed().len()
+        takes.agreed()
     }
 
     /// What the masters replied to the request.

@@ -1,6 +1,7 @@
 //! Sends one command to every master and counts the replies until there is a verdict. [`core`](crate::core) makes the decisions.
 
 pub(crate) mod acquire;
+mod alarms;
 pub(crate) mod claim;
 pub(crate) mod cleanup;
 pub(crate) mod explain;
@@ -11,10 +12,13 @@ mod reachable;
 pub(crate) mod read;
 pub(crate) mod release;
 pub(crate) mod replies;
+mod slot;
 
+use std::mem;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use self::alarms::{Alarm, Timeouts};
 use self::replies::Replies;
 use crate::core::{Operation, Round, Tally, Vote};
 use crate::runtime::timeout::within;
@@ -62,31 +66,26 @@ pub(crate) async fn run<O: Operation + Copy, B: VoteCounter>(
     limit: Duration,
     counter: &mut B,
 ) -> O::Verdict {
-    let short = replies.short_timeout().min(limit);
-    let (mut early, late) = (short, limit - short);
-    // Whole milliseconds, because timers round up.
-    let mut half = Duration::from_millis((limit / 2).as_millis() as u64);
-    let asks_skipped = !replies.skipped().is_empty() && early > late;
-    let shortest = replies.masters().settings.short_timeout();
-    if shortest < half.min(early / 2) {
-        // A slow master lengthens the short timeout. That must not hide the dead connections of the fast ones.
-        if lacks_votes_after(shortest, round, replies, counter).await {
-            replies.report_silence(limit / 2);
+    let timeouts = Timeouts {
+        shortest: replies.masters().settings.short_timeout(),
+        short: replies.short_timeout(),
+        limit,
+    };
+    let mut waited = Duration::ZERO;
+    for (alarm, at) in timeouts.alarms(!replies.skipped().is_empty()) {
+        let (time, is_late) = (at - mem::replace(&mut waited, at), alarm == Alarm::Limit);
+        let counting = within(time, |context| {
+            poll(round, replies, counter, is_late, context)
+        });
+        if counting.await.is_some() {
+            break;
         }
-        (early, half) = (early - shortest, half - shortest);
-    }
-    if asks_skipped {
-        // A skipped master gets at least half of the limit.
-        if lacks_votes_after(half, round, replies, counter).await {
-            counter.ask_skipped(replies);
-        }
-        early -= half;
-    }
-    if lacks_votes_after(early, round, replies, counter).await {
-        // If a connection is dead, the second half is left for a new one.
-        replies.report_silence(limit / 2);
-        if !late.is_zero() {
-            within(late, |context| poll(round, replies, counter, true, context)).await;
+        match (alarm, has_enough::<B>(round.tally(), 0)) {
+            (Alarm::Limit, _) | (Alarm::ShortTimeout, true) => break,
+            (_, true) => {}
+            (Alarm::Halfway, false) => counter.ask_skipped(replies),
+            // If a connection is dead, the second half is left for a new one.
+            (_, false) => replies.report_silence(limit / 2),
         }
     }
     if !round.is_decided() {
@@ -95,20 +94,6 @@ pub(crate) async fn run<O: Operation + Copy, B: VoteCounter>(
     }
     replies.leave_skipped();
     round.verdict()
-}
-
-/// Counts replies for this time at most. Returns whether a verdict needs more of them.
-async fn lacks_votes_after<O: Operation + Copy, B: VoteCounter>(
-    time: Duration,
-    round: &mut Round<O>,
-    replies: &mut Replies,
-    counter: &mut B,
-) -> bool {
-    let in_time = within(time, |context| {
-        poll(round, replies, counter, false, context)
-    })
-    .await;
-    in_time.is_none() && !has_enough::<B>(round.tally(), 0)
 }
 
 /// Ready when the round is decided, or may be closed.

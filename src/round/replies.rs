@@ -1,17 +1,17 @@
 //! Sends one command to all masters at once, and collects their replies.
 
 use std::mem;
-use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use super::slot::Slot;
 use crate::coordinator::Masters;
 use crate::core::record::TakeStatus;
 use crate::core::{MasterSet, Moment, Vote};
 use crate::master::queue::Advice;
-use crate::master::{Answer, Command, Fault, Inbox, Master, Need, Reply, ReplyTo};
-use crate::report::{MasterReport, RoundReport};
+use crate::master::{Answer, Command, Fault, Inbox, Need, ReplyTo};
+use crate::report::RoundReport;
 use crate::runtime::timeout::within;
 
 /// A command that was sent to all masters.
@@ -23,19 +23,6 @@ pub(crate) struct Replies {
     inbox: Option<Inbox>,
     /// The masters that were skipped because of an outage, and the command that they may yet be sent.
     skipped: Option<(MasterSet, Arc<Command>)>,
-}
-
-/// The state of the command on one master. Kept small, because a lease stores one for each master.
-enum Slot {
-    Awaited,
-    /// `latency` is in nanoseconds, plus one. It is `None` if the master was not asked.
-    Replied {
-        reply: Result<Answer, Box<Fault>>,
-        latency: Option<NonZeroU64>,
-        margin_millis: u32,
-    },
-    /// This master is not among the recipients.
-    Unsent,
 }
 
 impl Replies {
@@ -153,10 +140,7 @@ impl Replies {
 
     /// By how much the key outlives its lease on this master (S22).
     pub(crate) fn margin(&self, master: usize) -> Duration {
-        match self.slots[master] {
-            Slot::Replied { margin_millis, .. } => Duration::from_millis(margin_millis.into()),
-            _ => Duration::ZERO,
-        }
+        self.slots[master].margin()
     }
 
     pub(crate) fn answer(&self, master: usize) -> Option<Answer> {
@@ -165,19 +149,7 @@ impl Replies {
 
     /// The replies to a request for a lock, by master.
     pub(crate) fn as_takes(&self) -> impl Iterator<Item = TakeStatus> {
-        self.slots.iter().enumerate().map(|(master, slot)| {
-            let is_broken = || slot.fault().is_some_and(Fault::ends_connection);
-            match self.arrived(master) {
-                Some(arrived) if slot.has_agreed() => TakeStatus::Granted {
-                    arrived,
-                    margin: self.margin(master),
-                },
-                _ if slot.may_have_agreed() && is_broken() => TakeStatus::Broken,
-                _ if slot.may_have_agreed() => TakeStatus::Unanswered,
-                _ if slot.is_outage() || is_broken() => TakeStatus::Missed,
-                _ => TakeStatus::Declined,
-            }
-        })
+        self.slots.iter().map(|slot| slot.as_take(self.started))
     }
 
     /// The fencing counter of each master that granted a fenced lock.
@@ -376,7 +348,7 @@ impl Replies {
 
     /// The masters whose connection broke before the reply, or was closed because the server has stepped down.
     pub(crate) fn broken(&self) -> MasterSet {
-        self.select(|slot| slot.fault().is_some_and(Fault::ends_connection))
+        self.select(Slot::is_broken)
     }
 
     /// The masters without an answer: not asked, still awaited, or failed.
@@ -394,95 +366,5 @@ impl Replies {
 
     fn select(&self, wanted: impl Fn(&Slot) -> bool) -> MasterSet {
         MasterSet::of(self.slots.len(), |master| wanted(&self.slots[master]))
-    }
-}
-
-impl Slot {
-    fn new(reply: Reply, latency: Option<Duration>, margin_millis: u32) -> Self {
-        let nanos = |latency: Duration| NonZeroU64::MIN.saturating_add(latency.as_nanos() as u64);
-        Slot::Replied {
-            reply: reply.map_err(Box::new),
-            latency: latency.map(nanos),
-            margin_millis,
-        }
-    }
-
-    fn answer(&self) -> Option<Answer> {
-        match self {
-            Slot::Replied { reply, .. } => reply.as_ref().ok().copied(),
-            _ => None,
-        }
-    }
-
-    fn fault(&self) -> Option<&Fault> {
-        match self {
-            Slot::Replied { reply, .. } => reply.as_ref().err().map(Box::as_ref),
-            _ => None,
-        }
-    }
-
-    fn latency(&self) -> Option<Duration> {
-        match *self {
-            Slot::Replied { latency, .. } => Some(Duration::from_nanos(latency?.get() - 1)),
-            _ => None,
-        }
-    }
-
-    fn vote(&self) -> Vote {
-        match self.answer() {
-            Some(answer) if answer.is_no() => Vote::No,
-            Some(Answer::InQuarantine(_)) | None => Vote::Absent,
-            Some(_) => Vote::Yes,
-        }
-    }
-
-    fn has_agreed(&self) -> bool {
-        let is_yes = |answer: Answer| !answer.is_no() && !matches!(answer, Answer::Advice(_));
-        self.answer().is_some_and(is_yes)
-    }
-
-    fn may_have_agreed(&self) -> bool {
-        match self {
-            Slot::Awaited => true,
-            Slot::Unsent => false,
-            Slot::Replied { reply, .. } => match reply {
-                Ok(answer) => !answer.is_no(),
-                Err(fault) => !fault.did_nothing(),
-            },
-        }
-    }
-
-    fn is_outage(&self) -> bool {
-        use Fault::{Rejected, Replica, Silent, Unreachable, Untrusted, Unusable};
-        let fault = self.fault().filter(|_| self.latency().is_none());
-        matches!(
-            fault,
-            Some(
-                Silent { .. }
-                    | Unreachable { .. }
-                    | Untrusted { .. }
-                    | Rejected { .. }
-                    | Unusable { .. }
-                    | Replica
-            )
-        )
-    }
-
-    fn report(&self, master: &dyn Master) -> MasterReport {
-        let fault = match (self.answer(), self.fault()) {
-            (Some(Answer::InQuarantine(remaining)), _) => Some(Fault::Quarantined { remaining }),
-            // If the command timed out waiting for a connection, report why there is none.
-            (_, Some(late @ Fault::TimedOut { .. })) => match master.outage() {
-                None | Some(Fault::Silent { .. }) => Some(late.clone()),
-                outage => outage,
-            },
-            (_, fault) => fault.cloned(),
-        };
-        MasterReport {
-            address: master.address().clone(),
-            vote: matches!(self, Slot::Replied { .. }).then(|| self.vote()),
-            latency: self.latency(),
-            fault,
-        }
     }
 }

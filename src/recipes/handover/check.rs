@@ -46,9 +46,9 @@ impl Check<'_> {
 
     /// A master's vote on the check. It counts only if the master granted the turn, which shows that it accepts writes.
     fn vote(&self, replies: &Replies, master: usize) -> Vote {
-        match self.turn.granted_at(master) {
-            Some(_) => self.vote_on_swap(replies, master),
-            None => Vote::Absent,
+        match self.turn.granted_by().contains(master) {
+            true => self.vote_on_swap(replies, master),
+            false => Vote::Absent,
         }
     }
 
