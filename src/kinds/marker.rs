@@ -152,7 +152,9 @@ impl Pending {
 struct Undo {
     coordinator: Arc<Coordinator>,
     masters: Arc<Masters>,
-    replace: Arc<Command>,
+    /// For the pending value and then the committed one. The commit may still be on its way over another connection, or be
+    /// retried, and then finds nothing.
+    swaps: [Arc<Command>; 2],
     /// For the pending value, the committed one, and its replacement.
     removals: Option<[Cleanup; 3]>,
 }
@@ -168,7 +170,8 @@ impl Undo {
         Self {
             coordinator: claim.coordinator.clone(),
             masters: claim.live_masters(),
-            replace: Command::new(replace, key.clone(), committed),
+            swaps: [claim.token().clone(), committed]
+                .map(|value| Command::new(replace, key.clone(), value)),
             removals: Some(values.map(|value| Cleanup::new(claim, key, value, claim.ttl()))),
         }
     }
@@ -187,21 +190,35 @@ impl Drop for Undo {
         let Some(removals) = self.removals.take().filter(|_| !self.masters.is_forked()) else {
             return;
         };
-        let mut swaps = Replies::send(&self.masters, &self.replace);
-        let (replace, limit) = (self.replace.clone(), limit_for_all(&self.masters));
+        let replacing = replace(&self.masters, &self.swaps);
         // The caller's runtime may be ending.
         let background = self.coordinator.background_masters(&self.masters);
+        let (swaps, has_two_sets) = (self.swaps.clone(), !Arc::ptr_eq(&background, &self.masters));
         background.clone().spawn_unsettled(async move {
-            swaps
-                .await_reachable(limit, Some(&replace), |_| false)
-                .await;
-            if !Arc::ptr_eq(&background, swaps.masters()) {
-                Replies::send_to(swaps.unanswered(), &background, &replace)
-                    .await_reachable(limit, None, |_| false)
-                    .await;
+            if !replacing.await && has_two_sets {
+                replace(&background, &swaps).await;
             }
             drop(removals);
         });
+    }
+}
+
+/// Sends the swaps at once. The future waits for all reachable masters, and returns whether every master has answered.
+fn replace(
+    masters: &Arc<Masters>,
+    swaps: &[Arc<Command>; 2],
+) -> impl Future<Output = bool> + use<> {
+    let limit = limit_for_all(masters);
+    let sent = swaps
+        .clone()
+        .map(|swap| (Replies::send(masters, &swap), swap));
+    async move {
+        let mut is_complete = true;
+        for (mut replies, swap) in sent {
+            replies.await_reachable(limit, Some(&swap), |_| false).await;
+            is_complete &= replies.unanswered().is_empty();
+        }
+        is_complete
     }
 }
 

@@ -63,19 +63,6 @@ fn run_for(sim: &mut Sim, world: &World, time: Duration) {
     }
 }
 
-/// Runs until the first master has the job's committed marker.
-fn run_until_commit(sim: &mut Sim, world: &World, job: &Job) {
-    let marker = job.markers(0, now()).remove(0).name;
-    let is_committed = |master: &Master| {
-        master
-            .token(&marker)
-            .is_some_and(|value| value.ends_with("-kept"))
-    };
-    while !world.masters.iter().any(is_committed) {
-        run::step(world, sim).unwrap();
-    }
-}
-
 #[test]
 fn s25_a_new_process_finds_the_last_copy_on_a_distant_or_stalled_master() {
     for until_success in [false, true] {
@@ -141,48 +128,67 @@ fn s25_a_run_that_is_dropped_before_its_start_does_not_use_up_the_job() {
     }
 }
 
-/// The commit is taken back over the library's connections, while duplicates restore what they find missing.
+/// Ends the first client's runtime this long after its marker has reached the nearest master. Returns how often the job runs, while
+/// the other client repeats its request.
+fn runs_if_runtime_ends(after: Duration, order: DropOrder) -> usize {
+    let mut setting = setting();
+    setting.has_two_sets = true;
+    let world = World::new(setting, false);
+    let (mut sim, job) = (Sim::new(&world), job(0, false));
+    for master in [1, 2] {
+        let flaw = Flaw {
+            delay: ms(20),
+            ..Flaw::default()
+        };
+        world.network().set_path(0, master, flaw);
+    }
+    let kept = Rc::new(Cell::new(None));
+    for (client, requests) in [(0, 1), (1, 100)] {
+        let (world, job, kept) = (world.clone(), job.clone(), kept.clone());
+        sim.start(client, async move {
+            let redlock = client::redlock(&world, client);
+            redlock.masters().await;
+            if client == 0 {
+                kept.set(Some(redlock.clone()));
+            }
+            sleep(ms(1_000) + ms(100) * client as u32 - now()).await;
+            let section = async |_| {
+                world.served.update(|count| count + 1);
+                Ok(())
+            };
+            for _ in 0..requests {
+                let request = job.request((&world, &redlock, client), Wait::No, section);
+                let _ = request.await;
+                sleep(ms(1)).await;
+            }
+            pending().await
+        });
+    }
+    let marker = job.markers(0, now()).remove(0).name;
+    while world.masters[0].token(&marker).is_none() {
+        run::step(&world, &mut sim).unwrap();
+    }
+    run_for(&mut sim, &world, after);
+    sim.replace_runtime(0, order, async move {
+        let _redlock = kept.take();
+        pending().await
+    });
+    run_for(&mut sim, &world, ms(2_000));
+    world.served.get()
+}
+
+/// The commit is taken back over the library's connections. It may be on its way on the others, or be retried.
 #[test]
 fn s25_a_run_whose_runtime_ends_before_its_start_does_not_use_up_the_job() {
     for order in [DropOrder::TasksFirst, DropOrder::ConnectionsFirst] {
-        let mut setting = setting();
-        setting.has_two_sets = true;
-        let world = World::new(setting, false);
-        let (mut sim, job) = (Sim::new(&world), job(0, false));
-        for master in [1, 2] {
-            let flaw = Flaw {
-                delay: ms(20),
-                ..Flaw::default()
-            };
-            world.network().set_path(0, master, flaw);
+        // The commit is sent after about 42 ms.
+        for after in [20, 40, 41, 42, 43, 44, 46, 50, 70].map(ms) {
+            assert_eq!(
+                runs_if_runtime_ends(after, order),
+                1,
+                "{after:?}, {order:?}"
+            );
         }
-        let kept = Rc::new(Cell::new(None));
-        let (shared, first, shelf) = (world.clone(), job.clone(), kept.clone());
-        sim.start(0, async move {
-            let redlock = client::redlock(&shared, 0);
-            shelf.set(Some(redlock.clone()));
-            let request = first.request((&shared, &redlock, 0), Wait::Forever, async |_| Ok(()));
-            panic!("the request has ended: {:?}", request.await.is_ok());
-        });
-        run_until_commit(&mut sim, &world, &job);
-        sim.replace_runtime(0, order, async move {
-            let _redlock = kept.take();
-            pending().await
-        });
-        let shared = world.clone();
-        sim.start(1, async move {
-            let redlock = client::redlock(&shared, 1);
-            let section = async |_| {
-                shared.served.update(|count| count + 1);
-                Ok(())
-            };
-            loop {
-                let _ = job.request((&shared, &redlock, 1), Wait::No, section).await;
-                sleep(ms(10)).await;
-            }
-        });
-        run_for(&mut sim, &world, ms(3_000));
-        assert_eq!(world.served.get(), 1, "{order:?}");
     }
 }
 
@@ -197,7 +203,15 @@ fn s25_a_run_that_loses_its_lock_before_its_start_does_not_use_up_the_job() {
         assert!(request.await.is_err());
         pending().await
     });
-    run_until_commit(&mut sim, &world, &job);
+    let marker = job.markers(0, now()).remove(0).name;
+    let is_committed = |master: &Master| {
+        master
+            .token(&marker)
+            .is_some_and(|value| value.ends_with("-kept"))
+    };
+    while !world.masters.iter().any(is_committed) {
+        run::step(&world, &mut sim).unwrap();
+    }
     world.network().set_client(0, Health::Stalled);
     run_for(&mut sim, &world, ms(11_000));
     world.network().set_client(0, Health::Up);
