@@ -70,6 +70,8 @@ pub(super) enum Event {
     BackedOff,
     /// Whether the key is free on any master that was probed.
     Probed(bool),
+    /// A master did not answer the probe.
+    Unanswered,
 }
 
 /// The inputs of a step besides its event.
@@ -170,6 +172,11 @@ impl State {
         match event {
             Event::Turn(Turn::Handed) | Event::Probed(true) => Step::Try(Trigger::Unopposed),
             Event::Turn(_) => Step::Try(Trigger::Retry),
+            // The attempt may end without that master too, so the next poll probes again.
+            Event::Unanswered => {
+                self.next_probe = facts.waited;
+                Step::Try(Trigger::Retry)
+            }
             Event::Advised(advice, tracks) => self.follow(advice, tracks, is_one_key, facts),
             Event::Late => {
                 self.false_alarms = 0;

@@ -134,7 +134,9 @@ async fn may_succeed(
         let reachable = masters.select(|master| masters.all[master].outage().is_none());
         let mut reading = Reading::new(masters, reachable, query);
         // A silent master must not use up the time for the next read and attempt.
-        reading.limit_short_timeout(took.max(SHORT_TIMEOUT).min(limit / 4));
+        let usual = masters.all.iter().map(|master| master.reply_timeout());
+        let usual = usual.fold(took.max(SHORT_TIMEOUT), Duration::max);
+        reading.limit_short_timeout(usual.min(limit / 4));
         reading.decide(Reading::is_decided).await;
         let Some(mut rivals) = rivals(&reading, report.attempt) else {
             return false;
@@ -147,12 +149,18 @@ async fn may_succeed(
         let is_free = reading.views().any(|view| view.verdict() == Verdict::Free);
         if rivals.is_empty() || is_free {
             return true;
-        } else if began.elapsed() >= LONGEST_TIE + 2 * took {
+        } else if began.elapsed() >= LONGEST_TIE + 2 * took && !may_be_slow(masters, limit) {
             return false;
         }
         persistent = Some(rivals);
         sleep(began.elapsed().clamp(TIE_PAUSE, LONGEST_TIE / 4)).await;
     }
+}
+
+/// Whether a master has been silent for less than `limit`. It may only have become slower, and then completes a quorum.
+fn may_be_slow(masters: &Masters, limit: Duration) -> bool {
+    let mut outages = masters.all.iter().filter_map(|master| master.outage());
+    outages.any(|outage| matches!(outage, Fault::Silent { since } if since < limit))
 }
 
 /// The hashes of the tokens on keys that nobody holds; `None` if all keys are held. The request's `own` token is ignored, because

@@ -1,11 +1,11 @@
 //! Carries out the [steps](super::steps) of a waiting request, until an attempt is worth making.
 
-use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use std::{mem, slice};
 
-use futures::future::join_all;
+use futures::future::try_join_all;
 use tokio::time::timeout;
 
 use super::join::Joiner;
@@ -97,7 +97,7 @@ impl<'a> Waiter<'a> {
                     let _ = timeout(self.scale_sleep(limits.retry_delay()), place.woken()).await;
                     Event::BackedOff
                 }
-                Step::Probe(refusers) => Event::Probed(Box::pin(self.probe(place, refusers)).await),
+                Step::Probe(refusers) => Box::pin(self.probe(place, refusers)).await,
             };
         }
     }
@@ -124,31 +124,31 @@ impl<'a> Waiter<'a> {
         sleep.max((POLL_INTERVAL * pollers / POLL_RATE).min(POLL_INTERVAL * LONGEST_POLL))
     }
 
-    /// Returns whether the lock may be free although the master with the queue has its key. It reads as many masters as block a
+    /// Finds out whether the lock may be free although the master with the queue has its key. It reads as many masters as block a
     /// quorum together with that one, so a lock that is free on a quorum is free on one of them (P3).
-    async fn probe(&self, place: &Place, refusers: MasterSet) -> bool {
-        let masters = self.joiner.masters;
+    async fn probe(&self, place: &Place, refusers: MasterSet) -> Event {
+        let Joiner { masters, key, .. } = self.joiner;
         let _slot = masters.queue.joins.admit().await;
         let joined = place.with_line(|line| line.source.master()).flatten();
         let others = refusers
             .iter()
-            .chain(masters.every().without(refusers).iter());
-        let others = others.filter(|master| Some(*master) != joined);
-        let count = masters.all.len() - masters.settings.quorum.needed();
-        let reads = others.take(count).map(|master| self.is_free_on(master));
-        join_all(reads).await.contains(&true)
-    }
-
-    async fn is_free_on(&self, master: usize) -> bool {
-        let Joiner { masters, key, .. } = self.joiner;
+            .chain(masters.every().without(refusers).iter())
+            .filter(|master| Some(*master) != joined && masters.all[*master].outage().is_none());
         let query = Query {
-            keys: std::slice::from_ref(key),
+            keys: slice::from_ref(key),
             all_members: false,
             voting_on: None,
-            timeout: masters.all[master].reply_timeout(),
+            timeout: masters.short_timeout(),
         };
-        let read = timeout(query.timeout, masters.all[master].read(query)).await;
-        matches!(read, Ok(Ok(contents)) if matches!(contents[..], [Content::Free]))
+        let count = masters.all.len() - masters.settings.quorum.needed();
+        let reads = others
+            .take(count)
+            .map(|master| masters.all[master].read(query));
+        match timeout(query.timeout, try_join_all(reads)).await {
+            Ok(Ok(all)) => Event::Probed(all.iter().any(|one| matches!(one[..], [Content::Free]))),
+            // An attempt waits for a slow master, and detects a silent one.
+            _ => Event::Unanswered,
+        }
     }
 }
 

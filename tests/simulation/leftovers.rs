@@ -1,49 +1,81 @@
-//! A key that a dead client left on a minority of masters keeps no waiter from a free lock (P3), also on the master with the queue.
+//! A key that a dead client left on a minority of masters keeps nobody from a free lock (P2, P3), also on the master with the queue.
 
 use std::cell::Cell;
 use std::future::pending;
 use std::rc::Rc;
+use std::time::Duration;
 
 use redquorum::{Redlock, Wait};
 use tokio::time::sleep;
 
 use super::clock::{ms, now};
 use super::liveness::{LATENCY, START, healthy, simulate};
+use super::network::Flaw;
 use super::wish::Kind;
 
 const LEFTOVER: &str = "0123456789ab0123456789ab81234567890123456789";
 
-fn assert_served(count: usize, stale: &[usize], kind: Kind, held_for: u64) {
+/// When the waiter asks, counted from the holder's request.
+const ASKED: Duration = ms(100);
+
+#[derive(Clone, Copy, Debug)]
+struct Case<'a> {
+    masters: usize,
+    stale: &'a [usize],
+    kind: Kind,
+    wait: Wait,
+    held_for: Duration,
+    /// The waiter's path to this master becomes slower by this time.
+    slowed: Option<(usize, Duration)>,
+}
+
+const WAITER: Case = Case {
+    masters: 3,
+    stale: &[],
+    kind: Kind::Alone,
+    wait: Wait::Forever,
+    held_for: ms(300),
+    slowed: None,
+};
+
+/// Asserts that the request is granted within this time after the lock became free.
+fn assert_served(case: Case, within: Duration) {
     let is_served = Rc::new(Cell::new(false));
-    let shared = is_served.clone();
+    let (shared, kind, wait, held_for) = (is_served.clone(), case.kind, case.wait, case.held_for);
     let task = move |redlock: Redlock, task| {
         let is_served = shared.clone();
         async move {
             if task == 0 {
                 // It expires, so that no release wakes the waiter.
-                let _held = redlock.lock("a").ttl(ms(held_for)).await.unwrap();
+                let _held = redlock.lock("a").ttl(held_for).await.unwrap();
                 return pending().await;
             }
-            sleep(ms(100)).await;
-            let request = redlock.lock("a").wait(Wait::Forever);
-            drop(kind.acquire(request).await.unwrap());
-            is_served.set(true);
+            sleep(ASKED).await;
+            is_served.set(kind.acquire(redlock.lock("a").wait(wait)).await.is_ok());
         }
     };
     // These seeds have two clients.
     let mut settings = (1..).step_by(4).map(|seed| healthy(seed, LATENCY));
-    let setting = settings.find(|setting| setting.masters == count).unwrap();
-    let limit = START + ms(held_for) + ms(2_200);
-    simulate(setting, 2, limit, task, |world| {
-        for master in stale.iter().filter(|_| now() < START) {
+    let setting = settings.find(|each| each.masters == case.masters).unwrap();
+    // Just before a single attempt, or when a waiter has queued.
+    let slowed_at = match wait {
+        Wait::No => START + ASKED - ms(5),
+        _ => START + held_for,
+    };
+    simulate(setting, 2, START + held_for + within, task, |world| {
+        for master in case.stale.iter().filter(|_| now() < START) {
             world.masters[*master].plant("a", LEFTOVER);
+        }
+        if let Some((master, delay)) = case.slowed.filter(|_| now() >= slowed_at) {
+            let flaw = Flaw {
+                delay,
+                ..Flaw::default()
+            };
+            world.network().set_path(1, master, flaw);
         }
         !is_served.get()
     });
-    assert!(
-        is_served.get(),
-        "{kind:?} waits behind {stale:?} of {count}, after a hold of {held_for} ms"
-    );
+    assert!(is_served.get(), "{case:?}");
 }
 
 #[test]
@@ -53,12 +85,37 @@ fn p3_a_waiter_finds_a_lock_free_beside_leftovers() {
         (Kind::Shared, 300),
         (Kind::Alone, 2_300),
     ] {
-        for first in 0..3 {
-            assert_served(3, &[first], kind, held_for);
-        }
+        let held_for = ms(held_for);
+        let case = |masters, stale: &[usize]| {
+            let case = Case {
+                masters,
+                stale,
+                kind,
+                held_for,
+                ..WAITER
+            };
+            assert_served(case, ms(2_200));
+        };
         for first in 0..5 {
-            for second in 0..first {
-                assert_served(5, &[first, second], kind, held_for);
+            (0..first).for_each(|second| case(5, &[first, second]));
+        }
+        (0..3).for_each(|first| case(3, &[first]));
+    }
+}
+
+#[test]
+fn p2_p3_a_lock_is_granted_beside_a_leftover_and_a_master_that_has_slowed_down() {
+    for (wait, held_for, within) in [(Wait::Forever, 300, 4_000), (Wait::No, 60, 1_100)] {
+        for (stale, slow) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
+            for delay in [15, 60].map(ms) {
+                let case = Case {
+                    stale: &[stale],
+                    wait,
+                    held_for: ms(held_for),
+                    slowed: Some((slow, delay)),
+                    ..WAITER
+                };
+                assert_served(case, ms(within));
             }
         }
     }
