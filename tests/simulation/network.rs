@@ -28,6 +28,8 @@ pub(crate) struct Network {
     clients: Vec<Health>,
     /// When each client's present process started.
     pub(crate) started_at: Vec<Duration>,
+    /// When each client's present runtime began.
+    runtime_started_at: Vec<Duration>,
     masters: Vec<Health>,
     /// From when a new client can see that each master's quarantine is over.
     mature_at: Vec<Duration>,
@@ -138,6 +140,7 @@ impl Network {
             endpoints: vec![vec![0]; setting.clients],
             clients: vec![Health::Down; setting.clients],
             started_at: vec![Duration::ZERO; setting.clients],
+            runtime_started_at: vec![Duration::ZERO; setting.clients],
             masters: vec![Health::Up; setting.masters],
             mature_at: vec![Duration::ZERO; setting.masters],
             is_promoted: vec![false; setting.masters],
@@ -304,6 +307,7 @@ impl Network {
 
     /// The caller's runtime has ended. What it has sent still arrives.
     pub(crate) fn close_callers(&mut self, client: usize) {
+        self.runtime_started_at[client] = now();
         self.close(client, |set| set == Set::Caller);
     }
 

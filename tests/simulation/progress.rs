@@ -181,8 +181,7 @@ impl View<'_> {
     pub(crate) fn is_prompt(self, master: &Master, from: Duration, to: Duration) -> bool {
         let from = from.saturating_sub(self.timeout() + REDIAL);
         let worst = self.span(master, from, to).worst;
-        // A process that has just started lacks the connections of its predecessor.
-        let started = self.world.network().started_at[self.client];
+        let started = self.world.network().set_started_at(self.client, self.set);
         self.is_steady(master, from, to)
             && started <= from
             && worst.is_connected

@@ -229,7 +229,11 @@ impl World {
             return;
         }
         if let Some(key) = key(&words) {
-            self.waiters.borrow_mut().sent(self, master, packet, key);
+            let is_extension =
+                matches!(&*words, [_, _, keys, _, _, ttl, _] if keys == b"1" && is_number(ttl));
+            self.waiters
+                .borrow_mut()
+                .sent(self, master, packet, key, is_extension);
         }
         self.runs.borrow_mut().executed(packet, &words);
         if is_halfway(&words) {

@@ -33,6 +33,14 @@ impl Network {
         &self.paths[client][master].history[set as usize]
     }
 
+    /// Since when this set of a client's connections exists. It has none of those of an earlier process or runtime.
+    pub(crate) fn set_started_at(&self, client: usize, set: Set) -> Duration {
+        match set {
+            Set::Caller => self.started_at[client].max(self.runtime_started_at[client]),
+            Set::Library => self.started_at[client],
+        }
+    }
+
     pub(crate) fn a_quarantine_ends(&self) -> bool {
         now() == self.stale_at
             && self

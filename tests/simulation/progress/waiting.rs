@@ -35,8 +35,8 @@ pub(crate) struct Waiters {
 #[derive(Default)]
 struct Traffic {
     changes: u32,
-    /// By client and master.
-    commands: BTreeMap<(usize, usize), u32>,
+    /// By client and master, and for the extensions of a permit by its key.
+    commands: BTreeMap<(usize, usize, Vec<u8>), u32>,
 }
 
 /// A request that waits until this is dropped.
@@ -99,14 +99,29 @@ impl Waiters {
     }
 
     /// Counts a command if its key belongs to a contended resource or job: `r0`, or `{r0}` and a suffix.
-    pub(crate) fn sent(&mut self, world: &World, master: usize, packet: &Packet, key: &[u8]) {
+    pub(crate) fn sent(
+        &mut self,
+        world: &World,
+        master: usize,
+        packet: &Packet,
+        key: &[u8],
+        is_extension: bool,
+    ) {
+        let permit = Vec::from(if is_extension && key.starts_with(b"{r") {
+            key
+        } else {
+            &[]
+        });
         let key = key.strip_prefix(b"{").unwrap_or(key);
         let is_of = |resource: &&str| key.starts_with(resource.as_bytes());
         let Some(resource) = CONTENDED.into_iter().find(is_of) else {
             return;
         };
         let (client, traffic) = (packet.client, self.traffic(packet.sent, resource));
-        let count = traffic.commands.entry((client, master)).or_default();
+        let count = traffic
+            .commands
+            .entry((client, master, permit))
+            .or_default();
         *count += 1;
         let most = COMMANDS + COMMANDS_PER_CHANGE * traffic.changes;
         if *count > most && *count > most + COMMANDS * seconds_of_outage(world, master, packet) {

@@ -8,7 +8,7 @@ use redquorum::{Fault, LockError, RoundReport};
 use tokio::time::timeout;
 
 use super::{SLACK, Worker};
-use crate::clock::{ms, now};
+use crate::clock::{TICK, ms, now};
 use crate::ledger;
 use crate::network::{HANDSHAKE_TRIPS, Set};
 
@@ -19,16 +19,17 @@ impl Worker {
         count * setting.timeout(setting.longest_ttl()) + SLACK
     }
 
-    /// How long a single attempt may wait for the first connections of a new client.
+    /// How long a single attempt may wait for the first connections of a new client or runtime.
     pub(super) fn first_connections(&self) -> Duration {
         let (network, setting) = (self.world.network(), &self.world.setting);
+        let started = network.set_started_at(self.client, Set::Caller);
         let has_connected = |master| {
             let history = network.history(self.client, Set::Caller, master);
-            let mut statuses = history.during(network.started_at[self.client], now());
+            let mut statuses = history.during((started + TICK).min(now()), now());
             statuses.any(|(.., status)| status.is_connected)
         };
         let connected = (0..setting.masters).filter(|master| has_connected(*master));
-        let lacks_quorum = connected.count() <= setting.masters / 2;
+        let lacks_quorum = started + TICK >= now() || connected.count() <= setting.masters / 2;
         u32::from(lacks_quorum) * HANDSHAKE_TRIPS * setting.connect_timeout
     }
 
