@@ -44,7 +44,7 @@ impl AutoExtend {
     /// resumes the extensions.
     pub(super) fn due_in(&self, lease: &LeaseState) -> Option<Duration> {
         let now = lease.now();
-        if lease.state().limit.reached(now).is_some() {
+        if !lease.may_extend() {
             return None;
         }
         let retry = self.retry.map_or(Duration::ZERO, |retry| retry.since(now));

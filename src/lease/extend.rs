@@ -178,8 +178,10 @@ impl LeaseState {
                 false => Removal::NothingStale,
             };
             let verdict = match (removal, verdict) {
-                (Removal::Done, _) => continue,
-                (Removal::Pending, ExtendVerdict::Lost(LeaseLoss::Gone)) => ExtendVerdict::Unknown,
+                (Removal::Done, _) if purpose == Purpose::Repair || self.may_extend() => continue,
+                (Removal::Done | Removal::Pending, ExtendVerdict::Lost(LeaseLoss::Gone)) => {
+                    ExtendVerdict::Unknown
+                }
                 (_, verdict) => verdict,
             };
             break (verdict, replies, counter, limit);
@@ -217,6 +219,11 @@ impl LeaseState {
             });
         }
         result
+    }
+
+    /// Whether the limits of automatic extension allow another round (S12).
+    pub(super) fn may_extend(&self) -> bool {
+        self.state().limit.reached(self.now()).is_none()
     }
 
     /// Ends the lease, and releases what may be left of it on all masters (S6).

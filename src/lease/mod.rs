@@ -211,7 +211,7 @@ impl LeaseState {
         self.until(|| self.expire_if_due().err()).await
     }
 
-    /// Runs `work`, and drops it when the lease has ended. That cancels its commands, so that none is resent after the release (S12).
+    /// Runs `work`, and drops it when the lease has ended. That cancels its commands that are queued or were refused (S12).
     async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -258,14 +258,13 @@ impl LeaseState {
 
     /// A token that is cancelled when the lease is over.
     pub(crate) fn lost_token(self: &Arc<Self>) -> CancellationToken {
-        let mut token = CancellationToken::new();
-        if self.loss().is_none() {
-            token = self.state().lost_token.get_or_insert(token).clone();
-            self.monitor();
-        }
-        // The lease may have ended before the token was stored.
-        if self.loss().is_some() {
-            token.cancel();
+        let token = match self.masters().is_forked() {
+            true => CancellationToken::new(),
+            false => self.state().lost_token.get_or_insert_default().clone(),
+        };
+        match self.loss() {
+            None => self.monitor(),
+            Some(_) => token.cancel(),
         }
         token
     }
@@ -330,10 +329,10 @@ impl LeaseState {
         }
         #[cfg(feature = "metrics")]
         crate::metrics::ended(end.label(), self.now().since(self.claim.asked_at()));
-        self.changed.notify_waiters();
         if let Some(token) = lost_token {
             token.cancel();
         }
+        self.changed.notify_waiters();
         reason
     }
 

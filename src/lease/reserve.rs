@@ -42,7 +42,7 @@ impl LeaseState {
         let now = self.now();
         !self.remaining().is_zero()
             && wanted <= self.terms().lease(now).validity(now)
-            && self.state().limit.reached(now).is_none()
+            && self.may_extend()
     }
 
     /// Requests an extension. Waits until the deadline is at least that of an extension started now, or the lease is over.

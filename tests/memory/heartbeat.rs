@@ -151,3 +151,25 @@ async fn a_late_release_names_what_ended_the_lease() {
         assert_eq!(error.contains("ran out"), cause == "ran out", "{error}");
     }
 }
+
+/// An extension that finds a stale key removes it, and is sent again.
+#[tokio::test(start_paused = true)]
+async fn s12_no_extension_is_repeated_after_the_timeout() {
+    for restarts_after in (900..1_000).step_by(10).map(ms) {
+        let masters = masters::<1>();
+        let former = redlock(&masters).lock(KEY).await.unwrap();
+        masters[0].save();
+        former.release().await.unwrap();
+        let request = redlock(&masters).lock(KEY).heartbeat(ms(1_000));
+        let (lock, began) = (request.await.unwrap(), Instant::now());
+        let latest = ms(1_000) + lock.remaining();
+        masters[0].delay(ms(10));
+        sleep(restarts_after).await;
+        masters[0].kill();
+        masters[0].restart();
+        sleep(ms(1_000)).await;
+        assert_eq!(masters[0].get(KEY).as_deref(), Some(lock.token()));
+        let ends = began.elapsed() + lock.remaining();
+        assert!(ends <= latest, "{restarts_after:?}: {ends:?}");
+    }
+}
