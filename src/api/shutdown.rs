@@ -57,7 +57,7 @@ impl Redlock {
     /// 2. Each [section](crate::Request::run) is dropped at its next `.await`, and then its lock is
     ///    released. A section with [`finish_on_loss`](crate::Request::finish_on_loss) may finish.
     /// 3. It waits until all guards are released or dropped, and then until a quorum has confirmed each release, or the
-    ///    key has expired.
+    ///    key's TTL has passed. An extension that was held up in the network can keep such a key for one more TTL.
     ///
     /// It never takes a lock from a guard, whose owner may be in the middle of a write. Such owners can watch
     /// [`shutting_down`](Self::shutting_down). In a forked child, the guards and requests that the parent had at

@@ -291,7 +291,7 @@ impl Progress {
         }
     }
 
-    /// Makes a shutdown wait until a quorum is known to be free of the token, or the key has expired (P4).
+    /// Makes a shutdown wait until a quorum is known to be free of the token, or the key's TTL has passed (P4).
     fn delay_shutdown(&self, retried: MasterSet) -> Confirmations {
         let (masters, life) = (&self.own, self.pending.key_life.as_duration());
         let confirmations = Confirmations::new(masters.every().without(retried));
