@@ -170,11 +170,12 @@ impl LeaseState {
             };
             // Masters that have not answered yet may be needed for the next verdict.
             let in_the_way = masters.every().without(replies.agreed());
-            let may_remove = !counter.extension.voted_no.is_empty()
+            let refusers = counter.extension.voted_no;
+            let may_remove = !refusers.is_empty()
                 && !std::mem::replace(&mut has_removed_stale_keys, true)
                 && !matches!(verdict, ExtendVerdict::Renewed(_));
             let removal = match may_remove {
-                true => Box::pin(self.remove_stale_keys(masters, in_the_way)).await,
+                true => Box::pin(self.remove_stale_keys(masters, in_the_way, refusers)).await,
                 false => Removal::NothingStale,
             };
             let verdict = match (removal, verdict) {

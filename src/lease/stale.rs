@@ -30,17 +30,25 @@ pub(super) enum Removal {
 }
 
 impl LeaseState {
+    /// Removes what is stale on the masters that have not extended the key. The `refusers` among them have voted no.
     pub(super) async fn remove_stale_keys(
         &self,
         masters: &Arc<Masters>,
         among: MasterSet,
+        refusers: MasterSet,
     ) -> Removal {
+        // A master can count as silent right after its reply. Whether it is in quarantine is then unknown.
+        let reclaimable = self.with_record(|record, now| record.reclaimable(&**masters, now));
+        let mut refusers = refusers.intersection(reclaimable).iter();
+        let least = match refusers.any(|master| masters.all[master].outage().is_some()) {
+            true => Removal::Pending,
+            false => Removal::NothingStale,
+        };
         let among = among.intersection(self.with_stale_keys(masters));
         let removals = among
             .iter()
             .map(|master| self.remove_stale_key(masters, master));
-        let removals = join_all(removals).await.into_iter();
-        removals.max().unwrap_or(Removal::NothingStale)
+        join_all(removals).await.into_iter().fold(least, Ord::max)
     }
 
     async fn remove_stale_key(&self, masters: &Arc<Masters>, master: usize) -> Removal {

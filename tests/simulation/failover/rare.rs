@@ -58,3 +58,9 @@ fn p1_a_new_primary_is_replaced_at_once() {
 fn p1_an_endpoint_leads_to_both_primaries() {
     Campaign::on_all_cores([1_000_042, 1_000_338].into_iter()).assert_sound();
 }
+
+/// The new primary refuses a reclaim because of a stale key, and counts as silent by then.
+#[test]
+fn s24_a_stale_key_on_a_silent_primary_ends_no_lock() {
+    Campaign::on_all_cores([1_001_746].into_iter()).assert_sound();
+}
