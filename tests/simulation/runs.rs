@@ -22,7 +22,7 @@ use redquorum::RunHandle;
 use super::clock::{TICK, ms, now, wall_time};
 use super::job::{Job, Marker, Schedule, is_marker};
 use super::master::Master;
-use super::network::Packet;
+use super::network::{Packet, Set};
 use super::world::World;
 
 /// Counted in seeds, like the progress rules.
@@ -279,7 +279,7 @@ impl Run {
         let mut runs = world.runs.borrow_mut();
         let record = runs.of(&marker.name).record.as_ref()?;
         let repaired = master.first_holds(&job.lock.resource, &self.token, restarted)?;
-        let view = world.view(self.client, job.lock.ttl);
+        let view = world.view(self.client, job.lock.ttl).over(Set::Library);
         let due = repaired + 2 * view.timeout();
         let expires = self.request.needed_until(world, record.expires);
         if repaired > restarted && due < now().min(expires) && view.is_steady(master, repaired, due)

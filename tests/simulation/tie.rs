@@ -15,7 +15,7 @@ use super::ledger::{self, Relied};
 use super::liveness::{LATENCY, healthy};
 use super::master::Master;
 use super::nemesis::Event;
-use super::network::Health;
+use super::network::{Health, Set};
 use super::setting::{DEFAULT_TTL, Planted, Setting};
 use super::sim::Sim;
 use super::wish::{Kind, Wish};
@@ -194,7 +194,13 @@ impl Tie {
                     // A script that was flushed is sent again.
                     let resent = *kind != Kind::Alone && master.has_flushed_scripts.get();
                     let trips = trips + u32::from(resent);
-                    view.serves(master, attempt.began + passed * timeout, trips, extra)
+                    let from = attempt.began + passed * timeout;
+                    // A job that waits that long needs extensions, over the library's connections.
+                    let is_kept = waited < *ttl / 3
+                        || view
+                            .over(Set::Library)
+                            .serves(master, from, 1, Duration::ZERO);
+                    view.serves(master, from, trips, extra) && is_kept
                 })
             })
         };

@@ -153,11 +153,12 @@ fn is_protected(plan: &Plan, failover: &Failover, lease: &Lease) -> bool {
 }
 
 /// While a new primary refuses writes, keys use up their margin. They get it back at the next extension, unless another failover
-/// comes first. And a connection may not notice that its server was demoted and promoted again.
+/// comes first. And a connection may miss the first new primary, or that its own server was demoted and promoted again.
 fn follows_too_soon(plan: &Plan, failover: &Failover) -> bool {
     let first = &plan.failovers[0];
     let has_refused = plan.needs_replica && first.promoted < first.followed;
     let renewed = first.followed + DEFAULT_TTL / 3 + REPLY;
-    let goes_back = failover.new == first.old;
-    (has_refused || goes_back) && first.begins < failover.begins && failover.begins < renewed
+    let may_be_missed = failover.new == first.old
+        || plan.route == Route::Endpoint && failover.begins < first.routed + ms(500);
+    (has_refused || may_be_missed) && first.begins < failover.begins && failover.begins < renewed
 }
