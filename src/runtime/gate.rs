@@ -1,6 +1,7 @@
-//! A bounded queue in which tasks wait, in order of arrival, until there is room for more work.
+//! A bounded queue in which tasks wait, in order of arrival, until there is room for more work; and a count of those at work.
 //!
-//! Unlike with a semaphore, an admitted task holds nothing. So futures that are no longer polled can't block others.
+//! Unlike with a semaphore, futures that are no longer polled can't block others. A task that is woken holds nothing, and takes its
+//! [`Pass`] itself. If no room is made for a while, the passes that are out stop counting.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,16 +9,30 @@ use std::sync::{Arc, Mutex};
 
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::mutex::lock;
-use crate::timing::ADMISSION_TICK;
+use crate::timing::{ADMISSION_TICK, PASS_TICKS};
 
 #[derive(Default)]
 pub(crate) struct Gate {
-    queue: Mutex<VecDeque<oneshot::Sender<()>>>,
+    /// Each waiter with the time of its arrival.
+    queue: Mutex<VecDeque<(Instant, oneshot::Sender<()>)>>,
     /// The length of the queue, to be read without its lock.
     waiting: AtomicUsize,
+    /// The passes that count are its clones.
+    original: Mutex<Pass>,
+}
+
+/// Counts a task as being at work, until it is dropped.
+#[derive(Clone, Default)]
+pub(crate) struct Pass(Arc<()>);
+
+impl Pass {
+    /// How many other tasks are at work.
+    pub(crate) fn others(&self) -> usize {
+        Arc::strong_count(&self.0).saturating_sub(2)
+    }
 }
 
 impl Gate {
@@ -25,42 +40,58 @@ impl Gate {
         self.waiting.load(Ordering::Relaxed)
     }
 
-    /// Queues the caller, unless `most` tasks wait already. The receiver completes on admission. `room` returns how many
-    /// tasks may be admitted now; a task on `runtime` polls it until the queue is empty.
+    pub(crate) fn pass(&self) -> Pass {
+        lock(&self.original).clone()
+    }
+
+    /// Queues a caller that arrived at `since`, unless `most` tasks wait already. The receiver completes when there may be room for it.
+    /// `room` says for how many, given the number at work. A task on `runtime` polls it until the queue is empty.
     pub(crate) fn join(
         self: &Arc<Self>,
+        since: Instant,
         most: usize,
         runtime: &Handle,
-        room: impl Fn() -> usize + Send + 'static,
+        room: impl Fn(usize) -> usize + Send + 'static,
     ) -> Option<oneshot::Receiver<()>> {
         let mut queue = lock(&self.queue);
         if queue.len() >= most {
             return None;
         }
-        let (admit, admitted) = oneshot::channel();
-        queue.push_back(admit);
+        let (wake, woken) = oneshot::channel();
+        let position = queue.partition_point(|(arrived, _)| *arrived <= since);
+        queue.insert(position, (since, wake));
         self.waiting.store(queue.len(), Ordering::Relaxed);
         if queue.len() == 1 {
-            let gate = self.clone();
-            runtime.spawn(async move {
-                while gate.admit(room()) > 0 {
-                    sleep(ADMISSION_TICK).await;
-                }
-            });
+            runtime.spawn(self.clone().run(room));
         }
-        Some(admitted)
+        Some(woken)
     }
 
-    /// Admits up to `room` tasks, skipping cancelled ones. Returns how many still wait.
-    fn admit(&self, mut room: usize) -> usize {
+    async fn run(self: Arc<Self>, room: impl Fn(usize) -> usize) {
+        let mut full_ticks = 0;
+        loop {
+            let room = room(self.pass().others());
+            if self.wake(room) == 0 {
+                return;
+            }
+            full_ticks = if room == 0 { full_ticks + 1 } else { 0 };
+            if full_ticks == PASS_TICKS {
+                (*lock(&self.original), full_ticks) = (Pass::default(), 0);
+            }
+            sleep(ADMISSION_TICK).await;
+        }
+    }
+
+    /// Wakes up to `room` tasks, skipping cancelled ones. Returns how many still wait.
+    fn wake(&self, mut room: usize) -> usize {
         let mut queue = lock(&self.queue);
         while queue
             .front()
-            .is_some_and(|first| room > 0 || first.is_closed())
+            .is_some_and(|(_, first)| room > 0 || first.is_closed())
         {
             if queue
                 .pop_front()
-                .is_some_and(|first| first.send(()).is_ok())
+                .is_some_and(|(_, first)| first.send(()).is_ok())
             {
                 room -= 1;
             }

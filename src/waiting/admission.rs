@@ -1,16 +1,20 @@
-//! Admission control: new requests wait while the masters or the library's thread are behind. Extensions and releases never
-//! wait here, so under overload held locks come first.
+//! Admission control: new requests wait while the masters, the caller's runtime or the library's thread are behind. Extensions and
+//! releases never wait here, so under overload held locks come first.
+//!
+//! The masters' backlog does not show a slow client: its replies have arrived, and its tasks wait for the CPU while their leases run out.
+//! So a request also counts by itself, with a [`Pass`], until it ends or has to wait for its lock.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
+use super::limits::WaitLimits;
 use crate::coordinator::Masters;
 use crate::error::LockError;
-use crate::timing::ADMISSION_WAIT;
+use crate::runtime::gate::Pass;
+use crate::timing::{ADMISSION_WAIT, LONGEST_TIMEOUT};
 
-/// A master with this many unanswered commands has no room for new requests.
+/// There is no room for new requests with this many unanswered commands on a master, or this many requests under way.
 const BACKLOG: usize = 1_024;
 
 /// New requests also wait while the library's thread has this many rounds for held locks in flight or overdue.
@@ -19,28 +23,44 @@ const UPKEEP: usize = 16_384;
 /// This many requests of one runtime may wait for room.
 const MOST_WAITING: usize = 65_536;
 
-/// Whether a new request may be sent at once.
-pub(crate) fn is_open(masters: &Masters) -> bool {
-    let has_room =
-        masters.all.iter().all(|master| master.backlog() < BACKLOG) && !is_behind(masters);
-    masters.gate.waiting() == 0 && (has_room || room(masters) > 0)
+/// Admits the request if it may be sent at once.
+pub(crate) fn try_enter(masters: &Masters, limits: &WaitLimits) -> bool {
+    limits.admit(|| (masters.gate.waiting() == 0).then(|| pass(masters))?)
 }
 
 /// Waits for room, behind earlier requests. Nothing has been sent, so dropping the future leaves nothing behind.
-pub(crate) async fn enter(masters: &Arc<Masters>, wait: Duration) -> Result<(), LockError> {
-    let (began, measured) = (Instant::now(), masters.clone());
-    let admitted = masters
-        .gate
-        .join(MOST_WAITING, &masters.runtime, move || room(&measured));
-    if let Some(admitted) = admitted
-        && timeout(wait.max(ADMISSION_WAIT), admitted).await.is_ok()
-    {
-        return Ok(());
-    }
-    Err(LockError::Overloaded {
-        waiting: masters.gate.waiting(),
-        waited: began.elapsed(),
-    })
+pub(crate) async fn enter(masters: &Arc<Masters>, limits: &WaitLimits) -> Result<(), LockError> {
+    let began = Instant::now();
+    let admitting = async {
+        loop {
+            let measured = masters.clone();
+            let room = move |under_way| room(&measured, under_way);
+            let woken = masters
+                .gate
+                .join(began, MOST_WAITING, &masters.runtime, room)?;
+            woken.await.ok()?;
+            if limits.admit(|| pass(masters)) {
+                return Some(());
+            }
+        }
+    };
+    let admitted = timeout(limits.left().max(ADMISSION_WAIT), admitting).await;
+    admitted
+        .ok()
+        .flatten()
+        .ok_or_else(|| LockError::Overloaded {
+            waiting: masters.gate.waiting(),
+            waited: began.elapsed(),
+        })
+}
+
+/// A pass, if there is room for one more request.
+fn pass(masters: &Masters) -> Option<Pass> {
+    let pass = masters.gate.pass();
+    let is_idle = pass.others() < BACKLOG
+        && masters.all.iter().all(|master| master.backlog() < BACKLOG)
+        && !is_behind(masters);
+    (is_idle || room(masters, pass.others()) > 0).then_some(pass)
 }
 
 fn is_behind(masters: &Masters) -> bool {
@@ -48,19 +68,22 @@ fn is_behind(masters: &Masters) -> bool {
 }
 
 /// How many more requests may be admitted, judged by the fastest working quorum, so that a slow minority delays nobody.
-fn room(masters: &Masters) -> usize {
+fn room(masters: &Masters, under_way: usize) -> usize {
     if is_behind(masters) {
         return 0;
     }
+    let quorum = masters.settings.quorum;
     let working = masters.all.iter().filter(|master| master.can_vote());
     let mut backlogs: Vec<usize> = working.map(|master| master.backlog()).collect();
     backlogs.sort_unstable();
     // Without a working quorum, requests are admitted so that they can report the outage.
-    let backlog = backlogs
-        .get(masters.settings.quorum.needed() - 1)
-        .or(backlogs.last());
-    // Only half of the room is used: the requests that were admitted last may not have sent their commands yet.
-    BACKLOG
-        .saturating_sub(backlog.copied().unwrap_or(0))
-        .div_ceil(2)
+    let backlog = backlogs.get(quorum.needed() - 1).or(backlogs.last());
+    let mut load = backlog.copied().unwrap_or(0);
+    // A short silence is no outage yet: this client may be too busy to read the replies.
+    let answering = masters.select(|master| masters.all[master].is_catching_up(LONGEST_TIMEOUT));
+    if quorum.is_met_by(answering.len()) {
+        load = load.max(under_way);
+    }
+    // Half of it, because the requests that were woken last may not have run yet.
+    BACKLOG.saturating_sub(load).div_ceil(2)
 }

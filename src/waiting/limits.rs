@@ -17,6 +17,7 @@ use crate::events::Event;
 use crate::master::Fault;
 use crate::round::claim::Claim;
 use crate::rounded::Rounded;
+use crate::runtime::gate::Pass;
 use crate::runtime::mutex::lock;
 use crate::runtime::random;
 use crate::settings::{Retry, Wait};
@@ -35,6 +36,8 @@ pub struct WaitLimits {
 /// What the refused attempts have shown.
 #[derive(Default)]
 struct Refusals {
+    /// Kept from the request's [admission](super::admission) until it is refused or queues.
+    pass: Option<Pass>,
     attempts: u32,
     /// How much longer the default wait has become because of a quarantine.
     extension: Duration,
@@ -115,6 +118,7 @@ impl WaitLimits {
         let (left, mut refusals) = (self.left(), lock(&self.refusals));
         refusals.attempts = refusals.attempts.saturating_add(1);
         refusals.no_quorum_for = no_quorum_for;
+        refusals.pass = None;
         if self.is_single_attempt()
             || refused.is_permanent()
             || self
@@ -216,9 +220,17 @@ impl WaitLimits {
         lock(&self.refusals).outage.end();
     }
 
+    /// Returns whether the request has a pass, or gets one from `ask`.
+    pub(super) fn admit(&self, ask: impl FnOnce() -> Option<Pass>) -> bool {
+        let pass = &mut lock(&self.refusals).pass;
+        *pass = pass.take().or_else(ask);
+        pass.is_some()
+    }
+
     /// Records that the request has been admitted and has entered the line.
     pub(crate) fn note_queued(&self) {
-        lock(&self.refusals).has_queued = true;
+        let mut refusals = lock(&self.refusals);
+        (refusals.has_queued, refusals.pass) = (true, None);
     }
 
     /// Waits until the request has entered the line. Registers no waker, so poll it in the request's own task, after the request.

@@ -5,7 +5,7 @@
 //!
 //! | file | what it has |
 //! |---|---|
-//! | `admission.rs` | new requests wait while the masters are behind |
+//! | `admission.rs` | new requests wait while the masters or the client are behind |
 //! | `steps.rs` | what a waiting request does next: pure step functions |
 //! | `waiter.rs` | the loop that carries those steps out |
 //! | `join.rs` | joins the queue of processes, which is on one master |
@@ -78,8 +78,8 @@ pub(crate) async fn acquire<C: Contender>(
     limits: &WaitLimits,
 ) -> Result<Arc<LeaseState>, LockError> {
     let Target { masters, key, .. } = contender.target();
-    if !admission::is_open(masters) {
-        Box::pin(admission::enter(masters, limits.left())).await?;
+    if !admission::try_enter(masters, limits) {
+        Box::pin(admission::enter(masters, limits)).await?;
     }
     let (mut place, is_first) = match contender.access() {
         _ if limits.is_single_attempt() => (None, true),

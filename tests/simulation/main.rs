@@ -22,6 +22,7 @@ mod max_pause;
 mod nemesis;
 mod network;
 mod outages;
+mod overload;
 mod planted;
 mod process;
 mod progress;
