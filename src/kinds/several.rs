@@ -17,9 +17,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::exclusive::Exclusive;
 use crate::error::LockError;
 use crate::lease::LeaseState;
-use crate::lease::target::BATCH;
+use crate::lease::target::{BATCH, Target};
 use crate::runtime::random;
-use crate::timing::{OUT_OF_ORDER_HOLD, PARTIAL_HOLD};
+use crate::timing::{OUT_OF_ORDER_HOLD, PARTIAL_HOLD, TIE_PAUSE};
 use crate::waiting::limits::{Failure, WaitLimits};
 use crate::waiting::{self, Undecided, admission, explain_refusal};
 
@@ -29,8 +29,8 @@ pub(crate) async fn acquire(
     limits: &WaitLimits,
 ) -> Result<Vec<Arc<LeaseState>>, Failure> {
     let target = &locks[0].target;
-    if !admission::is_open(&target.masters) {
-        admission::enter(&target.masters, limits.left()).await?;
+    if !admission::try_enter(&target.masters, limits) {
+        admission::enter(&target.masters, limits).await?;
     }
     let mut order: Vec<usize> = (0..locks.len()).collect();
     order.sort_unstable_by_key(|index| &locks[*index].target.key);
@@ -154,7 +154,7 @@ impl Progress<'_> {
     }
 
     /// If two `try_once` requests split the locks between them, the one with the first lock retries while the other releases
-    /// its part. Returns the pause before that retry, or `None` if this is no tie.
+    /// its part. Returns the pause before that retry, or `None` if this is no tie, or has lasted for the master timeout.
     fn pause_in_tie(
         &self,
         index: usize,
@@ -164,11 +164,14 @@ impl Progress<'_> {
         let LockError::Taken { elapsed, .. } = error else {
             return None;
         };
-        let masters = self.locks[index].target.masters.all.iter();
-        let reply_timeout = masters.map(|master| master.reply_timeout()).max()?;
-        let (began, longest) = *tie.get_or_insert((Instant::now(), 3 * (reply_timeout + *elapsed)));
+        let Target { masters, terms, .. } = &self.locks[index].target;
+        let reply_timeouts = masters.all.iter().map(|master| master.reply_timeout());
+        let longest = (3 * (reply_timeouts.max()? + *elapsed))
+            .min(masters.verdict_timeout(terms.ttl().as_duration()));
+        let (began, longest) = *tie.get_or_insert((Instant::now(), longest));
         let lasted = began.elapsed();
-        (index > 0 && lasted < longest).then(|| lasted.max(Duration::from_millis(1)))
+        let left = longest.saturating_sub(lasted);
+        (index > 0 && !left.is_zero()).then(|| lasted.max(TIE_PAUSE).min(left))
     }
 
     /// Waits for one lock in its queue. Other locks are released if that takes too long, but the place in the queue is kept.
