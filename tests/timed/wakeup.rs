@@ -76,19 +76,21 @@ async fn one_that_waits_does_not_ask_again_and_again_while_masters_are_slow() {
 }
 
 #[tokio::test]
-async fn a_waiter_is_woken_by_expiry_and_by_deletion() {
+async fn a_waiter_is_woken_by_expiry() {
     let fleet = Fleet::start(5).await;
     let (here, there) = (redlock(&fleet), redlock(&fleet));
-    let started = Instant::now();
     let forgotten = here.lock("a").ttl(SECOND).await.unwrap();
     std::mem::forget(forgotten);
     let lock = timeout(3 * SECOND, there.lock("a").into_future()).await;
-    let lock = lock.expect("it is woken").unwrap();
-    println!(
-        "woken {:?} after the lock was taken for 1 s",
-        started.elapsed()
-    );
+    lock.expect("it is woken").unwrap().release().await.unwrap();
+}
 
+#[tokio::test]
+async fn a_waiter_is_woken_by_deletion() {
+    let fleet = Fleet::start(5).await;
+    let (here, there) = (redlock(&fleet), redlock(&fleet));
+    // No master refuses this holder. Otherwise it would be monitored, and put its key back between two wipes.
+    let lock = there.lock("a").await.unwrap();
     let waiter = tokio::spawn(here.lock("a").into_future());
     fleet.wait_until_queued("a", 1).await;
     for master in fleet.iter() {
