@@ -26,7 +26,11 @@ fn grant(hold: u64, at: u64, until: u64) -> Grant {
         lock: Lock::Alone,
         token: String::new(),
         fence: None,
-        asked: Asked { at, allowed: None },
+        asked: Asked {
+            at,
+            lock: Lock::Alone,
+            allowed: None,
+        },
         at,
         until,
         kept_until: 0,

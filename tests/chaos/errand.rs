@@ -156,7 +156,7 @@ impl Errands {
     }
 
     async fn hold(&mut self, wanted: &Wanted) {
-        let (asked, section) = (ask(wanted.wait), self.section());
+        let (asked, section) = (ask(wanted), self.section());
         let (holds, length) = (self.holds.clone(), self.dice.millis(50, 1_200));
         let section = |lease| async move {
             if let Some(hold) = Hold::begin(&holds, lease, wanted, asked, true) {
@@ -186,7 +186,7 @@ impl Errands {
 
     async fn cancel(&mut self, wanted: &Wanted) {
         let patience = self.dice.millis(0, 30);
-        let asked = ask(wanted.wait);
+        let asked = ask(wanted);
         match timeout(patience, self.take(wanted, false)).await {
             Ok(Some(owned)) => owned.release().await,
             Ok(None) => {}
@@ -212,7 +212,7 @@ impl Errands {
     }
 
     async fn take(&self, wanted: &Wanted, renews: bool) -> Option<Owned> {
-        let asked = ask(wanted.wait);
+        let asked = ask(wanted);
         match wanted.take(&self.redlock).await {
             Ok(taken) => {
                 let begin = |lease| Hold::begin(&self.holds, lease, wanted, asked, renews);
@@ -288,14 +288,15 @@ impl Errands {
     }
 }
 
-fn ask(wait: Wait) -> Asked {
-    let allowed = match wait {
+fn ask(wanted: &Wanted) -> Asked {
+    let allowed = match wanted.wait {
         Wait::No => Some(Duration::ZERO),
         Wait::For(wait) => Some(wait),
         Wait::Forever => None,
     };
     Asked {
         at: clock::now(),
+        lock: wanted.lock,
         allowed,
     }
 }

@@ -185,10 +185,12 @@ impl History {
         self.counts.longest_wait = self.counts.longest_wait.max(waited);
         let slack = SLACK + self.machine.longest_stall();
         if let Some(allowed) = asked.allowed.filter(|allowed| waited > *allowed + slack) {
-            let seat = worker.seat;
+            let (seat, lock) = (worker.seat, asked.lock);
             self.violated(
                 Kind::Other,
-                format!("worker {seat} waited {waited:?} instead of {allowed:?}"),
+                format!(
+                    "worker {seat} waited {waited:?} instead of {allowed:?} for a lock ({lock:?})"
+                ),
             );
         }
     }

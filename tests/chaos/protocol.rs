@@ -56,6 +56,7 @@ pub enum Report {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Asked {
     pub at: u64,
+    pub lock: Lock,
     /// None if it waits for ever.
     pub allowed: Option<Duration>,
 }
