@@ -162,6 +162,19 @@ async fn a_refused_detach_returns_the_guard_and_a_failed_one_releases() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_short_ticket_reaches_every_master_at_a_distance() {
+    for (each_way, ttl) in [([24, 24, 27], 500), ([100, 110, 120], 2_000)] {
+        let masters = masters::<3>();
+        let guard = redlock(&masters).lock(KEY).await.unwrap();
+        delay(&masters, &each_way);
+        let _ticket = guard.detach(ms(ttl)).await.unwrap();
+        sleep(ms(2 * each_way[2])).await;
+        let value = masters[0].get(KEY).unwrap();
+        assert_eq!(having(&masters, &value), 3, "{each_way:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_ticket_stays_usable_while_one_of_its_masters_is_away() {
     let masters = masters::<3>();
     masters[2].cut_off();

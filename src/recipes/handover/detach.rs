@@ -111,7 +111,9 @@ impl Guard {
         let lost = |swaps: &Replies| DetachError::Lost {
             report: swaps.report(),
         };
-        let grace = grace.min(ttl / 10).min(SWAP_TIMEOUT / 2);
+        // The grace counts from the verdict, because one round trip may be longer than a tenth of a short ticket.
+        let with_grace =
+            |swaps: &Replies| (swaps.elapsed() + grace.min(ttl / 10)).min(SWAP_TIMEOUT / 2);
 
         // If this process dies between the swaps, nobody has a ticket. So the pending value gets a short TTL, not the ticket's.
         let swaps_take = 2 * SWAP_TIMEOUT.max(masters.short_timeout());
@@ -131,7 +133,9 @@ impl Guard {
         let Some(occupied) = decided.ok().filter(|_| old.is_valid(first.now())) else {
             return Err(lost(&first));
         };
-        first.await_reachable(grace, None, |_| false).await;
+        first
+            .await_reachable(with_grace(&first), None, |_| false)
+            .await;
         first.cancel_as_timed_out();
         let confirmed = first.agreed();
         if !occupied.is_valid(first.now()) {
@@ -147,7 +151,9 @@ impl Guard {
         {
             return Err(lost(&second));
         }
-        second.await_reachable(grace, None, |_| false).await;
+        second
+            .await_reachable(with_grace(&second), None, |_| false)
+            .await;
         removes_ticket.cancel();
         Ok(Ticket {
             resource: self.resource().to_vec(),
