@@ -100,8 +100,9 @@ impl<K: Kind> Once<K> {
 
     /// How long to wait for the lock while another run has it, or for a quorum of masters; see [`Request::wait`].
     ///
-    /// A single master may have the last copy of the marker. So a request that has the lock also waits for slow masters, for one
-    /// second or the [master timeout](crate::Builder::master_timeout), however short its wait is.
+    /// A single master may have the last copy of the marker. So a request that has the lock also waits for each slow master, however
+    /// short its wait is, until that has been silent for one second or the [master timeout](crate::Builder::master_timeout). If the
+    /// connection is replaced meanwhile, it waits for the new one, and asks once more.
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
         self.request = self.request.wait(wait);
         self

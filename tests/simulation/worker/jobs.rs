@@ -104,8 +104,12 @@ impl Worker {
         };
         self.world.event(Event::Request, self.client);
         self.tell(format_args!("requests {job:?}"));
+        // The marker's read waits for a silent master, for a new connection, and for that one's silence (S25).
+        let setting = &self.world.setting;
+        let silence = setting.master_timeout.unwrap_or(ms(1000));
+        let reading = 2 * silence + setting.connect_timeout;
         // A success is recorded for up to one TTL.
-        let limit = wait + length + job.lock.ttl + self.rounds(10);
+        let limit = wait + reading + length + job.lock.ttl + self.rounds(10);
         let (began, client) = (now(), (&self.world, &self.redlock, self.client));
         let result = self
             .in_time("once", limit, job.request(client, wait.into(), section))
