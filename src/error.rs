@@ -76,7 +76,7 @@ pub enum LockError {
         /// The last attempt's error.
         last: Box<LockError>,
     },
-    /// The masters or this client are too far behind for a new request; nothing was sent. Up to 65 536 requests of
+    /// The masters or this client are too far behind for a new attempt, so it was not sent. Up to 65 536 requests of
     /// a runtime wait for room, each within its wait or for a second if that is longer. Held locks come first.
     #[error(
         "overloaded: {waiting} requests are queued, and this one found no room within {}; request or hold fewer locks at a time",

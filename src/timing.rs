@@ -217,9 +217,12 @@ pub(crate) const ADMISSION_WAIT: Duration = LONGEST_TIMEOUT;
 /// How often admission control checks the capacity while requests wait.
 pub(crate) const ADMISSION_TICK: Duration = ms(1);
 
-/// After this many ticks without room, the requests under way stop counting, because nobody may poll them. A tick takes up to 2 ms
+/// Requests under way stop counting if none of them ends for this many ticks, because nobody may poll them. A tick takes up to 2 ms
 /// on an idle runtime, and longer on one that is busy with those requests.
-pub(crate) const PASS_TICKS: u32 = 300;
+pub(crate) const PASS_TICKS: u32 = 200;
+
+/// When a quorum has been silent for this long, the requests that wait for admission are let in to report the outage.
+pub(crate) const ADMISSION_SILENCE: Duration = ms(250);
 
 /// For how long `lock_all` keeps locks without progress at first. It grows to twice the longest wait, or long sections would starve the request.
 pub(crate) const PARTIAL_HOLD: Duration = ms(500);
@@ -258,7 +261,9 @@ mod tests {
         for overlaps in [SENTINEL_OVERLAPS, CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS] {
             assert!(overlaps.restart <= overlaps.planned && overlaps.planned <= overlaps.forced);
         }
-        assert!(3 * ADMISSION_TICK * PASS_TICKS < ADMISSION_WAIT);
+        // A single attempt outwaits two generations of idle passes, and a silence.
+        assert!(2 * (2 * ADMISSION_TICK * PASS_TICKS) < ADMISSION_WAIT);
+        assert!(2 * ADMISSION_SILENCE < ADMISSION_WAIT);
         assert!(OUT_OF_ORDER_HOLD < PARTIAL_HOLD / 2);
     }
 

@@ -1,7 +1,7 @@
-//! A bounded queue in which tasks wait, in order of arrival, until there is room for more work; and a count of those at work.
+//! A bounded queue in which tasks wait, in order of arrival, until there is room for more work.
 //!
 //! Unlike with a semaphore, futures that are no longer polled can't block others. A task that is woken holds nothing, and takes its
-//! [`Pass`] itself. If no room is made for a while, the passes that are out stop counting.
+//! [pass](super::passes) itself.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +12,8 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::mutex::lock;
-use crate::timing::{ADMISSION_TICK, PASS_TICKS};
+use super::passes::Passes;
+use crate::timing::ADMISSION_TICK;
 
 #[derive(Default)]
 pub(crate) struct Gate {
@@ -20,19 +21,7 @@ pub(crate) struct Gate {
     queue: Mutex<VecDeque<(Instant, oneshot::Sender<()>)>>,
     /// The length of the queue, to be read without its lock.
     waiting: AtomicUsize,
-    /// The passes that count are its clones.
-    original: Mutex<Pass>,
-}
-
-/// Counts a task as being at work, until it is dropped.
-#[derive(Clone, Default)]
-pub(crate) struct Pass(Arc<()>);
-
-impl Pass {
-    /// How many other tasks are at work.
-    pub(crate) fn others(&self) -> usize {
-        Arc::strong_count(&self.0).saturating_sub(2)
-    }
+    pub(crate) passes: Passes,
 }
 
 impl Gate {
@@ -40,12 +29,8 @@ impl Gate {
         self.waiting.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn pass(&self) -> Pass {
-        lock(&self.original).clone()
-    }
-
     /// Queues a caller that arrived at `since`, unless `most` tasks wait already. The receiver completes when there may be room for it.
-    /// `room` says for how many, given the number at work. A task on `runtime` polls it until the queue is empty.
+    /// `room` says for how many, given the number of passes. A task on `runtime` polls it until the queue is empty.
     pub(crate) fn join(
         self: &Arc<Self>,
         since: Instant,
@@ -68,16 +53,7 @@ impl Gate {
     }
 
     async fn run(self: Arc<Self>, room: impl Fn(usize) -> usize) {
-        let mut full_ticks = 0;
-        loop {
-            let room = room(self.pass().others());
-            if self.wake(room) == 0 {
-                return;
-            }
-            full_ticks = if room == 0 { full_ticks + 1 } else { 0 };
-            if full_ticks == PASS_TICKS {
-                (*lock(&self.original), full_ticks) = (Pass::default(), 0);
-            }
+        while self.wake(room(self.passes.tick())) > 0 {
             sleep(ADMISSION_TICK).await;
         }
     }

@@ -11,8 +11,8 @@ use tokio::time::{Instant, timeout};
 use super::limits::WaitLimits;
 use crate::coordinator::Masters;
 use crate::error::LockError;
-use crate::runtime::gate::Pass;
-use crate::timing::{ADMISSION_WAIT, LONGEST_TIMEOUT};
+use crate::runtime::passes::Pass;
+use crate::timing::{ADMISSION_SILENCE, ADMISSION_WAIT};
 
 /// There is no room for new requests with this many unanswered commands on a master, or this many requests under way.
 const BACKLOG: usize = 1_024;
@@ -56,11 +56,11 @@ pub(crate) async fn enter(masters: &Arc<Masters>, limits: &WaitLimits) -> Result
 
 /// A pass, if there is room for one more request.
 fn pass(masters: &Masters) -> Option<Pass> {
-    let pass = masters.gate.pass();
-    let is_idle = pass.others() < BACKLOG
+    let (pass, under_way) = masters.gate.passes.issue();
+    let is_idle = under_way < BACKLOG
         && masters.all.iter().all(|master| master.backlog() < BACKLOG)
         && !is_behind(masters);
-    (is_idle || room(masters, pass.others()) > 0).then_some(pass)
+    (is_idle || room(masters, under_way) > 0).then_some(pass)
 }
 
 fn is_behind(masters: &Masters) -> bool {
@@ -80,7 +80,7 @@ fn room(masters: &Masters, under_way: usize) -> usize {
     let backlog = backlogs.get(quorum.needed() - 1).or(backlogs.last());
     let mut load = backlog.copied().unwrap_or(0);
     // A short silence is no outage yet: this client may be too busy to read the replies.
-    let answering = masters.select(|master| masters.all[master].is_catching_up(LONGEST_TIMEOUT));
+    let answering = masters.select(|master| masters.all[master].is_catching_up(ADMISSION_SILENCE));
     if quorum.is_met_by(answering.len()) {
         load = load.max(under_way);
     }

@@ -4,15 +4,39 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use futures::FutureExt;
-use redquorum::Redlock;
+use futures::future::join_all;
+use redquorum::{LockError, Redlock};
 use tokio::task::unconstrained;
 use tokio::time::sleep;
 
 use super::clock::{ms, now};
 use super::liveness::{LATENCY, START, healthy, simulate};
 use super::network::Flaw;
+use super::setting::Setting;
+use super::world::World;
 
-/// Makes 2 000 requests within 0.2 s, and polls each of them only once. Returns how many have reached a master, and whether
+fn one_client() -> Setting {
+    healthy(2, LATENCY)
+}
+
+/// A request that is polled only once.
+fn park(redlock: &Redlock, number: usize) -> impl Future + use<> {
+    let mut request = unconstrained(redlock.lock(format!("parked:{number}")).into_future());
+    assert!((&mut request).now_or_never().is_none());
+    request
+}
+
+fn hold_packets(world: &World, held: bool) {
+    for master in 0..world.masters.len() {
+        let flaw = Flaw {
+            held,
+            ..Flaw::default()
+        };
+        world.network().set_path(0, master, flaw);
+    }
+}
+
+/// Parks 2 000 requests within 0.2 s. Returns how many have reached a master, and whether
 /// a later `try_once` got its lock.
 fn park_requests(are_masters_silent: bool) -> (usize, bool) {
     let (is_served, mut sent) = (Rc::new(Cell::new(false)), 0);
@@ -24,10 +48,7 @@ fn park_requests(are_masters_silent: bool) -> (usize, bool) {
                 sleep(ms(100)).await;
                 let mut parked = Vec::new();
                 for number in 0..2_000 {
-                    let request = redlock.lock(format!("parked:{number}"));
-                    let mut request = unconstrained(request.into_future());
-                    assert!((&mut request).now_or_never().is_none());
-                    parked.push(request);
+                    parked.push(park(&redlock, number));
                     if number % 100 == 99 {
                         sleep(ms(10)).await;
                     }
@@ -41,16 +62,9 @@ fn park_requests(are_masters_silent: bool) -> (usize, bool) {
             std::future::pending().await
         }
     };
-    // This seed has one client.
-    simulate(healthy(2, LATENCY), 1, START + ms(1_400), task, |world| {
-        let held = are_masters_silent && (START..START + ms(320)).contains(&now());
-        for master in 0..world.masters.len() {
-            let flaw = Flaw {
-                held,
-                ..Flaw::default()
-            };
-            world.network().set_path(0, master, flaw);
-        }
+    simulate(one_client(), 1, START + ms(1_400), task, |world| {
+        let is_held = (START..START + ms(240)).contains(&now());
+        hold_packets(world, are_masters_silent && is_held);
         if is_served.get() {
             let keys = world.masters[0].keys();
             sent = keys.iter().filter(|key| key.contains("parked")).count();
@@ -69,4 +83,56 @@ fn requests_count_until_they_end_and_those_that_nobody_polls_delay_others_briefl
 fn a_short_silence_of_the_masters_admits_no_more_requests() {
     // The first request is still under way.
     assert_eq!(park_requests(true), (1_023, true));
+}
+
+#[test]
+fn requests_that_nobody_polls_do_not_throttle_the_others_for_long() {
+    for parked_count in [1_020, 1_023, 1_024] {
+        let slowest = Rc::new(Cell::new(None));
+        let shared = slowest.clone();
+        let task = move |redlock: Redlock, _| {
+            let slowest = shared.clone();
+            async move {
+                let _parked =
+                    Vec::from_iter((0..parked_count).map(|number| park(&redlock, number)));
+                let began = now();
+                let work = async |number: usize| {
+                    let mut took = ms(0);
+                    while now() < began + ms(1_000) {
+                        let asked = now();
+                        drop(redlock.lock(number.to_string()).await.unwrap());
+                        took = now() - asked;
+                        sleep(ms(50)).await;
+                    }
+                    took
+                };
+                slowest.set(join_all((0..100).map(work)).await.into_iter().max());
+            }
+        };
+        simulate(one_client(), 1, START + ms(3_000), task, |_| {
+            slowest.get().is_none()
+        });
+        let slowest = slowest.get().unwrap();
+        assert!(slowest <= 3 * LATENCY, "{slowest:?} beside {parked_count}");
+    }
+}
+
+#[test]
+fn p4_a_burst_reports_an_outage_and_no_overload() {
+    let outages = Rc::new(Cell::new(None));
+    let shared = outages.clone();
+    let task = move |redlock: Redlock, _| {
+        let outages = shared.clone();
+        async move {
+            let ask = async |number: usize| redlock.lock(number.to_string()).try_once().await;
+            let results = join_all((0..7_000).map(ask)).await.into_iter();
+            let is_outage = |result: &_| matches!(result, Err(LockError::NoQuorum { .. }));
+            outages.set(Some(results.filter(is_outage).count()));
+        }
+    };
+    simulate(one_client(), 1, START + ms(2_000), task, |world| {
+        hold_packets(world, now() >= START - ms(5));
+        outages.get().is_none()
+    });
+    assert_eq!(outages.get(), Some(7_000));
 }
