@@ -138,7 +138,7 @@ impl<'a> Waiter<'a> {
             keys: slice::from_ref(key),
             all_members: false,
             voting_on: None,
-            timeout: masters.short_timeout(),
+            timeout: masters.short_timeout().max(self.joiner.min_timeout),
         };
         let count = masters.all.len() - masters.settings.quorum.needed();
         let reads = others

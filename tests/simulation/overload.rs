@@ -1,4 +1,4 @@
-//! A client that is slow to read its replies admits no more requests, although the masters have no backlog.
+//! Admission under overload, and the load that waiters add to it.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -135,4 +135,38 @@ fn p4_a_burst_reports_an_outage_and_no_overload() {
         outages.get().is_none()
     });
     assert_eq!(outages.get(), Some(7_000));
+}
+
+#[test]
+fn p3_a_waiter_adds_no_attempts_to_the_load_of_masters_that_slow_down() {
+    for delay in [30, 50, 150].map(ms) {
+        let counted = Rc::new(Cell::new(None));
+        let shared = counted.clone();
+        let task = move |redlock: Redlock, task| {
+            let counted = shared.clone();
+            async move {
+                sleep(ms(100) * task as u32).await;
+                match redlock.lock("a").wait(ms(8_000)).await {
+                    Err(LockError::WaitedTooLong { attempts, .. }) => counted.set(Some(attempts)),
+                    held => std::mem::forget(held.unwrap()),
+                }
+            }
+        };
+        // This seed has two clients.
+        simulate(healthy(1, LATENCY), 2, ms(9_000), task, |world| {
+            for master in (0..world.masters.len()).filter(|_| now() >= START + ms(500)) {
+                let flaw = Flaw {
+                    delay,
+                    ..Flaw::default()
+                };
+                world.network().set_path(1, master, flaw);
+            }
+            counted.get().is_none()
+        });
+        assert_eq!(
+            counted.get(),
+            Some(2),
+            "the first and the last, at {delay:?}"
+        );
+    }
 }

@@ -5,9 +5,11 @@ use crate::support;
 use std::time::{Duration, Instant};
 
 use redquorum::{LockError, Redlock, Retry, Wait};
+use support::crowd::{connected, connected_to};
 use support::fleet::Fleet;
 use support::machine::Watch;
 use support::proxy::{Flow, Proxy};
+use support::wait::eventually;
 use tokio::time::{sleep, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -60,10 +62,12 @@ async fn an_owner_that_came_between_wakes_the_first_of_those_who_wait() {
 async fn one_that_waits_does_not_ask_again_and_again_while_masters_are_slow() {
     let fleet = Fleet::start(3).await;
     let proxies = fleet.proxies().await;
-    let builder = support::builder().masters(proxies.iter().map(Proxy::url));
-    let there = builder.wait(Wait::Forever).build().unwrap();
-    there.lock("b").await.unwrap().release().await.unwrap();
-    let _lock = redlock(&fleet).lock("a").ttl(60 * SECOND).await.unwrap();
+    // Both have reached all masters, so that no late `SET` of theirs is counted.
+    let there = connected_to(proxies.iter().map(Proxy::url).collect(), 3).await;
+    let here = connected(&fleet).await;
+    let _lock = here.lock("a").await.unwrap();
+    let is_everywhere = async || fleet.get("a").await.iter().all(Option::is_some);
+    eventually("all masters have the lock", SECOND, is_everywhere).await;
 
     let slow = |proxy: &Proxy| proxy.both(Flow::Delay(SECOND / 20));
     proxies.iter().for_each(slow);
