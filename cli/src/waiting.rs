@@ -164,8 +164,16 @@ impl Wanted<'_> {
             LockKind::Shared => held == LockKind::Exclusive,
             _ => held != LockKind::Permits,
         };
-        let locks = self.redlock.find(self.name).await?.into_iter();
+        let locks = match self.kind {
+            LockKind::Permits => self.redlock.find(self.name).await?,
+            _ => {
+                self.redlock
+                    .find_without_permits(self.name.as_bytes())
+                    .await?
+            }
+        };
         Ok(locks
+            .into_iter()
             .filter(|lock| blocks(lock.kind))
             .flat_map(|lock| lock.holders)
             .collect())

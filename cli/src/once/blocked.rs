@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use redquorum::{AdminError, HolderInfo, HolderState, LockError, LockKind, Redlock};
+use redquorum::{AdminError, HolderInfo, HolderState, LockError, Redlock};
 use tokio::time::{Instant, sleep};
 
 use super::{OnceJob, label};
@@ -96,8 +96,7 @@ impl OnceJob<'_> {
 
     async fn state(&self, redlock: &Redlock) -> Result<State, AdminError> {
         let holders = async |name: &[u8]| -> Result<Vec<_>, AdminError> {
-            let locks = redlock.find(name).await?.into_iter();
-            let locks = locks.filter(|lock| lock.kind != LockKind::Permits);
+            let locks = redlock.find_without_permits(name).await?.into_iter();
             Ok(locks.flat_map(|lock| lock.holders).collect())
         };
         let name = self.marker();

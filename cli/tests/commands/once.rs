@@ -181,7 +181,7 @@ async fn a_success_that_is_not_recorded_is_reported_despite_quiet() {
 
 #[tokio::test]
 async fn quiet_reports_a_job_that_an_earlier_run_blocks() {
-    let (host, _fleet) = Host::with_masters(3).await;
+    let (host, fleet) = Host::with_masters(3).await;
     in_each_mode(async |job, name| {
         let earlier = job.replace("a:%3A", "earlier").replace("366d", "365d");
         let _hung = host.start(&format!(
@@ -198,6 +198,9 @@ async fn quiet_reports_a_job_that_an_earlier_run_blocks() {
         host.wait_for(&format!("{name}.err"), text).await;
     })
     .await;
+    // The commands poll their own few keys, and not the 1 024 permits that a semaphore of that name could have.
+    let reads = fleet[0].commandstats("pttl").await;
+    assert!((1..10_000).contains(&reads), "{reads}");
 }
 
 #[tokio::test]

@@ -88,6 +88,14 @@ impl Redlock {
         let masters = self.coordinator.masters(&Handle::current());
         Reader::new(&masters).locks(&keys).await
     }
+
+    /// For the polls of the `redquorum` command: like `find`, but reads one key, and none of the 1 024 that a semaphore may have.
+    #[doc(hidden)]
+    pub async fn find_without_permits(&self, resource: &[u8]) -> Result<Vec<LockInfo>, AdminError> {
+        let masters = self.coordinator.masters(&Handle::current());
+        let key = self.coordinator.key(&resource.into());
+        Reader::new(&masters).locks(&[key]).await
+    }
 }
 
 type Filter<'a> = &'a (dyn Fn(&[u8]) -> bool + Sync);
