@@ -216,7 +216,8 @@ async fn masters_that_wake_nobody_are_asked_from_time_to_time() {
 async fn one_master_that_wakes_is_enough() {
     let _peace = crate::support::machine::quiet().await;
     let fleet = Fleet::start(3).await;
-    let here = redlock(&fleet);
+    // A waiter queues only on masters that refuse it, so the holder must have its key on the one that wakes.
+    let here = connected(&fleet).await;
     for waking in 0..3 {
         let mut urls = fleet.urls();
         for (master, url) in urls.iter_mut().enumerate() {
