@@ -55,7 +55,9 @@ async fn s02_its_validity_is_less_than_the_ttl_by_the_drift_at_least() {
 #[tokio::test]
 async fn nobody_else_gets_it() {
     let resource = unique("lock");
-    let (here, there) = (with_pinned_timeout().await, redlock().await);
+    let here = with_pinned_timeout().await;
+    // A master that is still connecting has no vote, and two refusals would then decide the round.
+    let there = support::crowd::connected_to(shared().await.urls(), 5).await;
     let lock = here.lock(&resource).await.unwrap();
 
     let refused = there.lock(&resource).try_once().await.unwrap_err();

@@ -105,14 +105,24 @@ impl Fleet {
             .arg(redquorum::core::helper_key(resource.as_bytes(), "queue"))
             .arg(0)
             .arg(-1);
-        wait::eventually("processes wait in the queue", limit, async || {
-            let mut waiting = BTreeSet::new();
+        let mut waiting = BTreeSet::new();
+        let are_queued = wait::until(limit, async || {
+            waiting.clear();
             for server in &self.servers {
                 waiting.extend(inspect::ask::<Vec<String>>(&server.url(), &members).await);
             }
             waiting.len() == processes
         })
         .await;
+        assert!(
+            are_queued,
+            "after {limit:?}, {waiting:?} wait for {resource} instead of {processes} processes; the masters have {:?}",
+            self.get(resource)
+                .await
+                .iter()
+                .map(|value| value.as_deref().map(String::from_utf8_lossy))
+                .collect::<Vec<_>>()
+        );
     }
 
     /// All keys on all masters, by master.

@@ -2,7 +2,7 @@
 
 use crate::support;
 
-use std::sync::Mutex;
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use redquorum::{Guard, HoldError, LossReason, Redlock, Vote};
@@ -51,10 +51,22 @@ async fn looks(fleet: &Fleet) -> Vec<u64> {
     looks
 }
 
+/// Returns when the last `DEL` was sent.
 async fn delete(fleet: &Fleet, masters: std::ops::Range<usize>) -> Instant {
-    let deleted = Instant::now();
+    let deleted = Cell::new(None);
+    delete_and_note(fleet, masters, &deleted).await;
+    deleted.get().expect("there are masters")
+}
+
+/// Notes the time before each `DEL`, for callers that may be dropped before its reply is read.
+async fn delete_and_note(
+    fleet: &Fleet,
+    masters: std::ops::Range<usize>,
+    deleted: &Cell<Option<Instant>>,
+) {
     for master in masters {
         let mut connection = fleet[master].connection().await;
+        deleted.set(Some(Instant::now()));
         let gone: u64 = redis::cmd("DEL")
             .arg("a")
             .query_async(&mut connection)
@@ -62,7 +74,6 @@ async fn delete(fleet: &Fleet, masters: std::ops::Range<usize>) -> Instant {
             .unwrap();
         assert_eq!(gone, 1);
     }
-    deleted
 }
 
 fn assert_gone_on(loss: &LossReason, masters: usize) {
@@ -125,22 +136,16 @@ async fn s11_a_section_under_a_lock_that_is_deleted_is_dropped_at_once() {
     let redlock = connected(&fleet).await;
     let _peace = crate::support::machine::alone().await;
     let before = looks(&fleet).await;
-    let deleted = Mutex::new(None);
+    let deleted = Cell::new(None);
     let watch = Watch::begin();
     let request = redlock.lock("a").ttl(60 * SECOND);
     let section = request.hold(async |_| {
         is_watched(&fleet, &before).await;
-        // The section may be dropped before the last master's reply is read.
-        *deleted.lock().unwrap() = Some(Instant::now());
-        delete(&fleet, 0..3).await;
+        delete_and_note(&fleet, 0..3, &deleted).await;
         std::future::pending::<()>().await
     });
     let outcome = timeout(5 * SECOND, section).await.expect("it is dropped");
-    let took = deleted
-        .into_inner()
-        .unwrap()
-        .expect("it was deleted")
-        .elapsed();
+    let took = deleted.get().expect("it was deleted").elapsed();
     let Err(HoldError::Lost { reason, .. }) = outcome else {
         panic!("it is lost: {outcome:?}");
     };
