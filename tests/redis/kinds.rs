@@ -5,11 +5,13 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use redquorum::{LockError, Redlock, Wait};
+use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::support::crowd::{LONG, connected};
 use crate::support::fleet::Fleet;
+use crate::support::wait::eventually;
 use crate::support::{self, inspect};
 
 const TTL: Duration = Duration::from_secs(60);
@@ -148,6 +150,43 @@ async fn a_release_wakes_the_waiter(kind: Kind) {
         there.settled().await;
         scene.queued(0).await;
     }
+    assert_woken(waits);
+}
+
+fn runtime_with_one_worker() -> Runtime {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(1).enable_all().build().unwrap()
+}
+
+/// Blocks the runtime's only worker until the result is dropped.
+async fn block_worker(runtime: &Runtime) -> std::sync::mpsc::Sender<()> {
+    let (unblock, blocked) = std::sync::mpsc::channel();
+    let (started, is_blocked) = tokio::sync::oneshot::channel();
+    runtime.spawn(async move { (started.send(()), blocked.recv()) });
+    is_blocked.await.unwrap();
+    unblock
+}
+
+/// The holder's runtime is blocked, so its release is retried on the library's connections. The waiter has joined over those.
+async fn a_retried_release_wakes_the_waiter(kind: Kind) {
+    let scene = Scene::new(kind, 1).await;
+    let other = runtime_with_one_worker();
+    let mut waits = Vec::new();
+    for _ in 0..5 {
+        let holder = {
+            let _entered = other.enter();
+            kind.rival().spawn(&scene.here)
+        };
+        let held = served(holder).await;
+        let _unblock = block_worker(&other).await;
+        let waiter = kind.spawn(&scene.here);
+        let released = Instant::now();
+        drop(held);
+        drop(served(waiter).await);
+        waits.push(released.elapsed());
+        scene.here.settled().await;
+    }
+    other.shutdown_background();
     assert_woken(waits);
 }
 
@@ -294,6 +333,7 @@ macro_rules! for_all_kinds {
 
 for_all_kinds!(
     a_release_wakes_the_waiter,
+    a_retried_release_wakes_the_waiter,
     a_release_by_another_library_wakes_the_waiter,
     processes_are_served_in_order_and_cancelled_ones_are_skipped,
     tasks_are_served_in_order,
@@ -345,8 +385,7 @@ async fn a_reader_that_tries_once_gives_way_to_a_writer_of_its_own_process() {
 #[tokio::test]
 async fn a_release_wakes_a_waiter_in_another_runtime() {
     let scene = Scene::new(Kind::Plain, 1).await;
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let other = builder.worker_threads(1).enable_all().build().unwrap();
+    let other = runtime_with_one_worker();
     for waits_before_the_release in [true, false] {
         let mut waits = Vec::new();
         for _ in 0..3 {
@@ -355,16 +394,17 @@ async fn a_release_wakes_a_waiter_in_another_runtime() {
                 .await
                 .unwrap()
                 .unwrap();
-            let (unblock, blocked) = std::sync::mpsc::channel::<()>();
-            let (started, is_blocked) = tokio::sync::oneshot::channel();
-            other.spawn(async move { (started.send(()), blocked.recv()) });
-            is_blocked.await.unwrap();
+            let unblock = block_worker(&other).await;
             let waiter = Kind::Plain.spawn(&scene.here);
             if waits_before_the_release {
                 tokio::task::yield_now().await;
             }
             drop(held);
-            scene.queued(1).await;
+            // After the master timeout, the release is retried on other connections, so the waiter may be served already.
+            eventually("the waiter has joined", LONG, async || {
+                scene.fleet.queued("a").await == 1 || waiter.is_finished()
+            })
+            .await;
             let released = Instant::now();
             drop(unblock);
             drop(served(waiter).await);

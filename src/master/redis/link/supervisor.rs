@@ -16,7 +16,7 @@ use super::silence;
 use super::switchover::{self, OldPrimary};
 use super::upkeep::{self, SILENT};
 use crate::core::Backoff;
-use crate::format::token::Token;
+use crate::format::token::{ProcessName, Token};
 use crate::master::redis::link::{Link, State};
 use crate::master::redis::route::Pushes;
 use crate::master::redis::session::handshake::{self, Opened};
@@ -285,7 +285,8 @@ async fn retry_releases(link: &Link, session: &Session) {
     for some in unconfirmed.chunks(RELEASE_BATCH) {
         let inbox = Inbox::default();
         let releases = some.iter().enumerate().map(|(number, release)| Queued {
-            command: release.command(Action::ReleaseAndWake(link.caller.process)),
+            // A retry takes no process out of the queue: by now, a task may be waiting there under this connection's name.
+            command: release.command(Action::ReleaseAndWake(ProcessName::NOBODY)),
             reply: ReplyTo::new(&inbox, number),
         });
         let sent = session.exchange(releases.collect());
