@@ -416,6 +416,33 @@ async fn a_release_wakes_a_waiter_in_another_runtime() {
     other.shutdown_background();
 }
 
+/// The holder was woken by this master, and won on the others: its `SET` never arrived here, and its release comes as a retry.
+#[tokio::test]
+async fn a_retried_release_ends_the_turn_of_a_holder_that_has_no_key() {
+    let scene = Scene::new(Kind::Plain, 1).await;
+    let (there, other) = (connected(&scene.fleet).await, runtime_with_one_worker());
+    let mut waits = Vec::new();
+    for _ in 0..5 {
+        let held = served(other.spawn(scene.here.lock("a").into_future()));
+        let held = held.await.unwrap();
+        let _unblock = block_worker(&other).await;
+        let waiter = Kind::Plain.spawn(&there);
+        scene.queued(1).await;
+        let queue = redquorum::core::helper_key(b"a", "queue");
+        let woken = format!("redquorum:{}", &held.token()[..12]);
+        let url = scene.fleet[0].url();
+        let () = inspect::ask(&url, redis::cmd("ZADD").arg(queue).arg(-1).arg(woken)).await;
+        let () = inspect::ask(&url, redis::cmd("DEL").arg("a")).await;
+        let released = Instant::now();
+        drop(held);
+        drop(served(waiter).await);
+        waits.push(released.elapsed());
+        scene.queued(0).await;
+    }
+    other.shutdown_background();
+    assert_woken(waits);
+}
+
 #[tokio::test]
 async fn permits_are_queued_for_without_the_permission_for_mget() {
     let scene = Scene::new(Kind::OneOf(3), 1).await;

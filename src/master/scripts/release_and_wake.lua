@@ -8,5 +8,5 @@ if token == ARGV[1] then
   redis.call('DEL', KEYS[1])
   return is_woken and 2 or 1
 end
-leave(KEYS[1], KEYS[2], ARGV[2], token)
+leave(KEYS[1], KEYS[2], ARGV[2], token, ARGV[1])
 return 0

@@ -16,17 +16,24 @@ local function wake(lock, queue, leaving, again)
   end
 end
 
+local function owns(process, token)
+  return string.sub(token, -44, -33) == string.sub(process, -12)
+end
+
 -- Takes a process out of the queue when it has no lock to release: it gave up, or was notified too late.
--- `token`: the lock's value; false if there is no key, nil if it is no string.
-local function leave(lock, queue, leaving, token)
+-- `token`: the lock's value; false if there is no key, nil if it is no string. `released`: the token that was to be deleted.
+local function leave(lock, queue, leaving, token, released)
   local first, score = head(queue)
   if not first then
     return false
-  elseif first ~= leaving then
+  end
+  -- A retried release names no process. If its owner was woken and is still first, that turn is over all the same.
+  local has_had_turn = score < 0 and owns(first, released)
+  if first ~= leaving and not has_had_turn then
     local was_behind = redis.call('ZREM', queue, leaving) == 1
     -- While the lock is held, the first process is woken only so that it notifies a new holder. If the holder is this
     -- process, the two would notify each other without end.
-    local is_holder = token and string.sub(token, -44, -33) == string.sub(leaving, -12)
+    local is_holder = token and owns(leaving, token)
     -- Waking the first process twice would cost it its place.
     if score < 0 or is_holder or was_behind and token ~= false then
       return false

@@ -9,7 +9,7 @@ end
 local token = call_typed('GET', KEYS[1])
 local is_woken = token == ARGV[1] and wake(KEYS[1], KEYS[2], ARGV[2])
 if token ~= ARGV[1] then
-  leave(KEYS[1], KEYS[2], ARGV[2], token)
+  leave(KEYS[1], KEYS[2], ARGV[2], token, ARGV[1])
 end
 if token ~= false and token ~= ARGV[1] then
   return 0
