@@ -116,12 +116,8 @@ impl Fleet {
         .await;
         assert!(
             are_queued,
-            "after {limit:?}, {waiting:?} wait for {resource} instead of {processes} processes; the masters have {:?}",
-            self.get(resource)
-                .await
-                .iter()
-                .map(|value| value.as_deref().map(String::from_utf8_lossy))
-                .collect::<Vec<_>>()
+            "after {limit:?}, {waiting:?} wait for {resource} instead of {processes} processes; {}",
+            self.describe_keys().await
         );
     }
 

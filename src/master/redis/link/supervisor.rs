@@ -285,7 +285,7 @@ async fn retry_releases(link: &Link, session: &Session) {
     for some in unconfirmed.chunks(RELEASE_BATCH) {
         let inbox = Inbox::default();
         let releases = some.iter().enumerate().map(|(number, release)| Queued {
-            // A retry takes no process out of the queue: by now, a task may be waiting there under this connection's name.
+            // A retry names no process as leaving the queue: by now, a task may be waiting there under this connection's name.
             command: release.command(Action::ReleaseAndWake(ProcessName::NOBODY)),
             reply: ReplyTo::new(&inbox, number),
         });
