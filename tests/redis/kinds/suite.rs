@@ -32,25 +32,27 @@ async fn a_release_wakes_the_waiter(kind: Kind) {
 
 /// The holder's runtime is blocked, so its release is retried on the library's connections. The waiter has joined over those.
 async fn a_retried_release_wakes_the_waiter(kind: Kind) {
-    let scene = Scene::new(kind, 1).await;
-    let other = runtime_with_one_worker();
-    let mut waits = Vec::new();
-    for _ in 0..5 {
-        let holder = {
-            let _entered = other.enter();
-            kind.rival().spawn(&scene.here)
-        };
-        let held = served(holder).await;
-        let _unblock = block_worker(&other).await;
-        let waiter = kind.spawn(&scene.here);
-        let released = Instant::now();
-        drop(held);
-        drop(served(waiter).await);
-        waits.push(released.elapsed());
-        scene.here.settled().await;
+    for masters in [1, 3] {
+        let scene = Scene::new(kind, masters).await;
+        let other = runtime_with_one_worker();
+        let mut waits = Vec::new();
+        for _ in 0..5 {
+            let holder = {
+                let _entered = other.enter();
+                kind.rival().spawn(&scene.here)
+            };
+            let held = served(holder).await;
+            let _unblock = block_worker(&other).await;
+            let waiter = kind.spawn(&scene.here);
+            let released = Instant::now();
+            drop(held);
+            drop(served(waiter).await);
+            waits.push(released.elapsed());
+            scene.here.settled().await;
+        }
+        other.shutdown_background();
+        assert_woken(waits);
     }
-    other.shutdown_background();
-    assert_woken(waits);
 }
 
 async fn a_release_by_another_library_wakes_the_waiter(kind: Kind) {
@@ -216,6 +218,11 @@ mod some_of_3 {
     #[tokio::test]
     async fn a_release_by_another_library_wakes_the_waiter() {
         super::a_release_by_another_library_wakes_the_waiter(SomeOf(3)).await;
+    }
+
+    #[tokio::test]
+    async fn a_retried_release_wakes_the_waiter() {
+        super::a_retried_release_wakes_the_waiter(SomeOf(3)).await;
     }
 
     #[tokio::test]
