@@ -1,9 +1,12 @@
-//! Several real masters.
+//! The fixture of tests on real servers: independent masters, their clients, and held locks.
 
 use std::collections::BTreeSet;
 use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
+use redquorum::{Builder, Guard, LeaseHandle, Redlock, Request};
+
+use super::client;
 use super::inspect;
 use super::proxy::Proxy;
 use super::server::Server;
@@ -34,6 +37,33 @@ impl Fleet {
             servers.push(server.await.expect("the server starts"));
         }
         Self { servers }
+    }
+
+    /// Default settings for these masters, except that they vote as soon as they have started.
+    pub fn builder(&self) -> Builder {
+        super::builder().masters(self.urls())
+    }
+
+    /// A client that is connected to all masters. For other settings, see [`client::connect`].
+    pub async fn client(&self) -> Redlock {
+        client::connect(self.builder()).await
+    }
+
+    /// A client that has not connected yet.
+    pub fn cold_client(&self) -> Redlock {
+        client::cold(self.builder())
+    }
+
+    /// Takes a lock that is free on all masters, and waits until all of them have its key.
+    pub async fn hold(&self, request: Request) -> Guard {
+        let guard = request.await.expect("the lock is free");
+        self.until_held(&guard.lease()).await;
+        guard
+    }
+
+    /// Waits until all masters have the keys of a lease of any kind, whose client has no key prefix.
+    pub async fn until_held(&self, lease: &LeaseHandle) {
+        inspect::until_held(&self.urls(), "", lease).await;
     }
 
     /// The URLs of the masters, in order.
@@ -99,7 +129,7 @@ impl Fleet {
     /// Waits until so many processes wait in the queue of a lock. A new one may queue on one master before it is connected to the
     /// first, and then has two entries.
     pub async fn wait_until_queued(&self, resource: &str, processes: usize) {
-        let limit = Duration::from_secs(5);
+        let limit = wait::LIMIT;
         let mut members = redis::cmd("ZRANGE");
         members
             .arg(redquorum::core::helper_key(resource.as_bytes(), "queue"))

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use redis::AsyncConnectionConfig;
 use redis::aio::MultiplexedConnection;
+use redquorum::LeaseHandle;
 
 use super::wait;
 
@@ -91,5 +92,29 @@ pub async fn assert_free(urls: &[String], key: impl AsRef<[u8]>, within: Duratio
         let held = held().await;
         let key = String::from_utf8_lossy(key);
         panic!("{key} is still held after {within:?}, on {held:?}");
+    }
+}
+
+/// Waits until each of the masters has each token of the lease, under this key prefix.
+pub async fn until_held(urls: &[String], prefix: &str, lease: &LeaseHandle) {
+    for lock in Vec::from_iter(lease.each()) {
+        let key = [prefix.as_bytes(), lock.resource()].concat();
+        for url in urls {
+            let what = format!("{url} has the key {}", key.escape_ascii());
+            let has_it = async || has_token(url, &key, lock.token()).await;
+            wait::eventually(&what, wait::LIMIT, has_it).await;
+        }
+    }
+}
+
+async fn has_token(url: &str, key: &[u8], token: &str) -> bool {
+    let kind: String = ask(url, redis::cmd("TYPE").arg(key)).await;
+    match kind.as_str() {
+        "string" => get(url, key).await.as_deref() == Some(token.as_bytes()),
+        "zset" => {
+            let expiry: Option<f64> = ask(url, redis::cmd("ZSCORE").arg(key).arg(token)).await;
+            expiry.is_some()
+        }
+        _ => false,
     }
 }

@@ -2,11 +2,15 @@
 
 pub mod authority;
 pub mod bus;
+pub mod call;
+pub mod client;
 pub mod compose;
 pub mod crowd;
 pub mod fleet;
+pub mod held;
 pub mod imitation;
 pub mod inspect;
+pub mod kind;
 pub mod machine;
 pub mod masters;
 pub mod port;

@@ -2,6 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+/// The one limit against hangs, on a real clock. Only a failing test waits this long.
+///
+/// It is longer than the default TTL. To show that a key was released and did not just expire,
+/// give the lock [`LONG_TTL`].
+pub const LIMIT: Duration = Duration::from_secs(60);
+
+/// A TTL that outlasts the test.
+pub const LONG_TTL: Duration = Duration::from_secs(3600);
+
 /// How long a condition rests between two looks at it.
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -42,5 +51,16 @@ pub fn eventually(
             until(limit, condition).await,
             "{caller}: not within {limit:?}: {what}"
         );
+    }
+}
+
+/// Awaits `future`, and panics if it hangs.
+#[track_caller]
+pub fn finished<F: IntoFuture>(future: F) -> impl Future<Output = F::Output> {
+    let caller = std::panic::Location::caller();
+    let future = future.into_future();
+    async move {
+        let output = tokio::time::timeout(LIMIT, future).await;
+        output.unwrap_or_else(|_| panic!("{caller}: not finished within {LIMIT:?}"))
     }
 }

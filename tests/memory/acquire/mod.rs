@@ -1,0 +1,4 @@
+//! Taking a free lock.
+
+mod rounds;
+mod validity;

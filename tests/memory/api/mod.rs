@@ -1,0 +1,4 @@
+//! The public types, and the manual's samples.
+
+mod auto_traits;
+mod samples;

@@ -1,0 +1,34 @@
+//! Runs the samples of `docs/tutorial.md` and `docs/guide.md`. Those that come from the examples are tested in `tests/examples/`.
+
+use crate::setup::{masters, redlock};
+
+include!("../../../docs/samples/jobs.rs");
+
+#[tokio::test(start_paused = true)]
+async fn the_samples_run() {
+    let samples = |page: &'static str| {
+        page.split("```")
+            .filter_map(|block| block.strip_prefix("rust\n"))
+    };
+    let tutorial = samples(include_str!("../../../docs/tutorial.md")).take(1);
+    let blocks: Vec<_> = tutorial
+        .chain(samples(include_str!("../../../docs/guide.md")).take(3))
+        .collect();
+    assert_eq!(
+        blocks.join("\n"),
+        include_str!("../../../docs/samples/jobs.rs")
+    );
+
+    let redlock = &redlock(&masters::<3>());
+    assert!(report(redlock).await.unwrap().contains("redquorum"));
+    for _delivery in 0..2 {
+        consume(redlock, "m1").await.unwrap();
+        assert_eq!(redlock.markers("message:m1").await.unwrap().len(), 1);
+    }
+    work(redlock, &enqueue(redlock).await.unwrap())
+        .await
+        .unwrap();
+    let ticket = enqueue(redlock).await.unwrap();
+    free_exports(redlock).await.unwrap();
+    work(redlock, &ticket).await.unwrap_err();
+}

@@ -1,0 +1,4 @@
+//! Settings and URLs.
+
+mod settings;
+mod urls;

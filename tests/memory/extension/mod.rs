@@ -1,0 +1,7 @@
+//! Extending a held lock.
+
+mod automatic;
+mod heartbeat;
+mod manual;
+mod repair;
+mod reserve;

@@ -1,0 +1,4 @@
+//! Jobs that must not repeat.
+
+mod deprecated;
+mod runs;

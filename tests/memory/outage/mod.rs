@@ -1,0 +1,3 @@
+//! Masters that hang or are gone.
+
+mod silent;

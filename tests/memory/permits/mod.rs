@@ -1,0 +1,4 @@
+//! Semaphores.
+
+mod one_of;
+mod some_of;

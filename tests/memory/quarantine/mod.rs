@@ -1,0 +1,5 @@
+//! Masters that may have lost locks.
+
+mod max_pause;
+mod reclaim;
+mod restarts;

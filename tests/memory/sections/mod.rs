@@ -1,0 +1,4 @@
+//! Work that runs under a lock.
+
+mod hold;
+mod run;

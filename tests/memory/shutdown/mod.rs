@@ -1,0 +1,4 @@
+//! Ending a service.
+
+mod drain;
+mod immediate;

@@ -1,0 +1,4 @@
+//! Waiting for a busy lock.
+
+mod limits;
+mod tasks;

@@ -1,0 +1,4 @@
+//! Servers that forbid commands.
+
+mod scriptless;
+mod users;

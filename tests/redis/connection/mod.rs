@@ -1,0 +1,6 @@
+//! The connection to one master.
+
+mod batches;
+mod first;
+mod order;
+mod replies;

@@ -1,0 +1,4 @@
+//! Extending a held lock.
+
+mod late;
+mod leases;

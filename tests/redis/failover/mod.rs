@@ -1,0 +1,6 @@
+//! Sentinel and Cluster.
+
+mod cluster;
+mod discovery;
+mod peers;
+mod sentinel;

@@ -1,0 +1,6 @@
+//! Fencing tokens.
+
+mod counters;
+mod processes;
+mod samples;
+mod tokens;

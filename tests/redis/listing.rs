@@ -1,0 +1,214 @@
+//! `list`, `find` and `unlock`.
+
+use redis::cmd;
+use redquorum::{Builder, HolderState, LockKind, LossReason};
+use tokio::time::timeout;
+
+use crate::jobs::{MINUTE, PATIENCE, builder};
+use crate::support;
+use crate::support::fleet::Fleet;
+use crate::support::inspect::ask;
+use crate::support::process::{self, Process};
+use crate::support::sentinels::{GROUP, Group};
+use crate::support::shards::Shards;
+use crate::support::wait::eventually;
+
+const UUID: &str = "0f8fad5bd9cb469fa16570867728950e";
+
+async fn every_kind_is_listed_and_unlocked(builder: impl Fn() -> Builder) {
+    let client = |owner: &str| {
+        builder()
+            .key_prefix("l[*]\\:")
+            .owner(owner)
+            .ttl(MINUTE)
+            .wait(MINUTE)
+            .build()
+            .unwrap()
+    };
+    let (worker, operator) = (client("worker-1"), client("operator"));
+    let exclusive = worker.lock("a").fenced().await.unwrap();
+    let mut others = Vec::new();
+    for _ in 0..2 {
+        others.push(worker.lock(b"b\xff").shared().await.unwrap());
+        others.push(worker.lock("gpu").one_of(2).await.unwrap().into());
+    }
+    let kept = worker.lock("kept").min_hold(MINUTE).await.unwrap();
+    kept.release().await.unwrap();
+    let waiter = tokio::spawn(operator.lock("a").into_future());
+    let permit_waiter = tokio::spawn(operator.lock("gpu").one_of(2).into_future());
+    for name in ["a", "gpu"] {
+        let waits = async || operator.find(name).await.unwrap()[0].waiters == 1;
+        eventually("the waiter is counted", PATIENCE, waits).await;
+    }
+
+    let lister = operator.clone();
+    let locks = tokio::spawn(async move { lister.list("").await })
+        .await
+        .unwrap()
+        .unwrap();
+    let shown = locks.iter().map(|lock| {
+        (
+            &lock.resource[..],
+            lock.kind,
+            lock.holders.len(),
+            lock.holders[0].state,
+        )
+    });
+    let expected = [
+        (&b"a"[..], LockKind::Exclusive, 1, HolderState::Held),
+        (b"b\xff", LockKind::Shared, 2, HolderState::Held),
+        (b"gpu", LockKind::Permits, 2, HolderState::Held),
+        (b"kept", LockKind::Exclusive, 1, HolderState::MinHold),
+    ];
+    assert_eq!(Vec::from_iter(shown), expected);
+    for holder in locks.iter().flat_map(|lock| &lock.holders) {
+        assert_eq!(holder.owner.as_deref(), Some("worker-1"));
+        assert!((PATIENCE..2 * MINUTE).contains(&holder.remaining));
+    }
+    assert_eq!(locks[0].holders[0].token, exclusive.token());
+    assert_eq!(
+        operator.list("gp").await.unwrap()[0].holders[1].permit,
+        Some(1)
+    );
+
+    for lock in &locks {
+        assert_eq!(operator.unlock(lock).await.unwrap(), lock.holders.len());
+    }
+    let next = timeout(PATIENCE, waiter).await.unwrap().unwrap().unwrap();
+    let permit = timeout(PATIENCE, permit_waiter)
+        .await
+        .unwrap()
+        .unwrap()
+        .unwrap();
+    assert!(matches!(exclusive.lost().await, LossReason::Gone { .. }));
+    // An outdated listing does not remove the next holder.
+    assert_eq!(operator.unlock(&locks[0]).await.unwrap(), 0);
+    assert_eq!(operator.find("a").await.unwrap()[0].waiters, 0);
+    next.release().await.unwrap();
+    permit.release().await.unwrap();
+    assert_eq!(operator.list("").await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn on_masters_of_which_one_is_down() {
+    let mut fleet = Fleet::start(3).await;
+    fleet[0].kill();
+    every_kind_is_listed_and_unlocked(|| builder(fleet.urls())).await;
+}
+
+#[tokio::test]
+async fn behind_sentinel() {
+    let group = Group::start().await;
+    let builder = || support::builder().sentinel(format!("redis://{GROUP}"), group.sentinel_urls());
+    every_kind_is_listed_and_unlocked(builder).await;
+}
+
+#[tokio::test]
+async fn on_a_cluster() {
+    let shards = Shards::start(3, 0).await;
+    every_kind_is_listed_and_unlocked(|| support::builder().cluster(shards.urls(), 3)).await;
+}
+
+#[tokio::test]
+async fn the_keys_of_an_application_are_not_shown() {
+    let fleet = Fleet::start(1).await;
+    let fill = "
+        redis.call('MSET', 'text', 'x', 'session', ARGV[1], 'user', 'user:' .. ARGV[1], 'sha1', ARGV[1] .. '01234567')
+        redis.call('SET', 'binary', '\\255' .. ARGV[1])
+        redis.call('ZADD', 'ranking', 1, 'x')
+        redis.call('ZADD', 'sessions', 2 ^ 50, ARGV[1], 'inf', 'y')
+        redis.call('HSET', 'hash', 'x', ARGV[1])
+        redis.call('LPUSH', 'list', ARGV[1])
+        for _, key in ipairs(redis.call('KEYS', '*')) do redis.call('EXPIRE', key, 600) end
+        redis.call('SET', 'permanent', '0123456789ab' .. ARGV[1])";
+    let () = ask(&fleet[0].url(), cmd("EVAL").arg(fill).arg(0).arg(UUID)).await;
+    let redlock = builder(fleet.urls()).build().unwrap();
+    assert_eq!(redlock.list("").await.unwrap(), []);
+    for key in fleet[0].keys().await {
+        assert_eq!(redlock.find(key).await.unwrap(), []);
+    }
+}
+
+#[tokio::test]
+async fn a_lock_of_the_first_release_is_shown_and_a_leftover_on_a_minority_is_not() {
+    let fleet = Fleet::start(3).await;
+    let token = format!("0123456789ab{UUID}");
+    for (master, key, value) in [(0, "old", UUID), (1, "old", UUID), (2, "leftover", &token)] {
+        let () = ask(
+            &fleet[master].url(),
+            cmd("SETEX").arg(key).arg(60).arg(value),
+        )
+        .await;
+    }
+    let redlock = builder(fleet.urls()).build().unwrap();
+    let [lock] = &redlock.list("").await.unwrap().try_into().unwrap();
+    assert_eq!(redlock.unlock(lock).await.unwrap(), 1);
+    assert_eq!(fleet.get("old").await, [None, None, None]);
+}
+
+#[tokio::test]
+async fn without_scan_list_names_the_cause_and_find_works() {
+    let fleet = Fleet::start_with(1, &["--rename-command", "SCAN", "hidden"]).await;
+    let redlock = builder(fleet.urls()).build().unwrap();
+    let _lock = redlock.lock("a").await.unwrap();
+    let error = redlock.list("").await.unwrap_err().to_string();
+    assert!(
+        error.contains("SCAN") && error.contains(&fleet[0].addr().to_string()),
+        "{error}"
+    );
+    assert_eq!(redlock.find("a").await.unwrap().len(), 1);
+}
+
+/// Answers with the number of locks, and with its peak memory where the system tells it.
+#[tokio::test]
+#[ignore = "a child process of other tests"]
+async fn lister() {
+    let Some(urls) = process::argument() else {
+        return;
+    };
+    process::answer(&builder(urls).build().unwrap().list("").await.unwrap().len());
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    process::answer(
+        &status
+            .lines()
+            .find(|line| line.starts_with("VmHWM"))
+            .unwrap_or_default(),
+    );
+}
+
+/// Without a key prefix, and all other keys expire, so that each of them has to be read.
+async fn list_among(locks: usize, others: usize) {
+    let fleet = Fleet::start(3).await;
+    let fill =
+        "for n = ARGV[1], ARGV[1] + 999 do redis.call('SETEX', ARGV[2] .. n, 900, ARGV[3]) end";
+    let token = format!("host:0123456789ab{UUID}");
+    for url in fleet.urls() {
+        for (count, name, value) in [(locks, "lock:", &*token), (others, "cache:", "data")] {
+            for first in (0..count).step_by(1_000) {
+                let () = ask(
+                    &url,
+                    cmd("EVAL").arg(fill).arg(0).arg(first).arg(name).arg(value),
+                )
+                .await;
+            }
+        }
+    }
+    let mut lister = Process::test("listing::lister", &fleet.urls());
+    assert_eq!(lister.answer::<usize>().await, locks);
+    println!(
+        "{locks} locks among {others} keys: {}",
+        lister.answer::<String>().await
+    );
+    assert_eq!(fleet[0].commandstats("keys").await, 0);
+}
+
+#[tokio::test]
+async fn a_listing_of_many_pages_is_complete() {
+    list_among(2_000, 5_000).await;
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_ten_thousand_locks_among_a_million_keys() {
+    list_among(10_000, 1_000_000).await;
+}

@@ -1,0 +1,4 @@
+//! How a holder learns that its lock ends.
+
+mod deleted;
+mod expiring;

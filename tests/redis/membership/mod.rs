@@ -1,0 +1,4 @@
+//! Which servers are the masters.
+
+mod changes;
+mod voters;

@@ -1,0 +1,195 @@
+//! Orders that reach several processes, while a minority of masters fails.
+
+use std::time::Duration;
+
+use redquorum::{HoldError, Outcome, Redlock, Wait};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::jobs::{PATIENCE, builder};
+use crate::support::fleet::Fleet;
+use crate::support::process::{self, Process};
+use crate::support::rng::{random, random_share};
+use crate::support::shards::Shards;
+use crate::support::wait::eventually;
+
+const BATCH: usize = 20;
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// Returns whether the order was charged here. For odd orders only success counts.
+async fn charge(redlock: Redlock, order: usize) -> bool {
+    let mut once = redlock.lock(format!("order:{order}")).once("charge", DAY);
+    if order % 2 == 1 {
+        once = once.until_success();
+    }
+    let outcome = once.run(async |_| {
+        sleep(Duration::from_millis(random() % 5)).await;
+        Ok::<_, HoldError>(())
+    });
+    outcome.await.unwrap() == Outcome::Ran(())
+}
+
+/// Its first line says whether the quarantine is on. For each further one it tries a batch, and answers with the orders that it charged.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "a child process of other tests"]
+async fn shop() {
+    let Some(urls) = process::argument() else {
+        return;
+    };
+    let mut requests = process::requests::<String>();
+    let quarantine = requests.next().unwrap().parse().unwrap();
+    let redlock = builder(urls)
+        .restart_quarantine(quarantine)
+        .build()
+        .unwrap();
+    for batch in requests {
+        let first = BATCH * batch.parse::<usize>().unwrap();
+        let orders = (first..first + BATCH).map(|order| {
+            let charging = charge(redlock.clone(), order);
+            async move { charging.await.then(|| order.to_string()) }
+        });
+        let charged = JoinSet::from_iter(orders).join_all().await;
+        process::answer(&Vec::from_iter(charged.into_iter().flatten()).join(" "));
+    }
+}
+
+/// Two masters at a time are stopped. With `restarts` they may be killed instead.
+async fn fail_at_random(fleet: &mut Fleet, restarts: bool, faults: &mut usize) {
+    let observer = builder(fleet.urls()).restart_quarantine(restarts);
+    let observer = observer.build().unwrap();
+    loop {
+        let all_vote = async || observer.masters().await.voting() == fleet.len();
+        eventually("all masters vote", PATIENCE, all_vote).await;
+        let first = random() as usize % 5;
+        let victims = [first, (first + 1 + random() as usize % 4) % 5];
+        let victims = victims.map(|master| (master, restarts && random_share() < 0.25));
+        for (master, is_killed) in victims {
+            match is_killed {
+                true => fleet[master].kill(),
+                false => fleet[master].stop(),
+            }
+            *faults += 1;
+        }
+        sleep(Duration::from_millis(100 + random() % 900)).await;
+        for (master, is_killed) in victims {
+            match is_killed {
+                true => fleet[master].restart().await,
+                false => fleet[master].cont(),
+            }
+        }
+    }
+}
+
+/// Two processes get each order at the same time, and the third this many batches later.
+async fn three_processes(mut fleet: Fleet, orders: usize, lag: usize, restarts: bool) {
+    let mut shops = [(); 3].map(|()| Process::test("once::orders::shop", &fleet.urls()));
+    let (batches, mut charges, mut faults) = (orders / BATCH, vec![0; orders], 0);
+    let selling = async {
+        for shop in &mut shops {
+            shop.tell(&restarts.to_string()).await;
+        }
+        for step in 0..batches + lag {
+            let due = [step, step, step.wrapping_sub(lag)].into_iter();
+            let mut due: Vec<_> = due
+                .zip(&mut shops)
+                .filter(|(batch, _)| *batch < batches)
+                .collect();
+            for (batch, shop) in &mut due {
+                shop.tell(&batch.to_string()).await;
+            }
+            for (_, shop) in due {
+                for order in shop.answer::<String>().await.split_whitespace() {
+                    charges[order.parse::<usize>().unwrap()] += 1;
+                }
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::select! {
+        () = selling => {}
+        () = fail_at_random(&mut fleet, restarts, &mut faults) => {}
+    }
+    let wrong = charges.iter().enumerate().filter(|(_, count)| **count != 1);
+    assert_eq!(
+        Vec::from_iter(wrong),
+        [],
+        "orders, and how often they were charged"
+    );
+    assert!(faults > 0);
+    println!("{orders} orders, {faults} faults");
+}
+
+#[tokio::test]
+async fn each_order_is_charged_once() {
+    three_processes(Fleet::start(5).await, 400, 2, false).await;
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_each_of_ten_thousand_orders_is_charged_once() {
+    let fleet = Fleet::start_with(5, &["--appendonly", "yes"]).await;
+    three_processes(fleet, 10_000, 100, true).await;
+}
+
+/// Each restart erases markers, so the third copy of an order must arrive before more masters have restarted.
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_prompt_duplicates_are_refused_without_persistence() {
+    three_processes(Fleet::start(5).await, 10_000, 2, true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "a child process of other tests"]
+async fn dying_shop() {
+    let Some((urls, order)) = process::argument::<(_, usize)>() else {
+        return;
+    };
+    let redlock = builder(urls).build().unwrap();
+    let once = redlock.lock(format!("order:{order}")).once("charge", DAY);
+    let outcome = once.run(async |_| -> Result<(), HoldError> { std::process::exit(7) });
+    panic!("{:?}", outcome.await);
+}
+
+#[tokio::test]
+async fn a_process_that_ends_in_the_first_line_of_its_run_leaves_a_committed_marker() {
+    let fleet = Fleet::start(3).await;
+    let redlock = builder(fleet.urls()).build().unwrap();
+    for order in 0..10 {
+        let mut shop = Process::test("once::orders::dying_shop", &(fleet.urls(), order));
+        assert_eq!(shop.wait().await.code(), Some(7));
+        let once = redlock.lock(format!("order:{order}")).once("charge", DAY);
+        let outcome = once.wait(Wait::No).run(async |_| Ok::<_, HoldError>(()));
+        assert_eq!(outcome.await.unwrap(), Outcome::AlreadyRan);
+    }
+}
+
+#[tokio::test]
+async fn each_order_is_charged_once_in_a_cluster() {
+    let shards = Shards::start(3, 0).await;
+    let redlock = crate::support::builder()
+        .cluster(shards.urls(), 3)
+        .build()
+        .unwrap();
+    for order in 0..4 {
+        let [first, second] = [(); 2].map(|()| charge(redlock.clone(), order));
+        let (first, second) = tokio::join!(first, second);
+        assert!(first != second);
+    }
+}
+
+#[tokio::test]
+async fn a_run_restores_its_marker_after_all_masters_were_killed() {
+    let mut fleet = Fleet::start(3).await;
+    let builder = builder(fleet.urls()).restart_quarantine(true);
+    let redlock = builder.ttl(Duration::from_secs(4)).build().unwrap();
+    let outcome = redlock.lock("job").once("a", DAY).run(async |run| {
+        fleet.iter_mut().for_each(|master| master.kill());
+        for master in fleet.iter_mut() {
+            master.restart().await;
+        }
+        let is_back = async || fleet.get(run.marker()).await.iter().all(Option::is_some);
+        eventually("the marker is back", PATIENCE, is_back).await;
+        Ok::<_, HoldError>(())
+    });
+    assert_eq!(outcome.await.unwrap(), Outcome::Ran(()));
+}

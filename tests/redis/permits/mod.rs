@@ -1,0 +1,5 @@
+//! Semaphores.
+
+mod one_of;
+mod resizing;
+mod some_of;

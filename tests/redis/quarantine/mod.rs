@@ -1,0 +1,7 @@
+//! Masters that may have lost locks.
+
+mod identity;
+mod margin;
+mod reclaim;
+mod replaced;
+mod restarts;

@@ -1,0 +1,4 @@
+//! The caller's runtimes and threads.
+
+mod blocked;
+mod several;

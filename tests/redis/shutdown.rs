@@ -1,0 +1,43 @@
+//! A process that exits right after `shutdown`.
+
+use std::future::pending;
+
+use tokio::sync::oneshot;
+
+use crate::jobs::{MINUTE, PATIENCE, builder};
+use crate::support::fleet::Fleet;
+use crate::support::process::{self, Process};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "a child process of other tests"]
+async fn service() {
+    let Some(urls) = process::argument() else {
+        return;
+    };
+    let redlock = builder(urls).ttl(MINUTE).build().unwrap();
+    let (started, has_started) = oneshot::channel();
+    tokio::spawn(redlock.lock("job").hold(|_| {
+        started.send(()).unwrap();
+        pending::<()>()
+    }));
+    has_started.await.unwrap();
+    for number in 0..64 {
+        tokio::spawn(
+            redlock
+                .lock(format!("job:{number}"))
+                .hold(|_| pending::<()>()),
+        );
+    }
+    process::answer(&redlock.shutdown(PATIENCE).await.is_ok());
+    std::process::exit(0);
+}
+
+#[tokio::test]
+async fn twenty_exits_leave_no_lock_of_a_spawned_job() {
+    let fleet = Fleet::start(3).await;
+    for _ in 0..20 {
+        let mut service = Process::test("shutdown::service", &fleet.urls());
+        assert!(service.answer::<bool>().await);
+        fleet.assert_no_keys(PATIENCE).await;
+    }
+}
