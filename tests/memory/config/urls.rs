@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use redquorum::{Config, Redlock};
 use serde_json::{Value, json};
 
@@ -111,8 +110,6 @@ fn settings_reach_the_builder_in_both_spellings() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::with_cases(300) })]
-
     #[test]
     fn a_password_never_becomes_a_host_or_part_of_a_message(
         user in "(app)?",
