@@ -8,15 +8,17 @@ mod sample;
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use redis::{Client, TlsCertificates};
 use redquorum::Builder;
 use redquorum_test_support as support;
 use support::authority::Authority;
+use support::client;
+use support::fleet::Fleet;
 use support::port::free_port;
 use support::process;
 use support::server::Server;
+use support::wait::{LIMIT, finished};
 
 /// The server asks for no client certificate.
 const NO_CLIENTS: [&str; 2] = ["tls-auth-clients", "no"];
@@ -53,17 +55,15 @@ fn trusting(url: &str, authority: &Authority) -> Client {
 }
 
 async fn take_and_release(builder: Builder) {
-    // A busy machine may take longer than the default.
-    let builder = builder.connect_timeout(Duration::from_secs(10));
-    let redlock = builder.build().unwrap();
+    let redlock = client::cold(builder);
     let lock = redlock.lock("a").await.unwrap();
     assert_eq!(lock.release().await.unwrap().removed, 1);
 }
 
 /// Why there is no connection.
 async fn fault(builder: Builder) -> String {
-    let redlock = builder.connect_timeout(Duration::from_secs(10)).build();
-    let masters = redlock.unwrap().masters().await;
+    let redlock = client::cold(builder.connect_timeout(LIMIT));
+    let masters = redlock.masters().await;
     let fault = masters.masters()[0].fault.as_ref();
     fault.expect("it can't be reached").to_string()
 }
@@ -276,7 +276,6 @@ async fn masters_sentinels_and_clusters_work_with_certificate_files() {
     };
     let authority = Authority::new();
     let builder = support::builder()
-        .connect_timeout(Duration::from_secs(10))
         .tls_ca_file(authority.certificate("authority"))
         .tls_client_certificate(authority.certificate("here"), authority.key("here"));
     let (args, port) = tls_args(&authority, "localhost");
@@ -339,11 +338,7 @@ async fn certificate_files_are_checked_at_once_and_read_again_when_replaced() {
     }
     let former = Authority::new();
     let file = former.certificate("authority");
-    let redlock = builder
-        .tls_ca_file(&file)
-        .connect_timeout(Duration::from_secs(10))
-        .build()
-        .unwrap();
+    let redlock = client::cold(builder.tls_ca_file(&file));
     assert!(!redlock.masters().await.has_quorum());
     std::fs::copy(authority.certificate("authority"), &file).unwrap();
     drop(redlock.lock("a").await.unwrap());
@@ -351,4 +346,59 @@ async fn certificate_files_are_checked_at_once_and_read_again_when_replaced() {
     std::fs::remove_file(file).unwrap();
     assert_eq!(server.ask::<usize>("CLIENT KILL TYPE pubsub").await, 1);
     drop(redlock.lock("b").await.unwrap());
+}
+
+/// An extension over the connections of the library's thread, which this runtime uses.
+async fn assert_extends(lock: &redquorum::Guard) {
+    finished(lock.extend(LIMIT)).await.unwrap();
+}
+
+/// The trust store is a named pipe, so reading it blocks for as long as the test likes.
+#[cfg(all(target_os = "linux", not(feature = "tls-rustls-webpki-roots")))]
+#[tokio::test]
+async fn p1_a_lock_is_extended_while_a_dial_hangs_in_the_trust_store() {
+    const NAME: &str = "p1_a_lock_is_extended_while_a_dial_hangs_in_the_trust_store";
+    let Some(pipe) = process::argument::<std::path::PathBuf>() else {
+        let dir = tempfile::tempdir().unwrap();
+        let pipe = dir.path().join("certificates");
+        assert!(
+            Command::new("mkfifo")
+                .arg(&pipe)
+                .status()
+                .unwrap()
+                .success()
+        );
+        return process::assert_passes(process::test(NAME, &pipe).env("SSL_CERT_FILE", pipe)).await;
+    };
+    let fleet = Fleet::start(1).await;
+    let lock = fleet.hold(fleet.client().await.lock("held")).await;
+    let url = format!("rediss://{}", fleet[0].addr());
+    tokio::spawn(fault(support::builder().masters([url])));
+    // Opening it fails until it has a reader.
+    let open = async || {
+        tokio::net::unix::pipe::OpenOptions::new()
+            .open_sender(&pipe)
+            .ok()
+    };
+    let _writer = support::wait::until_some(LIMIT, open)
+        .await
+        .expect("the dial reads it");
+    assert_extends(&lock).await;
+}
+
+#[tokio::test]
+async fn p1_a_lock_is_extended_while_a_credentials_provider_blocks() {
+    let fleet = Fleet::start(1).await;
+    let lock = fleet.hold(fleet.client().await.lock("held")).await;
+    let (call, mut calls) = tokio::sync::mpsc::unbounded_channel();
+    let builder = fleet.builder().credentials(move |_| {
+        let (answer, answered) = std::sync::mpsc::channel();
+        call.send(answer).unwrap();
+        std::future::ready(answered.recv())
+    });
+    let dialling = tokio::spawn(take_and_release(builder.connect_timeout(LIMIT)));
+    let answer = finished(calls.recv()).await.unwrap();
+    assert_extends(&lock).await;
+    answer.send(redquorum::Credentials::from_url()).unwrap();
+    finished(dialling).await.unwrap();
 }

@@ -17,7 +17,9 @@ impl Builder {
     /// Until then open connections keep their login, and a master without a connection reports
     /// [`Fault::Credentials`](crate::Fault::Credentials). The error's text is shown and logged, so keep secrets out of it.
     ///
-    /// Calls may run concurrently, and may be cancelled. They must not block: some run on the thread that extends locks.
+    /// Calls may run concurrently, and may be cancelled. Each has a thread of its own, so one that
+    /// blocks delays no lock. Tasks that it spawns must not block: they run on the thread that
+    /// extends locks.
     ///
     /// ```
     /// use std::time::Duration;

@@ -20,12 +20,12 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) async fn open(
         info: ConnectionInfo,
-        config: &AsyncConnectionConfig,
+        config: AsyncConnectionConfig,
     ) -> RedisResult<Self> {
         let client = Client::open(info)?;
         Ok(Self {
             inner: client
-                .get_multiplexed_async_connection_with_config(config)
+                .get_multiplexed_async_connection_with_config(&config)
                 .await?,
             #[cfg(feature = "testing")]
             _driver: None,

@@ -8,12 +8,15 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use super::files::{self, FileError, Reloadable};
 use crate::master::Fault;
 use crate::master::redis::wire::words::sanitize;
+use crate::runtime::background;
 use crate::runtime::mutex::lock;
+use crate::runtime::offload::Offload;
 use crate::timing::{LOGIN_MAX_RETRY, LOGIN_MIN_REFRESH, LOGIN_REFRESH, LOGIN_REFRESH_FILE};
 
 /// A login for one server, returned by the provider of [`Builder::credentials`](crate::Builder::credentials).
@@ -164,6 +167,7 @@ impl Login {
 /// The logins of each server, so that reconnecting does not depend on the provider being up.
 pub(super) struct Logins {
     provider: Option<Arc<Provide>>,
+    provider_threads: Offload,
     file: Option<Reloadable<Credentials>>,
     sentinel_file: Option<Reloadable<Credentials>>,
     limit: Duration,
@@ -177,6 +181,7 @@ impl Logins {
         let open = |path: PathBuf| Reloadable::new(move || read_password(&path));
         Ok(Self {
             provider: sources.provider,
+            provider_threads: Offload::new("the provider"),
             file: sources.password_file.map(open).transpose()?,
             sentinel_file: sources.sentinel_password_file.map(open).transpose()?,
             limit,
@@ -222,7 +227,10 @@ impl Logins {
     pub(super) async fn fetch(&self, server: &CredentialsRequest) -> Result<Login, Fault> {
         let (source, fetching) = match (self.file_for(server), &self.provider) {
             (Some(file), _) => ("password file", file.reload().boxed()),
-            (None, Some(provider)) => ("provider", provider(server.clone())),
+            (None, Some(provider)) => (
+                "provider",
+                self.ask(provider.clone(), server.clone()).boxed(),
+            ),
             (None, None) => return Ok(Login::new(Credentials::from_url())),
         };
         let late = |_| {
@@ -237,5 +245,18 @@ impl Logins {
         })?);
         lock(&self.fetched).insert(server.clone(), login.clone());
         Ok(login)
+    }
+
+    /// A provider may block: cloud SDKs read their files and certificates synchronously.
+    async fn ask(
+        &self,
+        provider: Arc<Provide>,
+        server: CredentialsRequest,
+    ) -> Result<Credentials, String> {
+        // The caller's runtime may end during the call, and its timers would panic then.
+        let runtime = background::runtime().unwrap_or_else(Handle::current);
+        let call = async move { provider(server).await };
+        let provided = self.provider_threads.run(runtime, call).await;
+        provided.map_err(|error| error.to_string())?
     }
 }

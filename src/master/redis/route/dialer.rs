@@ -4,9 +4,10 @@ use std::net::{IpAddr, SocketAddr};
 
 use ::redis::io::AsyncDNSResolver;
 use ::redis::{
-    AsyncConnectionConfig, ConnectionInfo, ErrorKind, ProtocolVersion, PushInfo, RedisError,
-    RedisFuture, RedisResult, ServerErrorKind, cmd,
+    AsyncConnectionConfig, ConnectionAddr, ConnectionInfo, ErrorKind, ProtocolVersion, PushInfo,
+    RedisError, RedisFuture, RedisResult, ServerErrorKind, cmd,
 };
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -21,6 +22,7 @@ use crate::master::redis::wire::protocol::{describe, is_server_reply};
 use crate::master::redis::wire::refusal;
 use crate::master::redis::wire::server_error::ServerError;
 use crate::rounded::Rounded;
+use crate::runtime::offload::Offload;
 
 /// The capacity of the redis crate's send queue. It is far above the limit of a master's backlog, and is not preallocated.
 /// With the default of 50, a later command could overtake one that found the queue full (S7).
@@ -33,6 +35,9 @@ pub(crate) struct Dialer {
     pub(crate) timeouts: Timeouts,
     logins: Logins,
     tls: Tls,
+    /// For each TLS connection, the redis crate reads the system's certificates synchronously.
+    /// That must not hold up the thread that extends locks, nor a worker of the caller.
+    tls_threads: Offload,
 }
 
 impl Dialer {
@@ -45,6 +50,7 @@ impl Dialer {
             timeouts,
             logins: Logins::new(credentials, timeouts.provider())?,
             tls: Tls::new(tls)?,
+            tls_threads: Offload::new("the TLS set-up, which reads the system's trust store,"),
         })
     }
 
@@ -163,7 +169,7 @@ impl Dialer {
         info: &ConnectionInfo,
         ip: Option<Pinned>,
     ) -> RedisResult<(Connection, Pushes)> {
-        let connect = |protocol| self.step(connect(endpoint, info.clone(), ip, protocol));
+        let connect = |protocol| self.step(self.connect(endpoint, info.clone(), ip, protocol));
         match connect(ProtocolVersion::RESP3).await {
             Err(error) if speaks_no_resp3(&error) => {
                 tracing::debug!(cause = describe(&error), "no RESP3: going on with RESP2");
@@ -171,6 +177,47 @@ impl Dialer {
             }
             result => result,
         }
+    }
+
+    async fn connect(
+        &self,
+        #[cfg_attr(not(feature = "testing"), expect(unused_variables))] endpoint: &Endpoint,
+        info: ConnectionInfo,
+        ip: Option<Pinned>,
+        protocol: ProtocolVersion,
+    ) -> RedisResult<(Connection, Pushes)> {
+        let (sender, pushes) = mpsc::unbounded_channel();
+        let mut config = AsyncConnectionConfig::new()
+            .set_connection_timeout(None)
+            .set_response_timeout(None)
+            .set_pipeline_buffer_size(QUEUE);
+        if protocol == ProtocolVersion::RESP3 {
+            config = config.set_push_sender(sender);
+        }
+        if let Some(ip) = ip {
+            config = config.set_dns_resolver(ip);
+        }
+        // `CLIENT SETINFO` would need one more permission, and servers before 7.2 don't know it.
+        let settings = info.redis_settings().clone().set_skip_set_lib_name();
+        let tcp = info.tcp_settings().clone().set_nodelay(true);
+        let info = info
+            .set_redis_settings(settings.set_protocol(protocol))
+            .set_tcp_settings(tcp);
+        #[cfg(feature = "testing")]
+        if let Some(connector) = &endpoint.connector {
+            return Ok((
+                Connection::simulate(&**connector, info, config).await?,
+                pushes,
+            ));
+        }
+        let is_tls = matches!(info.addr(), ConnectionAddr::TcpTls { .. });
+        let opening = Connection::open(info, config);
+        let connection = if is_tls {
+            self.tls_threads.run(Handle::current(), opening).await??
+        } else {
+            opening.await?
+        };
+        Ok((connection, pushes))
     }
 }
 
@@ -183,39 +230,6 @@ fn with_login(info: &ConnectionInfo, login: &Login) -> ConnectionInfo {
         settings = settings.set_password(password);
     }
     info.clone().set_redis_settings(settings)
-}
-
-async fn connect(
-    #[cfg_attr(not(feature = "testing"), expect(unused_variables))] endpoint: &Endpoint,
-    info: ConnectionInfo,
-    ip: Option<Pinned>,
-    protocol: ProtocolVersion,
-) -> RedisResult<(Connection, Pushes)> {
-    let (sender, pushes) = mpsc::unbounded_channel();
-    let mut config = AsyncConnectionConfig::new()
-        .set_connection_timeout(None)
-        .set_response_timeout(None)
-        .set_pipeline_buffer_size(QUEUE);
-    if protocol == ProtocolVersion::RESP3 {
-        config = config.set_push_sender(sender);
-    }
-    if let Some(ip) = ip {
-        config = config.set_dns_resolver(ip);
-    }
-    // `CLIENT SETINFO` would need one more permission, and servers before 7.2 don't know it.
-    let settings = info.redis_settings().clone().set_skip_set_lib_name();
-    let tcp = info.tcp_settings().clone().set_nodelay(true);
-    let info = info
-        .set_redis_settings(settings.set_protocol(protocol))
-        .set_tcp_settings(tcp);
-    #[cfg(feature = "testing")]
-    if let Some(connector) = &endpoint.connector {
-        return Ok((
-            Connection::simulate(&**connector, info, config).await?,
-            pushes,
-        ));
-    }
-    Ok((Connection::open(info, &config).await?, pushes))
 }
 
 /// Resolves any name to one address.

@@ -1,0 +1,125 @@
+//! Polls futures that may block, each on a thread of its own.
+//!
+//! A runtime's blocking pool would not do: a hung mount would fill it, though DNS needs it, and
+//! would keep the runtime from shutting down.
+
+use std::sync::{Arc, Mutex, Weak};
+use std::{io, thread};
+
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
+
+use crate::runtime::mutex::lock;
+
+/// No thread is started while so many are still blocked after their callers gave up.
+const MAX_BLOCKED: usize = 16;
+
+pub(crate) struct Offload {
+    /// Names the work in errors.
+    subject: &'static str,
+    /// Each thread owns its token, which is cancelled if its caller gives up.
+    threads: Mutex<Vec<Weak<CancellationToken>>>,
+}
+
+impl Offload {
+    pub(crate) fn new(subject: &'static str) -> Self {
+        Self {
+            subject,
+            threads: Mutex::default(),
+        }
+    }
+
+    /// The sockets, timers and tasks of `work` belong to `runtime`. If this future is dropped,
+    /// so is `work`, as soon as it stops blocking.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        runtime: Handle,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> io::Result<T> {
+        let given_up = self.admit()?;
+        let cancel_on_drop = CancellationToken::clone(&given_up).drop_guard();
+        let (send, output) = oneshot::channel();
+        thread::Builder::new()
+            .name("redquorum-dial".into())
+            .spawn(move || {
+                if let Some(output) = runtime.block_on(given_up.run_until_cancelled(work)) {
+                    // The caller may have given up just now.
+                    let _ = send.send(output);
+                }
+            })
+            .map_err(|error| self.error(&format!("got no thread: {error}")))?;
+        let output = output.await;
+        cancel_on_drop.disarm();
+        output.map_err(|_| self.error("panicked"))
+    }
+
+    fn admit(&self) -> io::Result<Arc<CancellationToken>> {
+        let mut threads = lock(&self.threads);
+        threads.retain(|thread| thread.strong_count() > 0);
+        let running = threads.iter().filter_map(Weak::upgrade);
+        if running.filter(|token| token.is_cancelled()).count() >= MAX_BLOCKED {
+            return Err(self.error("is still blocked from earlier attempts"));
+        }
+        let token = Arc::default();
+        threads.push(Arc::downgrade(&token));
+        Ok(token)
+    }
+
+    fn error(&self, what: &str) -> io::Error {
+        io::Error::other(format!("{} {what}", self.subject))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    /// Gives up on `work` once its thread has reached it.
+    async fn abandon(offload: &Offload, work: impl Future<Output: Send> + Send + 'static) {
+        let (start, started) = oneshot::channel();
+        let work = async {
+            start.send(()).unwrap();
+            work.await;
+        };
+        tokio::select! {
+            result = offload.run(Handle::current(), work) => panic!("it ended: {result:?}"),
+            Ok(()) = started => {}
+        }
+    }
+
+    #[tokio::test]
+    async fn blocked_threads_are_limited_until_they_end() {
+        let offload = Offload::new("the work");
+        let mut blockers = Vec::new();
+        for _ in 0..MAX_BLOCKED {
+            let (blocker, blocked) = mpsc::channel::<()>();
+            blockers.push(blocker);
+            abandon(&offload, async move { blocked.recv() }).await;
+        }
+        let next = || offload.run(Handle::current(), async {});
+        let error = next().await.unwrap_err();
+        assert!(error.to_string().starts_with("the work is still blocked"));
+        blockers.pop();
+        while next().await.is_err() {
+            thread::yield_now();
+        }
+    }
+
+    #[tokio::test]
+    async fn work_is_dropped_when_its_caller_gives_up() {
+        let (mut sender, work) = oneshot::channel::<()>();
+        abandon(&Offload::new("the work"), work).await;
+        let dropped = tokio::time::timeout(std::time::Duration::from_secs(60), sender.closed());
+        assert_eq!(dropped.await, Ok(()));
+    }
+
+    #[tokio::test]
+    async fn a_panic_is_an_error() {
+        let offload = Offload::new("the work");
+        let result: io::Result<()> = offload.run(Handle::current(), async { panic!() }).await;
+        assert_eq!(result.unwrap_err().to_string(), "the work panicked");
+    }
+}
