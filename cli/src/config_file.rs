@@ -123,3 +123,40 @@ fn is_key(text: &str) -> bool {
             .chars()
             .all(|c| c.is_ascii_alphabetic() || "-_.".contains(c))
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn an_error_names_a_line_of_the_file_and_quotes_no_password(
+            key in "(masters|ttl|max.ttl|owner|key-prefix|cluster|sentinel|quorum|other)?",
+            before in r#"( = |[\[\]{}"'=,.#\n\u{a0}“]){0,4}"#,
+            after in r#"( = 1|[\[\]{}"'=,.#\n”]){0,4}"#,
+        ) {
+            let text = format!("wait = '1s'\n{key}{before}redis://:S3CRET@host{after}");
+            if let Err(error) = parse(&text) {
+                let number = error.split([' ', ',', ':']).nth(1).unwrap().parse()?;
+                prop_assert!((2..=text.split('\n').count()).contains(&number), "{}", error);
+                prop_assert!(!error.contains("S3CRET") && !error.contains('\n'), "{}", error);
+            }
+        }
+
+        #[test]
+        fn the_layout_of_a_file_changes_no_setting(
+            start in "\u{feff}?",
+            equals in "[ \t]{0,2}=[ \t]{0,2}",
+            end in "( # \\PC{0,8})?(\r?\n){1,2}",
+            hyphen in "[-_]",
+            millis: u32,
+        ) {
+            let text = format!("{start}max{hyphen}ttl{equals}'{millis}ms'{end}quorum{equals}2{end}");
+            let config = decode(text.into()).and_then(|text| parse(&text)).unwrap();
+            prop_assert_eq!(config.max_ttl.map(|ttl| ttl.as_millis()), Some(millis.into()));
+            prop_assert_eq!(config.quorum, Some(2));
+        }
+    }
+}

@@ -4,5 +4,7 @@
 pub(crate) mod key;
 pub(crate) mod permits;
 pub(crate) mod swap;
+#[cfg(test)]
+mod tests;
 pub(crate) mod token;
 pub(crate) mod value;

@@ -19,7 +19,9 @@ pub(crate) enum State {
 /// The time in a [mark](super::key::mark): Unix microseconds, which have 16 digits from 2001 to 2286.
 pub(crate) fn mark_time(value: &[u8]) -> Option<Duration> {
     let micros: u64 = str::from_utf8(value).ok()?.parse().ok()?;
-    (micros.checked_ilog10()? == 15).then(|| Duration::from_micros(micros))
+    // `parse` also accepts a sign and leading zeros.
+    let is_mark = value.len() == 16 && micros.checked_ilog10() == Some(15);
+    is_mark.then(|| Duration::from_micros(micros))
 }
 
 /// The parts of `[owner:][process]uuid[-kept|-ticket]`. The owner may contain colons.

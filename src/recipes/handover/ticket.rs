@@ -85,3 +85,43 @@ impl fmt::Debug for Ticket {
             .finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::sample::Index;
+
+    use super::*;
+
+    fn tickets() -> impl Strategy<Value = Ticket> {
+        let fields = any::<(Vec<u8>, u128, Option<u64>, Option<usize>)>();
+        fields.prop_map(|(resource, id, fence, permit)| Ticket {
+            resource,
+            id: TicketId(uuid::Uuid::from_u128(id)),
+            fence,
+            permit,
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn a_ticket_is_read_as_it_was_written(ticket in tickets(), space in r"\s{0,2}") {
+            let text = format!("{space}{ticket}{space}");
+            prop_assert_eq!(text.parse(), Ok(ticket));
+        }
+
+        #[test]
+        fn a_ticket_that_is_cut_off_or_changed_is_refused(
+            ticket in tickets(),
+            place: Index,
+            damage in "[0-9a-fA-F.+é]{0,2}",
+        ) {
+            let mut text = ticket.to_string();
+            let place = place.index(text.len());
+            prop_assert_eq!(text[..place].parse::<Ticket>(), Err(InvalidTicket));
+            prop_assume!(text[place..=place] != damage);
+            text.replace_range(place..=place, &damage);
+            prop_assert_eq!(text.parse::<Ticket>(), Err(InvalidTicket));
+        }
+    }
+}

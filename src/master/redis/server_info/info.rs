@@ -225,6 +225,8 @@ impl Info {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
 
     const INFO: &str = "# Server\r\nredis_version:7.0.15\r\nrun_id:b1\r\n\
@@ -287,6 +289,41 @@ mod tests {
                     ..Info::default()
                 }
             );
+        }
+    }
+
+    /// Lines for different fields, with usual, extreme and broken values.
+    fn lines() -> impl Strategy<Value = Vec<String>> {
+        let name = "run_id|master_replid2?|uptime_in_seconds|server_time_usec|role|loading|\
+            second_repl_offset|connected_slaves|aof_enabled|maxmemory(_policy)?";
+        let value = "[01]|-?[0-9]{1,21}|18446744073709551615|slave|(allkeys-)?.{0,8}";
+        prop::collection::btree_map(name, value, 0..10).prop_map(|fields| {
+            let line = |(name, value)| format!("{name}:{value}");
+            fields.into_iter().map(line).collect()
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn order_line_ends_and_unknown_fields_change_nothing(mut lines in lines()) {
+            let expected = Info::parse(&lines.join("\r\n"));
+            let unknown = Vec::from_iter(lines.iter().map(|line| format!("proxy_{line}1")));
+            lines.reverse();
+            lines.extend(unknown);
+            prop_assert_eq!(Info::parse(&lines.join("\n\n# Section\n")), expected);
+        }
+
+        #[test]
+        fn s13_only_a_whole_number_is_an_uptime(text in "-?[0-9]{0,21}[.se]?[0-9]?") {
+            let uptime = Info::parse(&format!("uptime_in_seconds:{text}\r\n")).uptime;
+            prop_assert_eq!(uptime, text.parse().ok().map(Duration::from_secs));
+        }
+
+        #[test]
+        fn no_value_breaks_a_warning(lines in lines()) {
+            for warning in Info::parse(&lines.join("\r\n")).warnings() {
+                prop_assert!(!warning.contains(char::is_control), "{:?}", warning);
+            }
         }
     }
 }

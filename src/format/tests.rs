@@ -1,0 +1,75 @@
+//! What is written can be read back, and other data is not mistaken for it.
+
+use std::time::Duration;
+
+use proptest::prelude::*;
+
+use super::value::{self, State, Value};
+use super::{key, permits};
+use crate::core::is_helper_key;
+
+const UUID: &str = "[0-9a-f]{12}[48][0-9a-f]{3}[89ab][0-9a-f]{15}";
+
+/// Names that are made of the pieces of keys.
+const NAME: &str = "([{}:%a07]|once|permit|run|fence|%3A|\\PC){1,8}";
+
+proptest! {
+    #[test]
+    fn a_value_is_read_as_it_was_written(
+        owner in prop::option::of("([:-]|-kept|\\PC){1,12}"),
+        process in "[0-9a-f]{12}",
+        uuid in UUID,
+        is_kept: bool,
+    ) {
+        let label = owner.as_ref().map(|owner| format!("{owner}:")).unwrap_or_default();
+        let suffix = if is_kept { "-kept" } else { "" };
+        let text = format!("{label}{process}{uuid}{suffix}");
+        let value = Value::parse(&text).unwrap();
+        prop_assert_eq!(value.owner, owner.as_deref());
+        prop_assert_eq!(value.process, Some(&*process));
+        prop_assert_eq!(value.state == State::Held, !is_kept);
+        prop_assert_eq!(Value::is_committed(text.as_bytes()), is_kept);
+    }
+
+    #[test]
+    fn s21_a_damaged_token_is_foreign(
+        uuid in UUID,
+        place in 0..44usize,
+        damage in "|[0-9a-f]{2}|[A-Fg-z:é -]",
+    ) {
+        let mut text = format!("0123456789ab{uuid}");
+        prop_assert!(!Value::is_foreign(&text));
+        text.replace_range(place..=place, &damage);
+        prop_assert!(Value::is_foreign(&text), "{}", text);
+    }
+
+    #[test]
+    fn s21_only_sixteen_digits_are_a_mark(text in "[+ 0-]?[0-9]{15,17}[. ]?") {
+        let is_mark = text.len() == 16
+            && text.bytes().all(|byte| byte.is_ascii_digit())
+            && !text.starts_with('0');
+        let read = value::mark_time(text.as_bytes()).map(|time| time.as_micros().to_string());
+        prop_assert_eq!(read, is_mark.then_some(text));
+    }
+
+    #[test]
+    fn a_marker_leads_back_to_its_job(job in NAME, run in NAME, period: Duration, start: Duration) {
+        let job = job.as_bytes();
+        for marker in [key::named_marker(job, run.as_bytes()), key::marker(job, period, start)] {
+            // `j` and `{j}` share their markers.
+            let stem = key::job_of(&marker).map(key::marker_stem);
+            prop_assert_eq!(stem, Some(key::marker_stem(job)));
+            prop_assert!(!is_helper_key(&marker) && key::semaphore_of(&marker).is_none());
+        }
+    }
+
+    #[test]
+    fn a_permit_leads_back_to_its_semaphore(name in NAME, number in 0..permits::MOST) {
+        let semaphore = permits::semaphore(name.as_bytes());
+        let permit = permits::permit(&semaphore, number as u16);
+        let (read_name, read_number) = key::semaphore_of(&permit).unwrap();
+        prop_assert_eq!(permits::semaphore(read_name), semaphore);
+        prop_assert_eq!(read_number, number);
+        prop_assert!(!is_helper_key(&permit) && key::job_of(&permit).is_none());
+    }
+}
