@@ -1,13 +1,12 @@
-//! What is said of a server once, however often it is connected to. The tests share one log, and tell
-//! their lines apart by address.
+//! What is said of a server once, however often it is connected to.
 
-use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
-use redquorum_test_support as support;
-use support::proxy::Proxy;
-use support::server::Server;
-use support::wait::eventually;
+use crate::log::Log;
+use crate::support::proxy::Proxy;
+use crate::support::server::Server;
+use crate::support::wait::{LIMIT, LONG_TTL, eventually};
+use crate::support::{self, client};
 
 /// One of them can wake nobody.
 const WITHOUT_SUBSCRIBE: [&str; 8] = [
@@ -21,51 +20,9 @@ const WITHOUT_SUBSCRIBE: [&str; 8] = [
     "-subscribe",
 ];
 
-const SECOND: Duration = Duration::from_secs(1);
-
-/// What is logged at the usual level.
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
-
-impl std::io::Write for Log {
-    fn write(&mut self, text: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().unwrap().write(text)
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
-}
-
-static LOG: LazyLock<Log> = LazyLock::new(Log::start);
-
-impl Log {
-    fn start() -> Self {
-        let log = Self::default();
-        let writer = log.clone();
-        tracing_subscriber::fmt()
-            .with_max_level(tracing_subscriber::filter::LevelFilter::INFO)
-            .with_ansi(false)
-            .with_writer(move || writer.clone())
-            .init();
-        log
-    }
-
-    fn count(&self, master: std::net::SocketAddr, words: &str) -> usize {
-        let lines = self.lines_with(&format!("master={master}"));
-        lines.iter().filter(|line| line.contains(words)).count()
-    }
-
-    fn lines_with(&self, words: &str) -> Vec<String> {
-        let text = String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
-        let lines = text.lines().filter(|line| line.contains(words));
-        lines.map(str::to_owned).collect()
-    }
-}
-
 #[tokio::test]
 async fn a_server_that_may_evict_locks_or_wakes_nobody_is_told_of_once() {
-    let log = &*LOG;
+    let log = Log::of_process();
     let mut proxies = Vec::new();
     let mut servers = Vec::new();
     for policy in ["noeviction", "allkeys-lru", "volatile-ttl"] {
@@ -78,9 +35,9 @@ async fn a_server_that_may_evict_locks_or_wakes_nobody_is_told_of_once() {
         servers.push(server);
     }
     let builder = support::builder().masters(proxies.iter().map(Proxy::url));
-    let redlock = builder.quorum(3).build().unwrap();
+    let redlock = client::cold(builder.quorum(3));
     for turn in 1..=3 {
-        eventually("all are connected anew", 5 * SECOND, async || {
+        eventually("all are connected anew", LIMIT, async || {
             let lock = redlock.lock("a").try_once().await;
             let again = proxies.iter().all(|proxy| proxy.connections() >= turn);
             again && lock.is_ok()
@@ -103,7 +60,7 @@ async fn a_server_that_may_evict_locks_or_wakes_nobody_is_told_of_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn each_loss_and_return_of_a_vote_is_one_line_for_all_connections() {
-    let log = &*LOG;
+    let log = Log::of_process();
     let mut server = Server::start().await;
     let (address, user) = (
         server.addr(),
@@ -111,7 +68,7 @@ async fn each_loss_and_return_of_a_vote_is_one_line_for_all_connections() {
     );
     server.run(user).await;
     let builder = support::builder().masters([format!("redis://app:S3CRET@{address}")]);
-    let redlock = builder.connect_timeout(10 * SECOND).build().unwrap();
+    let redlock = client::connect(builder.connect_timeout(LIMIT)).await;
     let until_logged = async |lost: usize, back: usize| {
         let lines = || {
             (
@@ -119,7 +76,7 @@ async fn each_loss_and_return_of_a_vote_is_one_line_for_all_connections() {
                 log.count(address, "votes again"),
             )
         };
-        eventually("health and log agree", 20 * SECOND, async || {
+        eventually("health and log agree", LIMIT, async || {
             redlock.masters().await.has_quorum() == (lost == back) && lines() >= (lost, back)
         })
         .await;
@@ -144,18 +101,22 @@ async fn each_loss_and_return_of_a_vote_is_one_line_for_all_connections() {
 
 #[tokio::test]
 async fn a_permission_that_a_script_lacks_is_logged_once() {
-    let log = &*LOG;
+    let log = Log::of_process();
     for denied in ["-publish", "-zadd"] {
         let server = Server::start().await;
         server.run(&format!("ACL SETUSER default {denied}")).await;
-        let build = || support::builder().masters([server.url()]).build().unwrap();
-        let _held = build().lock("a").ttl(60 * SECOND).await.unwrap();
+        let build = || client::cold(support::builder().masters([server.url()]));
+        let _held = build().lock("a").ttl(LONG_TTL).await.unwrap();
         let waiter = build();
         let lines = async || {
-            waiter.lock("a").wait(SECOND / 4).await.unwrap_err();
+            waiter
+                .lock("a")
+                .wait(Duration::from_millis(250))
+                .await
+                .unwrap_err();
             log.count(server.addr(), "lacks a permission")
         };
-        eventually("it is logged", 10 * SECOND, async || lines().await > 0).await;
+        eventually("it is logged", LIMIT, async || lines().await > 0).await;
         assert_eq!(lines().await, 1, "{denied}");
     }
 }

@@ -1,54 +1,17 @@
-//! What is logged. Each test here has a subscriber: one that others don't have may
-//! miss what they were the first to log.
-#![cfg(feature = "testing")]
+//! What is logged about requests and held locks.
 
-#[path = "memory/setup.rs"]
-mod memory;
-
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use memory::*;
 use redquorum::MemoryMaster;
 use tokio::time::sleep;
 
-/// What is logged at the level of warnings.
-#[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
-
-impl std::io::Write for Log {
-    fn write(&mut self, text: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().unwrap().write(text)
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
-}
-
-impl Log {
-    /// Begins to log what this thread does, until the second value is dropped.
-    fn begin() -> (Self, impl Drop) {
-        let log = Self::default();
-        let writer = log.clone();
-        let subscriber = tracing_subscriber::fmt()
-            .with_max_level(tracing_subscriber::filter::LevelFilter::WARN)
-            .with_writer(move || writer.clone())
-            .finish();
-        let logging = tracing_subscriber::util::SubscriberInitExt::set_default(subscriber);
-        (log, logging)
-    }
-
-    fn lines(&self) -> Vec<String> {
-        let text = String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
-        text.lines().map(str::to_owned).collect()
-    }
-}
+use crate::log::Log;
+use crate::setup::*;
 
 #[tokio::test(start_paused = true)]
 async fn a_request_that_waits_for_masters_says_so_once() {
     for taken_first in [Duration::ZERO, ms(1000)] {
-        let (log, _logging) = Log::begin();
+        let (log, _logging) = Log::of_thread();
         let masters = masters::<3>();
         take_elsewhere(&masters, None);
         let down = masters.clone();
@@ -67,7 +30,7 @@ async fn a_request_that_waits_for_masters_says_so_once() {
 
 #[tokio::test(start_paused = true)]
 async fn a_kept_lock_that_is_lost_is_a_line_whatever_its_name() {
-    let (log, _logging) = Log::begin();
+    let (log, _logging) = Log::of_thread();
     let masters = masters::<3>();
     let resource = format!("a\nb\x1b{}", "x".repeat(1000));
     let lock = redlock(&masters)
@@ -87,7 +50,7 @@ async fn a_kept_lock_that_is_lost_is_a_line_whatever_its_name() {
 
 #[tokio::test(start_paused = true)]
 async fn each_lost_lock_is_logged_once_with_its_reason() {
-    let (log, _logging) = Log::begin();
+    let (log, _logging) = Log::of_thread();
     let masters = masters::<3>();
     let redlock = redlock(&masters);
     redlock

@@ -1,0 +1,10 @@
+//! What is logged. These tests need a process of their own, because one subscriber is global.
+#![allow(unreachable_pub)]
+
+mod locks;
+mod log;
+#[path = "../memory/setup.rs"]
+mod setup;
+mod told_once;
+
+use redquorum_test_support as support;
