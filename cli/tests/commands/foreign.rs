@@ -44,7 +44,6 @@ async fn a_value_that_may_be_a_lock_is_shown_only_in_the_json_token() {
     host.run("redquorum who cart -v")
         .await
         .gave(0, "another library")
-        .gave(0, "another library")
         .without("private");
     host.run("redquorum run cart -v -w 0s -- true")
         .await

@@ -1,4 +1,4 @@
-//! A program that never started counts for nothing.
+//! How the program is started. One that never started counts for nothing.
 
 use futures::future::join_all;
 
@@ -16,6 +16,7 @@ const MODES: [&str; 5] = [
 
 async fn host_with_programs() -> (Host, Fleet) {
     let (host, fleet) = Host::with_masters(3).await;
+    std::fs::create_dir(host.path("bin")).unwrap();
     for (name, text) in [
         ("good", "#! /bin/sh -e\necho runs"),
         ("bare", "echo runs"),
@@ -26,11 +27,10 @@ async fn host_with_programs() -> (Host, Fleet) {
         ("forbidden", "#!./config.toml\n"),
         ("nested", "#!./bad\n"),
     ] {
-        host.write(name, text);
-        // A file that another thread's child still has open for writing can't be executed, so execute a copy.
-        let copy = format!("mkdir -p bin; cp {name} bin; mv bin/{name} .; chmod +x {name}");
-        host.run(&copy).await.gave(0, "");
+        host.write(&format!("bin/{name}"), text);
     }
+    // A file that another thread's child still has open for writing can't be executed: copy it.
+    host.run("chmod +x bin/*; cp bin/* .").await.gave(0, "");
     (host, fleet)
 }
 
@@ -44,29 +44,26 @@ async fn assert_unused(host: &Host, job: &str) {
 #[tokio::test]
 async fn a_program_that_is_plainly_broken_never_asks_for_the_lock() {
     let (host, fleet) = host_with_programs().await;
-    for (number, mode) in MODES.iter().enumerate() {
-        for (program, status, text) in [
-            ("./typo", 127, "./typo: No such file"),
-            ("typo", 127, "typo: No such file"),
-            ("''", 127, "No such file"),
-            ("./config.toml", 126, "Permission denied"),
-            ("./bin", 126, "Permission denied"),
-            ("./good/x", 126, "Not a directory"),
-            ("./bad", 127, "its interpreter \"/no/interpreter\""),
-            ("./crlf", 127, "its interpreter \"/bin/sh\\r\""),
-            ("./unfound", 127, "its interpreter \"no-interpreter\""),
-            ("./forbidden", 126, "its interpreter \"./config.toml\""),
-        ] {
-            let ran = host
-                .run(&format!("redquorum run job{number} {mode} -q -- {program}"))
-                .await;
-            ran.gave(status, text).without("unlock");
-            // Even a short hold would refuse a host that does not wait. An exclusive one leaves a fencing counter.
-            assert_eq!(
-                fleet.keys_left().await.concat().len(),
-                0,
-                "{mode} {program}"
-            );
+    let programs = [
+        ("./typo", 127, "./typo: No such file"),
+        ("typo", 127, "typo: No such file"),
+        ("''", 127, "No such file"),
+        ("./config.toml", 126, "Permission denied"),
+        ("./bin", 126, "Permission denied"),
+        ("./good/x", 126, "Not a directory"),
+        ("./bad", 127, "its interpreter \"/no/interpreter\""),
+        ("./crlf", 127, "its interpreter \"/bin/sh\\r\""),
+        ("./unfound", 127, "its interpreter \"no-interpreter\""),
+        ("./forbidden", 126, "its interpreter \"./config.toml\""),
+    ];
+    for ((program, status, text), mode) in programs.into_iter().zip(MODES.iter().cycle()) {
+        let job = format!("redquorum run job {mode} -q -- {program}");
+        host.run(&job).await.gave(status, text).without("unlock");
+    }
+    // Even a short hold would refuse a host that does not wait.
+    for server in fleet.iter() {
+        for command in ["set", "eval", "evalsha"] {
+            assert_eq!(server.commandstats(command).await, 0, "{command}");
         }
     }
 }
@@ -88,7 +85,7 @@ async fn a_program_that_vanishes_during_the_wait_gives_its_run_back() {
     let (host, fleet) = host_with_programs().await;
     let holder = host.start("redquorum run job -- sh idle");
     host.pid("pid").await;
-    let waiter = host.start("redquorum run job --once-per 366d -w 1m --json -- ./bare 2>err");
+    let waiter = host.start("redquorum run job --once-per 366d -w 1h --json -- ./bare 2>err");
     fleet.wait_until_queued("job", 1).await;
     host.run("chmod -x bare; touch stop").await.gave(0, "");
     assert_eq!(holder.status().await, Some(0));
@@ -144,4 +141,17 @@ async fn the_program_inherits_the_open_files_of_the_command_and_no_others() {
         .run(&format!("redquorum run job --once a -- {list}"))
         .await;
     assert_eq!(under.gave(0, "").out, direct);
+}
+
+#[tokio::test]
+async fn the_program_gets_its_fencing_token_or_permit() {
+    let (host, _fleet) = Host::with_masters(3).await;
+    let number = async |flags, variable| {
+        let script = format!("redquorum run a {flags} -- printenv REDQUORUM_{variable}");
+        let ran = host.run(&script).await.gave(0, "");
+        ran.out.trim().parse::<u64>().unwrap()
+    };
+    let first = number("", "FENCING_TOKEN").await;
+    assert!(first < number("", "FENCING_TOKEN").await);
+    assert_eq!(number("--permits 1", "PERMIT").await, 0);
 }

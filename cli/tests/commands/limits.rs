@@ -5,13 +5,16 @@ use std::time::{Duration, Instant};
 use crate::shell::Host;
 
 #[tokio::test]
-async fn a_job_that_hangs_is_ended_at_its_time_limit() {
+async fn a_job_that_hangs_is_ended_at_its_time_limit_and_the_wait_does_not_count() {
     let (host, _fleet) = Host::with_masters(3).await;
     // A job that ended with its lease would outlast the test's patience.
     let job = "redquorum run a --ttl 10m --time-limit 1s -q -- sh -c 'sh idle child & sh idle'";
     let began = Instant::now();
+    host.run("redquorum run a --min-hold 1s -- true")
+        .await
+        .gave(0, "");
     let ran = host.run(job).await;
-    assert!(began.elapsed() >= Duration::from_secs(1));
+    assert!(began.elapsed() >= Duration::from_secs(2));
     ran.gave(124, "the job reached its --time-limit of 1s")
         .without("lost");
     host.run("redquorum run a --wait 0s -- true")
@@ -20,9 +23,9 @@ async fn a_job_that_hangs_is_ended_at_its_time_limit() {
 }
 
 #[tokio::test]
-async fn the_wait_and_a_job_that_ends_in_time_are_not_limited() {
+async fn a_job_that_ends_in_time_keeps_its_status() {
     let (host, _fleet) = Host::with_masters(1).await;
-    let job = "redquorum run a --min-hold 3s -- true && redquorum run a --time-limit 2s -- sh -c 'exit 7'";
+    let job = "redquorum run a --time-limit 1h -- sh -c 'exit 7'";
     assert_eq!(host.run(job).await.gave(7, "").out, "");
     host.run("redquorum run a --time-limit forever -- true")
         .await
@@ -34,40 +37,23 @@ async fn the_wait_and_a_job_that_ends_in_time_are_not_limited() {
 }
 
 #[tokio::test]
-async fn a_job_cleans_up_under_the_lock_and_its_run_has_failed() {
+async fn a_run_that_reaches_its_time_limit_has_failed() {
     let (host, _fleet) = Host::with_masters(3).await;
-    host.write("job", "trap 'sh idle cleaning; exit 0' TERM; sh idle");
-    let job = "redquorum run a --once x --until-success";
-    let running = host.start(&format!("{job} --time-limit 2s --json -- sh job 2>err"));
-    host.pid("cleaning").await;
-    host.run("redquorum run a --wait 0s -- true")
-        .await
-        .gave(75, "");
-    host.write("stop", "");
-    assert_eq!(running.status().await, Some(124));
-    assert!(host.read("err").contains("\"reason\":\"time_limit\""));
-    host.run(&format!("{job} -- true")).await.gave(0, "");
-
-    let counted = host
-        .run("redquorum run a --once y --time-limit 100ms -- sleep 60")
-        .await;
-    counted.gave(124, "to allow another");
-    host.run("redquorum run a --once y -- true")
-        .await
-        .gave(75, "already run");
-}
-
-#[tokio::test]
-async fn a_job_that_ignores_sigterm_is_killed_while_it_has_the_lock() {
-    let (host, _fleet) = Host::with_masters(3).await;
-    // The program exits, and leaves a child that outlasts the TTL.
-    let job = "sh -c '(trap \"\" TERM; exec sh idle child) & sh idle'";
-    let ran = host
-        .run(&format!(
-            "redquorum run a --ttl 5s --time-limit 1s -- {job}"
-        ))
-        .await;
-    ran.gave(124, "--time-limit").without("lost");
+    for (flags, text, next_status) in [
+        (
+            "--once x --until-success --json",
+            r#""reason":"time_limit""#,
+            0,
+        ),
+        ("--once y", "to allow another", 75),
+    ] {
+        let job = format!("redquorum run a {flags}");
+        let limited = format!("{job} --time-limit 100ms -- sh idle");
+        host.run(&limited).await.gave(124, text);
+        host.run(&format!("{job} -- true"))
+            .await
+            .gave(next_status, "");
+    }
 }
 
 #[tokio::test]

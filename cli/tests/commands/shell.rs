@@ -1,24 +1,45 @@
 //! Runs the command as users do: from a shell, with a config file.
 
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, setsid};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
 use crate::support::fleet::Fleet;
-use crate::support::wait::until;
-
-/// Only a failing test waits for this long.
-pub const LIMIT: Duration = Duration::from_secs(30);
+use crate::support::wait::{LIMIT, finished, until};
 
 pub const APPEND_ONLY: &[&str] = &["--appendonly", "yes"];
 
-const NEW_SESSION: &str = "use POSIX (); POSIX::setsid(); $SIG{$_} = 'DEFAULT' for qw(HUP INT QUIT TERM TSTP TTIN TTOU USR1 USR2); exec @ARGV";
+/// The variable that has the script for [`new_session`].
+const SCRIPT: &str = "REDQUORUM_TEST_SCRIPT";
+
+/// Becomes the shell of [`Host::command`]. Doing this between fork and exec would be unsafe code.
+#[tokio::test]
+#[ignore = "a child process of other tests"]
+async fn new_session() {
+    use nix::sys::signal::Signal::*;
+    let Ok(script) = std::env::var(SCRIPT) else {
+        return;
+    };
+    setsid().unwrap();
+    // After exec, an ignored signal is still ignored, but a handled one has its default action.
+    for each in [
+        SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2,
+    ] {
+        drop(signal(SignalKind::from_raw(each as i32)).unwrap());
+    }
+    let error = std::process::Command::new("sh")
+        .args(["-c", &format!("exec >&3 3>&-; {script}")])
+        .env_remove(SCRIPT)
+        .exec();
+    panic!("sh: {error}");
+}
 
 /// A working directory with `config.toml`, and `idle`: `sh idle NAME` writes its pid to NAME and waits until
 /// the file `stop` appears or the directory is removed.
@@ -80,15 +101,19 @@ impl Host {
         Pid::from_raw(self.read(file).trim().parse().unwrap()).unwrap()
     }
 
-    /// In a new session, so that it makes no difference whether the tests have a terminal, and without the signals that a test
-    /// runner in the background ignores. Perl is there on macOS too.
+    /// In a new session, so that it makes no difference whether the tests have a terminal, and
+    /// without ignoring the signals that a test runner in the background ignores.
     pub fn command(&self, script: &str) -> Command {
         let bin = Path::new(env!("CARGO_BIN_EXE_redquorum")).parent().unwrap();
-        let mut command = Command::new("perl");
+        // The test harness prints a heading, so the script's output waits in descriptor 3.
+        let start = r#"exec "$0" --exact shell::new_session --ignored --nocapture 3>&1 >/dev/null"#;
+        let mut command = Command::new("sh");
         command
-            .args(["-e", NEW_SESSION, "sh", "-c", script])
+            .args(["-c", start])
+            .arg(std::env::current_exe().unwrap())
             .current_dir(self.0.path())
             .env_clear()
+            .env(SCRIPT, script)
             .env(
                 "PATH",
                 format!("{}:{}", bin.display(), std::env::var("PATH").unwrap()),
@@ -165,10 +190,6 @@ impl Running {
     }
 
     pub async fn status(mut self) -> Option<i32> {
-        timeout(LIMIT, self.0.wait())
-            .await
-            .expect("it exits")
-            .unwrap()
-            .code()
+        finished(self.0.wait()).await.unwrap().code()
     }
 }

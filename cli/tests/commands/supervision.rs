@@ -2,14 +2,15 @@
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::runs;
-use crate::shell::{Host, LIMIT};
-use crate::support::wait::eventually;
+use crate::shell::Host;
+use crate::support::process::is_running;
+use crate::support::wait::{LIMIT, eventually};
 
 /// A pipeline, a child in its own process group, and a daemon in its own session. Only on Linux are those two a part of the job.
-const FAMILY: &str = match cfg!(target_os = "linux") {
-    true => "(setsid sh idle p0 &); timeout 100 sh idle p1 & sh idle p2 | sh idle p3",
-    false => "(sh idle p0 &); sh idle p1 & sh idle p2 | sh idle p3",
+const FAMILY: &str = if cfg!(target_os = "linux") {
+    "(setsid sh idle p0 &); timeout 600 sh idle p1 & sh idle p2 | sh idle p3"
+} else {
+    "(sh idle p0 &); sh idle p1 & sh idle p2 | sh idle p3"
 };
 
 async fn family(host: &Host) -> Vec<Pid> {
@@ -20,21 +21,13 @@ async fn family(host: &Host) -> Vec<Pid> {
     pids
 }
 
-/// Some set-ups need root or namespaces.
-async fn is_permitted(host: &Host, wrapper: &str) -> bool {
-    let probe = host.run(&format!("{wrapper} true")).await;
-    if probe.status != Some(0) {
-        eprintln!("skipped: {}", probe.err);
-    }
-    probe.status == Some(0)
-}
-
 #[tokio::test]
 async fn a_loss_ends_all_descendants_and_nothing_else() {
+    // With a long TTL no extension is due, so the master must report the deletion.
     for (kind, trap) in [
-        ("", "trap '' TERM;"),
-        ("--permits 2", ""),
-        ("--shared --ttl 3s", ""),
+        ("--ttl 1h", "trap '' TERM;"),
+        ("--permits 2 --ttl 1h", ""),
+        ("--shared", ""),
     ] {
         let (host, fleet) = Host::with_masters(1).await;
         host.write("job", format!("{trap} {FAMILY}"));
@@ -44,9 +37,10 @@ async fn a_loss_ends_all_descendants_and_nothing_else() {
         let pids = family(&host).await;
         fleet[0].wipe().await;
         assert_eq!(run.status().await, Some(74));
-        assert!(!pids.into_iter().any(runs), "{kind}");
-        assert!(runs(host.pid("other").await));
-        host.wait_for("err", "the program was ended").await;
+        assert!(!pids.into_iter().any(is_running), "{kind}");
+        assert!(is_running(host.pid("other").await));
+        host.wait_for("err", "the lock was lost, and the program was ended")
+            .await;
     }
 }
 
@@ -57,20 +51,21 @@ async fn the_job_ends_if_the_command_is_killed() {
         let run = host.start("redquorum run a --ttl 5m -- sh -c 'sh idle a | sh idle b'");
         let pids = [host.pid("a").await, host.pid("b").await];
         kill(run.pid(), Signal::KILL).unwrap();
-        eventually("the job ends", LIMIT, async || !pids.into_iter().any(runs)).await;
+        eventually("the job ends", LIMIT, async || {
+            !pids.into_iter().any(is_running)
+        })
+        .await;
     }
 }
 
 #[tokio::test]
 async fn the_job_ends_if_the_command_is_stopped_for_the_whole_lease() {
     let (host, _fleet) = Host::with_masters(1).await;
-    let run = host.start(&format!(
-        "redquorum run a --ttl 3s -- sh -c '{FAMILY}' 2>err"
-    ));
+    let run = host.start(&format!("redquorum run a -- sh -c '{FAMILY}' 2>err"));
     let pids = family(&host).await;
     run.signal(Signal::STOP);
     eventually("the job ends", LIMIT, async || {
-        !pids.iter().copied().any(runs)
+        !pids.iter().copied().any(is_running)
     })
     .await;
     host.run("redquorum run a -- true").await.gave(0, "");
@@ -90,7 +85,7 @@ async fn a_cancelled_job_keeps_the_lock_until_its_children_have_cleaned_up() {
     run.signal(Signal::TERM);
     host.pid("cleaning").await;
     eventually("the rest ends", LIMIT, async || {
-        !pids.iter().copied().any(runs)
+        !pids.iter().copied().any(is_running)
     })
     .await;
     assert!(fleet[0].get("a").await.is_some());
@@ -108,7 +103,7 @@ async fn a_program_that_exits_may_leave_a_daemon() {
     host.run("redquorum run a --wait 0s -- true")
         .await
         .gave(0, "");
-    assert!(runs(host.pid("pid").await));
+    assert!(is_running(host.pid("pid").await));
 }
 
 #[tokio::test]
@@ -178,48 +173,48 @@ async fn orphans_are_adopted_and_reaped() {
 }
 
 #[tokio::test]
-async fn it_works_as_process_1_without_proc() {
+#[ignore = "needs root on Linux, with the right to create namespaces"]
+async fn as_root_it_works_as_process_1_without_proc() {
     let (host, fleet) = Host::with_masters(1).await;
     let container =
         r#"unshare --pid --mount --kill-child sh -c 'mount -t tmpfs none /proc && exec "$@"' -"#;
-    if is_permitted(&host, container).await {
-        host.run(&format!(
-            "{container} redquorum run a -- sh -c 'echo parent $PPID.'"
-        ))
-        .await
-        .gave(0, "parent 1.");
-        let run = host.start(&format!(
-            "{container} redquorum run a -- sh -c 'sh idle | cat' 2>err"
-        ));
-        host.wait_for("pid", "\n").await;
-        fleet[0].wipe().await;
-        assert_eq!(run.status().await, Some(74));
-        host.wait_for("err", "the program was ended").await;
-    }
+    host.run(&format!(
+        "{container} redquorum run a -- sh -c 'echo parent $PPID.'"
+    ))
+    .await
+    .gave(0, "parent 1.");
+    let run = host.start(&format!(
+        "{container} redquorum run a -- sh -c 'sh idle | cat' 2>err"
+    ));
+    host.wait_for("pid", "\n").await;
+    fleet[0].wipe().await;
+    assert_eq!(run.status().await, Some(74));
+    host.wait_for("err", "the lock was lost, and the program was ended")
+        .await;
 }
 
 #[tokio::test]
-async fn a_job_that_cannot_be_killed_is_reported_with_its_pid() {
+#[ignore = "needs root on Linux"]
+async fn as_root_a_job_that_cannot_be_killed_is_reported_with_its_pid() {
     let (host, fleet) = Host::with_masters(1).await;
     // Without CAP_KILL, root can't signal another user's process, just as a user can't signal sudo's child.
-    let (weak, other_user) = (
-        "setpriv --bounding-set -kill --inh-caps -kill",
-        "setpriv --reuid 65534",
-    );
-    if is_permitted(&host, &format!("chmod -R a+rwX . && {weak} {other_user}")).await {
-        let run = host.start(&format!(
-            "{weak} redquorum run a -- {other_user} sh idle 2>err"
-        ));
-        let pid = host.pid("pid").await;
-        fleet[0].wipe().await;
-        assert_eq!(run.status().await, Some(74));
-        host.wait_for(
-            "err",
-            &format!("still running because it can't be killed (pid {pid}"),
-        )
-        .await;
-        assert!(runs(pid));
-    }
+    let weak = "setpriv --bounding-set -kill --inh-caps -kill";
+    let other_user = "setpriv --reuid 65534";
+    host.run(&format!("chmod -R a+rwX . && {weak} {other_user} true"))
+        .await
+        .gave(0, "");
+    let run = host.start(&format!(
+        "{weak} redquorum run a -- {other_user} sh idle 2>err"
+    ));
+    let pid = host.pid("pid").await;
+    fleet[0].wipe().await;
+    assert_eq!(run.status().await, Some(74));
+    host.wait_for(
+        "err",
+        &format!("still running because it can't be killed (pid {pid}"),
+    )
+    .await;
+    assert!(is_running(pid));
 }
 
 #[tokio::test]
@@ -231,7 +226,7 @@ async fn a_program_in_a_session_of_its_own_keeps_the_lock_and_gets_signals() {
     assert!(fleet[0].get("a").await.is_some());
     kill_process_group(run.pid(), Signal::TERM).unwrap();
     assert_eq!(run.status().await, Some(143));
-    assert!(!runs(pid));
+    assert!(!is_running(pid));
 }
 
 #[tokio::test]
@@ -242,38 +237,5 @@ async fn a_script_that_traps_an_interrupt_leaves_no_worker() {
     let pid = host.pid("pid").await;
     kill_process_group(run.pid(), Signal::INT).unwrap();
     assert_eq!(run.status().await, Some(1));
-    assert!(!runs(pid));
-}
-
-#[tokio::test]
-async fn the_job_gets_sigterm_with_a_quarter_of_the_ttl_left() {
-    let (host, mut fleet) = Host::with_masters(1).await;
-    host.write("job", "trap 'echo cleaned >log; exit' TERM; . ./idle");
-    let run = host.start("redquorum run a --ttl 4s -- sh job 2>err");
-    host.pid("pid").await;
-    fleet[0].stop();
-    assert_eq!(run.status().await, Some(74));
-    assert_eq!(host.read("log"), "cleaned\n");
-    host.wait_for("err", "could not be extended, and expires in")
-        .await;
-}
-
-#[tokio::test]
-async fn a_label_with_colons_is_shown_and_selects_its_holder() {
-    let (host, _fleet) = Host::with_masters(1).await;
-    let label = "http://[::1]:80/a";
-    let run = host.start(&format!(
-        "redquorum run a --owner '{label}' -- sh idle 2>err"
-    ));
-    host.pid("pid").await;
-    host.run("redquorum who a").await.gave(0, label);
-    let listed = host.run("redquorum list --json").await.json();
-    assert_eq!(listed["locks"][0]["holders"][0]["owner"], label);
-    host.run("redquorum run a --wait 0s -- true")
-        .await
-        .gave(75, label);
-    host.run(&format!("redquorum unlock a -y --holder '{label}'"))
-        .await
-        .gave(0, "removed 1 holder");
-    assert_eq!(run.status().await, Some(74));
+    assert!(!is_running(pid));
 }

@@ -6,9 +6,9 @@ use std::io::{Read, Write};
 use nix::fcntl::OFlag;
 use nix::pty::{grantpt, posix_openpt, unlockpt};
 
-use crate::runs;
-use crate::shell::{Host, LIMIT, Running};
-use crate::support::wait::{eventually, until};
+use crate::shell::{Host, Running};
+use crate::support::process::is_running;
+use crate::support::wait::{LIMIT, eventually, until};
 
 const PROMPT: &str = "ready>";
 const CTRL_C: &str = "\x03";
@@ -113,7 +113,7 @@ async fn others_can_use_the_terminal_beside_and_after_the_job() {
 async fn ctrl_c_ends_the_job_and_the_calling_script() {
     let (host, fleet) = Host::with_masters(1).await;
     let mut terminal = Terminal::open(&host).await;
-    host.write("job", "echo working; exec sleep 60");
+    host.write("job", "echo working; exec sleep 600");
     for input in ["", "</dev/null"] {
         terminal
             .send(
@@ -154,12 +154,10 @@ async fn a_job_suspended_beyond_its_lease_never_runs_again() {
         "job",
         "trap 'touch resumed' CONT TERM; echo $$ > pid; read line",
     );
-    terminal
-        .send("redquorum run a --ttl 3s -- sh job\n", "")
-        .await;
+    terminal.send("redquorum run a -- sh job\n", "").await;
     let pid = host.pid("pid").await;
     terminal.send(CTRL_Z, "Stopped").await;
-    eventually("it is killed", LIMIT, async || !runs(pid)).await;
+    eventually("it is killed", LIMIT, async || !is_running(pid)).await;
     host.run("redquorum run a -- true").await.gave(0, "");
     terminal.send("fg\n", "the lock was lost").await;
     terminal.expect_status(74).await;

@@ -1,16 +1,12 @@
 //! What `run` does before it has the lock, and how long the lock lasts.
 
-use std::time::Duration;
-
 use futures::future::join_all;
-use redquorum::Redlock;
 use rustix::process::Signal;
 
-use crate::runs;
-use crate::shell::{Host, LIMIT};
+use crate::shell::Host;
 use crate::support::fleet::Fleet;
 use crate::support::proxy::{Flow, Proxy};
-use crate::support::wait::eventually;
+use crate::support::wait::{LIMIT, eventually};
 
 #[tokio::test]
 async fn a_waiter_says_what_it_waits_for() {
@@ -18,10 +14,8 @@ async fn a_waiter_says_what_it_waits_for() {
     let _holder = host.start("redquorum run a --owner web-1 -- sh idle");
     host.pid("pid").await;
     let protected = Fleet::start_with(1, &["--requirepass", "right"]).await;
-    let (closed, silent) = (
-        Proxy::in_front_of(fleet[0].addr()).await,
-        Proxy::in_front_of(fleet[0].addr()).await,
-    );
+    let closed = Proxy::in_front_of(fleet[0].addr()).await;
+    let silent = Proxy::in_front_of(fleet[0].addr()).await;
     closed.refuse().await;
     silent.both(Flow::BlackHole);
     host.write(
@@ -80,10 +74,11 @@ async fn a_nested_run_is_refused_only_if_it_would_deadlock() {
                 "redquorum run {outer} -- redquorum run {inner} -- echo ran"
             ))
             .await;
-        match deadlocks {
-            true => ran.gave(75, "deadlock"),
-            false => ran.gave(0, "ran"),
-        };
+        if deadlocks {
+            ran.gave(75, "deadlock");
+        } else {
+            ran.gave(0, "ran");
+        }
     }
 }
 
@@ -95,10 +90,8 @@ async fn a_refused_or_cancelled_run_leaves_no_key() {
         .gave(0, "");
     // Whether the release is sent before the exit is a race, so there are several runs.
     let check = async |number| {
-        let (name, proxy) = (
-            format!("lock{number}"),
-            Proxy::in_front_of(fleet[0].addr()).await,
-        );
+        let name = format!("lock{number}");
+        let proxy = Proxy::in_front_of(fleet[0].addr()).await;
         proxy.hold_requests_with(&name);
         let (wait, status) = if number < 6 { ("0s", 69) } else { ("1h", 143) };
         let flags = format!("-m {} --ttl 1h --wait {wait}", proxy.url());
@@ -162,58 +155,29 @@ async fn a_ttl_of_days_needs_no_other_setting() {
 }
 
 #[tokio::test]
-async fn a_cut_off_job_has_ended_when_restarted_masters_grant_its_lock_again() {
-    let mut fleet = Fleet::start(3).await;
-    let proxies = fleet.proxies().await;
-    let host = Host::new(&proxies.iter().map(Proxy::url).collect::<Vec<_>>());
-    let _run = host.start("redquorum run a -- sh -c 'trap \"\" TERM; . ./idle' 2>err");
-    let job = host.pid("pid").await;
-    proxies.iter().for_each(|proxy| proxy.both(Flow::BlackHole));
-    for server in fleet.iter_mut() {
-        server.restart().await;
-    }
-    let library = Redlock::builder().masters(fleet.urls()).build().unwrap();
-    let short_ttl = format!(
-        "exec env -u REDQUORUM_CONFIG redquorum -m {} run b --ttl 2s -- true",
-        fleet.urls().join(",")
-    );
-    tokio::select! {
-        guard = library.lock("a").wait(Duration::from_secs(60)) => drop(guard.unwrap()),
-        ran = host.run(&short_ttl) => drop(ran.gave(0, "")),
-    }
-    assert!(!runs(job));
+async fn the_default_quarantine_covers_the_lease_of_a_job() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let _run = host.start("redquorum run a -- sh idle");
+    host.pid("pid").await;
+    let left: i64 = fleet[0].ask("PTTL a").await;
+    assert!((0..=10_000).contains(&left), "{left}");
 }
 
 #[tokio::test]
-async fn ten_hosts_run_once_per_period_and_a_failed_run_can_be_repeated() {
+async fn a_short_ttl_does_not_shorten_the_quarantine() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let masters = fleet.urls();
+    host.write("config.toml", format!("masters = {masters:?}\nttl = '30m'"));
+    let ran = host.run("redquorum run a --ttl 10s -w 0s -- true").await;
+    ran.gave(69, "in quarantine").gave(69, " min ");
+}
+
+#[tokio::test]
+async fn one_of_ten_hosts_runs_a_job_with_a_minimum_hold() {
     let (host, _fleet) = Host::with_masters(3).await;
-    // The skew puts the period's boundary half a day from now.
-    let skew =
-        (86_400 + 43_200 - std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() % 86_400) % 86_400;
-    let job = format!(
-        "redquorum run job --once-per 1d --skew {skew}s -q -- sh -c 'echo $REDQUORUM_FENCING_TOKEN >> runs; exit 3'"
-    );
-    let mut all = join_all((0..10).map(|_| host.run(&job))).await;
-    all.sort_by_key(|ran| ran.status);
-    assert!(
-        all[1..]
-            .iter()
-            .all(|ran| ran.status == Some(75) && ran.err.is_empty()),
-        "{all:?}"
-    );
-    host.run(&job).await.gave(75, "");
-    let advice = all[0].err.split_once("period: ").unwrap().1.trim();
-    host.run(&format!("{advice} --yes"))
-        .await
-        .gave(0, "removed 1");
-    host.run(&job).await.gave(3, "");
-    let tokens: Vec<u64> = host
-        .read("runs")
-        .lines()
-        .map(|line| line.parse().unwrap())
-        .collect();
-    assert!(
-        matches!(tokens[..], [first, second] if first < second),
-        "{tokens:?}"
-    );
+    let job = "redquorum run job --wait 0s -q --min-hold 1h -- echo runs";
+    let mut all = join_all((0..10).map(|_| host.run(job))).await;
+    all.retain(|ran| ran.status != Some(75));
+    assert_eq!(all.len(), 1, "{all:?}");
+    all.remove(0).gave(0, "runs");
 }

@@ -4,11 +4,11 @@ use futures::future::join_all;
 use redquorum::Incident;
 use tokio::time::sleep;
 
+use crate::SECOND;
 use crate::support::shards::{DEFAULTS, Shards};
-use crate::support::wait::eventually;
+use crate::support::wait::{LIMIT, eventually};
 use crate::target::Target;
 use crate::trial::Trial;
-use crate::{LIMIT, SECOND};
 
 /// The old primaries can't resync, so no client can prove that nothing was lost, and the locks have to outlast the overlap.
 async fn fail_over(shards: &Shards, seconds_apart: u32) {

@@ -7,6 +7,7 @@ use tempfile::NamedTempFile;
 use tokio::process::{Child, Command};
 use tokio::time::sleep;
 
+use crate::SECOND;
 use crate::sentinel::fail_over;
 use crate::support::inspect;
 use crate::support::port::free_port;
@@ -14,10 +15,9 @@ use crate::support::program::Program;
 use crate::support::proxy::Proxy;
 use crate::support::sentinels::Group;
 use crate::support::server::Server;
-use crate::support::wait::eventually;
+use crate::support::wait::{LIMIT, eventually};
 use crate::target::Target;
 use crate::trial::Trial;
-use crate::{LIMIT, SECOND};
 
 pub async fn until_replication(server: &Server, field: &str, value: &str) {
     eventually(field, LIMIT, async || {
@@ -68,10 +68,10 @@ async fn long_s22_default_locks_survive_a_failover_that_the_endpoint_follows_lat
 async fn s24_a_lock_that_changes_hands_during_a_failover_is_kept_and_waited_for() {
     let (primary, replica, endpoint) = replicated().await;
     let target = Target::masters(vec![endpoint.url()]);
-    let redlock = target.client();
+    let redlock = target.client().await;
     let first = redlock.lock("a").auto_extend().await.unwrap();
     let other = redlock.lock("b").auto_extend().await.unwrap();
-    let waiter = tokio::spawn(target.client().lock("b").into_future());
+    let waiter = tokio::spawn(target.cold_client().lock("b").into_future());
     sleep(7 * SECOND).await;
     replica.run("REPLICAOF NO ONE").await;
     assert_eq!(replica.get("a").await, Some(first.token().into()));

@@ -1,25 +1,26 @@
-//! Twenty auto-extended locks of all kinds, and a job under `run`.
+//! Auto-extended locks of all kinds, and a job under `run`.
 
 use std::process::Stdio;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use redquorum::{Guard, Guards, Leadership, Redlock};
+use redquorum::{LeaseHandle, Redlock, Wait};
 use rustix::process::Pid;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Child;
 
+use crate::SECOND;
+use crate::support::held::Held;
+use crate::support::kind::Kind;
 use crate::support::process::is_running;
-use crate::support::wait::eventually;
-use crate::target::{Target, until_all_vote};
-use crate::{LIMIT, SECOND};
+use crate::support::wait::{LIMIT, eventually, finished};
+use crate::target::Target;
 
 const JOB: &str = "job";
-const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub struct Holder {
-    single: Vec<Guard>,
-    several: Guards,
-    leader: Leadership,
+    _held: Vec<Held>,
+    /// One for each key.
+    leases: Vec<LeaseHandle>,
     /// The process of the job.
     job: Pid,
     _run: Child,
@@ -28,76 +29,61 @@ pub struct Holder {
 
 impl Holder {
     pub async fn start(target: &Target) -> Self {
-        let redlock = target.client();
-        until_all_vote(&redlock).await;
-        let mut single = Vec::new();
-        for round in 0..2 {
-            let lock = |kind| redlock.lock(format!("{kind}{round}")).auto_extend();
-            let ticket = lock("resumed").await.unwrap().detach(5 * SECOND).await;
-            single.extend([
-                redlock
-                    .resume(&ticket.unwrap())
-                    .auto_extend()
-                    .await
-                    .unwrap(),
-                lock("plain").await.unwrap(),
-                lock("fenced").fenced().await.unwrap().into(),
-                lock("shared").shared().await.unwrap(),
-                lock("permit").one_of(1).await.unwrap().into(),
-                lock("min-hold").min_hold(5 * SECOND).await.unwrap(),
-                // Only the deprecated form hands out its guard.
-                #[allow(deprecated)]
-                lock("once").once_per(YEAR).await.unwrap().unwrap().guard,
-            ]);
+        let redlock = target.client().await;
+        let mut held = Vec::new();
+        let mut leases = Vec::new();
+        for kind in Kind::ALL {
+            let mut call = kind.call(&redlock, &format!("{kind:?}")).size(2);
+            // The contender must get this lock too in the end.
+            call.min_hold = 5 * SECOND;
+            let request = call.auto_extend().acquire(Wait::Forever);
+            let lock = finished(request).await.unwrap();
+            leases.extend(lock.lease().each());
+            held.push(lock);
         }
-        let several = redlock.lock_all(["a", "b", "c", "d", "e"]).auto_extend();
         let mut run = target.command(&["run", JOB, "--", "sh", "-c", "echo $$; exec sleep 600"]);
         let mut run = run.stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(run.stdout.take().unwrap()).lines();
         Self {
-            single,
-            several: several.await.unwrap(),
-            leader: redlock.election("leader").campaign().await.unwrap(),
+            _held: held,
+            leases,
             job: Pid::from_raw(lines.next_line().await.unwrap().unwrap().parse().unwrap()).unwrap(),
             _run: run,
             redlock,
         }
     }
 
-    fn guards(&self) -> impl Iterator<Item = &Guard> {
-        let leader: &Guard = &self.leader;
-        self.single
-            .iter()
-            .chain(self.several.iter())
-            .chain([leader])
-    }
-
     pub fn names(&self) -> Vec<String> {
-        self.guards().map(name).chain([JOB.to_owned()]).collect()
+        self.leases
+            .iter()
+            .map(name)
+            .chain([JOB.to_owned()])
+            .collect()
     }
 
     pub fn holds(&self, wanted: &str) -> bool {
         if wanted == JOB {
             return is_running(self.job);
         }
-        self.guards()
-            .any(|guard| name(guard) == wanted && guard.is_valid())
+        self.leases
+            .iter()
+            .any(|lease| name(lease) == wanted && lease.is_valid())
     }
 
     /// The locks that are lost, each with the reason.
     pub fn lost(&self) -> Vec<String> {
-        let lost = self.guards().filter(|guard| !guard.is_valid());
-        lost.map(|guard| format!("{}: {:?}", name(guard), guard.loss()))
+        let lost = self.leases.iter().filter(|lease| !lease.is_valid());
+        lost.map(|lease| format!("{}: {:?}", name(lease), lease.loss()))
             .chain((!self.holds(JOB)).then(|| JOB.to_owned()))
             .collect()
     }
 
     /// Waits until each lock is lost, or was extended from now on.
     pub async fn until_decided(&self) {
-        for (guard, deadline) in Vec::from_iter(self.guards().map(|guard| (guard, deadline(guard))))
-        {
+        let deadlines = Vec::from_iter(self.leases.iter().map(deadline));
+        for (lease, before) in self.leases.iter().zip(deadlines) {
             eventually("it is extended or lost", LIMIT, async || {
-                !guard.is_valid() || self::deadline(guard) > deadline + SECOND
+                !lease.is_valid() || deadline(lease) > before + SECOND
             })
             .await;
         }
@@ -111,10 +97,10 @@ impl Holder {
     }
 }
 
-fn name(guard: &Guard) -> String {
-    String::from_utf8(guard.resource().to_vec()).unwrap()
+fn name(lease: &LeaseHandle) -> String {
+    String::from_utf8(lease.resource().to_vec()).unwrap()
 }
 
-fn deadline(guard: &Guard) -> Instant {
-    Instant::now() + guard.remaining()
+fn deadline(lease: &LeaseHandle) -> Instant {
+    Instant::now() + lease.remaining()
 }

@@ -4,14 +4,16 @@ use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
 use futures::future::join;
-use redquorum::{HoldError, Outcome, Redlock};
+use redquorum::{HoldError, Redlock};
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep, timeout};
 
+use crate::support::kind::Kind;
 use crate::target::Target;
 use crate::{SECOND, contender};
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+/// The default for one address with replicas.
+const WAIT: Duration = Duration::from_secs(30);
 
 /// One request for a lock.
 #[derive(Debug)]
@@ -49,7 +51,8 @@ pub async fn every<F>(
 where
     F: Future<Output: Send> + Send + 'static,
 {
-    let (mut tasks, mut ticks) = (JoinSet::new(), interval(period));
+    let mut tasks = JoinSet::new();
+    let mut ticks = interval(period);
     loop {
         ticks.tick().await;
         if is_over.get() {
@@ -59,41 +62,32 @@ where
     }
 }
 
-/// Takes a free lock and drops it. The number decides the kind.
-pub async fn short_request(redlock: Redlock, number: usize) -> Request {
-    let kind = ["plain", "fenced", "shared", "permit", "once"][number % 5];
-    let name = format!("short-{kind}{number}");
-    let lock = redlock.lock(&name);
-    let request = async {
-        match kind {
-            "plain" => drop(lock.await?),
-            "fenced" => drop(lock.fenced().await?),
-            "shared" => drop(lock.shared().await?),
-            "permit" => drop(lock.one_of(3).await?),
-            _ => assert!(run_once(&redlock, &name).await?, "{name} never ran"),
-        }
-        Ok::<_, HoldError>(())
-    };
-    Request::time(&name, request).await.0
+/// Takes a free lock and gives it up. The number decides the kind.
+pub async fn short_request(redlock: Redlock, number: usize) -> (Kind, Request) {
+    // An incident may undo the second step of these two: the ticket, or the record of a success.
+    let kinds = Vec::from_iter(Kind::all_but(&[Kind::Resume, Kind::OnceUntilSuccess]));
+    let kind = kinds[number % kinds.len()];
+    let name = format!("short-{kind:?}{number}");
+    let (request, has_run) = Request::time(&name, run(kind, &redlock, &name)).await;
+    assert_ne!(has_run, Some(false), "{name} was skipped");
+    (kind, request)
 }
 
-/// Returns whether the job ran.
-async fn run_once(redlock: &Redlock, name: &str) -> Result<bool, HoldError> {
-    let once = redlock.lock(name).once("run", DAY);
-    let outcome = once.run(|_| async { Ok::<_, HoldError>(()) }).await?;
-    Ok(outcome == Outcome::Ran(()))
+/// Returns whether the section ran.
+async fn run(kind: Kind, redlock: &Redlock, name: &str) -> Result<bool, HoldError> {
+    kind.call(redlock, name).size(3).hold(WAIT, || ()).await
 }
 
 /// Starts the `once` jobs among these requests again, and returns those that are not skipped.
-pub async fn repeated_jobs(redlock: &Redlock, requests: &[Request]) -> Vec<String> {
+pub async fn repeated_jobs(redlock: &Redlock, requests: &[(Kind, Request)]) -> Vec<String> {
     let mut jobs = requests
         .iter()
-        .filter(|request| request.name.starts_with("short-once") && request.error.is_none())
+        .filter(|(kind, request)| kind.is_once() && request.error.is_none())
         .peekable();
     assert!(jobs.peek().is_some(), "no job ran");
     let mut repeated = Vec::new();
-    for job in jobs {
-        match run_once(redlock, &job.name).await {
+    for (kind, job) in jobs {
+        match run(*kind, redlock, &job.name).await {
             Ok(false) => {}
             Ok(true) => repeated.push(job.name.clone()),
             Err(error) => repeated.push(format!("{}: {error}", job.name)),
@@ -124,7 +118,8 @@ pub async fn plain_guard(
 
 /// Two clients take turns with a fenced lock. Panics if both hold it, or if a token does not rise.
 pub async fn take_turns(clients: [&Redlock; 2], is_over: &Cell<bool>) -> Vec<Request> {
-    let (requests, last_token) = (RefCell::new(Vec::new()), Cell::new(0));
+    let requests = RefCell::new(Vec::new());
+    let last_token = Cell::new(0);
     let last_lease = RefCell::new(None);
     let turns = async |redlock: &Redlock| {
         while !is_over.get() {
@@ -136,7 +131,8 @@ pub async fn take_turns(clients: [&Redlock; 2], is_over: &Cell<bool>) -> Vec<Req
                     !previous.is_some_and(|lease| lease.is_valid()),
                     "two holders of turns"
                 );
-                let (token, last) = (guard.fencing_token(), last_token.get());
+                let token = guard.fencing_token();
+                let last = last_token.get();
                 assert!(token > last, "token {token} follows {last}");
                 last_token.set(token);
                 sleep(SECOND / 10).await;
@@ -154,9 +150,10 @@ pub fn new_process(target: &Target, name: String) -> impl Future<Output = Reques
     let mut command = target.command(&["run", "--wait", "60s", &name, "--", "true"]);
     let run = async move {
         let output = command.output().await.unwrap();
-        match output.status.success() {
-            true => Ok(()),
-            false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(String::from_utf8_lossy(&output.stderr).into_owned())
         }
     };
     async move { Request::time(&name, run).await.0 }

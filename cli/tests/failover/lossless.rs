@@ -1,4 +1,4 @@
-//! With default settings, a hand-over that lost nothing is no outage.
+//! With default settings, a switchover that lost nothing is no outage.
 
 use std::time::Duration;
 
@@ -10,41 +10,14 @@ use crate::support::program::Program;
 use crate::support::sentinels::Group;
 use crate::support::shards::{DEFAULTS, Shards};
 use crate::target::Target;
-use crate::{SECOND, handover};
-
-/// It knows nothing of lossless hand-overs.
-const RELEASE: &str = "544a5b4";
-
-async fn behind_one_address(release: Option<&str>) -> Report {
-    let (primary, replica, endpoint) = replicated().await;
-    Maintenance::on(&Target::masters(vec![endpoint.url()]))
-        .against(release)
-        .run(handover::behind(&endpoint, &primary, &replica))
-        .await
-}
-
-async fn in_a_cluster(release: Option<&str>) -> Report {
-    let shards = Shards::start_with(3, 1, DEFAULTS).await;
-    Maintenance::on(&Target::cluster(shards.urls()))
-        .against(release)
-        .run(handover::all_shards(&shards))
-        .await
-}
-
-async fn behind_valkey_sentinels(release: Option<&str>) -> Report {
-    let group = Group::start_as(&Program::valkey(), &[]).await;
-    Maintenance::on(&Target::sentinel(group.sentinel_urls()))
-        .against(release)
-        .run(handover::coordinated(&group))
-        .await
-}
+use crate::{SECOND, switchover};
 
 async fn there_and_back(apart: Duration) -> Report {
     let (first, second, endpoint) = replicated().await;
     let failovers = async {
-        handover::behind(&endpoint, &first, &second).await;
+        switchover::behind(&endpoint, &first, &second).await;
         sleep(apart).await;
-        handover::behind(&endpoint, &second, &first).await;
+        switchover::behind(&endpoint, &second, &first).await;
     };
     Maintenance::on(&Target::masters(vec![endpoint.url()]))
         .run(failovers)
@@ -52,20 +25,47 @@ async fn there_and_back(apart: Duration) -> Report {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s27_a_failover_behind_one_address_is_no_outage() {
-    behind_one_address(None).await.assert_no_outage();
+async fn s27_a_failover_behind_one_address_skips_the_pause() {
+    let (primary, replica, endpoint) = replicated().await;
+    let report = Maintenance::on(&Target::masters(vec![endpoint.url()]))
+        .run(switchover::behind(&endpoint, &primary, &replica))
+        .await;
+    report.assert_pause_skipped();
+    report.assert_none_lost();
+    report.assert_none_repeated();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: make test-long"]
+async fn long_s27_a_failover_behind_one_address_is_no_outage() {
+    let (primary, replica, endpoint) = replicated().await;
+    Maintenance::on(&Target::masters(vec![endpoint.url()]))
+        .beside_release()
+        .run(switchover::behind(&endpoint, &primary, &replica))
+        .await
+        .assert_no_outage();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: make test-long"]
 async fn long_s27_a_failover_of_all_shards_is_no_outage() {
-    in_a_cluster(None).await.assert_no_outage();
+    let shards = Shards::start_with(3, 1, DEFAULTS).await;
+    Maintenance::on(&Target::cluster(shards.urls()))
+        .beside_release()
+        .run(switchover::all_shards(&shards))
+        .await
+        .assert_no_outage();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: make test-long"]
 async fn long_s27_a_coordinated_sentinel_failover_is_no_outage() {
-    behind_valkey_sentinels(None).await.assert_no_outage();
+    let group = Group::start_as(&Program::valkey(), &[]).await;
+    Maintenance::on(&Target::sentinel(group.sentinel_urls()))
+        .beside_release()
+        .run(switchover::coordinated(&group))
+        .await
+        .assert_no_outage();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -73,7 +73,7 @@ async fn long_s27_a_coordinated_sentinel_failover_is_no_outage() {
 async fn long_s27_a_manual_promotion_that_lost_nothing_is_no_outage() {
     let (primary, replica, endpoint) = replicated().await;
     Maintenance::on(&Target::masters(vec![endpoint.url()]))
-        .run(handover::manually(&endpoint, &primary, &replica, None))
+        .run(switchover::manually(&endpoint, &primary, &replica, None))
         .await
         .assert_no_outage();
 }
@@ -91,24 +91,4 @@ async fn long_s27_two_failovers_without_a_break_never_make_two_holders() {
     let report = there_and_back(Duration::ZERO).await;
     report.assert_all_granted();
     report.assert_none_repeated();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-long"]
-async fn long_s27_a_released_contender_gets_no_held_lock_behind_one_address() {
-    behind_one_address(Some(RELEASE)).await.assert_no_outage();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-long"]
-async fn long_s27_a_released_contender_gets_no_held_lock_in_a_cluster() {
-    in_a_cluster(Some(RELEASE)).await.assert_no_outage();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-long"]
-async fn long_s27_a_released_contender_gets_no_held_lock_behind_sentinels() {
-    behind_valkey_sentinels(Some(RELEASE))
-        .await
-        .assert_no_outage();
 }

@@ -1,19 +1,14 @@
-//! With default settings, a hand-over that may have lost a lock is followed by the full pause.
-
-use std::time::Duration;
+//! With default settings, a switchover that may have lost a lock is followed by the full pause.
 
 use crate::endpoint::replicated;
-use crate::handover;
-use crate::maintenance::{Maintenance, Report};
+use crate::maintenance::{FULL_PAUSE, Maintenance, Report};
+use crate::switchover;
 use crate::target::Target;
-
-/// The quarantine and the overlap of one address with replicas.
-const PAUSE: Duration = Duration::from_secs(25);
 
 /// Nobody gets a lock before the pause is over, and the default wait of 30 s outlasts it.
 #[track_caller]
 fn assert_full_pause(report: &Report) {
-    assert!(report.pause() >= PAUSE, "only {:?}", report.pause());
+    assert!(report.pause() >= FULL_PAUSE, "only {:?}", report.pause());
     report.assert_all_granted();
 }
 
@@ -23,7 +18,7 @@ async fn long_s27_a_promotion_that_lost_one_write_has_the_full_pause() {
     let (primary, replica, endpoint) = replicated().await;
     let write = redis::Cmd::set("lost", "token");
     let report = Maintenance::on(&Target::masters(vec![endpoint.url()]))
-        .run(handover::manually(
+        .run(switchover::manually(
             &endpoint,
             &primary,
             &replica,
@@ -35,7 +30,7 @@ async fn long_s27_a_promotion_that_lost_one_write_has_the_full_pause() {
     report.assert_none_lost();
 }
 
-/// Nothing is lost in the hand-over, but all keys have expired on the new primary.
+/// Nothing is lost in the switchover, but all keys have expired on the new primary.
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: make test-long"]
@@ -48,7 +43,7 @@ async fn long_s27_a_new_primary_whose_clock_is_ahead_has_the_full_pause() {
     let (later, _): (u64, u64) = replica.ask("TIME").await;
     assert!(later >= earlier + 30, "the clock is not ahead");
     let report = Maintenance::on(&Target::masters(vec![endpoint.url()]))
-        .run(handover::behind(&endpoint, &primary, &replica))
+        .run(switchover::behind(&endpoint, &primary, &replica))
         .await;
     assert_full_pause(&report);
 }

@@ -1,13 +1,12 @@
 //! The library and the command with default settings, on real servers that fail over.
 //!
-//! Each test holds 20 locks of all kinds and a `run` through an incident, beside a contender. It checks that there are never two
+//! Each test holds locks of all kinds and a `run` through an incident, beside a contender. It checks that there are never two
 //! holders. A `Trial` also checks that `status` has predicted whether the locks are kept. A `Maintenance` measures for how long
 //! new locks pause.
 
 mod cluster;
 mod contender;
 mod endpoint;
-mod handover;
 mod holder;
 mod load;
 mod lossless;
@@ -15,6 +14,7 @@ mod lossy;
 mod maintenance;
 mod max_pause;
 mod sentinel;
+mod switchover;
 mod target;
 mod trial;
 
@@ -24,5 +24,6 @@ use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Several times the longest pause after a failover.
-const LIMIT: Duration = Duration::from_secs(150);
+/// The limit against hangs for a whole recovery. Detecting a crash and the pause after it can take
+/// most of the usual limit.
+const RECOVERY: Duration = Duration::from_secs(150);

@@ -13,16 +13,22 @@ use tokio::time::{sleep, timeout};
 
 use crate::holder::Holder;
 use crate::load::{self, Request, every};
-use crate::support::wait::eventually;
-use crate::target::{Target, until_all_vote, until_new_clients_vote};
-use crate::{LIMIT, SECOND, contender};
+use crate::support::wait::{LIMIT, eventually};
+use crate::target::{Target, until_new_clients_vote};
+use crate::{RECOVERY, SECOND, contender};
 
-/// This lock is released after the event. Once the contender has it, its own pause is over.
+/// This lock is released after the event. Once a contender has it, its own pause is over.
 const SIGNAL: &str = "signal";
+
+/// It knows nothing of lossless switchovers.
+const RELEASE: &str = "544a5b4";
+
+/// The quarantine and the overlap of one address with replicas.
+pub const FULL_PAUSE: Duration = Duration::from_secs(25);
 
 pub struct Maintenance<'a> {
     target: &'a Target,
-    release: Option<&'a str>,
+    is_beside_release: bool,
 }
 
 #[must_use]
@@ -46,41 +52,47 @@ impl<'a> Maintenance<'a> {
     pub fn on(target: &'a Target) -> Self {
         Self {
             target,
-            release: None,
+            is_beside_release: false,
         }
     }
 
-    /// A released version contends for the long-held locks, or with `None` the current one.
-    pub fn against(self, release: Option<&'a str>) -> Self {
-        Self { release, ..self }
+    /// A released version contends for the long-held locks too.
+    pub fn beside_release(self) -> Self {
+        Self {
+            is_beside_release: true,
+            ..self
+        }
     }
 
-    /// Panics if a lock has two holders, if a fencing token does not rise, or if the contender doesn't get all locks in the end.
+    /// Panics if a lock has two holders, if a fencing token does not rise, or if a contender doesn't get all locks in the end.
     pub async fn run(self, event: impl Future<Output = ()>) -> Report {
         until_new_clients_vote(self.target).await;
-        let (service, rival) = (self.target.client(), self.target.client());
-        let (holder, ()) = join(Holder::start(self.target), until_all_vote(&rival)).await;
+        let service = self.target.client().await;
+        let rival = self.target.client().await;
+        let holder = Holder::start(self.target).await;
         let signal = service.lock(SIGNAL).auto_extend().await.unwrap();
         let names = [holder.names(), vec![SIGNAL.to_owned()]].concat();
         let holder = Rc::new(holder);
-        let (watched, has_signal) = (Rc::downgrade(&holder), Cell::new(false));
+        let watched = Rc::downgrade(&holder);
+        let signals = Cell::new(0);
         let granted = |name: &str| {
             let is_held = watched.upgrade().is_some_and(|holder| holder.holds(name));
             assert!(!is_held, "two holders of {name}");
-            has_signal.set(has_signal.get() || name == SIGNAL);
+            signals.set(signals.get() + usize::from(name == SIGNAL));
         };
-        let mut contention = pin!(maybe_done(async {
-            match self.release {
-                Some(release) => contender::released(release, self.target, names, granted).await,
-                None => contender::current(&rival, names, granted).await,
+        let released = async {
+            if self.is_beside_release {
+                contender::released(RELEASE, self.target, names.clone(), granted).await;
             }
-        }));
+        };
+        let current = contender::current(&rival, names.clone(), granted);
+        let mut contention = pin!(maybe_done(join(current, released)));
         let aftermath = async {
-            let is_shared = has_signal.get() && signal.is_valid();
+            let is_shared = signals.get() > 0 && signal.is_valid();
             assert!(!is_shared, "two holders of {SIGNAL}");
             drop(signal);
-            eventually("the contender gets a lock", LIMIT, async || {
-                has_signal.get()
+            eventually("each contender gets a lock", LIMIT, async || {
+                signals.get() == 1 + usize::from(self.is_beside_release)
             })
             .await;
             holder.until_decided().await;
@@ -92,8 +104,8 @@ impl<'a> Maintenance<'a> {
         report.lost.extend(holder.lost());
         report.print();
         Rc::into_inner(holder).unwrap().end().await;
-        let served = timeout(LIMIT, contention).await;
-        served.expect("the contender gets all locks in the end");
+        let served = timeout(RECOVERY, contention).await;
+        served.expect("each contender gets all locks in the end");
         report
     }
 
@@ -105,7 +117,8 @@ impl<'a> Maintenance<'a> {
         event: impl Future<Output = ()>,
         aftermath: impl Future<Output = ()>,
     ) -> Report {
-        let (has_ended, is_over) = (Cell::new(false), Cell::new(false));
+        let has_ended = Cell::new(false);
+        let is_over = Cell::new(false);
         let course = async {
             sleep(3 * SECOND).await;
             let began = Instant::now();
@@ -127,7 +140,7 @@ impl<'a> Maintenance<'a> {
             is_over.set(true);
             (began, ended, early, newcomer)
         };
-        let ((began, ended, early, newcomer), mut requests, guards, turns) = tokio::join!(
+        let ((began, ended, early, newcomer), short, guards, turns) = tokio::join!(
             course,
             every(SECOND / 20, &is_over, |number| load::short_request(
                 service.clone(),
@@ -140,8 +153,9 @@ impl<'a> Maintenance<'a> {
             )),
             load::take_turns([service, rival], &is_over),
         );
-        let (guards, losses): (Vec<_>, Vec<_>) = guards.into_iter().unzip();
-        requests.extend(guards);
+        let (mut requests, losses): (Vec<_>, Vec<_>) = guards.into_iter().unzip();
+        let repeated = load::repeated_jobs(rival, &short).await;
+        requests.extend(short.into_iter().map(|(_, request)| request));
         let granted = || turns.iter().filter(|turn| turn.error.is_none());
         assert!(
             granted().any(|turn| turn.began + turn.took < began)
@@ -151,7 +165,7 @@ impl<'a> Maintenance<'a> {
         Report {
             began,
             ended,
-            repeated: load::repeated_jobs(rival, &requests).await,
+            repeated,
             requests,
             turns,
             early,
@@ -211,7 +225,17 @@ impl Report {
         );
     }
 
-    /// The same, and none took longer than this.
+    /// The same, and the newcomer and all before it had their locks while a full pause would last.
+    #[track_caller]
+    pub fn assert_pause_skipped(&self) {
+        self.assert_all_granted();
+        for request in self.all().filter(|it| it.began <= self.newcomer.began) {
+            let granted = request.began + request.took;
+            assert!(granted < self.began + FULL_PAUSE, "{request:?}");
+        }
+    }
+
+    /// No request failed or took longer than this.
     #[track_caller]
     pub fn assert_granted_within(&self, limit: Duration) {
         self.assert_all_granted();

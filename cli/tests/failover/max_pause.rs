@@ -9,7 +9,7 @@ use crate::sentinel::fail_over;
 use crate::support::sentinels::Group;
 use crate::support::server::Server;
 use crate::target::{Target, until_new_clients_vote};
-use crate::{SECOND, handover};
+use crate::{SECOND, switchover};
 
 async fn with_limit(target: Target, event: impl Future<Output = ()>) -> Report {
     // With the limit, clients would vote while the servers are still in their first quarantine.
@@ -40,10 +40,10 @@ async fn long_s27_a_switchover_spares_tickets_the_quarantine_however_short_the_p
     let (primary, replica, endpoint) = replicated().await;
     let target = Target::masters(vec![endpoint.url()]);
     until_new_clients_vote(&target).await;
-    let redlock = target.with("max-pause = '1ms'").client();
+    let redlock = target.with("max-pause = '1ms'").client().await;
     let lock = redlock.lock("a").await.unwrap();
     let ticket = lock.detach(60 * SECOND).await.unwrap();
-    handover::behind(&endpoint, &primary, &replica).await;
+    switchover::behind(&endpoint, &primary, &replica).await;
     sleep(5 * SECOND).await;
     let resumed = redlock.resume(&ticket).wait(Wait::No).await.unwrap();
     assert!(resumed.is_valid());

@@ -3,10 +3,9 @@
 use futures::future::join_all;
 use redquorum::Incident;
 
-use crate::LIMIT;
 use crate::support::sentinels::{GROUP, Group, NEEDS_REPLICA};
 use crate::support::server::Server;
-use crate::support::wait::eventually;
+use crate::support::wait::{LIMIT, eventually};
 use crate::target::Target;
 use crate::trial::Trial;
 
@@ -195,12 +194,13 @@ fn with_side(servers: &[Server], near: usize) -> impl Iterator<Item = (&Server, 
 async fn long_s23_a_primary_that_is_cut_off_with_the_only_listed_sentinel_loses_its_vote() {
     join_all([1, 2].map(async |near_servers| {
         let sides = Sides::start(near_servers).await;
-        let (near, far) = (sides.target("near"), sides.target("far"));
+        let near = sides.target("near");
+        let far = sides.target("far");
         let outcome = Trial::on(&near)
             .contender(&far)
             .run(Incident::Crash, sides.separate())
             .await;
-        assert_eq!(outcome.lost.len(), 21, "{outcome:#?}");
+        assert_eq!(outcome.lost.len(), outcome.held, "{outcome:#?}");
         eventually("a new client is told why", LIMIT, async || {
             let status = near.status().await;
             assert_eq!(status["quorum"], false, "{status}");

@@ -2,15 +2,16 @@
 
 use std::process::Stdio;
 
-use redquorum::{Config, Incident, Redlock};
+use redquorum::{Builder, Config, Incident, Redlock};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 use tokio::process::Command;
 use tokio::time::sleep;
 
+use crate::SECOND;
+use crate::support::client;
 use crate::support::sentinels::GROUP;
-use crate::support::wait::eventually;
-use crate::{LIMIT, SECOND};
+use crate::support::wait::{LIMIT, eventually};
 
 pub struct Target {
     pub topology: &'static str,
@@ -58,9 +59,17 @@ impl Target {
         std::fs::read_to_string(&self.file).unwrap()
     }
 
-    pub fn client(&self) -> Redlock {
+    pub async fn client(&self) -> Redlock {
+        client::connect(self.builder()).await
+    }
+
+    pub fn cold_client(&self) -> Redlock {
+        client::cold(self.builder())
+    }
+
+    fn builder(&self) -> Builder {
         let config: Config = toml::from_str(&self.text()).unwrap();
-        config.builder().build().unwrap()
+        config.builder()
     }
 
     pub fn command(&self, arguments: &[&str]) -> Command {
@@ -87,19 +96,11 @@ impl Target {
     }
 }
 
-pub async fn until_all_vote(redlock: &Redlock) {
-    eventually("all masters vote", LIMIT, async || {
-        sleep(SECOND / 5).await;
-        redlock.masters().await.voting() == redlock.addresses().count()
-    })
-    .await;
-}
-
 /// Waits until the servers are out of the quarantine that follows their start, for a new client too.
 pub async fn until_new_clients_vote(target: &Target) {
     eventually("all masters vote for a new client", LIMIT, async || {
         sleep(SECOND).await;
-        let redlock = target.client();
+        let redlock = target.cold_client();
         redlock.masters().await.voting() == redlock.addresses().count()
     })
     .await;

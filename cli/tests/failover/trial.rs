@@ -12,9 +12,9 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::holder::Holder;
-use crate::support::wait::eventually;
-use crate::target::{Target, until_all_vote};
-use crate::{LIMIT, SECOND, contender};
+use crate::support::client::until_health;
+use crate::target::Target;
+use crate::{RECOVERY, SECOND, contender};
 
 pub struct Trial<'a> {
     holder: &'a Target,
@@ -28,6 +28,8 @@ pub struct Trial<'a> {
 pub struct Outcome {
     /// What `status` said beforehand.
     pub forecast: String,
+    /// How many locks were held before the incident.
+    pub held: usize,
     pub lost: Vec<String>,
     /// Of the requests for free locks, with the default wait.
     pub failed: Vec<String>,
@@ -66,8 +68,7 @@ impl<'a> Trial<'a> {
 
     /// Panics if a lock has two holders, or if the contenders don't get all locks in the end.
     pub async fn run(self, incident: Incident, cause: impl Future<Output = ()>) -> Outcome {
-        let rival = self.contender.client();
-        let (holder, ()) = tokio::join!(Holder::start(self.holder), until_all_vote(&rival));
+        let (holder, rival) = join(Holder::start(self.holder), self.contender.client()).await;
         let forecast = self.holder.forecast(incident).await;
         let names = holder.names();
         let holder = Rc::new(holder);
@@ -85,9 +86,11 @@ impl<'a> Trial<'a> {
         let mut contention = pin!(maybe_done(join(current, released)));
         let is_over = Cell::new(false);
         let trial = async {
-            join(cause, until_noticed(&rival)).await;
+            let noticed = until_health(&rival, |states| states.voting() < states.masters().len());
+            join(cause, noticed).await;
             if !self.ends_degraded {
-                until_all_vote(&rival).await;
+                let recovered = timeout(RECOVERY, until_recovered(&rival)).await;
+                recovered.expect("all masters vote again");
             }
             is_over.set(true);
             holder.until_decided().await;
@@ -99,11 +102,12 @@ impl<'a> Trial<'a> {
         let lost = holder.lost();
         Rc::into_inner(holder).unwrap().end().await;
         if rival.masters().await.has_quorum() {
-            let served = timeout(LIMIT, contention).await;
+            let served = timeout(RECOVERY, contention).await;
             served.expect("the contenders get all locks in the end");
         }
         Outcome {
             forecast,
+            held: names.len(),
             lost,
             failed,
         }
@@ -113,7 +117,7 @@ impl<'a> Trial<'a> {
     async fn request_free_locks(&self, running: &Redlock, is_over: &Cell<bool>) -> Vec<String> {
         let mut requests = JoinSet::new();
         while !is_over.get() {
-            for redlock in [running.clone(), self.contender.client()] {
+            for redlock in [running.clone(), self.contender.cold_client()] {
                 let name = format!("free{}", requests.len());
                 requests.spawn(async move { redlock.lock(name).await.map(drop) });
             }
@@ -128,12 +132,10 @@ impl<'a> Trial<'a> {
     }
 }
 
-async fn until_noticed(redlock: &Redlock) {
-    eventually("a master has lost its vote", LIMIT, async || {
+async fn until_recovered(redlock: &Redlock) {
+    while redlock.masters().await.voting() < redlock.addresses().count() {
         sleep(SECOND / 5).await;
-        redlock.masters().await.voting() < redlock.addresses().count()
-    })
-    .await;
+    }
 }
 
 impl Outcome {

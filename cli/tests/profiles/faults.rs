@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use redquorum::{LockError, Redlock, Wait};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::profile::Rented;
-use crate::shell::{Host, LIMIT};
+use crate::shell::Host;
 use crate::site::Site;
-use crate::support;
 use crate::support::fleet::Fleet;
-use crate::support::proxy::{Flow, Proxy};
 use crate::support::sentinels::{GROUP, watching};
 use crate::support::server::Server;
 use crate::support::shards::Shards;
+use crate::support::wait::{LIMIT, eventually, finished};
+use crate::support::{self, client};
 
 fn urls_of(user: &str, fleet: &Fleet) -> Vec<String> {
     let login = format!("//{user}:password@");
@@ -26,10 +26,7 @@ fn urls_of(user: &str, fleet: &Fleet) -> Vec<String> {
 
 async fn refusal(redlock: &Redlock) -> LockError {
     let request = redlock.lock("a").fenced().wait(Wait::Forever);
-    timeout(LIMIT, request)
-        .await
-        .expect("it does not wait")
-        .unwrap_err()
+    finished(request).await.unwrap_err()
 }
 
 #[tokio::test]
@@ -40,10 +37,7 @@ async fn a_master_that_is_down_does_not_hide_that_the_others_lack_a_permission()
             .run("ACL SETUSER app on >password ~* +@all -hincrby")
             .await;
     }
-    let redlock = support::builder()
-        .masters(urls_of("app", &fleet))
-        .build()
-        .unwrap();
+    let redlock = client::cold(support::builder().masters(urls_of("app", &fleet)));
     assert!(refusal(&redlock).await.is_permanent());
     fleet[0].kill();
     let error = refusal(&redlock).await;
@@ -56,39 +50,45 @@ async fn a_refused_login_is_retried_and_one_master_without_a_permission_is_outvo
     fleet[0]
         .run("ACL SETUSER app on >password ~* +@all -hincrby")
         .await;
-    let redlock = support::builder()
-        .masters(urls_of("app", &fleet))
-        .build()
-        .unwrap();
+    let redlock = client::cold(support::builder().masters(urls_of("app", &fleet)));
     let campaign = tokio::spawn(async move { redlock.election("a").campaign().await });
     sleep(Duration::from_secs(1)).await;
     for master in 1..3 {
+        eventually("a login was refused", LIMIT, async || {
+            let refusals: Vec<redis::Value> = fleet[master].ask("ACL LOG").await;
+            !refusals.is_empty()
+        })
+        .await;
         fleet[master]
             .run("ACL SETUSER app on >password ~* +@all")
             .await;
     }
-    drop(timeout(LIMIT, campaign).await.unwrap().unwrap().unwrap());
+    drop(finished(campaign).await.unwrap().unwrap());
 }
 
 #[tokio::test]
 async fn a_lock_whose_name_is_that_of_a_setting_is_not_called_foreign() {
     let server = Server::start().await;
     let host = Host::new(&[server.url()]);
-    let holder = support::builder().masters([server.url()]).build().unwrap();
+    let holder = client::connect(support::builder().masters([server.url()])).await;
     let _held = holder
         .lock("rotate_key_prefix")
         .auto_extend()
         .await
         .unwrap();
     let ran = host
-        .run("redquorum run rotate_key_prefix -w 2s -- true")
+        .run("redquorum run rotate_key_prefix -w 0s -- true")
         .await;
     ran.gave(75, "held by").without("another library");
+    let _waiter = host.start("redquorum run rotate_key_prefix -- true 2>err");
+    host.wait_for("err", "held by").await;
+    assert!(!host.read("err").contains("another library"));
 }
 
 #[tokio::test]
 async fn a_refusal_while_connecting_ends_the_wait_with_its_remedy() {
-    let (server, shards) = (Server::start().await, Shards::start(1, 0).await);
+    let server = Server::start().await;
+    let shards = Shards::start(1, 0).await;
     let sentinel = watching(server.addr().port(), &[]).await;
     let mut urls = Vec::new();
     for (server, rule) in [
@@ -115,7 +115,7 @@ async fn a_refusal_while_connecting_ends_the_wait_with_its_remedy() {
             "+sentinel|get-master-addr-by-name",
         ),
     ] {
-        let error = refusal(&builder.build().unwrap()).await;
+        let error = refusal(&client::cold(builder)).await;
         assert!(
             error.is_permanent() && error.to_string().contains(remedy),
             "{error}"
@@ -142,22 +142,12 @@ async fn status_notices_renamed_commands_and_keys_that_scripts_may_not_use() {
         (Rented::Acl("+@all -eval ~lock:job"), "can't be extended"),
         (Rented::Acl("+@all ~lock:* (+@all_~{lock:*)"), "~{lock:*"),
     ] {
-        let status = Site::start(rented, "lock:").await.status().await;
+        let status = Site::start_in_quarantine(rented, "lock:")
+            .await
+            .status()
+            .await;
         assert!(status.names(complaint), "{status:?}");
     }
-}
-
-#[tokio::test]
-async fn the_first_try_of_a_new_client_waits_for_a_distant_sentinel() {
-    let primary = Server::start().await;
-    let near = Proxy::in_front_of(primary.addr()).await;
-    let sentinel = watching(near.addr().port(), &[]).await;
-    let far = Proxy::in_front_of(sentinel.addr()).await;
-    for relay in [&near, &far] {
-        relay.both(Flow::Delay(Duration::from_millis(175)));
-    }
-    let builder = support::builder().sentinel(format!("redis://{GROUP}"), [far.url()]);
-    drop(builder.build().unwrap().lock("a").try_once().await.unwrap());
 }
 
 #[cfg(feature = "tls")]
@@ -167,11 +157,11 @@ mod tls {
     use super::*;
     use crate::site::serve_tls;
     use crate::support::authority::Authority;
-    use crate::support::wait::eventually;
 
     #[tokio::test]
     async fn the_opt_in_for_one_master_weakens_no_other() {
-        let (fleet, authority) = (Fleet::start(3).await, Authority::new());
+        let fleet = Fleet::start(3).await;
+        let authority = Authority::new();
         let mut urls = Vec::new();
         for master in 0..3 {
             urls.push(serve_tls(&fleet[master], &authority).await);
@@ -184,7 +174,7 @@ mod tls {
             if has_ca_file {
                 builder = builder.tls_ca_file(other.certificate("authority"));
             }
-            let redlock = builder.build().unwrap();
+            let redlock = client::cold(builder);
             for (number, master) in redlock.masters().await.masters().iter().enumerate() {
                 let is_warned = master
                     .warnings
@@ -204,27 +194,25 @@ mod tls {
 
     #[tokio::test]
     async fn one_untrusted_node_does_not_make_a_clusters_outage_permanent() {
-        let (server, authority) = (Server::start().await, Authority::new());
+        let server = Server::start().await;
+        let authority = Authority::new();
         let mut down = Server::start().await;
         down.kill();
         let nodes = [
             serve_tls(&server, &authority).await,
             format!("rediss://{}", down.addr()),
         ];
-        let redlock = support::builder().cluster(nodes, 3).build().unwrap();
+        let redlock = client::cold(support::builder().cluster(nodes, 3));
         let error = redlock.lock("a").try_once().await.unwrap_err();
         assert!(!error.is_permanent(), "{error}");
     }
 
     #[tokio::test]
     async fn a_certificate_that_turns_bad_later_is_waited_out() {
-        let (server, [trusted, other]) =
-            (Server::start().await, [Authority::new(), Authority::new()]);
+        let server = Server::start().await;
+        let [trusted, other] = [Authority::new(), Authority::new()];
         let builder = support::builder().masters([serve_tls(&server, &trusted).await]);
-        let redlock = builder
-            .tls_ca_file(trusted.certificate("authority"))
-            .build()
-            .unwrap();
+        let redlock = client::connect(builder.tls_ca_file(trusted.certificate("authority"))).await;
         drop(redlock.lock("a").await.unwrap());
         let present = async |authority: &Authority| {
             let files = [authority.certificate("here"), authority.key("here")];
@@ -246,6 +234,6 @@ mod tls {
         let waiting = tokio::spawn(redlock.lock("b").wait(Wait::Forever).into_future());
         sleep(Duration::from_secs(1)).await;
         present(&trusted).await;
-        drop(timeout(LIMIT, waiting).await.unwrap().unwrap().unwrap());
+        drop(finished(waiting).await.unwrap().unwrap());
     }
 }

@@ -5,7 +5,7 @@ mod feature;
 #[cfg(feature = "tls")]
 mod messages;
 mod profile;
-#[allow(dead_code, reason = "the other suite uses the rest")]
+#[allow(dead_code, reason = "the other suites use the rest")]
 #[path = "../commands/shell.rs"]
 mod shell;
 mod site;
@@ -20,15 +20,10 @@ use crate::profile::{Profile, Rented};
 use crate::site::Site;
 
 /// Compares the table, the prediction of `status` and what happens. Then follows the advice of `status`.
-async fn check(profile: Profile) {
-    let mut site = Site::start(profile.server, profile.prefix).await;
+async fn check(profile: Profile, mut site: Site) {
     let failures = site.failures().await;
     let failed = BTreeSet::from_iter(failures.keys().copied());
-    assert_eq!(
-        failed,
-        BTreeSet::from_iter(profile.fails.iter().copied()),
-        "{failures:#?}"
-    );
+    assert_eq!(failed, profile.failing(), "{failures:#?}");
     let status = site.status().await;
     assert_eq!(status.predicts(), failed, "{status:#?}");
     match profile.remedy {
@@ -50,9 +45,22 @@ macro_rules! profiles {
         $(#[$attribute])*
         #[tokio::test]
         async fn $test() {
-            check($profile).await;
+            check($profile, Site::start($profile.server, $profile.prefix).await).await;
         }
     )+
+        /// With default settings, so each request first waits for the new server's vote.
+        mod quarantine {
+            use super::*;
+            $(
+                $(#[$attribute])*
+                #[tokio::test]
+                async fn $test() {
+                    let site = Site::start_in_quarantine($profile.server, $profile.prefix).await;
+                    check($profile, site).await;
+                }
+            )+
+        }
+
         #[test]
         fn the_manual_has_the_same_table() {
             let manual = include_str!("../../../docs/servers.md");
@@ -62,7 +70,7 @@ macro_rules! profiles {
             let profiles = [$($profile),+];
             assert_eq!(rows.len(), profiles.len());
             for (row, profile) in rows.iter().zip(profiles) {
-                assert_eq!((row[1], row[3]), (profile.name, &*Feature::names(profile.fails)));
+                assert_eq!((row[1], row[3]), (profile.name, &*Feature::names(&profile.failing())));
                 assert!(row[4].contains(profile.remedy), "{row:?}");
             }
         }
@@ -91,12 +99,12 @@ async fn whichever_permission_is_missing_status_names_all_that_fails() {
     assert!(commands.len() > 25, "{commands:?}");
     for some in Vec::from_iter(commands).chunks(4) {
         join_all(some.iter().map(async |command| {
-            let mut site = Site::start(Rented::Acl("~* &* +@all"), "lock:").await;
-            site.skip_quarantine();
+            let site = Site::start(Rented::Acl("~* &* +@all"), "lock:").await;
             site.server
                 .run(&format!("ACL SETUSER app -{command}"))
                 .await;
-            let (failures, status) = (site.failures().await, site.status().await);
+            let failures = site.failures().await;
+            let status = site.status().await;
             for (feature, error) in failures {
                 assert!(
                     status.predicts().contains(&feature),
@@ -118,9 +126,9 @@ async fn all_features_work_on_what_is_known_of_dragonfly_and_garnet_with_a_warni
         (Imitation::DRAGONFLY_CACHE, "can evict locks"),
         (Imitation::GARNET, "--lua-transaction-mode"),
     ] {
-        let mut site = Site::start(Rented::Behind(imitation), "lock:").await;
-        site.skip_quarantine();
-        let (failures, status) = (site.failures().await, site.status().await);
+        let site = Site::start(Rented::Behind(imitation), "lock:").await;
+        let failures = site.failures().await;
+        let status = site.status().await;
         assert!(failures.is_empty(), "{failures:#?}");
         assert!(status.names(warning), "{status:#?}");
         site.host
@@ -132,8 +140,7 @@ async fn all_features_work_on_what_is_known_of_dragonfly_and_garnet_with_a_warni
 
 #[tokio::test]
 async fn without_info_a_job_runs_without_a_token_and_says_so() {
-    let mut site = Site::start(Profile::NO_DANGEROUS.server, "").await;
-    site.skip_quarantine();
+    let site = Site::start(Profile::NO_DANGEROUS.server, "").await;
     for flags in ["", "--wait 0s", "--once a", "--once-per 1h --until-success"] {
         let run = format!(
             "REDQUORUM_FENCING_TOKEN=7 redquorum run job {flags} -- sh -c 'echo token ${{REDQUORUM_FENCING_TOKEN-unset}}'"
@@ -143,23 +150,4 @@ async fn without_info_a_job_runs_without_a_token_and_says_so() {
     }
     let again = site.host.run("redquorum run job --once a -- true").await;
     again.gave(75, "already run");
-}
-
-#[tokio::test]
-async fn the_first_try_of_a_new_client_reaches_a_distant_server() {
-    let mut site = Site::start(Rented::Distant, "").await;
-    site.skip_quarantine();
-    let request = |name| site.client().lock(name);
-    let tries = tokio::join!(
-        request("plain").try_once(),
-        request("fenced").fenced().try_once(),
-        request("read").shared().try_once(),
-        request("permit").one_of(2).try_once(),
-    );
-    drop((
-        tries.0.unwrap(),
-        tries.1.unwrap(),
-        tries.2.unwrap(),
-        tries.3.unwrap(),
-    ));
 }

@@ -4,14 +4,14 @@ use std::fmt::Display;
 use std::future::pending;
 use std::time::Duration;
 
-use redquorum::{Builder, Redlock};
-use tokio::time::sleep;
+use redquorum::{Builder, Redlock, Wait};
 
 use crate::profile::Rented;
 use crate::shell::Host;
 use crate::site::Site;
-use crate::support;
 use crate::support::server::Server;
+use crate::support::wait::{LIMIT, finished};
+use crate::support::{self, client};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -41,7 +41,7 @@ fn normalised(message: &str) -> String {
         .replace("0 ms", "0 s")
 }
 
-fn client(url: impl AsRef<str>) -> Builder {
+fn builder(url: impl AsRef<str>) -> Builder {
     // A holder's label is read after the wait has ended.
     support::pin_timeout(support::builder().masters([url]))
 }
@@ -51,24 +51,14 @@ fn failure<T, E: Display>(result: Result<T, E>) -> String {
 }
 
 async fn attempt(builder: Builder) -> String {
-    failure(
-        builder
-            .build()
-            .unwrap()
-            .lock("job")
-            .fenced()
-            .try_once()
-            .await,
-    )
+    failure(client::cold(builder).lock("job").fenced().try_once().await)
 }
 
 async fn of_busy_locks() -> Vec<String> {
     let server = Server::start().await;
-    let named = |owner| client(server.url()).owner(owner).build().unwrap();
-    let (held, redlock) = (
-        named("web-2").lock("job").auto_extend().await.unwrap(),
-        named("web-1"),
-    );
+    let holder = client::connect(builder(server.url()).owner("web-2")).await;
+    let redlock = client::connect(builder(server.url()).owner("web-1")).await;
+    let held = holder.lock("job").auto_extend().await.unwrap();
     let mut messages = vec![
         failure(redlock.lock("job").try_once().await),
         failure(redlock.lock("job").wait(SECOND).await),
@@ -76,30 +66,24 @@ async fn of_busy_locks() -> Vec<String> {
     held.release().await.unwrap();
     for set in ["SET job other PX 60000", "SET job data"] {
         server.run(set).await;
-        messages.push(attempt(client(server.url())).await);
+        messages.push(attempt(builder(server.url())).await);
     }
     messages
 }
 
 async fn of_masters() -> Vec<String> {
-    let (mut gone, mut hung) = (Server::start().await, Server::start().await);
+    let mut gone = Server::start().await;
+    let mut hung = Server::start().await;
     gone.kill();
-    let connected = client(hung.url()).build().unwrap();
-    connected
-        .lock("other")
-        .await
-        .unwrap()
-        .release()
-        .await
-        .unwrap();
+    let connected = client::connect(builder(hung.url())).await;
     hung.stop();
     let locked = Server::start_with(&["--requirepass", "secret"]).await;
     let mut messages = vec![
-        attempt(client(gone.url())).await,
+        attempt(builder(gone.url())).await,
         failure(connected.lock("job").try_once().await),
         attempt(Redlock::builder().masters([locked.url()]).ttl(60 * SECOND)).await,
-        attempt(client(format!("redis://{}", locked.addr()))).await,
-        attempt(client(format!("redis://:wrong@{}", locked.addr()))).await,
+        attempt(builder(format!("redis://{}", locked.addr()))).await,
+        attempt(builder(format!("redis://:wrong@{}", locked.addr()))).await,
     ];
     for rented in [
         Rented::Acl("~lock:* +@all"),
@@ -107,41 +91,38 @@ async fn of_masters() -> Vec<String> {
         Rented::UnknownAuthority,
         Rented::Arguments(&["--maxmemory", "1"]),
     ] {
-        let mut site = Site::start(rented, "lock:").await;
-        site.skip_quarantine();
-        messages.push(failure(site.client().lock("job").fenced().try_once().await));
+        let site = Site::start(rented, "lock:").await;
+        messages.push(failure(
+            site.cold_client().lock("job").fenced().try_once().await,
+        ));
     }
     messages
 }
 
 async fn of_losses() -> Vec<String> {
     let server = Server::start().await;
-    let (redlock, host) = (
-        client(server.url()).build().unwrap(),
-        Host::new(&[server.url()]),
-    );
+    let redlock = client::connect(builder(server.url())).await;
+    let host = Host::new(&[server.url()]);
     let stopped = redlock.lock("job").hold(async |_| {
         server.wipe().await;
         pending::<()>().await;
     });
-    let stopped = failure(stopped.await);
+    let stopped = failure(finished(stopped).await);
     let deleting = async {
         host.pid("pid").await;
         server.wipe().await;
     };
     let (ended, ()) = tokio::join!(host.run("redquorum run other -- sh idle"), deleting);
-    let short = client(server.url()).ttl(SECOND).build().unwrap();
-    let guards = [
-        short.lock("a").await.unwrap(),
-        redlock.lock("b").await.unwrap(),
-    ];
-    sleep(3 * SECOND).await;
-    let [expired, aged] = guards;
+    let short = redlock.lock("a").ttl(SECOND).wait(Wait::Forever);
+    let expired = finished(short).await.unwrap();
+    finished(expired.lost()).await;
+    support::inspect::assert_free(&[server.url()], "a", LIMIT).await;
+    let aged = redlock.lock("b").await.unwrap();
     vec![
         stopped,
         ended.err,
         failure(expired.release().await),
-        failure(aged.ensure(8 * SECOND)),
+        failure(aged.ensure(10 * SECOND)),
     ]
 }
 

@@ -1,5 +1,7 @@
 //! The profiles of docs/servers.md.
 
+use std::collections::BTreeSet;
+
 use crate::feature::Feature;
 use crate::support::imitation::Imitation;
 
@@ -20,7 +22,7 @@ pub struct Profile {
     pub name: &'static str,
     pub server: Rented,
     pub prefix: &'static str,
-    pub fails: &'static [Feature],
+    fails: fn(Feature) -> bool,
     /// What `status` and each error must name. If it is empty, `status` must not warn.
     pub remedy: &'static str,
 }
@@ -53,7 +55,7 @@ impl Profile {
         name: "an ACL with `~app:*`, and the prefix `app:lock:`",
         server: Rented::Acl("~app:* resetchannels &app:* +@all -@dangerous +info"),
         prefix: "app:lock:",
-        fails: &[Feature::Fenced, Feature::Election, Feature::Run],
+        fails: |feature| feature.is_fenced() || feature == Feature::Run,
         remedy: "~{app:lock:*",
     };
     pub const TAGGED_PREFIX_ACL: Self = Self {
@@ -64,7 +66,7 @@ impl Profile {
         )
     };
     pub const NO_DANGEROUS: Self = Self {
-        fails: &[Feature::Fenced, Feature::Election],
+        fails: Feature::is_fenced,
         remedy: "+info",
         ..Self::working(
             "an ACL with `+@all -@dangerous`",
@@ -72,17 +74,21 @@ impl Profile {
         )
     };
     pub const UNKNOWN_AUTHORITY: Self = Self {
-        fails: &Feature::ALL,
+        fails: |_| true,
         remedy: "#insecure",
         ..Self::working("TLS from an unknown authority", Rented::UnknownAuthority)
     };
+
+    pub fn failing(&self) -> BTreeSet<Feature> {
+        Feature::all().filter(|it| (self.fails)(*it)).collect()
+    }
 
     const fn working(name: &'static str, server: Rented) -> Self {
         Self {
             name,
             server,
             prefix: "lock:",
-            fails: &[],
+            fails: |_| false,
             remedy: "",
         }
     }

@@ -11,12 +11,12 @@ use crate::feature::Feature;
 use crate::profile::Rented;
 use crate::shell::Host;
 use crate::support::authority::Authority;
+use crate::support::client;
+use crate::support::kind::Kind;
 use crate::support::port::free_port;
 use crate::support::proxy::{Flow, Proxy};
 use crate::support::server::Server;
-
-/// Only a request that waits for ever takes this long.
-const LIMIT: Duration = Duration::from_secs(60);
+use crate::support::wait::LIMIT;
 
 pub struct Site {
     pub server: Server,
@@ -34,12 +34,21 @@ pub struct Status {
 }
 
 impl Site {
+    /// The server votes at once.
     pub async fn start(rented: Rented, prefix: &str) -> Self {
+        let mut site = Self::start_in_quarantine(rented, prefix).await;
+        site.settings += "restart-quarantine = false\n";
+        site.write_config();
+        site
+    }
+
+    pub async fn start_in_quarantine(rented: Rented, prefix: &str) -> Self {
         let arguments = match rented {
             Rented::Arguments(arguments) => arguments,
             _ => &[],
         };
-        let (server, mut relay) = (Server::start_with(arguments).await, None);
+        let server = Server::start_with(arguments).await;
+        let mut relay = None;
         let url = match rented {
             Rented::Arguments(_) => server.url(),
             Rented::Acl(rules) => {
@@ -76,22 +85,19 @@ impl Site {
         );
     }
 
-    pub fn skip_quarantine(&mut self) {
-        self.settings += "restart-quarantine = false\n";
-        self.write_config();
-    }
-
-    pub fn client(&self) -> Redlock {
+    /// On some servers it never gets a vote.
+    pub fn cold_client(&self) -> Redlock {
         let config: Config = toml::from_str(&self.host.read("config.toml")).unwrap();
-        config.builder().build().unwrap()
+        client::cold(config.builder())
     }
 
     /// The features that fail, with their errors.
     pub async fn failures(&self) -> BTreeMap<Feature, String> {
-        let results = join_all(Feature::ALL.map(async |feature| {
-            let result = timeout(LIMIT, feature.exercise(self)).await;
+        let clients = [self.cold_client(), self.cold_client()];
+        let results = join_all(Feature::all().map(async |feature| {
+            let result = timeout(LIMIT, feature.exercise(&self.host, &clients)).await;
             let error = result
-                .unwrap_or_else(|_| Err("it waits for ever".into()))
+                .unwrap_or_else(|_| panic!("{feature:?} waits for ever"))
                 .err()?;
             Some((feature, error.to_string()))
         }));
@@ -140,22 +146,23 @@ impl Status {
     pub fn predicts(&self) -> BTreeSet<Feature> {
         let fails = |feature: &Feature| match feature {
             _ if self.has_fault || self.names("all locks fail") => true,
-            Feature::Fenced | Feature::Election => {
+            _ if feature.is_fenced() => {
                 self.names("fenced locks and elections fail")
                     || self.names("fenced locks, elections and")
             }
             Feature::Run => self.names("`redquorum run` fail"),
-            Feature::Read => self.names("read locks fail"),
+            Feature::Lock(Kind::Shared) => self.names("read locks fail"),
             Feature::List => self.names("listing locks fails"),
-            Feature::Lock | Feature::Permit | Feature::Once => false,
+            Feature::Lock(_) => false,
         };
-        Feature::ALL.into_iter().filter(fails).collect()
+        Feature::all().filter(fails).collect()
     }
 }
 
 /// Has the server listen with TLS too, and returns that URL.
 pub async fn serve_tls(server: &Server, authority: &Authority) -> String {
-    let (port, mut connection) = (free_port(), server.connection().await);
+    let port = free_port();
+    let mut connection = server.connection().await;
     let files = [authority.certificate("here"), authority.key("here")];
     let [certificate, key] = files.each_ref().map(|file| file.to_str().unwrap());
     let mut set = redis::cmd("CONFIG");

@@ -71,17 +71,19 @@ async fn disturb(fleet: &mut Fleet, faults: &mut usize) {
         let victims = [first, second].map(|master| (master, random().is_multiple_of(2)));
         let victims = &victims[..1 + random() as usize % 2];
         for &(master, is_killed) in victims {
-            match is_killed {
-                true => fleet[master].kill(),
-                false => fleet[master].stop(),
+            if is_killed {
+                fleet[master].kill()
+            } else {
+                fleet[master].stop()
             }
             *faults += 1;
         }
         sleep(Duration::from_millis(300 + random() % 1500)).await;
         for &(master, is_killed) in victims {
-            match is_killed {
-                true => fleet[master].restart().await,
-                false => fleet[master].cont(),
+            if is_killed {
+                fleet[master].restart().await
+            } else {
+                fleet[master].cont()
             }
         }
         // Clients reconnect meanwhile. Otherwise they would miss more than a minority.
@@ -114,7 +116,8 @@ async fn run_periods(count: usize, line: impl Fn(usize, usize) -> String) -> Vec
         }
         periods
     };
-    let (began, mut faults) = (Instant::now(), 0);
+    let began = Instant::now();
+    let mut faults = 0;
     let periods = tokio::select! {
         periods = join_all((0..JOBS).map(run_job)) => periods,
         () = disturb(&mut fleet, &mut faults) => unreachable!(),
@@ -186,16 +189,19 @@ async fn shared_with_ca9a13c(count: usize) {
     );
     let is_released = |period: usize, host: usize| (period / JOBS + host).is_multiple_of(2);
     let periods = run_periods(count, |period, host| {
-        let program = match is_released(period, host) {
-            true => format!("'{RELEASED}'"),
-            false => CURRENT.to_owned(),
+        let program = if is_released(period, host) {
+            format!("'{RELEASED}'")
+        } else {
+            CURRENT.to_owned()
         };
         let flags = format!("{} --wait 10s", once_per(period));
         command(&program, period, &flags, host)
     });
-    let (mut by_released, mut by_current) = (0, 0);
+    let mut by_released = 0;
+    let mut by_current = 0;
     for period in periods.await {
-        let (number, results) = (period.number, period.results);
+        let number = period.number;
+        let results = period.results;
         match period.starts[..] {
             [] => println!("nobody ran period {number}: {results:#?}"),
             [host] if is_released(number, host) => by_released += 1,

@@ -3,14 +3,14 @@
 use redis::cmd;
 use tokio::time::sleep;
 
+use crate::SECOND;
 use crate::endpoint::until_replication;
 use crate::support::inspect;
 use crate::support::proxy::Proxy;
 use crate::support::sentinels::{GROUP, Group};
 use crate::support::server::Server;
 use crate::support::shards::Shards;
-use crate::support::wait::eventually;
-use crate::{LIMIT, SECOND};
+use crate::support::wait::{LIMIT, eventually};
 
 /// `FAILOVER`. Open connections stay on the old primary.
 pub async fn behind(endpoint: &Proxy, old: &Server, new: &Server) {

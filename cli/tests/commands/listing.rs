@@ -1,8 +1,8 @@
 //! `who`, `list`, `unlock`, and output in general.
 
 use crate::shell::Host;
+use crate::support::client;
 use crate::support::fleet::Fleet;
-use crate::support::{self, inspect};
 
 #[tokio::test]
 async fn all_kinds_are_shown_and_can_be_unlocked() {
@@ -85,11 +85,7 @@ async fn all_kinds_are_shown_and_can_be_unlocked() {
 #[tokio::test]
 async fn other_keys_are_neither_listed_nor_removed() {
     let (host, fleet) = Host::with_masters(1).await;
-    inspect::ask::<()>(
-        &fleet[0].url(),
-        redis::cmd("SETEX").arg(("cart", 600, "private")),
-    )
-    .await;
+    fleet[0].run("SETEX cart 600 private").await;
     host.run("redquorum list").await.gave(0, "").without("cart");
     host.run("redquorum unlock cart -y")
         .await
@@ -120,29 +116,30 @@ async fn a_wrong_password_is_named_as_the_fault() {
 async fn names_and_labels_are_escaped() {
     let (host, fleet) = Host::with_masters(1).await;
     let odd = "odd\x1b[2J\u{9b}\u{202e}\r\nline";
-    let redlock = support::builder()
-        .masters(fleet.urls())
-        .owner(odd)
-        .build()
-        .unwrap();
+    let redlock = client::connect(fleet.builder().owner(odd)).await;
+    let assert_escaped = |text: String| {
+        for raw in ["\x1b", "\u{9b}", "\u{202e}", "\r", "\nline"] {
+            assert!(!text.contains(raw), "{text:?}");
+        }
+    };
     let _held = redlock.lock_all(["a", odd]).auto_extend().await.unwrap();
     for (command, status) in [
         ("who a", 0),
         ("list", 0),
         ("list --json", 0),
         ("unlock a", 1),
-        ("run a -v -w 1s -- true", 75),
+        ("run a -v -w 0s -- true", 75),
     ] {
         let ran = host
             .run(&format!("redquorum {command}"))
             .await
             .gave(status, "odd");
-        ran.without("\x1b")
-            .without("\u{9b}")
-            .without("\u{202e}")
-            .without("\r")
-            .without("\nline");
+        assert_escaped(ran.out + &ran.err);
     }
+    let _waiter = host.start("redquorum run a -v -- true 2>err");
+    host.wait_for("err", r#"waiting for "a": held by odd"#)
+        .await;
+    assert_escaped(host.read("err"));
     assert_eq!(
         host.run("redquorum who a --json").await.json()["holders"][0]["owner"],
         odd
@@ -183,9 +180,9 @@ async fn a_program_that_cannot_start_is_reported_in_json() {
 #[tokio::test]
 async fn leftovers_that_block_a_lock_are_shown_and_can_be_unlocked() {
     let (host, fleet) = Host::with_masters(3).await;
-    for (number, url) in fleet.urls()[..2].iter().enumerate() {
+    for (number, server) in fleet.iter().take(2).enumerate() {
         let token = format!("h{number}:0123456789ab0000000000004000800000000000000{number}");
-        inspect::ask::<()>(url, redis::cmd("SETEX").arg(("a", 600, token))).await;
+        server.run(&format!("SETEX a 600 {token}")).await;
     }
     let run = "redquorum run a -w 0s -- true";
     host.run(run).await.gave(75, "");
@@ -227,4 +224,26 @@ async fn who_answers_during_a_quarantine_and_a_marker_is_called_one() {
         .await
         .gave(0, "found no holder")
         .gave(0, "in quarantine");
+}
+
+#[tokio::test]
+async fn a_label_with_colons_is_shown_and_selects_its_holder() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    let label = "http://[::1]:80/a";
+    let run = host.start(&format!(
+        "redquorum run a --owner '{label}' -- sh idle 2>err"
+    ));
+    host.pid("pid").await;
+    host.run("redquorum who a")
+        .await
+        .gave(0, &format!("{label} has \"a\" for another"));
+    let listed = host.run("redquorum list --json").await.json();
+    assert_eq!(listed["locks"][0]["holders"][0]["owner"], label);
+    host.run("redquorum run a --wait 0s -- true")
+        .await
+        .gave(75, &format!("is held by {label}"));
+    host.run(&format!("redquorum unlock a -y --holder '{label}'"))
+        .await
+        .gave(0, "removed 1 holder");
+    assert_eq!(run.status().await, Some(74));
 }

@@ -1,7 +1,8 @@
 //! The markers of `--once` and `--once-per`, and the printed commands that remove them.
 
 use crate::shell::{Host, Ran};
-use crate::support::{fleet::Fleet, inspect};
+use crate::support::fleet::Fleet;
+use crate::support::wait::{LIMIT, eventually};
 
 const FAILING: &str = "--once-per 1d -- false";
 
@@ -96,8 +97,7 @@ async fn a_marker_is_shown_under_its_job_and_removed_only_by_its_own_name() {
 #[tokio::test]
 async fn who_and_unlock_work_without_scan() {
     let (host, fleet) = Host::with_masters(1).await;
-    let rule = ("SETUSER", "default", "-scan");
-    inspect::ask::<()>(&fleet[0].url(), redis::cmd("ACL").arg(rule)).await;
+    fleet[0].run("ACL SETUSER default -scan").await;
     host.run("redquorum run job --owner h1 --min-hold 5m -- true")
         .await
         .gave(0, "");
@@ -149,6 +149,15 @@ async fn unlock_warns_of_a_master_that_may_keep_the_marker() {
     for (run, is_stopped) in [("a", false), ("b", true)] {
         let job = format!("redquorum run job --once {run} -- true");
         host.run(&job).await.gave(0, "");
+        eventually("all masters have the marker", LIMIT, async || {
+            // A request that is skipped restores missing copies.
+            host.run(&job).await.gave(75, "already run");
+            let copies = fleet.get(format!("{{job}}:once:{run}:run")).await;
+            copies
+                .iter()
+                .all(|copy| copy.is_some() && *copy == copies[0])
+        })
+        .await;
         if is_stopped {
             fleet[0].stop();
         }

@@ -1,4 +1,4 @@
-//! What `run` says about masters that can give a lock two holders.
+//! What `status` and `run` say about masters that fail, or can give a lock two holders.
 
 use crate::shell::Host;
 use crate::support::fleet::Fleet;
@@ -73,4 +73,39 @@ async fn run_warns_of_a_master_that_hides_its_identity_or_promotions() {
         let ran = host.run("redquorum run a --shared -q -- true").await;
         assert_eq!(ran.gave(0, "").err, "");
     }
+}
+
+#[tokio::test]
+async fn a_server_without_ids_runs_jobs_without_a_token_and_a_missing_command_ends_the_wait() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let kvrocks = Imitation::KVROCKS.in_front_of(fleet[0].addr()).await;
+    for flags in ["", "--once-per 1d"] {
+        let run = format!("redquorum run a -m redis://{kvrocks} {flags} -- true");
+        host.run(&run).await.gave(0, "has no fencing token");
+    }
+    fleet[0].run("ACL SETUSER default -hincrby").await;
+    for flags in ["", "--quiet", "--once a"] {
+        let run = format!("redquorum run a {flags} -- true");
+        host.run(&run).await.gave(69, "+hincrby");
+    }
+}
+
+#[tokio::test]
+async fn status_counts_how_many_more_failures_are_tolerated() {
+    let (host, mut fleet) = Host::with_masters(3).await;
+    let tolerance = async |status, text| {
+        host.run("redquorum status --json")
+            .await
+            .gave(status, text)
+            .json()["tolerance"]
+            .as_u64()
+    };
+    host.run("redquorum status")
+        .await
+        .gave(0, "3 of 3 masters vote");
+    assert_eq!(tolerance(0, "warnings").await, Some(1));
+    fleet[0].kill();
+    assert_eq!(tolerance(0, "refused").await, Some(0));
+    fleet[1].run("CONFIG SET maxmemory 1").await;
+    assert_eq!(tolerance(69, "OOM").await, None);
 }

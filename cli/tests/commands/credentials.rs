@@ -1,8 +1,7 @@
-//! Password files, certificates, and what `status` says about the masters.
+//! Password files and certificates.
 
 use crate::shell::Host;
 use crate::support::fleet::Fleet;
-use crate::support::inspect;
 
 #[tokio::test]
 async fn a_password_file_is_named_by_flag_variable_or_config_file() {
@@ -82,25 +81,4 @@ async fn a_private_ca_and_a_client_certificate_are_used() {
     host.run("redquorum run a -- true").await.gave(0, "");
     let insecure = format!("redquorum status -m 'rediss://127.0.0.1:{port}#insecure'");
     host.run(&insecure).await.gave(0, "can pose as the server");
-}
-
-#[tokio::test]
-async fn status_counts_how_many_more_failures_are_tolerated() {
-    let (host, mut fleet) = Host::with_masters(3).await;
-    let tolerance = async |status, text| {
-        host.run("redquorum status --json")
-            .await
-            .gave(status, text)
-            .json()["tolerance"]
-            .as_u64()
-    };
-    assert_eq!(tolerance(0, "warnings").await, Some(1));
-    fleet[0].kill();
-    assert_eq!(tolerance(0, "refused").await, Some(0));
-    inspect::ask::<()>(
-        &fleet[1].url(),
-        redis::cmd("CONFIG").arg(("SET", "maxmemory", 1)),
-    )
-    .await;
-    assert_eq!(tolerance(69, "OOM").await, None);
 }

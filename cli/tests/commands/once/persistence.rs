@@ -4,11 +4,11 @@ use futures::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::shell::{APPEND_ONLY, Host, LIMIT};
+use crate::shell::{APPEND_ONLY, Host};
 use crate::support::fleet::Fleet;
 use crate::support::process::is_running;
 use crate::support::server::Server;
-use crate::support::wait::eventually;
+use crate::support::wait::{LIMIT, eventually};
 
 const NOTHING: &[&str] = &[];
 const SNAPSHOTS: &[&str] = &["--save", "3600", "1"];

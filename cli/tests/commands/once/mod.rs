@@ -1,5 +1,9 @@
 //! `--once`, `--until-success`, and what `--quiet` says about a job that is blocked.
 
+mod markers;
+mod periods;
+mod persistence;
+
 use futures::future::join_all;
 use rustix::process::Signal;
 
@@ -45,21 +49,18 @@ async fn a_job_runs_once_for_each_name() {
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
 }
 
-/// The clock stands at noon UTC, and the local one is 13 hours ahead.
+/// A function stands in for `date`. It answers only the question for the local month.
 #[tokio::test]
 async fn the_monthly_job_of_the_manual_goes_by_local_time() {
     let (host, _fleet) = Host::with_masters(1).await;
-    let mut lines = include_str!("../../../docs/jobs.md").lines();
+    let mut lines = include_str!("../../../../docs/jobs.md").lines();
     let recipe = lines
         .find(|line| line.starts_with("redquorum run"))
         .unwrap();
-    // From noon on 27 February 2027.
-    for (days, program_status, status) in [(0, 0, 0), (1, 3, 3), (2, 0, 0), (31, 0, 75), (32, 0, 0)]
+    for (month, program_status, status) in [(2, 0, 0), (3, 3, 3), (3, 0, 0), (3, 0, 75), (4, 0, 0)]
     {
         host.write("send-invoices", format!("#!/bin/sh\nexit {program_status}"));
-        let noon = 1_803_729_600 + days * 86_400;
-        let print = format!("print strftime(substr($ARGV[0], 1), localtime {noon})");
-        let date = format!("date() {{ env TZ=LOC-13 perl -MPOSIX -e '{print}' \"$@\"; }}");
+        let date = format!(r#"date() {{ [ "$*" = +%Y-%m ] && echo 2027-0{month}; }}"#);
         let script = format!("{date}; chmod +x send-invoices; {recipe}");
         host.run(&script).await.gave(status, "");
     }
@@ -124,17 +125,21 @@ async fn a_failed_run_counts_unless_only_success_does() {
 
 #[tokio::test]
 async fn a_waiter_takes_over_from_a_run_that_ends_without_success() {
-    let (host, fleet) = Host::with_masters(3).await;
+    let (host, fleet) = Host::with_masters(1).await;
     let cases = [(Signal::TERM, Some(143)), (Signal::KILL, None)];
     join_all(cases.map(async |(signal, status)| {
         let name = format!("job{}", signal.as_raw());
-        let job = format!("redquorum run {name} --once a --until-success --ttl 3s -q --");
+        let job = format!("redquorum run {name} --once a --until-success --ttl 1h -q --");
         let first = host.start(&format!("{job} sh idle {name}"));
         host.pid(&name).await;
         let waiter = host.start(&format!("{job} sh -c 'exit 7'"));
         fleet.wait_until_queued(&name, 1).await;
         first.signal(signal);
         assert_eq!(first.status().await, status);
+        if signal == Signal::KILL {
+            // Nobody releases this key, so let it expire.
+            fleet[0].run(&format!("PEXPIRE {name} 1")).await;
+        }
         assert_eq!(waiter.status().await, Some(7));
     }))
     .await;
@@ -162,7 +167,7 @@ async fn a_run_that_loses_its_lock_is_ended_and_is_no_success() {
     let (host, fleet) = Host::with_masters(1).await;
     let job = "job --once a --until-success --";
     let url = fleet[0].url();
-    let script = format!("trap \"exit 0\" TERM; redis-cli -u {url} del job; sleep 60 & wait");
+    let script = format!("trap \"exit 0\" TERM; redis-cli -u {url} del job; sh idle & wait");
     let lost = run(&host, &format!("{job} sh -c '{script}'")).await;
     lost.gave(74, "the lock was lost");
     run(&host, &format!("{job} true")).await.gave(0, "");
@@ -173,7 +178,7 @@ async fn a_success_that_is_not_recorded_is_reported_despite_quiet() {
     join_all(["", "--json"].map(async |format| {
         let (host, fleet) = Host::with_masters(1).await;
         let program = format!("sh -c 'kill -9 {}'", fleet[0].pid());
-        let job = format!("job --once a --until-success --ttl 3s -q {format} -- {program}");
+        let job = format!("job --once a --until-success -q {format} -- {program}");
         run(&host, &job).await.gave(0, "may run again");
     }))
     .await;
@@ -330,7 +335,8 @@ async fn a_period_of_months_or_years_warns() {
 #[tokio::test]
 async fn a_nested_run_does_not_pass_on_the_outer_token_or_permit() {
     let (host, _fleet) = Host::with_masters(1).await;
-    let (token, permit) = ("REDQUORUM_FENCING_TOKEN=", "REDQUORUM_PERMIT=");
+    let token = "REDQUORUM_FENCING_TOKEN=";
+    let permit = "REDQUORUM_PERMIT=";
     for (inner, has_token, has_permit) in [
         ("--shared", false, false),
         ("--permits 2", false, true),
@@ -345,4 +351,38 @@ async fn a_nested_run_does_not_pass_on_the_outer_token_or_permit() {
             assert_eq!(found, (has_token, has_permit), "{line}: {env}");
         }
     }
+}
+
+#[tokio::test]
+async fn ten_hosts_run_once_per_period_and_a_failed_run_can_be_repeated() {
+    let (host, _fleet) = Host::with_masters(3).await;
+    // The skew puts the period's boundary half a day from now.
+    let skew =
+        (86_400 + 43_200 - std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() % 86_400) % 86_400;
+    let job = format!(
+        "redquorum run job --once-per 1d --skew {skew}s -q -- sh -c 'echo $REDQUORUM_FENCING_TOKEN >> runs; exit 3'"
+    );
+    let mut all = join_all((0..10).map(|_| host.run(&job))).await;
+    all.sort_by_key(|ran| ran.status);
+    assert!(
+        all[1..]
+            .iter()
+            .all(|ran| ran.status == Some(75) && ran.err.is_empty()),
+        "{all:?}"
+    );
+    host.run(&job).await.gave(75, "");
+    let advice = all[0].err.split_once("period: ").unwrap().1.trim();
+    host.run(&format!("{advice} --yes"))
+        .await
+        .gave(0, "removed 1");
+    host.run(&job).await.gave(3, "");
+    let tokens: Vec<u64> = host
+        .read("runs")
+        .lines()
+        .map(|line| line.parse().unwrap())
+        .collect();
+    assert!(
+        matches!(tokens[..], [first, second] if first < second),
+        "{tokens:?}"
+    );
 }

@@ -71,7 +71,7 @@ async fn the_key_prefix_comes_from_the_flag_or_else_the_variable_or_else_the_fil
         ("variable:", "--key-prefix ''", "a"),
     ] {
         let command = format!(
-            "REDQUORUM_KEY_PREFIX={variable} redquorum -c p.toml run a {flag} --min-hold 1m -w 0s -- true"
+            "REDQUORUM_KEY_PREFIX={variable} redquorum -c p.toml run a {flag} --min-hold 1h -w 0s -- true"
         );
         host.run(&command).await.gave(0, "");
         assert!(fleet[0].get(key).await.is_some(), "{key}");
@@ -190,4 +190,23 @@ async fn a_setting_in_both_spellings_is_blamed_on_its_second_line() {
 async fn a_missing_subcommand_lists_no_internal_one() {
     let ran = Host::new(&[]).run("redquorum").await;
     ran.gave(2, "unlock").without("watchdog");
+}
+
+#[tokio::test]
+async fn cluster_nodes_with_different_databases_are_refused() {
+    let host = Host::new(&[]);
+    for nodes in [
+        "redis://:hunter2@127.0.0.1:1/2, redis://127.0.0.1:2",
+        "redis://127.0.0.1:2, redis://:hunter2@127.0.0.1:1/2",
+        "redis://127.0.0.1:1, redis://127.0.0.1:1/2",
+    ] {
+        let config = format!("cluster = {{ nodes = ['{nodes}'], masters = 3 }}");
+        host.write("config.toml", config);
+        // An empty name is refused before anything is sent.
+        host.run("redquorum run '' -- true")
+            .await
+            .gave(65, "same database")
+            .gave(65, "127.0.0.1:1")
+            .without("hunter2");
+    }
 }

@@ -1,0 +1,31 @@
+//! A job does not outlive its lease.
+
+use std::time::{Duration, Instant};
+
+use crate::shell::Host;
+use crate::support::machine;
+use crate::support::process::is_running;
+use crate::support::wait::{LIMIT, eventually};
+
+#[tokio::test]
+async fn when_masters_hang_the_job_gets_sigterm_and_has_ended_before_its_lease() {
+    let _alone = machine::alone().await;
+    for reaction in ["exit", "true"] {
+        let (host, mut fleet) = Host::with_masters(3).await;
+        host.write(
+            "job",
+            format!("trap 'echo warned >log; {reaction}' TERM; . ./idle"),
+        );
+        let run = host.start("redquorum run a --ttl 4s -- sh job 2>err");
+        let job = host.pid("pid").await;
+        fleet.iter_mut().for_each(|server| server.stop());
+        let stopped = Instant::now();
+        eventually("the job ends", LIMIT, async || !is_running(job)).await;
+        let took = stopped.elapsed();
+        assert!(took < Duration::from_secs(4), "{reaction}: {took:?}");
+        assert_eq!(run.status().await, Some(74));
+        assert_eq!(host.read("log"), "warned\n");
+        host.wait_for("err", "could not be extended, and expires in")
+            .await;
+    }
+}
