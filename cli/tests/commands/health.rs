@@ -58,7 +58,7 @@ async fn the_warning_does_not_wait_for_the_end_of_the_job() {
 async fn without_a_memory_limit_only_status_mentions_the_policy() {
     let (host, _fleet) = cache("0").await;
     let ran = host.run("redquorum run a --once-per 1d -- true").await;
-    assert_eq!(ran.gave(0, "").err, "");
+    ran.gave(0, "").assert_no_warning();
     host.run("redquorum status").await.gave(0, EVICTS);
 }
 

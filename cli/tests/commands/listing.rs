@@ -171,7 +171,7 @@ async fn a_program_that_cannot_start_is_reported_in_json() {
     let (host, _fleet) = Host::with_masters(1).await;
     for (program, status) in [("/no/program", 127), ("./idle", 126)] {
         let ran = host
-            .run(&format!("redquorum run a --json -- {program}"))
+            .run(&format!("redquorum run a -w 1h --json -- {program}"))
             .await;
         assert!(ran.gave(status, program).json()["error"].is_string());
     }

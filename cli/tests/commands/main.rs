@@ -10,6 +10,7 @@ mod listing;
 mod once;
 mod progress;
 mod released;
+mod session;
 mod shell;
 mod supervision;
 mod terminal;

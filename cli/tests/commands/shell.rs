@@ -1,45 +1,18 @@
 //! Runs the command as users do: from a shell, with a config file.
 
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use rustix::process::{Pid, Signal, kill_process, setsid};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
 use crate::support::fleet::Fleet;
 use crate::support::wait::{LIMIT, finished, until};
 
 pub const APPEND_ONLY: &[&str] = &["--appendonly", "yes"];
-
-/// The variable that has the script for [`new_session`].
-const SCRIPT: &str = "REDQUORUM_TEST_SCRIPT";
-
-/// Becomes the shell of [`Host::command`]. Doing this between fork and exec would be unsafe code.
-#[tokio::test]
-#[ignore = "a child process of other tests"]
-async fn new_session() {
-    use nix::sys::signal::Signal::*;
-    let Ok(script) = std::env::var(SCRIPT) else {
-        return;
-    };
-    setsid().unwrap();
-    // After exec, an ignored signal is still ignored, but a handled one has its default action.
-    for each in [
-        SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGTTIN, SIGTTOU, SIGUSR1, SIGUSR2,
-    ] {
-        drop(signal(SignalKind::from_raw(each as i32)).unwrap());
-    }
-    let error = std::process::Command::new("sh")
-        .args(["-c", &format!("exec >&3 3>&-; {script}")])
-        .env_remove(SCRIPT)
-        .exec();
-    panic!("sh: {error}");
-}
 
 /// A working directory with `config.toml`, and `idle`: `sh idle NAME` writes its pid to NAME and waits until
 /// the file `stop` appears or the directory is removed.
@@ -101,19 +74,14 @@ impl Host {
         Pid::from_raw(self.read(file).trim().parse().unwrap()).unwrap()
     }
 
-    /// In a new session, so that it makes no difference whether the tests have a terminal, and
-    /// without ignoring the signals that a test runner in the background ignores.
+    /// A shell in this directory, which finds the command and its config file.
     pub fn command(&self, script: &str) -> Command {
         let bin = Path::new(env!("CARGO_BIN_EXE_redquorum")).parent().unwrap();
-        // The test harness prints a heading, so the script's output waits in descriptor 3.
-        let start = r#"exec "$0" --exact shell::new_session --ignored --nocapture 3>&1 >/dev/null"#;
         let mut command = Command::new("sh");
         command
-            .args(["-c", start])
-            .arg(std::env::current_exe().unwrap())
+            .args(["-c", script])
             .current_dir(self.0.path())
             .env_clear()
-            .env(SCRIPT, script)
             .env(
                 "PATH",
                 format!("{}:{}", bin.display(), std::env::var("PATH").unwrap()),
@@ -125,13 +93,15 @@ impl Host {
     }
 
     pub fn start(&self, command: &str) -> Running {
-        Running(self.command(&format!("exec {command}")).spawn().unwrap())
+        let mut command = self.command(&format!("exec {command}"));
+        Running(command.process_group(0).spawn().unwrap())
     }
 
     pub async fn run(&self, script: &str) -> Ran {
         let mut command = self.command(script);
         let running = Running(
             command
+                .process_group(0)
                 .stdout(Stdio::piped())
                 .stderr(Stdio::piped())
                 .spawn()
@@ -171,6 +141,13 @@ impl Ran {
             "{self:?}"
         );
         self
+    }
+
+    /// Checks that stderr is empty, apart from the notice of a wait, which a slow machine causes.
+    #[track_caller]
+    pub fn assert_no_warning(&self) {
+        let is_wait = |line: &str| line.starts_with("redquorum: waiting for");
+        assert!(self.err.lines().all(is_wait), "{self:?}");
     }
 
     #[track_caller]

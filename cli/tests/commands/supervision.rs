@@ -2,6 +2,7 @@
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
+use crate::session;
 use crate::shell::Host;
 use crate::support::process::is_running;
 use crate::support::wait::{LIMIT, eventually};
@@ -113,7 +114,7 @@ async fn each_signal_arrives_once() {
         "job",
         "for s in 1 2 3 10 12 14 15; do trap \"echo $s >> got\" $s; done; . ./idle; exit 3",
     );
-    let run = host.start("redquorum run a -- sh job 2>err");
+    let run = session::start(&host, "redquorum run a -- sh job 2>err");
     host.pid("pid").await;
     let mut expected = String::new();
     for number in [1, 2, 3, 10, 12, 14, 15] {
@@ -142,9 +143,9 @@ async fn nohup_protects_the_job_and_the_waiter() {
     let under = host.run(&format!("nohup redquorum run a -- {masks}")).await;
     assert_eq!(mask(&under.out), mask(&alone.out));
 
-    let holder = host.start("nohup redquorum run a -- sh idle");
+    let holder = session::start(&host, "nohup redquorum run a -- sh idle");
     host.pid("pid").await;
-    let waiter = host.start("nohup redquorum run a -q -- true");
+    let waiter = session::start(&host, "nohup redquorum run a -q -- true");
     fleet.wait_until_queued("a", 1).await;
     holder.signal(Signal::HUP);
     waiter.signal(Signal::HUP);
@@ -233,7 +234,7 @@ async fn a_program_in_a_session_of_its_own_keeps_the_lock_and_gets_signals() {
 async fn a_script_that_traps_an_interrupt_leaves_no_worker() {
     let (host, _fleet) = Host::with_masters(1).await;
     host.write("job", "trap 'exit 1' INT; sh idle & wait");
-    let run = host.start("redquorum run a -- sh job >log 2>&1");
+    let run = session::start(&host, "redquorum run a -- sh job >log 2>&1");
     let pid = host.pid("pid").await;
     kill_process_group(run.pid(), Signal::INT).unwrap();
     assert_eq!(run.status().await, Some(1));

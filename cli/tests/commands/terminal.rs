@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 use nix::fcntl::OFlag;
 use nix::pty::{grantpt, posix_openpt, unlockpt};
 
+use crate::session;
 use crate::shell::{Host, Running};
 use crate::support::process::is_running;
 use crate::support::wait::{LIMIT, eventually, until};
@@ -32,9 +33,12 @@ impl Terminal {
         let mut terminal = Self {
             pty: std::os::fd::OwnedFd::from(pty).into(),
             unread: String::new(),
-            _shell: host.start(&format!(
-                "env PS1='{PROMPT}' HISTFILE= bash --norc --noediting -ib <>{device} >&0 2>&0"
-            )),
+            _shell: session::start(
+                host,
+                &format!(
+                    "env PS1='{PROMPT}' HISTFILE= bash --norc --noediting -ib <>{device} >&0 2>&0"
+                ),
+            ),
         };
         terminal.expect(PROMPT).await;
         terminal

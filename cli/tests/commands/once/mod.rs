@@ -43,7 +43,7 @@ async fn a_job_runs_once_for_each_name() {
         assert_eq!(again.gave(75, "has already run for").out, "");
         let again = run(&host, &format!("{job} -q -- echo runs")).await;
         assert_eq!(again.gave(75, "").err, "");
-        let again = run(&host, &format!("{job} --json -- true")).await;
+        let again = run(&host, &format!("{job} -w 1h --json -- true")).await;
         assert_eq!(again.json()["reason"], "already_ran");
     }
     assert!(tokens.is_sorted_by(|a, b| a < b), "{tokens:?}");
@@ -110,7 +110,7 @@ async fn a_failed_run_counts_unless_only_success_does() {
     in_each_mode(async |job, _| {
         let failed = run(&host, &format!("{job} -- sh -c 'exit 3'")).await;
         if job.contains("--until-success") {
-            assert_eq!(failed.gave(3, "").err, "");
+            failed.gave(3, "").assert_no_warning();
             let missing = run(&host, &format!("{job} -- ./missing")).await;
             missing.gave(127, "").without("unlock");
             run(&host, &format!("{job} -- true")).await.gave(0, "");
@@ -327,7 +327,7 @@ async fn a_period_of_months_or_years_warns() {
     }
     for period in ["1m", "5min", "1day", "1w", "27d", "32d"] {
         let ran = run(&host, &format!("job --once-per {period} -- true")).await;
-        assert_eq!(ran.gave(0, "").err, "");
+        ran.gave(0, "").assert_no_warning();
     }
     host.run("redquorum help run").await.gave(0, "Thursday");
 }
