@@ -243,7 +243,7 @@ async fn a_counter_lives_for_as_long_as_is_configured_and_never_too_short() {
     lock.release().await.unwrap();
     let counter = helper_key(KEY.as_bytes(), "fence");
     let left = masters[0].expires_in(&counter).unwrap();
-    assert!(left <= Duration::from_secs(60) && left > Duration::from_secs(59));
+    assert_eq!(left, Duration::from_secs(60));
     let refused = redlock.lock(KEY).ttl(ms(30_001)).fenced().await;
     let Err(LockError::Invalid(InvalidRequest::Time(time))) = refused else {
         panic!("{refused:?}");

@@ -6,32 +6,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use redquorum::{Builder, LockError, Redlock};
+use support::client::{cold, connect, until_all_vote};
 use support::compose::{containers, cut, kill, named_by, pause};
 use support::masters::{shared, unique};
-use support::wait::eventually;
+use support::wait::{LIMIT, eventually};
 
-const SOON: Duration = Duration::from_secs(10);
-
-async fn redlock() -> Redlock {
-    support::builder()
-        .masters(shared().await.urls())
-        .build()
-        .unwrap()
-}
-
-/// Until as many masters as this take part.
-async fn until_taking_part(redlock: &Redlock, masters: usize) {
-    let resource = unique("compose");
-    eventually("as many masters take part", SOON, async || {
-        match redlock.lock(&resource).try_once().await {
-            Ok(lock) => lock
-                .release()
-                .await
-                .is_ok_and(|released| released.removed == masters),
-            Err(_) => false,
-        }
-    })
-    .await;
+async fn builder() -> Builder {
+    support::builder().masters(shared().await.urls())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -42,9 +23,10 @@ async fn no_two_hold_a_lock_while_one_master_is_cut_off_and_another_is_frozen() 
     let sections = AtomicUsize::new(0);
     let over = AtomicBool::new(false);
     let work = async || {
-        let redlock = redlock().await;
+        // The faults may begin before it has connected.
+        let redlock = cold(builder().await);
         while !over.load(Ordering::SeqCst) {
-            let Ok(lock) = redlock.lock(&resource).wait(SOON).await else {
+            let Ok(lock) = redlock.lock(&resource).wait(LIMIT).await else {
                 continue;
             };
             assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "two are inside");
@@ -57,7 +39,7 @@ async fn no_two_hold_a_lock_while_one_master_is_cut_off_and_another_is_frozen() 
     };
     let progress = async |what: &str| {
         let before = sections.load(Ordering::SeqCst);
-        eventually(what, SOON, async || {
+        eventually(what, LIMIT, async || {
             sections.load(Ordering::SeqCst) > before + 20
         })
         .await;
@@ -76,15 +58,14 @@ async fn no_two_hold_a_lock_while_one_master_is_cut_off_and_another_is_frozen() 
     };
     tokio::join!(work(), work(), work(), work(), faults());
     println!("{} sections", sections.load(Ordering::SeqCst));
-    until_taking_part(&redlock().await, 5).await;
-    shared().await.assert_free(&resource, SOON).await;
+    connect(builder().await).await;
+    shared().await.assert_free(&resource, LIMIT).await;
 }
 
 #[tokio::test]
 #[ignore = "needs the containers of scripts/test-compose"]
 async fn a_majority_that_is_cut_off_is_named_and_comes_back() {
-    let redlock = redlock().await;
-    until_taking_part(&redlock, 5).await;
+    let redlock = connect(builder().await).await;
     let faults: Vec<_> = containers()[..3].iter().map(|name| cut(name)).collect();
     let refused = redlock
         .lock(unique("compose"))
@@ -99,14 +80,13 @@ async fn a_majority_that_is_cut_off_is_named_and_comes_back() {
     for fault in faults {
         fault.end();
     }
-    until_taking_part(&redlock, 5).await;
+    until_all_vote(&redlock).await;
 }
 
 /// Locks are granted again after the container is killed that this variable names.
 async fn outlive(variable: &str, builder: Builder) {
     let container = &named_by(variable)[0];
-    let builder = builder.ttl(SOON / 10).wait(6 * SOON);
-    let redlock = builder.build().unwrap();
+    let redlock = connect(builder.wait(LIMIT)).await;
     redlock.lock("a").await.unwrap().release().await.unwrap();
     let fault = kill(container);
     let began = Instant::now();

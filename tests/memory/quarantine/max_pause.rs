@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use redquorum::{Builder, ConfigError, Fault, Guard, LockError, LossReason, MemoryMaster, Redlock};
+use redquorum::{Builder, ConfigError, Fault, LockError, LossReason, MemoryMaster, Redlock, Wait};
 use tokio::time::{Instant, sleep};
 
 use crate::setup::*;
+use crate::support::kind::Kind;
 
 const PAUSE: Duration = Duration::from_secs(3);
 const QUARANTINE: Duration = Duration::from_secs(10);
@@ -17,12 +18,6 @@ fn limited(masters: &[MemoryMaster]) -> Redlock {
 fn restart(masters: &[MemoryMaster]) {
     masters.iter().for_each(MemoryMaster::kill);
     masters.iter().for_each(MemoryMaster::restart);
-}
-
-#[track_caller]
-fn assert_took(began: Instant, time: Duration) {
-    let took = began.elapsed();
-    assert!(time <= took && took < time + ms(300), "{took:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -48,7 +43,9 @@ async fn the_pause_is_the_shorter_of_the_limit_and_the_quarantine() {
         restart(&masters);
         let began = Instant::now();
         let lock = redlock.lock(KEY).fenced().await.unwrap();
-        assert_took(began, pause);
+        // The first retry comes within 5 ms.
+        let took = began.elapsed();
+        assert!((pause..=pause.max(ms(5))).contains(&took), "{took:?}");
         lock.extend(QUARANTINE).await.unwrap();
     }
 }
@@ -65,18 +62,14 @@ async fn s20_plain_guards_of_all_kinds_are_reclaimed_within_the_limit() {
         let masters = masters::<3>();
         let client = || builder(&masters).max_pause(pause).build().unwrap();
         let holder = client();
-        let ticket = holder.lock("resumed").await.unwrap().detach(PAUSE).await;
-        let several = holder.lock_all(["a", "b"]).await.unwrap();
-        let single: [Guard; 5] = [
-            holder.lock(KEY).await.unwrap(),
-            holder.lock("fenced").fenced().await.unwrap().into(),
-            holder.lock("shared").shared().await.unwrap(),
-            holder.lock("permit").one_of(1).await.unwrap().into(),
-            holder.resume(&ticket.unwrap()).await.unwrap(),
-        ];
+        let mut held = Vec::new();
+        for kind in Kind::ALL.into_iter().filter(|kind| kind.has_guard()) {
+            let call = kind.call(&holder, &format!("{kind:?}"));
+            held.push(call.acquire(Wait::No).await.unwrap());
+        }
         restart(&masters);
         sleep(pause).await;
-        for guard in single.iter().chain(several.iter()) {
+        for guard in held.iter().flat_map(|lock| lock.guards()) {
             let second = client().lock(guard.resource()).try_once().await;
             assert!(matches!(second, Err(LockError::Taken { .. })), "{second:?}");
             assert!(guard.is_valid(), "{guard:?}");
@@ -133,5 +126,5 @@ async fn s26_a_ticket_waits_for_the_full_quarantine() {
         Some(&Fault::Quarantined { remaining })
     );
     let _resumed = redlock.resume(&ticket).await.unwrap();
-    assert_took(began, QUARANTINE);
+    assert_eq!(began.elapsed(), QUARANTINE);
 }

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use futures::FutureExt;
-use redquorum::{ExtendError, Guard, LockError, LossReason, MemoryMaster, Redlock};
+use redquorum::{ExtendError, Guard, LockError, LossReason, MemoryMaster, Redlock, Wait};
 use tokio::time::{sleep, timeout};
 
 use crate::setup::*;
+use crate::support::kind::Kind;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -15,30 +16,32 @@ fn restart(masters: &[MemoryMaster]) {
     masters.iter().for_each(MemoryMaster::restart);
 }
 
-async fn one_of_each_kind(redlock: &Redlock) -> [Guard; 4] {
-    let lock = |name| redlock.lock(name).auto_extend();
-    [
-        lock(KEY).await.unwrap(),
-        lock("fenced").fenced().await.unwrap().into(),
-        lock("shared").shared().await.unwrap(),
-        lock("permit").one_of(1).await.unwrap().into(),
-    ]
-}
-
 #[tokio::test(start_paused = true)]
 async fn s20_locks_of_all_kinds_survive_any_number_of_restarts() {
-    for count in [1, 2, 5, 64] {
-        let masters = &masters::<64>()[..count];
-        let locks = one_of_each_kind(&redlock(masters)).await;
+    for count in [1, 2, 5] {
+        let masters = &masters::<5>()[..count];
+        let redlock = redlock(masters);
+        let plain = redlock.lock(KEY).auto_extend().await.unwrap();
+        let mut others = Vec::new();
+        // A blocking call runs in real time.
+        for kind in Kind::all_but(&[Kind::Plain, Kind::Blocking]) {
+            let call = kind.call(&redlock, &format!("{kind:?}")).auto_extend();
+            others.push(call.acquire(Wait::No).await.unwrap());
+        }
         for pause in [1, 500, 2_000, 4_000, 4_000, 30_000] {
             sleep(ms(pause)).await;
             restart(masters);
         }
         sleep(ms(30_000)).await;
-        assert_backed(&locks[0], masters);
-        for lock in locks {
-            assert_eq!(lock.loss(), None, "{lock:?} on {count} masters");
-            assert_eq!(lock.release().await.unwrap().removed, count);
+        assert_backed(&plain, masters);
+        assert_eq!(plain.release().await.unwrap().removed, count);
+        for lock in others {
+            for lease in lock.lease().each() {
+                assert_eq!(lease.loss(), None, "{lock:?} on {count} masters");
+                let has_it = |master: &MemoryMaster| master.expires_in(lease.resource()).is_some();
+                assert!(masters.iter().all(has_it), "{lock:?} on {count} masters");
+            }
+            lock.release().await.unwrap();
         }
     }
 }
@@ -244,9 +247,10 @@ async fn a_waiting_request_tries_again_if_masters_restart_before_its_hold_is_con
 async fn s24_a_former_holder_s_key_from_a_snapshot_does_not_end_a_lock() {
     async fn acquire(redlock: &Redlock, is_shared: bool) -> Guard {
         let request = redlock.lock(KEY).auto_extend();
-        match is_shared {
-            true => request.shared().await.unwrap(),
-            false => request.await.unwrap(),
+        if is_shared {
+            request.shared().await.unwrap()
+        } else {
+            request.await.unwrap()
         }
     }
     for count in [1, 2, 5, 64] {

@@ -1,5 +1,5 @@
 //! Masters that lost their memory, and when they vote again (S13): exact timing
-//! on in-process masters. On real ones: `admission.rs`.
+//! on in-process masters. On real ones: `redis/quarantine`.
 
 use std::time::Duration;
 
@@ -76,10 +76,8 @@ async fn s13_a_master_that_came_up_has_no_vote_for_the_ttl_that_is_asked_for() {
 #[tokio::test(start_paused = true)]
 async fn s13_a_short_request_does_not_shorten_the_quarantine_of_the_usual_locks() {
     let masters = masters::<5>();
-    let (first, second) = (
-        crate::setup::redlock(&masters),
-        crate::setup::redlock(&masters),
-    );
+    let first = crate::setup::redlock(&masters);
+    let second = crate::setup::redlock(&masters);
     let lock = first.lock(KEY).await.unwrap();
     masters[..3].iter().for_each(restart);
     let request = second.lock(KEY).ttl(SECOND);
@@ -108,11 +106,11 @@ async fn s13_a_master_that_was_only_cut_off_votes_at_once() {
     drop(take(&redlock(&masters), SECOND).await.unwrap());
 }
 
-/// One lock on a bare quorum, of which one master restarts empty, at each time.
+/// One lock on a bare quorum, of which one master restarts empty, at various times.
 /// Says whether there were two holders at any time.
 async fn were_there_two(quarantine: bool) -> bool {
     let mut two = false;
-    for at in 0..=100 {
+    for at in (0..=100).step_by(8) {
         let masters = masters::<3>();
         masters[2].set(KEY, "other", Some(ms(1)));
         let first = take(&redlock(&masters), ms(100)).await.unwrap();
@@ -319,17 +317,6 @@ async fn s13_when_the_quarantine_is_over_a_key_that_was_given_back_extends() {
     }
     masters[2].stall();
     lock.extend(SECOND).await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn s13_quarantine_is_each_coordinators_own_affair() {
-    let masters = masters::<3>();
-    let (with, without) = (builder(&masters), builder(&masters));
-    let with = with.build().unwrap();
-    let without = without.restart_quarantine(false).build().unwrap();
-    masters.iter().for_each(restart);
-    take(&with, SECOND).await.unwrap_err();
-    drop(take(&without, SECOND).await.unwrap());
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,42 +1,36 @@
 //! Servers that take no scripts, but have commands of their own that compare and delete.
 
-use crate::support;
-
-use std::time::Duration;
-
 use redquorum::{ExtendError, LockError, Redlock};
-use support::inspect;
-use support::server::Server;
 
-const SECOND: Duration = Duration::from_secs(1);
+use crate::health::{SECOND, patient};
+use crate::support;
+use crate::support::client::cold;
+use crate::support::server::Server;
+use crate::support::wait::LONG_TTL;
 
 /// A server with a user who may do this.
-async fn server_allowing(commands: &[&str]) -> (Server, Redlock) {
+async fn server_allowing(commands: &str) -> (Server, Redlock) {
     let server = Server::start().await;
-    let mut acl = redis::cmd("ACL");
-    acl.arg("SETUSER")
-        .arg("few")
-        .arg(&["on", ">password", "~*", "-@all"])
-        .arg(commands);
-    let _: () = inspect::ask(&server.url(), &acl).await;
+    let user = format!("ACL SETUSER few on >password ~* -@all {commands}");
+    server.run(&user).await;
     let url = format!("redis://few:password@{}", server.addr());
     let builder = support::builder().masters([url]);
-    (server, builder.build().unwrap())
+    (server, cold(patient(builder).ttl(LONG_TTL)))
 }
 
 #[tokio::test]
 #[ignore = "needs Valkey 9: scripts/test-servers"]
 async fn who_may_set_get_and_compare_takes_extends_and_releases_locks() {
-    let (server, redlock) = server_allowing(&["+set", "+get", "+del", "+delifeq"]).await;
+    let (server, redlock) = server_allowing("+set +get +del +delifeq").await;
     let lock = redlock.lock("a").await.unwrap();
-    let ticket = lock.detach(10 * SECOND).await.unwrap();
+    let ticket = lock.detach(LONG_TTL).await.unwrap();
     let lock = redlock.resume(&ticket).await.unwrap();
     redlock.resume(&ticket).await.unwrap_err();
     redlock.lock("a").try_once().await.unwrap_err();
-    assert!(lock.extend(5 * SECOND).await.unwrap() < 5 * SECOND);
-    let left: u64 = inspect::ask(&server.url(), redis::cmd("PTTL").arg("a")).await;
-    assert!(left > 9_000, "an extension never shortens a key: {left} ms");
-    let refused = lock.extend(60 * SECOND).await.unwrap_err();
+    assert!(lock.extend(LONG_TTL / 4).await.unwrap() < LONG_TTL / 4);
+    let left = server.ask::<u32>("TTL a").await * SECOND;
+    assert!(left > LONG_TTL / 2, "the key was shortened to {left:?}");
+    let refused = lock.extend(2 * LONG_TTL).await.unwrap_err();
     let ExtendError::Unknown { report, .. } = &refused else {
         panic!("{refused}");
     };
@@ -49,9 +43,9 @@ async fn who_may_set_get_and_compare_takes_extends_and_releases_locks() {
 
     let lock = redlock.lock("a").await.unwrap();
     server.wipe().await;
-    let _: () = inspect::ask(&server.url(), redis::cmd("SET").arg("a").arg("other")).await;
+    server.run("SET a other").await;
     assert!(matches!(
-        lock.extend(5 * SECOND).await,
+        lock.extend(LONG_TTL / 4).await,
         Err(ExtendError::Lost { .. })
     ));
     drop(lock);
@@ -61,7 +55,7 @@ async fn who_may_set_get_and_compare_takes_extends_and_releases_locks() {
 
 #[tokio::test]
 async fn a_server_on_which_no_lock_could_be_released_has_no_vote() {
-    let (server, redlock) = server_allowing(&["+set", "+get", "+del"]).await;
+    let (server, redlock) = server_allowing("+set +get +del").await;
     let refused = redlock.lock("a").try_once().await.unwrap_err();
     assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
     assert!(

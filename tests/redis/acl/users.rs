@@ -1,24 +1,23 @@
 //! The least that a user must be allowed on the masters: the very line that
 //! docs/permissions.md gives.
 
-use crate::support;
-
-use std::time::Duration;
-
 use redquorum::{Builder, Fault, Inspection, LockError, Redlock};
-use support::inspect;
-use support::proxy::Proxy;
-use support::server::{DURABLE, Server};
-use support::wait::eventually;
 
-const SECOND: Duration = Duration::from_secs(1);
+use crate::health::{SECOND, patient};
+use crate::quarantine::long_quarantine;
+use crate::support::client::{cold, connect, until_all_vote};
+use crate::support::proxy::Proxy;
+use crate::support::server::{DURABLE, Server};
+use crate::support::shards::Shards;
+use crate::support::wait::{LIMIT, eventually};
+use crate::support::{self, inspect};
 
-/// The words of the documented line, from `SETUSER` on.
-fn documented() -> Vec<&'static str> {
-    let line = include_str!("../../../docs/permissions.md")
+/// The words of one of the documented lines, after `SETUSER`.
+fn documented(index: usize) -> Vec<&'static str> {
+    let mut lines = include_str!("../../../docs/permissions.md")
         .lines()
-        .find_map(|line| line.strip_prefix("ACL SETUSER "))
-        .expect("docs/permissions.md has the line");
+        .filter_map(|line| line.strip_prefix("ACL SETUSER "));
+    let line = lines.nth(index).expect("docs/permissions.md has the line");
     line.split(' ').collect()
 }
 
@@ -34,14 +33,14 @@ fn builder(address: impl std::fmt::Display) -> Builder {
         .key_prefix("lock:")
 }
 
-fn redlock(address: impl std::fmt::Display) -> Redlock {
-    builder(address).build().unwrap()
+/// It is cold, because a health check would try commands that the user lacks.
+fn redlock(server: &Server) -> Redlock {
+    cold(patient(builder(server.addr())))
 }
 
 /// How many commands the server has refused for want of permission.
 async fn denied(server: &Server) -> usize {
-    let entries: Vec<redis::Value> =
-        inspect::ask(&server.url(), redis::cmd("ACL").arg("LOG")).await;
+    let entries: Vec<redis::Value> = server.ask("ACL LOG").await;
     // Only servers that know these optional commands accept them in an ACL line.
     let is_optional = |entry: &str| entry.contains("\"delex\"") || entry.contains("\"delifeq\"");
     entries
@@ -53,14 +52,14 @@ async fn denied(server: &Server) -> usize {
 #[tokio::test]
 async fn the_documented_line_is_enough_for_everything() {
     let server = Server::start().await;
-    set_user(&server, &documented()).await;
+    set_user(&server, &documented(0)).await;
     let proxy = Proxy::in_front_of(server.addr()).await;
-    let redlock = redlock(proxy.addr());
+    let redlock = cold(builder(proxy.addr()));
     // Redis 6 does not count subcommands.
     let kills =
         async || server.commandstats("client|kill").await + server.commandstats("client").await;
     for _ in 0..2 {
-        let _: () = inspect::ask(&server.url(), redis::cmd("SCRIPT").arg("FLUSH")).await;
+        server.run("SCRIPT FLUSH").await;
         let lock = redlock.lock("a").await.unwrap();
         lock.extend(20 * SECOND).await.unwrap();
         lock.release().await.unwrap();
@@ -72,9 +71,9 @@ async fn the_documented_line_is_enough_for_everything() {
             .retry(support::single_round())
             .await
             .unwrap_err();
-        eventually("it is killed", 5 * SECOND, async || kills().await > before).await;
+        eventually("it is killed", LIMIT, async || kills().await > before).await;
         proxy.release_held();
-        eventually("the lock can be had again", 5 * SECOND, async || {
+        eventually("the lock can be had again", LIMIT, async || {
             redlock.lock("c").try_once().await.is_ok()
         })
         .await;
@@ -85,12 +84,12 @@ async fn the_documented_line_is_enough_for_everything() {
 #[tokio::test]
 async fn the_documented_line_is_enough_to_wait_for_several_permits() {
     let server = Server::start().await;
-    set_user(&server, &documented()).await;
-    let all = || redlock(server.addr()).lock("a").some_of(2, 2);
+    set_user(&server, &documented(0)).await;
+    let all = || redlock(&server).lock("a").some_of(2, 2);
     let held = all().await.unwrap();
     let waiters =
         [all(), all()].map(|request| tokio::spawn(async { drop(request.await.unwrap()) }));
-    eventually("both queue", 5 * SECOND, async || {
+    eventually("both queue", LIMIT, async || {
         let keys = server.keys().await;
         let has = |key: &str| keys.contains(&key.into());
         has("lock:{a}:permit:any:queue") && has("lock:{a}:permit:turnstile:queue")
@@ -107,35 +106,38 @@ async fn hand_on(redlock: &Redlock, server: &Server) {
     let Ok(lock) = redlock.lock("a").try_once().await else {
         return;
     };
-    let _: () = inspect::ask(&server.url(), redis::cmd("SCRIPT").arg("FLUSH")).await;
+    server.run("SCRIPT FLUSH").await;
     let _ = lock.extend(20 * SECOND).await;
     redlock.inspect("a").await;
-    let other = self::redlock(server.addr());
-    let mut waiting = tokio::spawn(other.lock("a").into_future());
-    eventually("it waits", 5 * SECOND, async || {
+    let other = self::redlock(server);
+    let waiting = tokio::spawn(other.lock("a").into_future());
+    eventually("it waits", LIMIT, async || {
         server.keys().await.len() > 1 || denied(server).await > 0
     })
     .await;
     let _ = lock.release().await;
     // Without some permissions it never gets the lock.
-    let _ = tokio::time::timeout(SECOND, &mut waiting).await;
+    eventually("it has the lock", LIMIT, async || {
+        waiting.is_finished() || denied(server).await > 0
+    })
+    .await;
     waiting.abort();
 }
 
 #[tokio::test]
 async fn each_permission_of_the_line_is_needed() {
     let server = Server::start().await;
-    let line = documented();
+    let line = documented(0);
     for without in line.iter().filter(|word| word.starts_with('+')) {
         let mut rules = vec!["redquorum", "reset"];
         rules.extend(line[1..].iter().filter(|word| word != &without));
         set_user(&server, &rules).await;
-        let _: () = inspect::ask(&server.url(), redis::cmd("ACL").arg("LOG").arg("RESET")).await;
-        let _: () = inspect::ask(&server.url(), redis::cmd("SCRIPT").arg("FLUSH")).await;
+        server.run("ACL LOG RESET").await;
+        server.run("SCRIPT FLUSH").await;
 
         let proxy = Proxy::in_front_of(server.addr()).await;
-        let redlock = redlock(proxy.addr());
-        eventually(&format!("{without} is missed"), 10 * SECOND, async || {
+        let redlock = cold(builder(proxy.addr()));
+        eventually(&format!("{without} is missed"), LIMIT, async || {
             hand_on(&redlock, &server).await;
             match *without {
                 "+ping" => {
@@ -145,7 +147,7 @@ async fn each_permission_of_the_line_is_needed() {
                 }
                 "+client|kill" => {
                     // Only a connection that finished its handshake is killed later.
-                    crate::admitted::until_all_vote(&redlock).await;
+                    until_all_vote(&redlock).await;
                     proxy.reset();
                 }
                 _ => {}
@@ -161,12 +163,12 @@ async fn each_permission_of_the_line_is_needed() {
 async fn who_may_neither_queue_nor_load_scripts_releases_locks() {
     let server = Server::start().await;
     let withheld = ["~{lock:*", "+script|load"];
-    let mut rules = documented();
+    let mut rules = documented(0);
     rules.retain(|word| !withheld.contains(word));
     set_user(&server, &rules).await;
-    let redlock = redlock(server.addr());
+    let redlock = redlock(&server);
     for _ in 0..2 {
-        let _: () = inspect::ask(&server.url(), redis::cmd("SCRIPT").arg("FLUSH")).await;
+        server.run("SCRIPT FLUSH").await;
         let lock = redlock.lock("a").await.unwrap();
         lock.release().await.unwrap();
         let keys = server.keys().await;
@@ -182,11 +184,7 @@ async fn what_is_not_allowed_is_said_in_the_servers_words() {
         &["redquorum", "on", ">password", "~other:*", "+@all"],
     )
     .await;
-    let refused = redlock(server.addr())
-        .lock("a")
-        .try_once()
-        .await
-        .unwrap_err();
+    let refused = redlock(&server).lock("a").try_once().await.unwrap_err();
     let LockError::NoQuorum { report, .. } = &refused else {
         panic!("{refused}");
     };
@@ -195,34 +193,25 @@ async fn what_is_not_allowed_is_said_in_the_servers_words() {
     assert!(fault.to_string().contains("NOPERM"), "{fault}");
 }
 
-/// The words of one of the other lines.
-fn documented_beside(index: usize) -> Vec<&'static str> {
-    let mut lines = include_str!("../../../docs/permissions.md")
-        .lines()
-        .filter_map(|line| line.strip_prefix("ACL SETUSER "));
-    lines
-        .nth(index)
-        .expect("there is a line")
-        .split(' ')
-        .collect()
+/// Asserts that a feature works with the first line and this one, and not if this one lacks a word.
+async fn assert_needs_just(line: usize, works: impl AsyncFn(&Server) -> bool) {
+    let server = Server::start().await;
+    let line = documented(line);
+    for without in line[1..].iter().map(Some).chain([None]) {
+        let mut rules = line.clone();
+        rules.retain(|word| Some(word) != without);
+        set_user(&server, &["redquorum", "reset"]).await;
+        set_user(&server, &documented(0)).await;
+        set_user(&server, &rules).await;
+        assert_eq!(works(&server).await, without.is_none(), "{without:?}");
+        server.wipe().await;
+    }
 }
 
 #[tokio::test]
 async fn each_word_of_the_third_line_is_needed_for_fenced_locks_and_they_are_enough() {
-    let server = Server::start().await;
-    let line = documented_beside(2);
-    let words = &line[1..];
-    for without in std::iter::once(None).chain((0..words.len()).map(Some)) {
-        set_user(&server, &["redquorum", "reset"]).await;
-        set_user(&server, &documented()).await;
-        let given = words
-            .iter()
-            .enumerate()
-            .filter(|(at, _)| Some(*at) != without);
-        let mut rules = vec!["redquorum"];
-        rules.extend(given.map(|(_, word)| word));
-        set_user(&server, &rules).await;
-        let redlock = redlock(server.addr());
+    assert_needs_just(2, async |server| {
+        let redlock = redlock(server);
         let mut served = 0;
         for _ in 0..2 {
             if let Ok(lock) = redlock.lock("a").fenced().try_once().await {
@@ -230,15 +219,15 @@ async fn each_word_of_the_third_line_is_needed_for_fenced_locks_and_they_are_eno
                 lock.release().await.unwrap();
             }
         }
-        let expected = if without.is_none() { 2 } else { 0 };
-        assert_eq!(served, expected, "without {without:?} of {words:?}");
-        server.wipe().await;
-    }
+        assert_ne!(served, 1, "it is served only once");
+        served == 2
+    })
+    .await;
 }
 
 /// Takes two shares of a lock beside an expired one, extends one, looks who has them, and releases them.
 async fn share(server: &Server) -> bool {
-    let redlock = redlock(server.addr());
+    let redlock = redlock(server);
     let take = async || redlock.lock("a").shared().try_once().await;
     let Ok(_other) = take().await else {
         return false;
@@ -255,31 +244,16 @@ async fn share(server: &Server) -> bool {
 
 #[tokio::test]
 async fn each_word_of_the_fourth_line_is_needed_for_shared_locks_and_they_are_enough() {
-    let server = Server::start().await;
-    let words = &documented_beside(3)[1..];
-    for without in std::iter::once(None).chain((0..words.len()).map(Some)) {
-        set_user(&server, &["redquorum", "reset"]).await;
-        set_user(&server, &documented()).await;
-        let words = words.iter().enumerate();
-        let given = words.filter(|(at, _)| Some(*at) != without);
-        let rules = std::iter::once("redquorum").chain(given.map(|(_, word)| *word));
-        set_user(&server, &rules.collect::<Vec<_>>()).await;
-        assert_eq!(
-            share(&server).await,
-            without.is_none(),
-            "without {without:?}"
-        );
-        server.wipe().await;
-    }
+    assert_needs_just(3, share).await;
 }
 
 #[tokio::test]
 async fn s16_without_info_there_are_plain_locks_and_no_fenced_ones() {
     let server = Server::start().await;
-    set_user(&server, &documented()).await;
-    let allowed = &documented_beside(2)[1..];
+    set_user(&server, &documented(0)).await;
+    let allowed = &documented(2)[1..];
     set_user(&server, &[&["redquorum", "-info"], allowed].concat()).await;
-    let redlock = redlock(server.addr());
+    let redlock = redlock(&server);
     let plain = redlock.lock("a").try_once().await.unwrap();
     plain.release().await.unwrap();
     let refused = redlock.lock("a").fenced().try_once().await.unwrap_err();
@@ -296,34 +270,26 @@ async fn s16_without_info_there_are_plain_locks_and_no_fenced_ones() {
 async fn s13_the_second_line_is_what_exempts_a_master_that_syncs_always() {
     let server = Server::start_with(DURABLE).await;
     server.mark_data("lock:").await;
-    set_user(&server, &documented()).await;
+    set_user(&server, &documented(0)).await;
     for exempt in [false, true] {
-        let builder = Redlock::builder().key_prefix("lock:").ttl(600 * SECOND);
         let url = format!("redis://redquorum:password@{}", server.addr());
-        let redlock = builder.masters([url]).build().unwrap();
+        let redlock = cold(long_quarantine([url]).key_prefix("lock:"));
         let locked = redlock.lock("a").try_once().await;
         assert_eq!(locked.is_ok(), exempt, "{locked:?}");
         assert_eq!(denied(&server).await == 0, exempt);
-        set_user(&server, &documented_beside(1)).await;
-        let _: () = inspect::ask(&server.url(), redis::cmd("ACL").arg("LOG").arg("RESET")).await;
+        set_user(&server, &documented(1)).await;
+        server.run("ACL LOG RESET").await;
     }
 }
 
 #[tokio::test]
 async fn the_documented_lines_work_in_the_configuration_of_a_cluster_node() {
     let mut args = vec!["--cluster-enabled", "yes", "--user"];
-    args.extend(documented());
-    args.extend(&documented_beside(4)[1..]);
-    let server = Server::start_with(&args).await;
-    let mut slots = redis::cmd("CLUSTER");
-    inspect::ask::<()>(
-        &server.url(),
-        slots.arg("ADDSLOTS").arg(Vec::from_iter(0..16_384)),
-    )
-    .await;
+    args.extend(documented(0));
+    args.extend(&documented(4)[1..]);
+    let server = Shards::start_with(1, 0, &args).await.nodes.remove(0);
     let url = format!("redis://redquorum:password@{}", server.addr());
-    let redlock =
-        crate::admitted::admitted(support::builder().cluster([url], 3).key_prefix("lock:")).await;
+    let redlock = connect(support::builder().cluster([url], 3).key_prefix("lock:")).await;
     let version = inspect::info(&server.url(), "server", "redis_version").await;
     if version.unwrap().starts_with("6.") {
         // There a health check can only try the commands of other features.
@@ -340,9 +306,9 @@ async fn delex_replaces_scripts() {
     server
         .run("ACL SETUSER redquorum on >password ~lock:* +set +get +delex")
         .await;
-    let redlock = redlock(server.addr());
+    let redlock = redlock(&server);
     let lock = redlock.lock("a").await.unwrap();
-    lock.extend(5 * SECOND).await.unwrap();
+    lock.extend(10 * SECOND).await.unwrap();
     assert_eq!(lock.release().await.unwrap().removed, 1);
     let lock = redlock.lock("a").try_once().await.unwrap();
     server.run("SET lock:a other").await;

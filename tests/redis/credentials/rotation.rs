@@ -2,17 +2,17 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use redquorum::{ConfigError, Credentials, Fault};
 
-use crate::admitted::*;
+use crate::health::{SECOND, patient, state, until_healthy, until_unhealthy};
 use crate::support;
+use crate::support::client::{cold, connect, until_all_vote, until_health};
 use crate::support::fleet::Fleet;
 use crate::support::sentinels::{GROUP, watching};
 use crate::support::server::Server;
 use crate::support::shards::Shards;
-use crate::support::wait::eventually;
+use crate::support::wait::{LIMIT, eventually};
 
 async fn set_password(server: &Server, user: &str, password: &str) {
     server
@@ -27,7 +27,7 @@ fn url(server: &Server) -> String {
 }
 
 /// Replaces the password without a grace period, and kills all connections each time.
-async fn rotate(times: usize, every: Duration, ttl: Duration) {
+async fn rotate(times: usize) {
     let fleet = Fleet::start(3).await;
     let file = fleet[0].dir().join("password");
     let replace = async |turn: usize| {
@@ -42,27 +42,18 @@ async fn rotate(times: usize, every: Duration, ttl: Duration) {
         }
     };
     replace(0).await;
-    let redlock = admitted(
-        without_quarantine(fleet.iter().map(url))
-            .password_file(&file)
-            .ttl(ttl),
-    )
-    .await;
+    let builder = support::builder().masters(fleet.iter().map(url));
+    let redlock = connect(builder.password_file(&file)).await;
     let mut locks = Vec::new();
     for number in 0..100 {
-        locks.push(
-            redlock
-                .lock(number.to_string())
-                .auto_extend()
-                .await
-                .unwrap(),
-        );
+        let request = redlock.lock(number.to_string()).auto_extend();
+        locks.push(request.await.unwrap());
     }
     for turn in 1..=times {
         replace(turn).await;
         let shown = format!("{:?} {redlock:?}", redlock.masters().await);
         assert!(!shown.contains("S3CRET"), "{shown}");
-        tokio::time::sleep(every).await;
+        tokio::time::sleep(5 * SECOND).await;
     }
     until_all_vote(&redlock).await;
     for lock in locks {
@@ -73,13 +64,13 @@ async fn rotate(times: usize, every: Duration, ttl: Duration) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn locks_are_kept_while_a_password_file_rotates() {
-    rotate(2, 5 * SECOND, 9 * SECOND).await;
+    rotate(2).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "long: make test-long"]
 async fn long_locks_are_kept_through_a_minute_of_rotations() {
-    rotate(12, 5 * SECOND, 10 * SECOND).await;
+    rotate(12).await;
 }
 
 #[tokio::test]
@@ -88,33 +79,30 @@ async fn an_open_connection_renews_its_token_even_after_failures() {
     set_password(&server, "first", "S3CRET").await;
     let user = Arc::new(Mutex::new(Ok("first")));
     let provided = user.clone();
-    let builder = without_quarantine([server.url()]).credentials(move |_| {
-        let login = |user| {
-            Credentials::new("S3CRET")
-                .username(user)
-                .expires_in(SECOND / 5)
-        };
-        std::future::ready(provided.lock().unwrap().map(login))
-    });
-    let redlock = admitted(builder).await;
+    let builder = support::builder()
+        .masters([server.url()])
+        .credentials(move |_| {
+            let login = |user| {
+                Credentials::new("S3CRET")
+                    .username(user)
+                    .expires_in(SECOND / 5)
+            };
+            std::future::ready(provided.lock().unwrap().map(login))
+        });
+    let redlock = connect(patient(builder)).await;
     for (next, warning) in [
         (Err("vault is sealed"), "vault is sealed"),
         (Ok("second"), "WRONGPASS"),
     ] {
         *user.lock().unwrap() = next;
-        eventually(warning, 10 * SECOND, async || {
-            let states = redlock.masters().await;
+        until_health(&redlock, |states| {
             assert!(!format!("{states:?}").contains("S3CRET"));
             states.has_quorum() && states.warnings().concat().contains(warning)
         })
         .await;
     }
     set_password(&server, "second", "S3CRET").await;
-    eventually("it is renewed", 10 * SECOND, async || {
-        let states = redlock.masters().await;
-        states.has_quorum() && states.warnings().is_empty()
-    })
-    .await;
+    until_healthy(&redlock).await;
     let subscribed: String = server.ask("CLIENT LIST TYPE pubsub").await;
     assert!(
         subscribed.contains("user=second") && subscribed.contains("flags=Pt"),
@@ -133,23 +121,25 @@ async fn a_provider_that_fails_or_hangs_is_named_and_retried() {
     set_password(&server, "app", "S3CRET").await;
     let phase = Arc::new(AtomicUsize::new(0));
     let seen = phase.clone();
-    let builder = without_quarantine([url(&server)]).credentials(move |_| {
-        let phase = seen.load(SeqCst);
-        async move {
-            match phase {
-                0 => Err("vault is sealed"),
-                1 => std::future::pending().await,
-                _ => Ok(Credentials::new("S3CRET")),
+    let builder = support::builder()
+        .masters([url(&server)])
+        .credentials(move |_| {
+            let phase = seen.load(SeqCst);
+            async move {
+                match phase {
+                    0 => Err("vault is sealed"),
+                    1 => std::future::pending().await,
+                    _ => Ok(Credentials::new("S3CRET")),
+                }
             }
-        }
-    });
-    let redlock = builder.connect_timeout(SECOND / 5).build().unwrap();
+        });
+    let redlock = cold(builder.connect_timeout(SECOND / 5));
     for cause in ["vault is sealed", "no answer within 1s"] {
-        until_unhealthy(&redlock, &[cause]).await;
-        assert!(matches!(
-            state(&redlock, 0).await.fault,
-            Some(Fault::Credentials { .. })
-        ));
+        until_health(&redlock, |states| {
+            matches!(states.masters()[0].fault, Some(Fault::Credentials { .. }))
+                && states.to_string().contains(cause)
+        })
+        .await;
         phase.fetch_add(1, SeqCst);
     }
     until_all_vote(&redlock).await;
@@ -161,7 +151,8 @@ async fn a_provider_that_fails_or_hangs_is_named_and_retried() {
 
 #[tokio::test]
 async fn each_sentinel_primary_and_cluster_node_gets_its_own_login() {
-    let (shards, primary) = (Shards::start(1, 0).await, Server::start().await);
+    let shards = Shards::start(1, 0).await;
+    let primary = Server::start().await;
     let sentinel = watching(primary.addr().port(), &["--requirepass", "watcher"]).await;
     for server in [&primary, &shards.nodes[0]] {
         server
@@ -173,9 +164,10 @@ async fn each_sentinel_primary_and_cluster_node_gets_its_own_login() {
     let builder = support::builder()
         .cluster(shards.urls(), 2)
         .credentials(async |server| {
-            Ok::<_, String>(match server.is_sentinel {
-                true => Credentials::from_url(),
-                false => Credentials::new(format!("{}:{}", server.host, server.port)),
+            Ok::<_, String>(if server.is_sentinel {
+                Credentials::from_url()
+            } else {
+                Credentials::new(format!("{}:{}", server.host, server.port))
             })
         });
     let with_sentinel = |url| {
@@ -184,10 +176,10 @@ async fn each_sentinel_primary_and_cluster_node_gets_its_own_login() {
             .sentinel(format!("redis://{GROUP}"), [url])
             .quorum(3)
     };
-    admitted(with_sentinel(sentinel.url())).await;
+    connect(with_sentinel(sentinel.url())).await;
     let bare = with_sentinel(format!("redis://{}", sentinel.addr()));
-    until_unhealthy(&bare.clone().build().unwrap(), &["needs a password"]).await;
-    admitted(bare.sentinel_password_file(file)).await;
+    until_unhealthy(&cold(bare.clone()), &["needs a password"]).await;
+    connect(bare.sentinel_password_file(file)).await;
 }
 
 #[tokio::test]
@@ -197,17 +189,19 @@ async fn a_reconnect_works_while_the_file_is_missing_or_ahead_of_the_server() {
     let proxy = support::proxy::Proxy::in_front_of(server.addr()).await;
     let file = server.dir().join("password");
     std::fs::write(&file, "old").unwrap();
-    let redlock = without_quarantine([format!("redis://app@{}", proxy.addr())])
-        .password_file(&file)
-        .build()
-        .unwrap();
+    let redlock = cold(
+        support::builder()
+            .masters([format!("redis://app@{}", proxy.addr())])
+            .password_file(&file),
+    );
     std::fs::remove_file(&file).unwrap();
     until_all_vote(&redlock).await;
 
+    let connections = proxy.connections();
     proxy.reset_at_reply_to("new");
     std::fs::write(&file, "new").unwrap();
-    eventually("the renewal is broken off", 20 * SECOND, async || {
-        proxy.connections() > 1
+    eventually("the renewal is broken off", LIMIT, async || {
+        proxy.connections() > connections
     })
     .await;
     until_all_vote(&redlock).await;
@@ -217,7 +211,9 @@ async fn a_reconnect_works_while_the_file_is_missing_or_ahead_of_the_server() {
 async fn blank_lines_after_a_password_are_ignored_and_its_own_spaces_count() {
     let server = Server::start().await;
     let file = server.dir().join("password");
-    let builder = without_quarantine([url(&server)]).password_file(&file);
+    let builder = support::builder()
+        .masters([url(&server)])
+        .password_file(&file);
     for (password, content) in [
         ("S3CRET", "S3CRET\n  \n"),
         ("S3CRET", "S3CRET\r\n\t\r\n\r\n "),
@@ -228,7 +224,7 @@ async fn blank_lines_after_a_password_are_ignored_and_its_own_spaces_count() {
         user.arg(&["SETUSER", "app", "reset", "on", "~*", "+@all"]);
         support::inspect::ask::<()>(&server.url(), user.arg(format!(">{password}"))).await;
         std::fs::write(&file, content).unwrap();
-        admitted(builder.clone()).await;
+        connect(builder.clone()).await;
     }
 }
 
@@ -237,26 +233,26 @@ async fn white_space_around_a_refused_password_is_named() {
     let server = Server::start().await;
     set_password(&server, "app", "S3CRET").await;
     let file = server.dir().join("password");
-    let builder = without_quarantine([url(&server)]);
+    let builder = support::builder().masters([url(&server)]);
     let from_file = |content| {
         std::fs::write(&file, content).unwrap();
         builder.clone().password_file(&file)
     };
     let assert_named = async |redlock: redquorum::Redlock| {
-        eventually("the white space is named", 20 * SECOND, async || {
-            let shown = format!("{:?}", redlock.masters().await);
+        until_health(&redlock, |states| {
+            let shown = format!("{states:?}");
             assert!(!shown.contains("S3CRET"), "{shown}");
             shown.contains("WRONGPASS") && shown.contains("white space")
         })
         .await;
     };
     for content in ["S3CRET  \n", "\tS3CRET"] {
-        assert_named(from_file(content).build().unwrap()).await;
+        assert_named(cold(from_file(content))).await;
     }
     let provider = async |_| Ok::<_, String>(Credentials::new("S3CRET\n"));
-    assert_named(builder.clone().credentials(provider).build().unwrap()).await;
+    assert_named(cold(builder.clone().credentials(provider))).await;
 
-    let connected = admitted(from_file("S3CRET")).await;
+    let connected = connect(from_file("S3CRET")).await;
     std::fs::write(&file, "S3CRET ").unwrap();
     assert_named(connected).await;
 }
@@ -264,10 +260,9 @@ async fn white_space_around_a_refused_password_is_named() {
 #[test]
 fn unusable_files_are_refused_without_quoting_them() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, builder) = (
-        dir.path().join("password"),
-        builder(["redis://127.0.0.1:1"]),
-    );
+    let file = dir.path().join("password");
+    let unused = support::port::Port::reserve();
+    let builder = support::builder().masters([format!("redis://127.0.0.1:{}", unused.number())]);
     let assert_refused = |given: &std::path::Path| {
         let error = builder.clone().password_file(given).build().unwrap_err();
         assert!(

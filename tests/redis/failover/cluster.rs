@@ -1,27 +1,23 @@
 //! A Redis Cluster whose shards are the masters.
 
-use crate::support;
-
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
+
+use redquorum::{Builder, Inspection, LockError, Redlock, Wait};
+use tokio::task::JoinHandle;
 
 use super::sentinel::{Failure, Last, works};
-use crate::admitted::admitted;
-use redquorum::{Inspection, LockError, Redlock, Wait};
-use support::inspect;
-use support::server::Server;
-use support::shards::Shards;
-use support::wait::eventually;
-use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use crate::health::{SECOND, patient};
+use crate::support::client::{cold, connect, until_all_vote};
+use crate::support::kind::Kind;
+use crate::support::port::Port;
+use crate::support::server::Server;
+use crate::support::shards::{DEFAULTS, Shards};
+use crate::support::wait::{LIMIT, LONG_TTL, eventually};
+use crate::support::{self, inspect};
 
-const SECOND: Duration = Duration::from_secs(1);
-
-fn redlock(shards: &Shards) -> Redlock {
-    support::builder()
-        .cluster(shards.urls(), 3)
-        .build()
-        .unwrap()
+fn builder(shards: &Shards) -> Builder {
+    support::builder().cluster(shards.urls(), 3)
 }
 
 /// The node on which this key is.
@@ -38,7 +34,7 @@ async fn node_of<'a>(shards: &'a Shards, ending: &str) -> Vec<&'a Server> {
 
 /// The same of a lock that was just taken: two are a quorum, and the third may answer later.
 async fn three_nodes_of<'a>(shards: &'a Shards, name: &str) -> Vec<&'a Server> {
-    eventually("it has three keys", 5 * SECOND, async || {
+    eventually("it has three keys", LIMIT, async || {
         node_of(shards, name).await.len() == 3
     })
     .await;
@@ -46,59 +42,48 @@ async fn three_nodes_of<'a>(shards: &'a Shards, name: &str) -> Vec<&'a Server> {
 }
 
 #[tokio::test]
-async fn each_lock_has_a_key_on_each_of_three_shards() {
-    let shards = Shards::start(5, 0).await;
-    let (here, there) = (redlock(&shards), redlock(&shards));
-    let lock = here.lock("a").await.unwrap();
-    three_nodes_of(&shards, "a").await;
-    there.lock("a").try_once().await.unwrap_err();
-    assert!(matches!(there.inspect("a").await, Inspection::Held(_)));
+async fn a_lock_of_each_kind_has_a_key_on_each_of_three_shards() {
+    let shards = Shards::start_with(5, 0, DEFAULTS).await;
+    let here = connect(patient(builder(&shards)).ttl(LONG_TTL)).await;
+    let there = connect(builder(&shards)).await;
+    for kind in Kind::ALL {
+        let name = format!("a{kind:?}");
+        let held = kind
+            .call(&here, &name)
+            .size(2)
+            .acquire(LIMIT)
+            .await
+            .unwrap();
+        for lease in held.lease().each() {
+            let key = str::from_utf8(lease.resource()).unwrap();
+            three_nodes_of(&shards, key).await;
+            let refused = there.lock(key).try_once().await.unwrap_err();
+            assert!(matches!(refused, LockError::Taken { .. }), "{refused}");
+            assert!(matches!(there.inspect(key).await, Inspection::Held(_)));
+        }
+        held.release().await.unwrap();
+    }
 
-    // Who waits is woken, and the keys beside the lock are on the same nodes.
-    let waiting = tokio::spawn(there.lock("a").into_future());
-    eventually("it waits", 5 * SECOND, async || {
+    let lock = here.lock("a").await.unwrap();
+    let waiting = tokio::spawn(there.lock("a").wait(LIMIT).into_future());
+    eventually("it waits", LIMIT, async || {
         !node_of(&shards, ":queue").await.is_empty()
     })
     .await;
-    let released = Instant::now();
-    assert!(lock.release().await.unwrap().removed >= 2);
-    let lock = timeout(SECOND / 2, waiting).await.expect("it is woken");
-    println!("woken {:?} after the release", released.elapsed());
-    lock.unwrap().unwrap().release().await.unwrap();
-    for kind in ["fenced", "shared", "permit", "permits", "several"] {
-        let held = match kind {
-            "fenced" => here
-                .lock("b")
-                .fenced()
-                .await
-                .map(|lock| lock.fencing_token() > 0),
-            "shared" => here.lock("b").shared().await.map(|lock| lock.is_valid()),
-            "permit" => here.lock("b").one_of(2).await.map(|lock| lock.number() < 2),
-            "permits" => here.lock("b").some_of(2, 2).await.map(|all| all.is_valid()),
-            _ => here
-                .lock_all(["b", "c"])
-                .await
-                .map(|locks| locks.is_valid()),
-        };
-        assert!(held.unwrap(), "{kind}");
-    }
+    lock.release().await.unwrap();
+    waiting.await.unwrap().unwrap().release().await.unwrap();
 }
 
 #[tokio::test]
 async fn while_a_shard_fails_over_the_others_go_on() {
     let mut shards = Shards::start(3, 1).await;
-    let redlock = redlock(&shards);
     shards.replica_of(&shards.nodes[0]).await;
-    crate::admitted::until_all_vote(&redlock).await;
+    let redlock = connect(builder(&shards)).await;
     shards.nodes[0].kill();
-    eventually("all three take part again", 20 * SECOND, async || {
-        drop(
-            redlock
-                .lock(support::masters::unique("a"))
-                .try_once()
-                .await
-                .unwrap(),
-        );
+    eventually("all three take part again", LIMIT, async || {
+        let request = redlock.lock(support::masters::unique("a"));
+        drop(request.try_once().await.unwrap());
+        tokio::time::sleep(SECOND / 20).await;
         redlock.masters().await.voting() == 3
     })
     .await;
@@ -110,9 +95,7 @@ async fn take_over(shards: &Shards, master: &Server) {
     for node in &shards.nodes {
         let of = inspect::info(&node.url(), "replication", "master_port").await;
         if of.as_ref() == Some(&port) {
-            let mut failover = redis::cmd("CLUSTER");
-            failover.arg("FAILOVER").arg("TAKEOVER");
-            inspect::ask::<()>(&node.url(), &failover).await;
+            node.run("CLUSTER FAILOVER TAKEOVER").await;
         }
     }
 }
@@ -125,16 +108,12 @@ async fn long_s13_twenty_failovers_of_shards() {
     let last = Last::default();
     let owner = |_| {
         let builder = Redlock::builder().cluster(shards.urls(), 3).ttl(2 * SECOND);
-        works(
-            builder.wait(Wait::Forever).build().unwrap(),
-            Arc::clone(&last),
-        )
+        works(cold(builder.wait(Wait::Forever)), Arc::clone(&last))
     };
     let workers: Vec<_> = (0..3).map(owner).collect();
     let builder = Redlock::builder().cluster(shards.urls(), 3);
-    let redlock = builder.ttl(2 * SECOND).build().unwrap();
-    let all_vote = async || redlock.masters().await.voting() == 3;
-    eventually("all shards vote", 60 * SECOND, all_vote).await;
+    let redlock = cold(builder.ttl(2 * SECOND));
+    until_all_vote(&redlock).await;
     for (failover, failure) in Failure::ALL.into_iter().cycle().take(20).enumerate() {
         let mut masters = Vec::new();
         for (index, node) in shards.nodes.iter().enumerate() {
@@ -150,7 +129,7 @@ async fn long_s13_twenty_failovers_of_shards() {
             Failure::Stopped => shards.nodes[failing].stop(),
             Failure::CutOff => take_over(&shards, &shards.nodes[failing]).await,
         }
-        eventually("a replica is promoted", 30 * SECOND, async || {
+        eventually("a replica is promoted", LIMIT, async || {
             let mut promoted = 0;
             for (index, node) in shards.nodes.iter().enumerate() {
                 if index != failing {
@@ -166,7 +145,7 @@ async fn long_s13_twenty_failovers_of_shards() {
             Failure::Stopped => shards.nodes[failing].cont(),
             Failure::CutOff => {}
         }
-        eventually("all shards vote", 60 * SECOND, all_vote).await;
+        until_all_vote(&redlock).await;
         println!(
             "{failover}, {failure:?}: all shards vote again after {:?}",
             began.elapsed()
@@ -181,37 +160,30 @@ async fn long_s13_twenty_failovers_of_shards() {
 
 #[tokio::test]
 async fn a_node_that_can_t_be_reached_where_the_cluster_says_is_named() {
-    let server = Server::start_with(&["--cluster-enabled", "yes", "--cluster-announce-port", "1"]);
-    let shards = Shards {
-        nodes: vec![server.await],
-    };
-    let mut slots = redis::cmd("CLUSTER");
-    slots.arg("ADDSLOTS").arg(Vec::from_iter(0..16_384));
-    inspect::ask::<()>(&shards.nodes[0].url(), &slots).await;
-    let redlock = redlock(&shards);
-    eventually("the announced address is named", 20 * SECOND, async || {
+    let unused = Port::reserve();
+    let port = unused.number().to_string();
+    let args = [DEFAULTS, &["--cluster-announce-port", &port]].concat();
+    let shards = Shards::start_with(1, 0, &args).await;
+    let redlock = cold(builder(&shards));
+    let named = format!("found at 127.0.0.1:{port}: ");
+    eventually("the announced address is named", LIMIT, async || {
         let refused = redlock.lock("a").try_once().await.unwrap_err();
-        refused.to_string().contains("found at 127.0.0.1:1: ")
+        refused.to_string().contains(&named)
     })
     .await;
 }
 
 /// Moves a slot with all its keys, as the tool does.
 async fn move_slot(from: &Server, to: &Server, slot: usize) {
-    let id = async |node: &Server| -> String {
-        inspect::ask(&node.url(), redis::cmd("CLUSTER").arg("MYID")).await
-    };
-    let (source, target) = (id(from).await, id(to).await);
+    let source: String = from.ask("CLUSTER MYID").await;
+    let target: String = to.ask("CLUSTER MYID").await;
     let set = async |node: &Server, state: &str, id: &str| {
-        let mut set = redis::cmd("CLUSTER");
-        set.arg("SETSLOT").arg(slot).arg(state).arg(id);
-        inspect::ask::<()>(&node.url(), &set).await;
+        node.run(&format!("CLUSTER SETSLOT {slot} {state} {id}"))
+            .await;
     };
     set(to, "IMPORTING", &source).await;
     set(from, "MIGRATING", &target).await;
-    let mut keys = redis::cmd("CLUSTER");
-    keys.arg("GETKEYSINSLOT").arg(slot).arg(100);
-    let keys: Vec<Vec<u8>> = inspect::ask(&from.url(), &keys).await;
+    let keys: Vec<Vec<u8>> = from.ask(&format!("CLUSTER GETKEYSINSLOT {slot} 100")).await;
     for key in keys {
         let mut migrate = redis::cmd("MIGRATE");
         migrate
@@ -219,53 +191,44 @@ async fn move_slot(from: &Server, to: &Server, slot: usize) {
             .arg(to.addr().port())
             .arg(key)
             .arg(0)
-            .arg(5_000);
+            .arg(LIMIT.as_millis() as u64);
         inspect::ask::<()>(&from.url(), &migrate).await;
     }
     set(to, "NODE", &target).await;
     set(from, "NODE", &target).await;
 }
 
+/// Of five shards, the third has the second voter's slot, and the second has no voter.
 #[tokio::test]
 async fn a_lock_is_kept_while_its_slots_move() {
-    let shards = Shards::start(5, 0).await;
-    let pinned = support::pin_timeout(support::builder().cluster(shards.urls(), 3));
-    let (here, there) = (pinned.build().unwrap(), redlock(&shards));
-    let lock = here.lock("a").ttl(SECOND).auto_extend().await.unwrap();
-    let holders = three_nodes_of(&shards, "a").await;
-    let free = shards
-        .nodes
-        .iter()
-        .find(|node| holders.iter().all(|other| other.pid() != node.pid()));
-    // The second voter's slot.
-    let mut from = None;
-    for node in &holders {
-        let mut count = redis::cmd("CLUSTER");
-        count.arg("COUNTKEYSINSLOT").arg(8_192);
-        if inspect::ask::<usize>(&node.url(), &count).await > 0 {
-            from = Some(*node);
-        }
-    }
-    move_slot(from.unwrap(), free.unwrap(), 8_192).await;
-    tokio::time::sleep(3 * SECOND).await;
-    assert!(lock.is_valid(), "{:?}", lock.loss());
-    there.lock("a").try_once().await.unwrap_err();
-    lock.release().await.unwrap();
-    eventually("all three take part again", 20 * SECOND, async || {
-        here.masters().await.voting() == 3
+    let shards = Shards::start_with(5, 0, DEFAULTS).await;
+    let here = connect(patient(builder(&shards))).await;
+    let there = connect(builder(&shards)).await;
+    let lock = here.lock("a").ttl(LONG_TTL).auto_extend().await.unwrap();
+    three_nodes_of(&shards, "a").await;
+    let target = &shards.nodes[1];
+    assert!(target.keys().await.is_empty());
+    move_slot(&shards.nodes[2], target, 8_192).await;
+    let ttl = redis::cmd("TTL").arg(&target.keys().await[0]).take();
+    eventually("it is extended on the new node", LIMIT, async || {
+        lock.extend(2 * LONG_TTL).await.unwrap();
+        inspect::ask::<u64>(&target.url(), &ttl).await > LONG_TTL.as_secs()
     })
     .await;
+    there.lock("a").try_once().await.unwrap_err();
+    lock.release().await.unwrap();
+    until_all_vote(&here).await;
 }
 
 #[tokio::test]
 async fn s14_voter_slots_on_one_node_all_vote_and_the_slots_to_move_are_named() {
     let shards = Shards::start(1, 0).await;
     for voters in [1, 2, 3, 64] {
-        let builder = support::builder().cluster(shards.urls(), voters);
-        let here = admitted(builder.clone()).await;
+        // One report takes hundreds of commands on the one node.
+        let builder = patient(support::builder()).cluster(shards.urls(), voters);
+        let here = connect(builder.clone()).await;
         let lock = here.lock(voters.to_string()).await.unwrap();
-        let refused = admitted(builder)
-            .await
+        let refused = cold(builder)
             .lock(voters.to_string())
             .try_once()
             .await
@@ -283,5 +246,5 @@ async fn s14_voter_slots_on_one_node_all_vote_and_the_slots_to_move_are_named() 
         );
     }
     // A node that has all slots also works as an independent master.
-    admitted(support::builder().masters(shards.urls())).await;
+    connect(support::builder().masters(shards.urls())).await;
 }

@@ -1,40 +1,36 @@
 //! Finding masters while sentinels and cluster nodes fail, and while a cluster changes shape.
 
-use std::time::{Duration, Instant};
-
 use redquorum::{Builder, LockError, Redlock};
 
 use super::sentinel::Failure;
-use crate::admitted::{SECOND, admitted, until_all_vote, until_unhealthy};
+use crate::health::{SECOND, until_unhealthy};
 use crate::support;
 use crate::support::bus::Bus;
+use crate::support::client::{cold, connect, until_all_vote, until_health};
 use crate::support::proxy::{Flow, Proxy};
 use crate::support::sentinels::{GROUP, watching};
 use crate::support::server::Server;
 use crate::support::shards::Shards;
-use crate::support::wait::eventually;
+use crate::support::wait::{LIMIT, LONG_TTL, eventually};
 
 /// A lookup that waits for a silent node can't finish within a request's wait.
 fn never_timing_out() -> Builder {
     support::builder().connect_timeout(600 * SECOND)
 }
 
-/// Acquires a lock in a running and in a new process, and returns the longer time.
-async fn both_acquire(running: &Redlock, builder: &Builder) -> Duration {
-    let mut longest = Duration::ZERO;
-    for redlock in [running, &builder.clone().build().unwrap()] {
-        let began = Instant::now();
+/// Acquires a lock in a running and in a new process.
+async fn both_acquire(running: &Redlock, builder: &Builder) {
+    for redlock in [running, &cold(builder.clone())] {
         drop(redlock.lock(support::masters::unique("a")).await.unwrap());
-        longest = longest.max(began.elapsed());
     }
-    longest
 }
 
 /// A primary, and three sentinels behind proxies. They can't use the channel on which they would meet, so the listed ones decide.
 async fn watched() -> (Server, Vec<Server>, Vec<Proxy>, Builder) {
     let acl = "--user default on nopass ~* resetchannels &redquorum:* +@all";
     let primary = Server::start_with(&Vec::from_iter(acl.split(' '))).await;
-    let (mut sentinels, mut proxies) = (Vec::new(), Vec::new());
+    let mut sentinels = Vec::new();
+    let mut proxies = Vec::new();
     for _ in 0..3 {
         let sentinel = watching(primary.addr().port(), &[]).await;
         proxies.push(Proxy::in_front_of(sentinel.addr()).await);
@@ -50,16 +46,13 @@ async fn any_one_sentinel_may_fail() {
     for failure in Failure::ALL {
         for failing in 0..3 {
             let (_primary, mut sentinels, proxies, builder) = watched().await;
-            let running = admitted(builder.clone()).await;
+            let running = connect(builder.clone()).await;
             match failure {
                 Failure::Killed => sentinels[failing].kill(),
                 Failure::Stopped => sentinels[failing].stop(),
                 Failure::CutOff => proxies[failing].both(Flow::BlackHole),
             }
-            println!(
-                "sentinel {failing} {failure:?}: {:?}",
-                both_acquire(&running, &builder).await
-            );
+            both_acquire(&running, &builder).await;
         }
     }
 }
@@ -67,7 +60,7 @@ async fn any_one_sentinel_may_fail() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn all_runtimes_and_reconnects_share_one_connection_to_each_sentinel() {
     let (mut primary, _sentinels, proxies, builder) = watched().await;
-    let redlock = admitted(builder).await;
+    let redlock = connect(builder).await;
     for _ in 0..3 {
         primary.kill();
         until_unhealthy(&redlock, &["found at"]).await;
@@ -84,24 +77,24 @@ async fn all_runtimes_and_reconnects_share_one_connection_to_each_sentinel() {
 #[tokio::test]
 async fn s13_without_a_majority_of_sentinels_the_primary_has_no_vote_until_they_are_back() {
     let (_primary, _sentinels, proxies, builder) = watched().await;
-    let redlock = admitted(builder).await;
-    let lock = redlock.lock("a").ttl(60 * SECOND).await.unwrap();
+    let redlock = connect(builder).await;
+    let lock = redlock.lock("a").ttl(LONG_TTL).await.unwrap();
     for proxy in &proxies[1..] {
         proxy.refuse().await;
         proxy.reset();
     }
     until_unhealthy(&redlock, &["no majority of sentinels"]).await;
-    lock.extend(60 * SECOND).await.unwrap_err();
+    lock.extend(LONG_TTL).await.unwrap_err();
     proxies[1].accept().await;
     until_all_vote(&redlock).await;
-    lock.extend(60 * SECOND).await.unwrap();
+    lock.extend(LONG_TTL).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_silent_first_node_does_not_hold_up_discovery() {
     let mut shards = Shards::start(3, 0).await;
     let builder = never_timing_out().cluster(shards.urls(), 3);
-    let running = admitted(builder.clone()).await;
+    let running = connect(builder.clone()).await;
     shards.nodes[0].stop();
     both_acquire(&running, &builder).await;
 }
@@ -114,24 +107,18 @@ async fn long_any_one_cluster_node_may_fail() {
     let builder = Redlock::builder()
         .restart_quarantine(false)
         .cluster(shards.urls(), 3);
-    let running = admitted(builder.clone()).await;
+    let running = connect(builder.clone()).await;
     // A restart comes last, because the node forgets its relay.
     for failure in Failure::ALL.into_iter().rev() {
-        for (number, node) in shards.nodes.iter_mut().enumerate() {
+        for node in &mut shards.nodes {
             match failure {
                 Failure::Killed => node.kill(),
                 Failure::Stopped => node.stop(),
                 Failure::CutOff => bus.cut_off(node).await,
             }
-            let at_once = both_acquire(&running, &builder).await;
-            eventually("it is missed", 20 * SECOND, async || {
-                running.masters().await.voting() == 2
-            })
-            .await;
-            println!(
-                "node {number} {failure:?}: {:?}",
-                at_once.max(both_acquire(&running, &builder).await)
-            );
+            both_acquire(&running, &builder).await;
+            until_health(&running, |states| states.voting() == 2).await;
+            both_acquire(&running, &builder).await;
             match failure {
                 Failure::Killed => node.restart().await,
                 Failure::Stopped => node.cont(),
@@ -146,13 +133,13 @@ async fn long_any_one_cluster_node_may_fail() {
 #[tokio::test]
 async fn an_idle_client_leaves_a_primary_that_is_cut_off_from_its_cluster() {
     let shards = Shards::start(3, 1).await;
-    let (old, bus) = (&shards.nodes[1], Bus::of(&shards).await);
+    let old = &shards.nodes[1];
+    let bus = Bus::of(&shards).await;
     let replica = shards.replica_of(old).await;
-    let redlock = admitted(support::builder().cluster([old.url()], 1)).await;
+    let redlock = connect(support::builder().cluster([old.url()], 1)).await;
     bus.cut_off(old).await;
     replica.run("CLUSTER FAILOVER TAKEOVER").await;
-    let began = Instant::now();
-    eventually("the client follows", 20 * SECOND, async || {
+    eventually("the client follows", LIMIT, async || {
         !replica
             .ask::<String>("CLIENT LIST TYPE pubsub")
             .await
@@ -160,7 +147,6 @@ async fn an_idle_client_leaves_a_primary_that_is_cut_off_from_its_cluster() {
     })
     .await;
     let _lock = redlock.lock("a").await.unwrap();
-    println!("followed after {:?}", began.elapsed());
     assert_eq!(replica.keys().await.len(), 1);
 }
 
@@ -168,23 +154,24 @@ async fn an_idle_client_leaves_a_primary_that_is_cut_off_from_its_cluster() {
 #[ignore = "long: make test-long"]
 async fn long_s13_a_forced_failover_with_the_old_primary_cut_off_never_makes_two_holders() {
     let shards = Shards::start(3, 1).await;
-    let (old, bus) = (&shards.nodes[1], Bus::of(&shards).await);
+    let old = &shards.nodes[1];
+    let bus = Bus::of(&shards).await;
     let replica = shards.replica_of(old).await;
     for node in &shards.nodes {
         node.run("CONFIG SET cluster-node-timeout 15000").await;
     }
     let client = |seed: &Server| {
-        Redlock::builder()
-            .cluster([seed.url()], 1)
-            .ttl(2 * SECOND)
-            .wait(60 * SECOND)
-            .build()
-            .unwrap()
+        cold(
+            Redlock::builder()
+                .cluster([seed.url()], 1)
+                .ttl(2 * SECOND)
+                .wait(LIMIT),
+        )
     };
     let first = client(old).lock("a").auto_extend().await.unwrap();
     bus.cut_off(old).await;
     replica.run("CLUSTER FAILOVER FORCE").await;
-    eventually("it is promoted", 10 * SECOND, async || {
+    eventually("it is promoted", LIMIT, async || {
         replica
             .ask::<String>("INFO replication")
             .await
@@ -201,16 +188,17 @@ async fn long_s13_a_forced_failover_with_the_old_primary_cut_off_never_makes_two
 async fn long_s14_a_cluster_grows_to_seven_shards_and_shrinks_to_one() {
     let mut shards = Shards::start(1, 0).await;
     let builder = support::builder().cluster(shards.urls(), 3);
-    let running = admitted(builder.clone()).await;
-    let held = running.lock("held").ttl(3600 * SECOND).await.unwrap();
+    let running = connect(builder.clone()).await;
+    let held = running.lock("held").ttl(LONG_TTL).await.unwrap();
     for size in (2..=7).chain((1..=6).rev()) {
-        match size > shards.nodes.len() {
-            true => shards.grow().await,
-            false => shards.shrink().await,
+        if size > shards.nodes.len() {
+            shards.grow().await;
+        } else {
+            shards.shrink().await;
         }
         until_all_vote(&running).await;
         both_acquire(&running, &builder).await;
-        let refused = admitted(builder.clone())
+        let refused = connect(builder.clone())
             .await
             .lock("held")
             .try_once()

@@ -1,24 +1,26 @@
 //! One group of a primary and its replicas, whose address the sentinels know.
 
-use crate::support;
-
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use redquorum::{Builder, Guard, LeaseHandle, LockError, Redlock, Wait};
-use support::inspect::{ask, info};
-use support::sentinels::{GROUP, Group, answer};
-use support::server::Server;
-use support::wait::eventually;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-const SECOND: Duration = Duration::from_secs(1);
+use crate::health::{SECOND, patient};
+use crate::support;
+use crate::support::client::cold;
+use crate::support::fleet::Fleet;
+use crate::support::inspect::info;
+use crate::support::sentinels::{GROUP, Group, answer, watching};
+use crate::support::server::Server;
+use crate::support::wait::{LIMIT, eventually};
+
 const TTL: Duration = Duration::from_secs(2);
 
 fn builder(sentinels: &[String]) -> Builder {
     let builder = Redlock::builder().sentinel(format!("redis://{GROUP}"), sentinels);
-    builder.ttl(TTL).wait(Wait::Forever)
+    support::pin_timeout(builder.ttl(TTL).wait(Wait::Forever))
 }
 
 /// The owner before, and the greatest fencing token so far.
@@ -73,7 +75,7 @@ async fn until_granted(primary: &Server) {
         owner.flatten()
     };
     let before = owner().await;
-    eventually("the lock is granted", 60 * SECOND, async || {
+    eventually("the lock is granted", LIMIT, async || {
         let owner = owner().await;
         owner.is_some() && owner != before
     })
@@ -82,13 +84,9 @@ async fn until_granted(primary: &Server) {
 
 /// Whether the sentinels can make a replica of this server.
 async fn hears_sentinels(server: &Server, hears: bool) {
-    let mut rules = redis::cmd("ACL");
-    rules.arg("SETUSER").arg("default");
-    match hears {
-        true => rules.arg("+replicaof").arg("+slaveof"),
-        false => rules.arg("-replicaof").arg("-slaveof"),
-    };
-    ask::<()>(&server.url(), &rules).await;
+    let sign = if hears { '+' } else { '-' };
+    let rules = format!("ACL SETUSER default {sign}replicaof {sign}slaveof");
+    server.run(&rules).await;
 }
 
 async fn fail_over(failures: &[Failure]) {
@@ -96,7 +94,7 @@ async fn fail_over(failures: &[Failure]) {
     let urls = group.sentinel_urls();
     let last = Arc::default();
     let workers: Vec<_> = (0..3)
-        .map(|_| works(builder(&urls).build().unwrap(), Arc::clone(&last)))
+        .map(|_| works(cold(builder(&urls)), Arc::clone(&last)))
         .collect();
     until_granted(&group.servers[0]).await;
     for failure in failures {
@@ -106,9 +104,8 @@ async fn fail_over(failures: &[Failure]) {
             Failure::Stopped => group.servers[former].stop(),
             Failure::CutOff => {
                 hears_sentinels(&group.servers[former], false).await;
-                let mut failover = redis::cmd("SENTINEL");
-                failover.arg("FAILOVER").arg(GROUP);
-                ask::<()>(&group.sentinels[0].url(), &failover).await;
+                let failover = format!("SENTINEL FAILOVER {GROUP}");
+                group.sentinels[0].run(&failover).await;
             }
         }
         let failed = Instant::now();
@@ -148,14 +145,10 @@ async fn s13_after_a_failover_there_is_a_pause_and_never_a_second_owner() {
 async fn s13_an_old_primary_that_keeps_a_replica_is_not_asked_any_more() {
     let group = Group::start().await;
     let urls = group.sentinel_urls();
-    let mut priority = redis::cmd("CONFIG");
-    priority.arg("SET").arg("replica-priority").arg(0);
-    ask::<()>(&group.servers[2].url(), &priority).await;
-    eventually("the sentinels know it", 20 * SECOND, async || {
-        let mut replicas = redis::cmd("SENTINEL");
-        replicas.arg("REPLICAS").arg(GROUP);
-        let url = group.sentinels[0].url();
-        let replicas: Vec<Vec<String>> = ask(&url, &replicas).await;
+    group.servers[2].run("CONFIG SET replica-priority 0").await;
+    eventually("the sentinels know it", LIMIT, async || {
+        let replicas = format!("SENTINEL REPLICAS {GROUP}");
+        let replicas: Vec<Vec<String>> = group.sentinels[0].ask(&replicas).await;
         let is_last = |replica: &Vec<String>| {
             replica
                 .windows(2)
@@ -166,19 +159,18 @@ async fn s13_an_old_primary_that_keeps_a_replica_is_not_asked_any_more() {
     .await;
     let last = Arc::default();
     let workers: Vec<_> = (0..3)
-        .map(|_| works(builder(&urls).build().unwrap(), Arc::clone(&last)))
+        .map(|_| works(cold(builder(&urls)), Arc::clone(&last)))
         .collect();
     until_granted(&group.servers[0]).await;
     // Both others stay with the old primary.
-    let mut alone = redis::cmd("CONFIG");
-    alone.arg("SET").arg("min-replicas-to-write").arg(0);
-    ask::<()>(&group.servers[1].url(), &alone).await;
+    group.servers[1]
+        .run("CONFIG SET min-replicas-to-write 0")
+        .await;
     for server in [0, 2] {
         hears_sentinels(&group.servers[server], false).await;
     }
-    let mut failover = redis::cmd("SENTINEL");
-    failover.arg("FAILOVER").arg(GROUP);
-    ask::<()>(&group.sentinels[0].url(), &failover).await;
+    let failover = format!("SENTINEL FAILOVER {GROUP}");
+    group.sentinels[0].run(&failover).await;
     assert_eq!(group.until_promoted(0).await, 1);
     until_granted(&group.servers[1]).await;
     let role = info(&group.servers[0].url(), "replication", "role").await;
@@ -203,39 +195,24 @@ async fn long_s13_twenty_failovers() {
 
 #[tokio::test]
 async fn sentinels_that_do_not_agree_are_named() {
+    let primaries = Fleet::start(3).await;
     let mut sentinels = Vec::new();
-    for port in [1, 2, 3] {
-        let sentinel = Server::start_with(&["--sentinel"]).await;
-        let mut monitor = redis::cmd("SENTINEL");
-        monitor
-            .arg("MONITOR")
-            .arg(GROUP)
-            .arg("127.0.0.1")
-            .arg(port)
-            .arg(2);
-        let _: () = ask(&sentinel.url(), &monitor).await;
-        sentinels.push(sentinel);
+    for primary in primaries.iter() {
+        sentinels.push(watching(primary.addr().port(), &[]).await);
     }
-    let urls: Vec<String> = sentinels.iter().map(Server::url).collect();
-    let redlock = builder(&urls).build().unwrap();
-    let refused = redlock
-        .lock("a")
-        .wait(SECOND)
-        .await
-        .unwrap_err()
-        .to_string();
-    for (sentinel, port) in sentinels.iter().zip([1, 2, 3]) {
-        let says = format!("{}: 127.0.0.1:{port}", sentinel.addr());
+    let refusal = async |group: &str| {
+        let urls = sentinels.iter().map(Server::url);
+        let builder = patient(support::builder()).sentinel(format!("redis://{group}"), urls);
+        let request = cold(builder).lock("a").retry(support::single_round());
+        let refused = request.await.unwrap_err();
+        assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
+        refused.to_string()
+    };
+    let refused = refusal(GROUP).await;
+    for (sentinel, primary) in sentinels.iter().zip(primaries.iter()) {
+        let says = format!("{}: {}", sentinel.addr(), primary.addr());
         assert!(refused.contains(&says), "{refused}");
     }
-    let other = Redlock::builder()
-        .sentinel("redis://other", &urls)
-        .build()
-        .unwrap();
-    let refused = other.lock("a").wait(SECOND).await.unwrap_err();
-    assert!(matches!(refused.cause(), LockError::NoQuorum { .. }));
-    assert!(
-        refused.to_string().contains("knows no \"other\""),
-        "{refused}"
-    );
+    let refused = refusal("other").await;
+    assert!(refused.contains("knows no \"other\""), "{refused}");
 }

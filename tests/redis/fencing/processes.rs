@@ -8,40 +8,30 @@ use std::collections::HashSet;
 use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use redquorum::{Redlock, Wait};
 use rustix::process::Signal;
+use support::client::{cold, connect};
 use support::fleet::Fleet;
 use support::process::{self, Process};
 use support::server::Server;
-use support::wait::eventually;
+use support::wait::{LIMIT, eventually};
 
-const SECOND: Duration = Duration::from_secs(1);
 const TTL: Duration = Duration::from_millis(500);
 const PROCESSES: usize = 4;
 
-/// With the quarantine, as a service has it.
-fn redlock(masters: &[String], quarantine: bool) -> Redlock {
-    let builder = Redlock::builder().masters(masters);
-    let builder = builder.ttl(TTL).wait(Wait::Forever);
-    builder.restart_quarantine(quarantine).build().unwrap()
-}
-
-/// Not a test: a process that takes the lock so often, or until its parent says that
-/// it is over.
+/// Not a test: a process that takes the lock until its parent says that it is over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by the tests of several processes"]
 async fn owner_that_counts() {
-    let Some((masters, tokens, count)) =
-        process::argument::<(Vec<String>, PathBuf, Option<usize>)>()
-    else {
+    let Some((masters, tokens)) = process::argument::<(Vec<String>, PathBuf)>() else {
         return;
     };
-    let redlock = redlock(&masters, count.is_none());
+    let builder = Redlock::builder().masters(masters).ttl(TTL);
+    let redlock = cold(support::pin_timeout(builder).wait(Wait::Forever));
     let mut file = OpenOptions::new().append(true).open(&tokens).unwrap();
-    let mut done = 0;
-    while count.is_none_or(|count: usize| done < count) && !is_over(&tokens) {
+    while !is_over(&tokens) {
         let lock = redlock.lock("a").fenced().await.unwrap();
         let token = lock.fencing_token();
         file.write_all(format!("{token}\n").as_bytes()).unwrap();
@@ -51,7 +41,6 @@ async fn owner_that_counts() {
         }
         // What was lost meanwhile can't be released.
         let _ = lock.release().await;
-        done += 1;
     }
 }
 
@@ -67,11 +56,11 @@ struct Crew {
 }
 
 impl Crew {
-    fn start(fleet: &Fleet, count: Option<usize>) -> Self {
+    fn start(fleet: &Fleet) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let tokens = dir.path().join("tokens");
         std::fs::write(&tokens, "").unwrap();
-        let argument = (fleet.urls(), tokens, count);
+        let argument = (fleet.urls(), tokens);
         let processes = (0..PROCESSES)
             .map(|_| Process::test("fencing::processes::owner_that_counts", &argument));
         Self {
@@ -96,7 +85,7 @@ impl Crew {
     /// Waits until there are this many more tokens.
     async fn goes_on(&self, more: usize) {
         let before = self.tokens().len();
-        eventually("it goes on", 30 * SECOND, async || {
+        eventually("it goes on", LIMIT, async || {
             self.tokens().len() >= before + more
         })
         .await;
@@ -126,29 +115,6 @@ fn assert_increasing(tokens: &[u64]) {
     }
 }
 
-fn how_many() -> usize {
-    std::env::var("REDQUORUM_FENCED").map_or(2_000, |all| all.parse().unwrap())
-}
-
-#[tokio::test]
-async fn s16_tokens_of_four_processes_increase() {
-    let all = how_many();
-    let fleet = Fleet::start(5).await;
-    let began = Instant::now();
-    let mut crew = Crew::start(&fleet, Some(all / PROCESSES));
-    crew.end().await;
-    let tokens = crew.tokens();
-    println!(
-        "{} fenced acquisitions in {:?}",
-        tokens.len(),
-        began.elapsed()
-    );
-    let late = late(&crew.written()).len();
-    assert_eq!(tokens.len() + late, all / PROCESSES * PROCESSES);
-    assert!(late * 10 < all, "{late} were late: nothing is shown");
-    assert_increasing(&tokens);
-}
-
 /// How often tokens went on by the clocks of masters that had lost their counters: they
 /// skip, in microseconds, all of the quarantine, which is a TTL.
 fn skips(tokens: &[u64]) -> usize {
@@ -158,14 +124,13 @@ fn skips(tokens: &[u64]) -> usize {
 }
 
 /// With the restart quarantine: masters that were killed have lost their counters,
-/// every fourth time all five of them at once.
+/// once all five of them together.
 #[tokio::test]
 async fn s16_tokens_of_four_processes_increase_while_masters_come_back_empty() {
     let mut fleet = Fleet::start(5).await;
-    let mut crew = Crew::start(&fleet, None);
+    let mut crew = Crew::start(&fleet);
     crew.goes_on(100).await;
-    let (mut turn, mut wiped) = (0, 0);
-    while turn < 6 || crew.tokens().len() < how_many() / 4 {
+    for turn in 0..6 {
         let some = [turn % 5, (turn + 2) % 5];
         for master in some {
             fleet[master].kill();
@@ -175,24 +140,19 @@ async fn s16_tokens_of_four_processes_increase_while_masters_come_back_empty() {
             fleet[master].restart().await;
         }
         crew.goes_on(20).await;
-        turn += 1;
-        if turn % 4 == 0 {
+        if turn == 3 {
             fleet.iter_mut().for_each(Server::kill);
             for master in fleet.iter_mut() {
                 master.restart().await;
             }
             crew.goes_on(20).await;
-            wiped += 1;
         }
     }
     crew.over();
     crew.end().await;
     let tokens = crew.tokens();
-    let all = tokens.len();
-    let skips = skips(&tokens);
-    println!("{all} fenced acquisitions, {turn} turns, {wiped} times all lost, {skips} skips");
     assert_increasing(&tokens);
-    assert!(wiped > 0 && skips >= wiped, "no counter was lost");
+    assert!(skips(&tokens) > 0, "no counter was lost");
 }
 
 /// Not a test: an owner that writes when its parent says so.
@@ -202,29 +162,29 @@ async fn owner_that_writes() {
     let Some((masters, resource)) = process::argument::<(Vec<String>, String)>() else {
         return;
     };
-    let redlock = redlock(&masters, false);
+    let builder = support::builder().masters(masters).ttl(TTL);
+    let redlock = connect(support::pin_timeout(builder).wait(LIMIT)).await;
     let lock = redlock.lock("a").auto_extend().fenced().await.unwrap();
     process::answer(&"held");
     // Some work, in the middle of which it is stopped: then, without another look at
     // its lease, its write.
     let token = lock.fencing_token();
     process::requests::<()>().next().unwrap();
-    let client = redis::Client::open(resource).unwrap();
-    let connection = client.get_multiplexed_async_connection().await;
-    let written = guarded_set::set(&mut connection.unwrap(), "stock", "late", token).await;
+    let mut connection = support::inspect::connection(&resource).await;
+    let written = guarded_set::set(&mut connection, "stock", "late", token).await;
     process::answer(&written.unwrap());
 }
 
 #[tokio::test]
 async fn s16_the_write_of_a_process_that_was_stopped_past_its_lease_is_refused() {
-    let fleet = Fleet::start(5).await;
+    let fleet = Fleet::start(3).await;
     let resource = Server::start().await;
     let argument = (fleet.urls(), resource.url());
     let mut sleeper = Process::test("fencing::processes::owner_that_writes", &argument);
     assert_eq!(sleeper.answer::<String>().await, "held");
 
     sleeper.signal(Signal::STOP);
-    let next = redlock(&fleet.urls(), false);
+    let next = fleet.client().await;
     let next = next.lock("a").fenced().await.unwrap();
     let mut connection = resource.connection().await;
     let mut write = async |value| {

@@ -1,42 +1,28 @@
-//! The samples of docs/fencing.md: writes that a later owner's make void. In each, an
-//! owner sleeps through its lease, another takes the lock and writes, and the first
-//! one's late write is refused (S16).
-
-use crate::guarded_put;
-use crate::guarded_set;
-use crate::guarded_update;
-use crate::support;
+//! The samples of docs/fencing.md: writes that a later owner's make void. In each, the late
+//! write of an earlier owner is refused (S16).
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use redquorum::{FencedGuard, Redlock};
-use support::inspect;
-use support::masters::{shared, unique};
-use support::server::Server;
-use support::wait::eventually;
+use redquorum::{MemoryMaster, Redlock};
 use ureq::typestate::WithBody;
 
-/// Two owners, of which the first has slept through its lease.
-async fn owners() -> (FencedGuard, FencedGuard) {
-    let builder = support::builder().masters(shared().await.urls());
-    let redlock = builder.build().unwrap();
-    let resource = unique("guarded");
-    let sleeper = take(&redlock, &resource, Duration::from_millis(300)).await;
-    let next = take(&redlock, &resource, Duration::from_secs(30)).await;
-    assert!(!sleeper.is_valid());
-    assert!(sleeper.fencing_token() < next.fencing_token());
-    (sleeper, next)
-}
+use crate::support::server::Server;
+use crate::support::shards::Shards;
+use crate::support::wait::LIMIT;
+use crate::{guarded_put, guarded_set, guarded_update};
 
-async fn take(redlock: &Redlock, resource: &str, ttl: Duration) -> FencedGuard {
-    redlock.lock(resource).ttl(ttl).fenced().await.unwrap()
+/// The tokens of an owner and of the next one.
+async fn tokens() -> (u64, u64) {
+    let master = MemoryMaster::new("memory");
+    let builder = Redlock::builder().memory_masters([&master]);
+    let redlock = builder.build().unwrap();
+    let token = async || redlock.lock("a").fenced().await.unwrap().fencing_token();
+    (token().await, token().await)
 }
 
 #[tokio::test]
 async fn s16_redis_refuses_the_late_write() {
-    let (sleeper, next) = owners().await;
-    let (late, current) = (sleeper.fencing_token(), next.fencing_token());
+    let (late, current) = tokens().await;
     let server = Server::start().await;
     let mut connection = server.connection().await;
     let set = async |value: &str, token| {
@@ -72,16 +58,8 @@ async fn s16_redis_refuses_the_late_write() {
 /// One with a hash tag of its own, too, has what is kept beside it in its slot.
 #[tokio::test]
 async fn a_cluster_takes_the_guarded_write() {
-    let server = Server::start_with(&["--cluster-enabled", "yes"]).await;
-    let mut connection = server.connection().await;
-    let mut slots = redis::cmd("CLUSTER");
-    slots.arg("ADDSLOTS").arg((0..16_384).collect::<Vec<_>>());
-    let () = slots.query_async(&mut connection).await.unwrap();
-    eventually("it serves its slots", Duration::from_secs(10), async || {
-        let info: String = inspect::ask(&server.url(), redis::cmd("CLUSTER").arg("INFO")).await;
-        info.contains("cluster_state:ok")
-    })
-    .await;
+    let shards = Shards::start(1, 0).await;
+    let mut connection = shards.nodes[0].connection().await;
     for key in ["stock", "{7}:stock", "stock{7}"] {
         for (token, written) in [(5, true), (4, false), (5, true)] {
             let outcome = guarded_set::set(&mut connection, key, "1", token).await;
@@ -92,8 +70,7 @@ async fn a_cluster_takes_the_guarded_write() {
 
 #[tokio::test]
 async fn s16_a_database_refuses_the_late_write() {
-    let (sleeper, next) = owners().await;
-    let (late, current) = (sleeper.fencing_token(), next.fencing_token());
+    let (late, current) = tokens().await;
     let db = rusqlite::Connection::open_in_memory().unwrap();
     db.execute(guarded_update::TABLE, []).unwrap();
     db.execute("INSERT INTO stock (id, amount) VALUES ('7', 100)", [])
@@ -116,19 +93,23 @@ async fn s16_a_database_refuses_the_late_write() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s16_a_service_refuses_the_late_write() {
-    let (sleeper, next) = owners().await;
-    let (late, current) = (sleeper.fencing_token(), next.fencing_token());
+    let (late, current) = tokens().await;
     let server = Arc::new(tiny_http::Server::http("127.0.0.1:0").unwrap());
     let kept = Arc::new(Mutex::new(guarded_put::Kept::default()));
     let url = format!("http://{}/stock", server.server_addr());
     let serving = {
-        let (server, kept) = (server.clone(), kept.clone());
+        let server = server.clone();
+        let kept = kept.clone();
         std::thread::spawn(move || guarded_put::serve(&server, &kept))
     };
     let put = |value: &str, token: &str| put(&url, value, token);
-    let (late, current) = (late.to_string(), current.to_string());
+    let late = late.to_string();
+    let current = current.to_string();
     assert_eq!(put("10", &late), 204);
-    let read = ureq::get(&url).header(guarded_put::HEADER, &current).call();
+    let read = agent()
+        .get(&url)
+        .header(guarded_put::HEADER, &current)
+        .call();
     assert_eq!(read.unwrap().body_mut().read_to_string().unwrap(), "10");
     assert_eq!(put("11", &late), 412, "between a read and its write");
     assert_eq!(put("9", &current), 204);
@@ -144,11 +125,15 @@ async fn s16_a_service_refuses_the_late_write() {
     serving.join().unwrap().unwrap();
 }
 
-fn request(url: &str, token: &str) -> ureq::RequestBuilder<WithBody> {
+fn agent() -> ureq::Agent {
     let config = ureq::Agent::config_builder().http_status_as_error(false);
-    let config = config.timeout_global(Some(Duration::from_secs(10)));
-    let agent = ureq::Agent::new_with_config(config.build());
-    agent.put(url).header(guarded_put::HEADER, token)
+    // The environment may name a proxy.
+    let config = config.proxy(None).timeout_global(Some(LIMIT));
+    ureq::Agent::new_with_config(config.build())
+}
+
+fn request(url: &str, token: &str) -> ureq::RequestBuilder<WithBody> {
+    agent().put(url).header(guarded_put::HEADER, token)
 }
 
 /// The status.

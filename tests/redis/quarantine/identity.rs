@@ -1,40 +1,28 @@
 //! Servers whose `INFO` says less than that of Redis 7, or nothing just now (S13, S16).
 
-use redquorum::Redlock;
-
-use crate::admitted::*;
+use super::*;
+use crate::health::until_warned;
+use crate::support::client::connect;
 use crate::support::imitation::Imitation;
+use crate::support::proxy::Proxy;
 use crate::support::sentinels::{GROUP, answer, watching};
-use crate::support::server::Server;
-use crate::support::wait::eventually;
 
-async fn imitated(server: &Server, imitation: Imitation) -> [String; 1] {
-    [format!(
-        "redis://{}",
-        imitation.in_front_of(server.addr()).await
-    )]
-}
-
-/// Waits for a connection after the first was lost, and returns why the master has no vote on it.
-async fn fault_after_reconnect(redlock: &Redlock) -> Option<redquorum::Fault> {
-    eventually("it is connected again", 20 * SECOND, async || {
-        let state = state(redlock, 0).await;
-        state.last_error.is_some() && (state.votes() || is_quarantined(state.fault.as_ref()))
-    })
-    .await;
-    state(redlock, 0).await.fault
+async fn imitated(server: &Server, imitation: Imitation) -> String {
+    format!("redis://{}", imitation.in_front_of(server.addr()).await)
 }
 
 #[tokio::test]
 async fn s13_without_a_run_id_a_reconnect_is_told_from_a_restart() {
     let mut server = Server::start().await;
-    let redlock = admitted(builder(imitated(&server, Imitation::DRAGONFLY).await)).await;
+    let url = imitated(&server, Imitation::DRAGONFLY).await;
+    let redlock = connect(short_quarantine([url])).await;
     server.run("CLIENT KILL TYPE pubsub").await;
-    assert_eq!(fault_after_reconnect(&redlock).await, None);
+    until_health(&redlock, |states| states.masters()[0].last_error.is_some()).await;
+    assert!(verdict(&redlock).await.votes());
+    server.kill();
+    let killed = Instant::now();
     server.restart().await;
-    assert!(is_quarantined(
-        fault_after_reconnect(&redlock).await.as_ref()
-    ));
+    assert_pauses(&redlock, killed).await;
 }
 
 #[tokio::test]
@@ -45,10 +33,10 @@ async fn s13_behind_sentinel_the_uptime_of_a_server_that_hides_promotions_does_n
         &[],
     )
     .await;
-    grow_up(&[server.url()]).await;
-    let began = std::time::Instant::now();
+    grow_up(&server).await;
+    let began = Instant::now();
     let builder = Redlock::builder().sentinel(format!("redis://{GROUP}"), [sentinel.url()]);
-    let state = state(&builder.connect_timeout(10 * SECOND).build().unwrap(), 0).await;
+    let state = verdict(&cold(builder)).await;
     assert!(state.age.unwrap() <= began.elapsed(), "{state:?}");
 }
 
@@ -63,19 +51,16 @@ async fn missing_guarantees_are_reported() {
             "can't be identified",
         ),
     ] {
-        let redlock = admitted(without_quarantine(imitated(&server, imitation).await)).await;
-        let report = redlock.masters().await.to_string();
-        assert!(report.contains(warning), "{report}");
+        let url = imitated(&server, imitation).await;
+        until_warned(&cold(support::builder().masters([url])), warning).await;
     }
 }
 
 #[tokio::test]
 async fn s16_a_replication_id_of_zeros_is_no_generation() {
     let mut server = Server::start().await;
-    let redlock = admitted(without_quarantine(
-        imitated(&server, Imitation::GARNET).await,
-    ))
-    .await;
+    let url = imitated(&server, Imitation::GARNET).await;
+    let redlock = connect(support::builder().masters([url])).await;
     let token = async || {
         let lock = redlock.lock("a").fenced().await.unwrap();
         let token = lock.fencing_token();
@@ -91,39 +76,24 @@ async fn s16_a_replication_id_of_zeros_is_no_generation() {
 
 #[tokio::test]
 async fn s13_a_promotion_is_marked_on_a_server_whose_info_has_no_time() {
-    let (primary, server) = (Server::start().await, Server::start().await);
-    server
-        .run(&format!("REPLICAOF 127.0.0.1 {}", primary.addr().port()))
-        .await;
-    server.run("REPLICAOF NO ONE").await;
-    let builder = builder(imitated(&server, Imitation::REDIS_6_0).await);
-    let newcomer = async || state(&builder.clone().build().unwrap(), 0).await;
-    assert!(!newcomer().await.votes());
-    eventually(
-        "a new process need not wait",
-        OVERLAP + 15 * SECOND,
-        async || {
-            tokio::time::sleep(SECOND / 4).await;
-            newcomer().await.votes()
-        },
-    )
-    .await;
+    let server = promoted_replica(&[]).await;
+    assert_promotion_is_marked(imitated(&server, Imitation::REDIS_6_0).await).await;
 }
 
 #[tokio::test]
 async fn s13_a_server_that_is_busy_during_the_handshake_is_not_taken_for_a_new_one() {
     let server = Server::start_with(&["--lua-time-limit", "10"]).await;
-    let proxy = crate::support::proxy::Proxy::in_front_of(server.addr()).await;
-    let redlock = admitted(builder([proxy.url()])).await;
+    let proxy = Proxy::in_front_of(server.addr()).await;
+    let redlock = connect(short_quarantine([proxy.url()])).await;
     let mut other = server.connection().await;
     let script = redis::cmd("EVAL").arg("while true do end").arg(0).take();
     let script = tokio::spawn(async move { script.exec_async(&mut other).await });
-    eventually("it is busy", 10 * SECOND, async || {
+    eventually("it is busy", LIMIT, async || {
         answer::<()>(&server, &redis::cmd("PING")).await.is_none()
     })
     .await;
     proxy.reset();
-    eventually("a handshake was refused", 10 * SECOND, async || {
+    eventually("a handshake was refused", LIMIT, async || {
         state(&redlock, 0)
             .await
             .last_error
@@ -132,5 +102,5 @@ async fn s13_a_server_that_is_busy_during_the_handshake_is_not_taken_for_a_new_o
     .await;
     server.run("SCRIPT KILL").await;
     script.await.unwrap().unwrap_err();
-    assert_eq!(fault_after_reconnect(&redlock).await, None);
+    assert!(verdict(&redlock).await.votes());
 }

@@ -1,78 +1,53 @@
 //! Which keys outlive their lease, and by how much (S22).
 
-use std::time::Duration;
+use redquorum::Guard;
 
-use redquorum::{Guard, Redlock, Request};
-
-use crate::admitted::{OVERLAP, SECOND};
-use crate::support::inspect;
-use crate::support::server::Server;
-use crate::support::wait::eventually;
+use super::*;
+use crate::support::client::connect;
+use crate::support::fleet::Fleet;
+use crate::support::kind::Kind;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(10);
 
-type Configure = fn(Request) -> Request;
-
-/// Asserts by how much the key outlives the lease: as it is acquired, and after an extension. Then releases it.
-async fn assert_margin(server: &Server, guard: Guard, margin: Duration) {
+/// Asserts by how much the key outlives the lease: as it is acquired, and after an extension.
+async fn assert_margin(server: &Server, guard: &Guard, margin: Duration) {
     for _ in 0..2 {
-        let before = guard.remaining();
-        let mut pttl = redis::cmd("PTTL");
-        let life: u64 = inspect::ask(&server.url(), pttl.arg(guard.resource())).await;
+        let asked = Instant::now();
+        let lease = guard.remaining();
+        let life = inspect::ask(&server.url(), redis::cmd("PTTL").arg(guard.resource())).await;
         let life = Duration::from_millis(life);
-        let least = guard.remaining().min(before) + margin;
-        assert!(
-            (least..=DEFAULT_TTL + margin).contains(&life),
-            "{guard:?}: {life:?}"
-        );
+        let expected = (lease + margin).saturating_sub(asked.elapsed())..=DEFAULT_TTL + margin;
+        assert!(expected.contains(&life), "{guard:?}: {life:?}");
         guard.extend(DEFAULT_TTL).await.unwrap();
     }
-    let key = guard.resource().to_vec();
-    guard.release().await.unwrap();
-    assert!(!server.keys().await.contains(&key));
 }
 
 #[tokio::test]
 async fn s22_only_keys_of_auto_extended_locks_on_a_master_with_replicas_outlive_their_lease() {
-    let (primary, alone) = (Server::start().await, Server::start().await);
-    let port = primary.addr().port().to_string();
-    let _replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
-    eventually("it has a replica", 10 * SECOND, async || {
-        primary
-            .ask::<String>("INFO replication")
-            .await
-            .contains("connected_slaves:1")
-    })
-    .await;
-    let cases: [(Configure, bool); 5] = [
-        (|request| request.auto_extend(), true),
-        (|request| request, false),
-        (|request| request.auto_extend().ttl(DEFAULT_TTL), false),
-        (
-            |request| request.auto_extend().survive_failover(false),
-            false,
-        ),
-        (
-            |request| {
-                request
-                    .auto_extend()
-                    .survive_failover(true)
-                    .ttl(DEFAULT_TTL)
-            },
-            true,
-        ),
-    ];
-    for (server, overlap) in [(&primary, OVERLAP), (&alone, Duration::ZERO)] {
-        let redlock = Redlock::builder().masters([server.url()]).build().unwrap();
-        for (configure, outlives) in cases {
-            let (request, margin) = (
-                || configure(redlock.lock("a")),
-                overlap * u32::from(outlives),
-            );
-            assert_margin(server, request().await.unwrap(), margin).await;
-            assert_margin(server, request().fenced().await.unwrap().into(), margin).await;
-            assert_margin(server, request().shared().await.unwrap(), margin).await;
-            assert_margin(server, request().one_of(2).await.unwrap().into(), margin).await;
+    let fleet = Fleet::start(3).await;
+    follow(&fleet[2], &fleet[0]).await;
+    for (server, overlap) in [(&fleet[0], OVERLAP), (&fleet[1], Duration::ZERO)] {
+        let redlock = connect(Redlock::builder().masters([server.url()])).await;
+        let extended = || redlock.lock("a").auto_extend();
+        for (request, margin) in [
+            (redlock.lock("a"), Duration::ZERO),
+            (extended().survive_failover(false), Duration::ZERO),
+            (extended().survive_failover(true).ttl(DEFAULT_TTL), overlap),
+        ] {
+            let guard = request.await.unwrap();
+            assert_margin(server, &guard, margin).await;
+            guard.release().await.unwrap();
+        }
+        // The keys of these last for the minimum hold, the period or the life of the ticket.
+        let kinds = Kind::all_but(&[Kind::MinHold, Kind::OncePer, Kind::Resume]);
+        for kind in kinds.filter(|kind| kind.has_guard()) {
+            let call = || kind.call(&redlock, "a").auto_extend();
+            for (call, margin) in [(call(), overlap), (call().ttl(DEFAULT_TTL), Duration::ZERO)] {
+                let held = call.acquire(LIMIT).await.unwrap();
+                assert_margin(server, &held.guards()[0], margin).await;
+                held.release().await.unwrap();
+                assert!(!server.keys().await.contains(&kind.key("a").into()));
+            }
         }
     }
 }

@@ -1,57 +1,33 @@
 //! Held locks survive restarts (S20): the procedures of the runbook.
 
-use std::time::Duration;
+use futures::future::{join_all, try_join_all};
+use redquorum::{Guard, LockError, LossReason};
 
-use futures::future::join_all;
-use redquorum::{Builder, Guard, LockError, LossReason, Redlock};
-use tokio::time::{sleep, timeout};
-
-use crate::admitted;
+use super::*;
+use crate::support::client::{connect, until_all_vote};
 use crate::support::fleet::Fleet;
-use crate::support::wait::eventually;
+use crate::support::kind::Kind;
+use crate::support::wait::LONG_TTL;
 use crate::support::{compose, masters};
 
-const SECOND: Duration = Duration::from_secs(1);
-const SOON: Duration = Duration::from_secs(60);
-
-/// A client for which all masters are out of quarantine.
-async fn ready(builder: &Builder) -> Redlock {
-    let redlock = builder.clone().build().unwrap();
-    until_all_vote(&redlock).await;
-    redlock
-}
-
-async fn until_all_vote(redlock: &Redlock) {
-    eventually("all masters vote", SOON, async || {
-        sleep(SECOND / 10).await;
-        redlock.masters().await.voting() == redlock.addresses().count()
-    })
-    .await;
-}
-
-/// Holds 20 auto-extended locks of all kinds through the maintenance and the quarantine after it, beside a contender that asks for
-/// them all the time.
-async fn keeps_locks_through(builder: Builder, maintenance: impl Future<Output = ()>) {
-    let (holder, contender) = tokio::join!(ready(&builder), ready(&builder));
-    let name = || masters::unique("kept");
-    let lock = || holder.lock(name()).auto_extend();
-    let several = holder
-        .lock_all([name(), name(), name(), name()])
-        .auto_extend()
-        .await
-        .unwrap();
-    let mut single: Vec<Guard> = Vec::new();
-    for _ in 0..4 {
-        single.push(lock().await.unwrap());
-        single.push(lock().fenced().await.unwrap().into());
-        single.push(lock().shared().await.unwrap());
-        single.push(lock().one_of(1).await.unwrap().into());
+/// Holds auto-extended locks of all kinds through the maintenance and the quarantine after it,
+/// beside a contender that asks for them all the time.
+async fn keeps_locks_through(urls: Vec<String>, maintenance: impl Future<Output = ()>) {
+    let builder = Redlock::builder().masters(&urls);
+    let (holder, contender) = tokio::join!(connect(builder.clone()), connect(builder));
+    let calls = Kind::ALL.map(|kind| kind.call(&holder, &masters::unique("kept")).auto_extend());
+    let held = try_join_all(calls.map(|call| call.acquire(LIMIT))).await;
+    let held = held.unwrap();
+    // A master that has not granted a lock has no vote on it in quarantine.
+    for lock in &held {
+        inspect::until_held(&urls, "", &lock.lease()).await;
     }
+    let leases = Vec::from_iter(held.iter().map(|lock| lock.lease()));
     let ask_for_all = async || {
-        for guard in single.iter().chain(several.iter()) {
-            assert_eq!(guard.loss(), None, "{guard:?}");
-            let second = contender.lock(guard.resource()).try_once().await;
-            assert!(second.is_err(), "two owners of {guard:?}");
+        for lease in leases.iter().flat_map(|lease| lease.each()) {
+            assert_eq!(lease.loss(), None, "{lease:?}");
+            let second = contender.lock(lease.resource()).try_once().await;
+            assert!(second.is_err(), "two owners of {lease:?}");
             sleep(SECOND / 100).await;
         }
     };
@@ -62,10 +38,7 @@ async fn keeps_locks_through(builder: Builder, maintenance: impl Future<Output =
     };
     let maintain = async {
         maintenance.await;
-        eventually("the change is noticed", SOON, async || {
-            contender.masters().await.voting() < contender.addresses().count()
-        })
-        .await;
+        until_health(&contender, |states| states.voting() < urls.len()).await;
         until_all_vote(&contender).await;
     };
     tokio::select! {
@@ -75,12 +48,11 @@ async fn keeps_locks_through(builder: Builder, maintenance: impl Future<Output =
     ask_for_all().await;
 }
 
-async fn keeps_locks_through_restarts(builder: Builder, count: usize, apart: Duration) {
+async fn keeps_locks_through_restarts(count: usize, apart: Duration) {
     let mut fleet = Fleet::start(count).await;
-    keeps_locks_through(builder.masters(fleet.urls()), async {
+    keeps_locks_through(fleet.urls(), async {
         let restarts = fleet.iter_mut().zip(0..).map(async |(master, turn)| {
             sleep(turn * apart).await;
-            master.kill();
             master.restart().await;
         });
         join_all(restarts).await;
@@ -90,25 +62,28 @@ async fn keeps_locks_through_restarts(builder: Builder, count: usize, apart: Dur
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s20_locks_survive_a_restart_of_all_masters() {
-    let builder = || Redlock::builder().ttl(5 * SECOND);
     let cases = [(1, Duration::ZERO), (3, SECOND / 2), (5, Duration::ZERO)];
-    join_all(cases.map(|(count, apart)| keeps_locks_through_restarts(builder(), count, apart)))
-        .await;
+    join_all(cases.map(|(count, apart)| keeps_locks_through_restarts(count, apart))).await;
 }
 
-/// The quarantine would last for an hour.
+/// The quarantine would last for an hour, and nothing is extended within the test.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_max_pause_a_plain_guard_is_reclaimed_and_new_locks_are_granted() {
+async fn s20_with_max_pause_locks_of_all_kinds_are_reclaimed_and_new_locks_are_granted() {
     let mut fleet = Fleet::start(1).await;
     let builder = Redlock::builder().masters(fleet.urls());
-    let builder = builder.max_ttl(3_600 * SECOND).max_pause(3 * SECOND);
-    let (holder, contender) = tokio::join!(ready(&builder), ready(&builder));
-    let guard = holder.lock("held").await.unwrap();
-    fleet[0].kill();
+    let builder = builder.ttl(LONG_TTL).max_pause(SHORT);
+    let (holder, contender) = tokio::join!(connect(builder.clone()), connect(builder));
+    // A ticket waits for the full quarantine (S26).
+    let calls = Kind::all_but(&[Kind::Resume]).map(|kind| kind.call(&holder, &format!("{kind:?}")));
+    let held = try_join_all(calls.map(|call| call.acquire(LIMIT))).await;
+    let held = held.unwrap();
+    let restarted = Instant::now();
     fleet[0].restart().await;
-    let _free = contender.lock("free").await.unwrap();
-    let second = contender.lock("held").try_once().await;
-    assert!(second.is_err() || !guard.is_valid(), "two holders");
+    assert_pauses(&contender, restarted).await;
+    for lock in held {
+        fleet.until_held(&lock.lease()).await;
+        assert!(lock.lease().is_valid(), "{lock:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -119,17 +94,13 @@ async fn long_s20_locks_survive_rolling_restarts_with_default_settings() {
         .into_iter()
         .flat_map(|apart| [(3, apart), (5, apart)]);
     let cases = cases.chain([(1, Duration::ZERO)]);
-    join_all(
-        cases.map(|(count, apart)| keeps_locks_through_restarts(Redlock::builder(), count, apart)),
-    )
-    .await;
+    join_all(cases.map(|(count, apart)| keeps_locks_through_restarts(count, apart))).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the containers of scripts/test-compose"]
 async fn s20_locks_survive_a_restart_of_all_containers() {
-    let builder = Redlock::builder().masters(masters::shared().await.urls());
-    keeps_locks_through(builder, async {
+    keeps_locks_through(masters::shared().await.urls(), async {
         let restart = |container: String| {
             tokio::task::spawn_blocking(move || compose::kill(&container).end())
         };
@@ -140,16 +111,14 @@ async fn s20_locks_survive_a_restart_of_all_containers() {
     .await;
 }
 
-/// Waits until the key is back on all masters.
-async fn until_reclaimed(fleet: &Fleet, lock: &Guard) {
-    eventually("the key is back", SOON, async || {
-        assert_eq!(lock.loss(), None);
-        let values = fleet.get(lock.resource()).await;
-        values
-            .iter()
-            .all(|value| value.as_deref() == Some(lock.token().as_bytes()))
-    })
-    .await;
+/// A lock that outlasts the test. A request with such a TTL would have a quarantine as long, so
+/// this extends a short lock, and starts again if that has expired first.
+async fn long_lock(redlock: &Redlock) -> Guard {
+    let extended = until_some(LIMIT, async || {
+        let lock = finished(redlock.lock("a")).await.unwrap();
+        lock.extend(LONG_TTL).await.is_ok().then_some(lock)
+    });
+    extended.await.expect("a lock is extended")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -159,52 +128,48 @@ async fn s20_a_long_lock_keeps_out_a_client_with_a_shorter_quarantine_until_it_i
 
 async fn keeps_out_a_shorter_quarantine(count: usize) {
     let mut fleet = Fleet::start(count).await;
-    let builder = admitted::builder(fleet.urls());
+    let builder = short_quarantine(fleet.urls());
     // So the extension returns only when each master has granted it. On one that has not, a missing key is repaired and is no loss.
-    let holder = ready(&builder.clone().quorum(count)).await;
-    let lock = holder.lock("a").await.unwrap();
-    lock.extend(60 * SECOND).await.unwrap();
+    let holder = connect(builder.clone().quorum(count)).await;
+    let lock = long_lock(&holder).await;
     for master in fleet.iter_mut().take(count / 2 + 1) {
-        master.kill();
         master.restart().await;
     }
-    until_reclaimed(&fleet, &lock).await;
-    let other = ready(&builder).await.lock("a").try_once().await;
+    fleet.until_held(&lock.lease()).await;
+    let other = connect(builder).await.lock("a").try_once().await;
     assert!(matches!(other, Err(LockError::Taken { .. })), "{other:?}");
 
     // The replies to this follow those to the reclaims. For this lock's TTL the master is still in quarantine.
     until_all_vote(&holder).await;
     fleet[0].run("DEL a").await;
-    let loss = timeout(10 * SECOND, lock.lost()).await;
-    assert!(matches!(loss, Ok(LossReason::Gone { .. })), "{loss:?}");
-    fleet.assert_free("a", 10 * SECOND).await;
+    let loss = finished(lock.lost()).await;
+    assert!(matches!(loss, LossReason::Gone { .. }), "{loss:?}");
+    fleet.assert_free("a", LIMIT).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s20_a_late_reclaim_does_not_outlive_the_release() {
     let mut fleet = Fleet::start(1).await;
     let proxy = fleet.proxies().await.remove(0);
-    let builder = admitted::builder([proxy.url()]);
-    let redlock = ready(&builder).await;
-    let lock = redlock.lock("a").await.unwrap();
-    lock.extend(600 * SECOND).await.unwrap();
+    let builder = short_quarantine([proxy.url()]);
+    let redlock = connect(builder).await;
+    let lock = long_lock(&redlock).await;
     proxy.hold_requests_with("NX");
-    fleet[0].kill();
     fleet[0].restart().await;
-    eventually("the reclaim is held up", SOON, async || {
+    eventually("the reclaim is held up", LIMIT, async || {
         proxy.requests_waiting() > 0
     })
     .await;
-    eventually("this runtime is connected again", SOON, async || {
+    eventually("this runtime is connected again", LIMIT, async || {
         redlock.inspect("a").await == redquorum::Inspection::Free
     })
     .await;
     let sets = fleet[0].commandstats("set").await;
     assert_eq!(lock.release().await.unwrap().removed, 0);
     proxy.release_held();
-    eventually("the reclaim arrives", SOON, async || {
+    eventually("the reclaim arrives", LIMIT, async || {
         fleet[0].commandstats("set").await > sets
     })
     .await;
-    fleet.assert_free("a", 10 * SECOND).await;
+    fleet.assert_free("a", LIMIT).await;
 }

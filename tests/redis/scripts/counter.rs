@@ -18,7 +18,7 @@ pub(super) async fn counting(
 }
 
 pub(super) async fn take(c: &mut MultiplexedConnection, script: &str, token: &str) -> Value {
-    counting(c, script, [token, "20000", "90000"]).await
+    counting(c, script, [token, "200000", "900000"]).await
 }
 
 /// The fields of a counter, in order.
@@ -29,13 +29,13 @@ pub(super) fn fields(text: &[(&str, &str)]) -> Fields {
     text.iter().map(owned).collect()
 }
 
-/// Sets the counter to just these fields, with half a minute to live.
+/// Sets the counter to just these fields, with five minutes to live.
 pub(super) async fn set_counter(c: &mut MultiplexedConnection, fields: &[(&str, &str)]) {
     run(c, &["DEL", "count"]).await;
     for (field, value) in fields {
         run(c, &["HSET", "count", field, value]).await;
     }
-    run(c, &["PEXPIRE", "count", "30000"]).await;
+    run(c, &["PEXPIRE", "count", "300000"]).await;
 }
 
 pub(super) async fn counter(c: &mut MultiplexedConnection) -> Fields {

@@ -16,13 +16,11 @@ mod sharing;
 mod taking;
 
 use crate::support::server::Server;
+use crate::support::wait::{LIMIT, finished, until_some};
 use futures::StreamExt;
 use redis::Value;
 use redis::aio::MultiplexedConnection;
-use std::time::Duration;
-use tokio::time::timeout;
-
-const SECOND: Duration = Duration::from_secs(1);
+use std::time::{Duration, Instant};
 
 /// Processes in a queue.
 const OWN: &str = "redquorum:00000000000a";
@@ -89,21 +87,21 @@ async fn a_release_deletes_only_its_own_token() {
 async fn s09_s10_an_extension_needs_its_token_and_never_shortens_the_key() {
     let server = Server::start().await;
     let mut c = server.connection().await;
-    let eval = |token: &'static str| ["EVAL", EXTEND, "1", "lock", token, "60000"];
+    let eval = |token: &'static str| ["EVAL", EXTEND, "1", "lock", token, "600000"];
     let missing = run(&mut c, &eval("mine")).await;
     let not_made = run(&mut c, &["GET", "lock"]).await;
-    run(&mut c, &["SET", "lock", "mine", "PX", "20000"]).await;
+    run(&mut c, &["SET", "lock", "mine", "PX", "200000"]).await;
     let others = run(&mut c, &eval("yours")).await;
-    let untouched = lives_for(&mut c, "lock", 20_000).await;
+    let untouched = lives_for(&mut c, "lock", 200_000).await;
     // Whoever extends it, and wishes it, is told of the next change.
     run(&mut c, &["CLIENT", "TRACKING", "ON", "OPTIN", "NOLOOP"]).await;
     run(&mut c, &["CLIENT", "CACHING", "YES"]).await;
     let own = run(&mut c, &eval("mine")).await;
     let tracked = server.tracked_keys().await == 1;
-    let extended = lives_for(&mut c, "lock", 60_000).await;
-    run(&mut c, &["PEXPIRE", "lock", "600000"]).await;
+    let extended = lives_for(&mut c, "lock", 600_000).await;
+    run(&mut c, &["PEXPIRE", "lock", "6000000"]).await;
     let longer = run(&mut c, &eval("mine")).await;
-    let not_shortened = lives_for(&mut c, "lock", 600_000).await;
+    let not_shortened = lives_for(&mut c, "lock", 6_000_000).await;
     run(&mut c, &["PERSIST", "lock"]).await;
     let endless = run(&mut c, &eval("mine")).await;
     let not_ended = run(&mut c, &["PTTL", "lock"]).await == Value::Int(-1);
@@ -151,10 +149,9 @@ async fn a_release_wakes_the_first_live_process_once() {
         none,
     ];
     let mut messages = here.on_message();
-    let message = timeout(5 * SECOND, messages.next()).await;
-    let is_told = message.is_ok_and(|message| message.unwrap().get_payload_bytes() == b"free:lock");
     assert_eq!(replies, expected);
-    assert!(is_told);
+    let message = finished(messages.next()).await.unwrap();
+    assert_eq!(message.get_payload_bytes(), b"free:lock");
 }
 
 #[tokio::test]
@@ -175,10 +172,15 @@ async fn a_permit_that_was_named_to_one_process_is_named_to_no_other() {
             "1",
         ]);
     }
-    let replies: Vec<Value> = joins
-        .query_async(&mut server.connection().await)
-        .await
-        .unwrap();
+    let mut c = server.connection().await;
+    // A reservation ends after 250 ms, so only joins within that time show it.
+    let replies = until_some(LIMIT, async || {
+        server.wipe().await;
+        let began = Instant::now();
+        let replies: Vec<Value> = joins.query_async(&mut c).await.unwrap();
+        (began.elapsed() < Duration::from_millis(200)).then_some(replies)
+    });
+    let replies = replies.await.unwrap();
     let named: Vec<bool> = replies
         .iter()
         .map(|reply| matches!(reply, Value::Array(_)))

@@ -19,7 +19,7 @@ async fn s16_only_the_holder_raises_a_counter_and_never_lowers_it() {
     let others = raise(c, RAISE, ["yours", "5"]).await;
     let not_made = counter(c).await;
     let made = raise(c, RAISE, ["mine", "5"]).await;
-    let lives = lives_for(c, "count", 90_000).await;
+    let lives = lives_for(c, "count", 900_000).await;
     let five = counter(c).await;
     let raised = raise(c, RAISE, ["mine", "17"]).await;
     let up = counter(c).await;
@@ -40,7 +40,7 @@ async fn s16_only_the_holder_raises_a_counter_and_never_lowers_it() {
 }
 
 async fn raise(c: &mut MultiplexedConnection, script: &str, [token, count]: [&str; 2]) -> Value {
-    counting(c, script, [token, count, "90000"]).await
+    counting(c, script, [token, count, "900000"]).await
 }
 
 /// A counter that somebody else has written, if only in part, may be older than it was.

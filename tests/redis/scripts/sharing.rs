@@ -24,10 +24,10 @@ async fn readers_share_a_key_and_give_way_to_writers() {
     let server = Server::start().await;
     let mut c = server.connection().await;
     let take = |token, millis| ["EVAL", TAKE, "1", "lock", token, millis];
-    let polite = ["EVAL", TAKE, "2", "lock", "queue", C, "9000", OWN];
-    let first = run(&mut c, &take(A, "60000")).await;
-    let second = run(&mut c, &take(B, "20000")).await;
-    let not_cut = lives_for(&mut c, "lock", 60_000).await;
+    let polite = ["EVAL", TAKE, "2", "lock", "queue", C, "90000", OWN];
+    let first = run(&mut c, &take(A, "600000")).await;
+    let second = run(&mut c, &take(B, "200000")).await;
+    let not_cut = lives_for(&mut c, "lock", 600_000).await;
     let alone = run(&mut c, &["SET", "lock", "x", "NX"]).await;
     run(&mut c, &["ZADD", "queue", "1", OTHER]).await;
     let behind = run(&mut c, &polite).await;
@@ -40,15 +40,15 @@ async fn readers_share_a_key_and_give_way_to_writers() {
     // One that has expired goes, and the lock lives for as long as the others.
     run(&mut c, &["DEL", "lock"]).await;
     run(&mut c, &["ZADD", "lock", "5", OLD]).await;
-    run(&mut c, &["PEXPIRE", "lock", "9000"]).await;
-    run(&mut c, &take(A, "30000")).await;
+    run(&mut c, &["PEXPIRE", "lock", "90000"]).await;
+    run(&mut c, &take(A, "300000")).await;
     let gone = run(&mut c, &["ZSCORE", "lock", OLD]).await;
     // The longest time that there is.
     let longest = run(&mut c, &take(C, "4611686018427387903")).await;
     let left = run(&mut c, &["PTTL", "lock"]).await;
     let is_bounded = matches!(left, Value::Int(left) if left <= 1 << 52);
     run(&mut c, &["SET", "lock", "x"]).await;
-    let taken = run(&mut c, &take(A, "60000")).await;
+    let taken = run(&mut c, &take(A, "600000")).await;
     assert_eq!(
         (first, second, alone, behind, woken),
         (YES, YES, Value::Nil, OTHERS_WAIT, YES)
@@ -65,11 +65,11 @@ async fn readers_share_a_key_and_give_way_to_writers() {
 async fn s10_a_share_that_is_given_back_late_is_not_shortened() {
     let server = Server::start().await;
     let mut c = server.connection().await;
-    for millis in ["60000", "20000"] {
+    for millis in ["600000", "200000"] {
         let given = run(&mut c, &["EVAL", TAKE, "1", "lock", A, millis]).await;
         assert_eq!(given, YES);
     }
-    assert!(lives_for(&mut c, "lock", 60_000).await);
+    assert!(lives_for(&mut c, "lock", 600_000).await);
 }
 
 #[tokio::test]
@@ -77,16 +77,16 @@ async fn only_a_live_read_lock_is_extended() {
     let server = Server::start().await;
     let mut c = server.connection().await;
     let extend = |token, millis| ["EVAL", EXTEND, "1", "lock", token, millis];
-    let none = run(&mut c, &extend(A, "60000")).await;
+    let none = run(&mut c, &extend(A, "600000")).await;
     run(&mut c, &["ZADD", "lock", "5", OLD]).await;
-    run(&mut c, &["PEXPIRE", "lock", "9000"]).await;
-    let expired = run(&mut c, &extend(OLD, "60000")).await;
-    run(&mut c, &["EVAL", TAKE, "1", "lock", A, "20000"]).await;
-    let other = run(&mut c, &extend(B, "60000")).await;
-    let own = run(&mut c, &extend(A, "60000")).await;
-    let extended = lives_for(&mut c, "lock", 60_000).await;
+    run(&mut c, &["PEXPIRE", "lock", "90000"]).await;
+    let expired = run(&mut c, &extend(OLD, "600000")).await;
+    run(&mut c, &["EVAL", TAKE, "1", "lock", A, "200000"]).await;
+    let other = run(&mut c, &extend(B, "600000")).await;
+    let own = run(&mut c, &extend(A, "600000")).await;
+    let extended = lives_for(&mut c, "lock", 600_000).await;
     let shorter = run(&mut c, &extend(A, "1000")).await;
-    let not_shortened = lives_for(&mut c, "lock", 60_000).await;
+    let not_shortened = lives_for(&mut c, "lock", 600_000).await;
     assert_eq!((none, expired, other, own, shorter), (NO, NO, NO, YES, YES));
     assert!(extended);
     assert!(not_shortened);
@@ -97,13 +97,13 @@ async fn the_last_reader_deletes_the_key_and_wakes_the_queue() {
     let server = Server::start().await;
     let mut c = server.connection().await;
     let release = |token| ["EVAL", RELEASE, "2", "lock", "queue", token, OWN];
-    for (token, millis) in [(A, "60000"), (B, "20000"), (C, "10000")] {
+    for (token, millis) in [(A, "600000"), (B, "200000"), (C, "100000")] {
         run(&mut c, &["EVAL", TAKE, "1", "lock", token, millis]).await;
     }
     run(&mut c, &["ZADD", "queue", "1", OWN, "2", GONE]).await;
     let other = run(&mut c, &release("x")).await;
     let first = run(&mut c, &release(A)).await;
-    let for_the_others = lives_for(&mut c, "lock", 20_000).await;
+    let for_the_others = lives_for(&mut c, "lock", 200_000).await;
     let second = run(&mut c, &release(B)).await;
     let queue = run(&mut c, &["ZCARD", "queue"]).await;
     let last = run(&mut c, &release(C)).await;
@@ -121,14 +121,14 @@ async fn the_last_reader_deletes_the_key_and_wakes_the_queue() {
 async fn a_read_tells_locks_from_data_and_stops_after_a_long_value() {
     let server = Server::start().await;
     let mut c = server.connection().await;
-    run(&mut c, &["SET", "alone", A, "PX", "60000"]).await;
+    run(&mut c, &["SET", "alone", A, "PX", "600000"]).await;
     run(&mut c, &["SET", "endless", A]).await;
     run(
         &mut c,
-        &["SET", "long", &"x".repeat(1 << 20), "PX", "60000"],
+        &["SET", "long", &"x".repeat(1 << 20), "PX", "600000"],
     )
     .await;
-    run(&mut c, &["EVAL", TAKE, "1", "shared", B, "60000"]).await;
+    run(&mut c, &["EVAL", TAKE, "1", "shared", B, "600000"]).await;
     let read = [
         "EVAL", READ, "5", "free", "alone", "endless", "long", "shared", "0", "9",
     ];
@@ -149,12 +149,12 @@ async fn a_read_tells_locks_from_data_and_stops_after_a_long_value() {
 async fn only_the_holder_leaves_a_minimum_hold() {
     let server = Server::start().await;
     let mut c = server.connection().await;
-    run(&mut c, &["SET", "lock", A, "PX", "600000"]).await;
-    let leave = |token| ["EVAL", SWAP, "1", "lock", token, "kept", "20000"];
+    run(&mut c, &["SET", "lock", A, "PX", "6000000"]).await;
+    let leave = |token| ["EVAL", SWAP, "1", "lock", token, "kept", "200000"];
     let others = run(&mut c, &leave("yours")).await;
-    let untouched = lives_for(&mut c, "lock", 600_000).await;
+    let untouched = lives_for(&mut c, "lock", 6_000_000).await;
     let own = run(&mut c, &leave(A)).await;
-    let is_left = lives_for(&mut c, "lock", 20_000).await;
+    let is_left = lives_for(&mut c, "lock", 200_000).await;
     let again = run(&mut c, &leave(A)).await;
     assert_eq!((others, own, again), (NO, YES, NO));
     assert!(untouched);

@@ -35,30 +35,26 @@ fn counted(count: i64) -> (Value, Fields, bool) {
     )
 }
 
-/// The seconds of the server's clock.
+/// The server's clock, in microseconds.
 async fn clock(c: &mut MultiplexedConnection) -> i64 {
-    let Value::Array(now) = run(c, &["TIME"]).await else {
-        panic!("it tells the time");
-    };
-    redis::from_redis_value(now[0].clone()).unwrap()
+    let (seconds, micros): (i64, i64) = redis::from_redis_value(run(c, &["TIME"]).await).unwrap();
+    seconds * 1_000_000 + micros
 }
 
 #[tokio::test]
 async fn s16_a_new_counter_starts_at_the_clock() {
     let server = Server::start().await;
     let c = &mut server.connection().await;
-    let seconds = clock(c).await;
+    let before = clock(c).await;
     let Value::Int(seeded) = take(c, TAKE_FENCED, "mine").await else {
         panic!("unexpected reply");
     };
-    // In microseconds, of which the last six figures are all 0 once in a million times.
-    let by_the_clock = (seconds..seconds + 60).contains(&(seeded / 1_000_000));
+    let by_the_clock = (before..=clock(c).await).contains(&seeded);
     let value = run(c, &["GET", "lock"]).await;
-    let lives = lives_for(c, "lock", 20_000).await && lives_for(c, "count", 90_000).await;
+    let lives = lives_for(c, "lock", 200_000).await && lives_for(c, "count", 900_000).await;
     let taken = take(c, TAKE_FENCED, "yours").await;
     let kept = (run(c, &["GET", "lock"]).await, counter(c).await);
     assert!(by_the_clock);
-    assert!(seeded % 1_000_000 != 0);
     assert!(lives);
     assert_eq!((value, taken), (text("mine"), Value::Nil));
     assert_eq!(kept, (text("mine"), fields(&[("me", &seeded.to_string())])));
@@ -80,8 +76,8 @@ async fn s16_a_counter_of_this_generation_is_incremented() {
             counted(next)
         );
     }
-    assert!(lives_for(c, "count", 90_000).await);
-    assert!(lives_for(c, "lock", 20_000).await);
+    assert!(lives_for(c, "count", 900_000).await);
+    assert!(lives_for(c, "lock", 200_000).await);
 }
 
 /// One that somebody else has written may be older than it was, and never goes down; a
@@ -97,12 +93,12 @@ async fn s16_a_counter_of_another_generation_is_raised_to_the_clock() {
         &[("me", "999999999999998")],
         &[(YOU, "5"), ("me", "1"), (THEY, "7")],
     ] {
-        let seconds = clock(c).await;
+        let before = clock(c).await;
         let taken = takes_after(c, TAKE_FENCED, below).await;
         let Value::Int(count) = taken.0 else {
             panic!("unexpected reply");
         };
-        let by_the_clock = (seconds..seconds + 60).contains(&(count / 1_000_000));
+        let by_the_clock = (before..=clock(c).await).contains(&count);
         assert_eq!(taken, counted(count));
         assert!(by_the_clock);
     }
@@ -116,7 +112,7 @@ async fn s16_a_counter_of_another_generation_is_raised_to_the_clock() {
             counted(9_007_199_254_740_001)
         );
     }
-    assert!(lives_for(c, "count", 90_000).await);
+    assert!(lives_for(c, "count", 900_000).await);
 }
 
 #[tokio::test]
@@ -140,7 +136,7 @@ async fn s16_a_full_counter_gives_no_lock() {
         let failed = takes_after(c, TAKE_FENCED, before).await;
         let untaken = (no_count(), fields(after), false);
         assert_eq!(failed, untaken);
-        assert!(lives_for(c, "count", 30_000).await);
+        assert!(lives_for(c, "count", 300_000).await);
     }
     let highest = [("me", "9223372036854775807")];
     assert_eq!(
@@ -165,7 +161,7 @@ async fn s16_a_damaged_counter_gives_no_lock() {
     let no_counter = take(c, TAKE_FENCED, "mine").await;
     let not_taken = run(c, &["GET", "lock"]).await;
     run(c, &["DEL", "count"]).await;
-    let no_life = counting(c, TAKE_FENCED, ["mine", "20000", "soon"]).await;
+    let no_life = counting(c, TAKE_FENCED, ["mine", "200000", "soon"]).await;
     let not_taken_either = run(c, &["GET", "lock"]).await;
     assert_eq!((no_counter, no_life), (an_error(), an_error()));
     assert_eq!((not_taken, not_taken_either), (Value::Nil, Value::Nil));

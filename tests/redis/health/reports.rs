@@ -1,22 +1,58 @@
 //! A master is healthy only if a lock can be acquired and kept there.
 
-use redquorum::{Incident, Redlock, Survives};
-use tokio::time::sleep;
+use redquorum::{Fault, Incident, Survives};
 
-use crate::admitted::*;
+use super::*;
+use crate::quarantine::follow;
 use crate::support;
+use crate::support::client::{cold, connect, until_all_vote};
 use crate::support::fleet::Fleet;
 use crate::support::server::Server;
 use crate::support::shards::Shards;
-use crate::support::wait::eventually;
+
+#[tokio::test]
+async fn the_state_of_the_masters_is_known_from_the_start() {
+    let mut fleet = Fleet::start(3).await;
+    fleet[2].kill();
+    let states = cold(patient(fleet.builder())).masters().await;
+    for master in &states.masters()[..2] {
+        assert!(master.votes() && master.connected, "{states}");
+        assert!(master.latency.is_some() && master.age.is_some(), "{states}");
+        assert_eq!(master.last_error, None);
+    }
+    let dead = &states.masters()[2];
+    assert!(!dead.votes() && !dead.connected, "{states}");
+    assert_eq!(dead.latency, None);
+    assert!(dead.last_error.as_ref().unwrap().contains("refused"));
+    assert_eq!((states.voting(), states.needed()), (2, 2));
+    assert_eq!(states.to_string().lines().count(), 14, "{states}");
+}
+
+#[tokio::test]
+async fn a_master_that_hangs_is_found_out_by_the_question_itself() {
+    let mut fleet = Fleet::start(1).await;
+    let redlock = fleet.client().await;
+    fleet[0].stop();
+    let fault = state(&redlock, 0).await.fault;
+    assert!(matches!(fault, Some(Fault::TimedOut { .. })), "{fault:?}");
+    until_health(&redlock, |states| {
+        matches!(states.masters()[0].fault, Some(Fault::Silent { .. }))
+    })
+    .await;
+    let hung = state(&fleet.cold_client(), 0).await;
+    assert!(!hung.votes() && !hung.connected, "{hung:?}");
+    let error = hung.last_error.unwrap();
+    let is_timeout = error.contains("within") || error.contains("timed out");
+    assert!(is_timeout, "{error}");
+}
 
 #[tokio::test]
 async fn a_server_that_refuses_writes_is_reported_with_cause_and_remedy() {
     let server = Server::start().await;
     // A snapshot can't be renamed onto a directory.
     std::fs::create_dir(server.dir().join("dump.rdb")).unwrap();
-    let builder = without_quarantine([server.url()]);
-    let running = admitted(builder.clone()).await;
+    let builder = support::builder().masters([server.url()]);
+    let running = connect(builder.clone()).await;
     server.run("BGSAVE").await;
     for (damage, repair, words) in [
         (
@@ -41,7 +77,7 @@ async fn a_server_that_refuses_writes_is_reported_with_cause_and_remedy() {
         ),
     ] {
         server.run(damage).await;
-        let both = [running.clone(), builder.clone().build().unwrap()];
+        let both = [running.clone(), cold(builder.clone())];
         for redlock in &both {
             until_unhealthy(redlock, &words).await;
             redlock.lock(words[0]).try_once().await.unwrap_err();
@@ -61,14 +97,14 @@ async fn a_server_that_refuses_writes_is_reported_with_cause_and_remedy() {
 async fn sentinels_and_cluster_nodes_are_no_independent_masters() {
     let sentinel = Server::start_with(&["--sentinel"]).await;
     until_unhealthy(
-        &without_quarantine([sentinel.url()]).build().unwrap(),
+        &cold(support::builder().masters([sentinel.url()])),
         &["it is a sentinel"],
     )
     .await;
     let shards = Shards::start(3, 0).await;
     for node in shards.urls() {
         until_unhealthy(
-            &without_quarantine([node]).build().unwrap(),
+            &cold(support::builder().masters([node])),
             &["one node of a cluster"],
         )
         .await;
@@ -78,7 +114,7 @@ async fn sentinels_and_cluster_nodes_are_no_independent_masters() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_connection_that_extends_locks_is_checked_too() {
     let server = Server::start_with(&["--requirepass", "old"]).await;
-    let redlock = without_quarantine([server.url()]).build().unwrap();
+    let redlock = cold(support::builder().masters([server.url()]));
     redlock.lock("a").await.unwrap().release().await.unwrap();
     server.run("CONFIG SET requirepass new").await;
     until_unhealthy(&redlock, &["WRONGPASS"]).await;
@@ -87,10 +123,9 @@ async fn the_connection_that_extends_locks_is_checked_too() {
 #[tokio::test]
 async fn tolerance_counts_the_servers_that_may_still_fail() {
     let mut fleet = Fleet::start(5).await;
-    let redlock = without_quarantine(fleet.urls()).build().unwrap();
+    let redlock = fleet.client().await;
     for (down, tolerance) in [Some(2), Some(1), Some(0), None].into_iter().enumerate() {
-        eventually("the tolerance is reported", 10 * SECOND, async || {
-            let states = redlock.masters().await;
+        until_health(&redlock, |states| {
             (states.voting(), states.tolerance()) == (5 - down, tolerance)
         })
         .await;
@@ -103,7 +138,7 @@ async fn a_master_on_which_locks_can_t_be_extended_is_unhealthy() {
     for command in ["eval", "pexpire", "del"] {
         let server = Server::start().await;
         server.run(&format!("ACL SETUSER default -{command}")).await;
-        let redlock = without_quarantine([server.url()]).build().unwrap();
+        let redlock = cold(support::builder().masters([server.url()]));
         until_unhealthy(&redlock, &[&format!("+{command}")]).await;
     }
 }
@@ -111,7 +146,7 @@ async fn a_master_on_which_locks_can_t_be_extended_is_unhealthy() {
 #[tokio::test]
 async fn a_shard_without_a_replica_may_fail_only_without_full_coverage() {
     let shards = Shards::start(3, 0).await;
-    let redlock = admitted(support::builder().cluster(shards.urls(), 3)).await;
+    let redlock = connect(support::builder().cluster(shards.urls(), 3)).await;
     for (change, survives, tolerance) in [
         (
             "CONFIG SET cluster-require-full-coverage yes",
@@ -128,30 +163,25 @@ async fn a_shard_without_a_replica_may_fail_only_without_full_coverage() {
         for node in &shards.nodes {
             node.run(change).await;
         }
-        let states = redlock.masters().await;
-        assert_eq!(
-            states.forecast(Incident::Crash).survives,
-            survives,
-            "{states}"
-        );
-        assert_eq!(states.tolerance(), Some(tolerance), "{states}");
+        until_health(&redlock, |states| {
+            states.voting() == 3
+                && states.forecast(Incident::Crash).survives == survives
+                && states.tolerance() == Some(tolerance)
+        })
+        .await;
     }
 }
 
 #[tokio::test]
 async fn the_forecast_of_a_restart_allows_for_the_overlap_and_the_start_of_a_cluster_node() {
     let shards = Shards::start(3, 0).await;
-    let redlock = Redlock::builder()
-        .cluster(shards.urls(), 3)
-        .build()
-        .unwrap();
+    let redlock = cold(Redlock::builder().cluster(shards.urls(), 3));
     let says = async |text: &str| {
-        let is_said = async || {
-            sleep(SECOND / 5).await;
-            let forecast = redlock.masters().await.forecast(Incident::Restart);
+        until_health(&redlock, |states| {
+            let forecast = states.forecast(Incident::Restart);
             forecast.survives == Survives::Yes && forecast.detail.contains(text)
-        };
-        eventually(text, 60 * SECOND, is_said).await;
+        })
+        .await;
     };
     says("only when this one votes again, about 20s after it is back").await;
     for node in &shards.nodes {
@@ -164,7 +194,7 @@ async fn the_forecast_of_a_restart_allows_for_the_overlap_and_the_start_of_a_clu
     let builder = Redlock::builder().cluster(shards.urls(), 3);
     let builder = builder.survive_failover(false);
     for (pause, survives) in [(3 * SECOND, Survives::Yes), (8 * SECOND, Survives::No)] {
-        let redlock = admitted(builder.clone().max_pause(pause)).await;
+        let redlock = connect(builder.clone().max_pause(pause)).await;
         let forecast = redlock.masters().await.forecast(Incident::PlannedFailover);
         assert_eq!(forecast.survives, survives, "{forecast:?}");
     }
@@ -174,7 +204,7 @@ async fn the_forecast_of_a_restart_allows_for_the_overlap_and_the_start_of_a_clu
 async fn memory_pressure_ends_a_lock_only_where_that_is_predicted() {
     for policy in ["noeviction", "volatile-lru", "allkeys-random"] {
         let server = Server::start_with(&["--maxmemory-policy", policy]).await;
-        let redlock = admitted(without_quarantine([server.url()])).await;
+        let redlock = connect(support::builder().masters([server.url()])).await;
         let lock = redlock.lock("a").await.unwrap();
         let forecast = redlock.masters().await.forecast(Incident::MemoryPressure);
         server.run("CONFIG SET maxmemory 1").await;
@@ -186,22 +216,22 @@ async fn memory_pressure_ends_a_lock_only_where_that_is_predicted() {
 
 #[tokio::test]
 async fn an_old_primary_that_nothing_would_stop_is_a_warning() {
-    let (server, shards) = (Server::start().await, Shards::start(1, 0).await);
-    let port = server.addr().port().to_string();
-    let _replica = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
+    let shards = Shards::start(1, 0).await;
+    let server = Server::start().await;
+    let replica = Server::start().await;
+    follow(&replica, &server).await;
     let _shard_replica = shards.add_replica(&shards.nodes[0]).await;
     for (primary, builder) in [
-        (&server, without_quarantine([server.url()])),
+        (&server, support::builder().masters([server.url()])),
         (
             &shards.nodes[0],
             support::builder().cluster(shards.urls(), 1),
         ),
     ] {
-        let redlock = builder.build().unwrap();
+        let redlock = cold(builder);
         until_warned(&redlock, "two holders").await;
         primary.run("CONFIG SET min-replicas-to-write 1").await;
-        until_all_vote(&redlock).await;
-        assert_eq!(redlock.masters().await.warnings(), [""; 0]);
+        until_healthy(&redlock).await;
     }
 }
 
@@ -210,9 +240,8 @@ async fn min_replicas_to_write_must_be_too_high_for_two_primaries() {
     let server = Server::start_with(&["--min-replicas-to-write", "1"]).await;
     let port = server.addr().port().to_string();
     let _replicas = Fleet::start_with(3, &["--replicaof", "127.0.0.1", &port]).await;
-    let redlock = without_quarantine([server.url()]).build().unwrap();
+    let redlock = cold(support::builder().masters([server.url()]));
     until_warned(&redlock, "min-replicas-to-write to 2").await;
     server.run("CONFIG SET min-replicas-to-write 2").await;
-    until_all_vote(&redlock).await;
-    assert_eq!(redlock.masters().await.warnings(), [""; 0]);
+    until_healthy(&redlock).await;
 }
