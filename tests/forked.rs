@@ -2,7 +2,7 @@
 //! processes do it: they have a copy of all that was in the process (S4), the locks of their
 //! parent included (S17).
 //!
-//! There is no harness, since it has threads: a process should be forked that has none.
+//! The tests run on the main thread: a process should be forked that has no other.
 
 use std::collections::HashSet;
 use std::future::IntoFuture;
@@ -10,27 +10,35 @@ use std::io::{PipeWriter, Read, Write, pipe};
 use std::os::unix::net::UnixStream;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::exit;
-use std::time::Duration;
 
 use fork::{Fork, fork, waitpid};
 use futures::FutureExt;
+use libtest_mimic::{Arguments, Trial};
 use redquorum::{Guard, LockError, Redlock};
 use redquorum_test_support as support;
 use support::fleet::Fleet;
+use support::wait::{LIMIT, LONG_TTL, finished};
 use tokio::runtime::{Builder, Runtime};
-use tokio::time::timeout;
 
 /// How many locks each worker takes alone.
 const ALONE: usize = 8;
 
-/// How long a worker waits for the other one, which may have failed.
-const PATIENCE: Duration = Duration::from_secs(30);
-
 fn main() {
-    let fleet = single_threaded().block_on(Fleet::start(3));
-    s04_forked_workers_share_no_token("single-threaded", single_threaded, &fleet);
-    s04_forked_workers_share_no_token("multi-threaded", multi_threaded, &fleet);
-    s17_a_worker_that_drops_its_copies_leaves_the_lock_of_its_parent(&fleet);
+    let mut arguments = Arguments::from_args();
+    arguments.test_threads = Some(1);
+    let trials = vec![
+        Trial::test("s04_forked_workers_share_no_token", || {
+            workers_share_no_token("single-threaded", single_threaded);
+            workers_share_no_token("multi-threaded", multi_threaded);
+            Ok(())
+        }),
+        // Last, because it starts the library's thread in this process.
+        Trial::test("s17_a_worker_leaves_the_lock_of_its_parent", || {
+            a_worker_drops_its_copies();
+            Ok(())
+        }),
+    ];
+    libtest_mimic::run(&arguments, trials).exit();
 }
 
 fn single_threaded() -> Runtime {
@@ -41,11 +49,12 @@ fn multi_threaded() -> Runtime {
     Builder::new_multi_thread().enable_all().build().unwrap()
 }
 
-fn s04_forked_workers_share_no_token(name: &str, runtime: fn() -> Runtime, fleet: &Fleet) {
-    let redlock = support::builder().masters(fleet.urls()).build().unwrap();
+fn workers_share_no_token(name: &str, runtime: fn() -> Runtime) {
+    let fleet = single_threaded().block_on(Fleet::start(3));
+    let redlock = fleet.cold_client();
     let (first_end, second_end) = UnixStream::pair().unwrap();
     for end in [&first_end, &second_end] {
-        end.set_read_timeout(Some(PATIENCE)).unwrap();
+        end.set_read_timeout(Some(LIMIT)).unwrap();
     }
     let (mut told, tell) = pipe().unwrap();
     let worker = |name: &'static str| Worker {
@@ -54,7 +63,8 @@ fn s04_forked_workers_share_no_token(name: &str, runtime: fn() -> Runtime, fleet
         runtime,
         tell: tell.try_clone().unwrap(),
     };
-    let (first, second) = (worker("first"), worker("second"));
+    let first = worker("first");
+    let second = worker("second");
     let workers = [
         in_a_fork(|| first.holds(&first_end)),
         in_a_fork(|| second.waits(&second_end)),
@@ -69,14 +79,14 @@ fn s04_forked_workers_share_no_token(name: &str, runtime: fn() -> Runtime, fleet
     assert_eq!(different.len(), tokens.lines().count(), "{name}: {tokens}");
     assert_eq!(statuses, [0, 0], "{name}: a worker failed");
     assert_eq!(different.len(), 2 * (ALONE + 1), "{name}: {tokens}");
-    println!("workers with {name} runtimes: all tokens differ, and one waits for the other");
 }
 
-fn s17_a_worker_that_drops_its_copies_leaves_the_lock_of_its_parent(fleet: &Fleet) {
-    let redlock = support::builder().masters(fleet.urls()).build().unwrap();
+fn a_worker_drops_its_copies() {
+    let fleet = single_threaded().block_on(Fleet::start(3));
     let runtime = single_threaded();
-    let request = redlock.lock("parent").ttl(2 * PATIENCE).into_future();
-    let mut copied = Some((runtime.block_on(request).unwrap(), runtime));
+    let redlock = runtime.block_on(fleet.client());
+    let request = redlock.lock("parent").ttl(LONG_TTL);
+    let mut copied = Some((runtime.block_on(fleet.hold(request)), runtime));
     let worker = in_a_fork(|| {
         let is_valid = copied.as_ref().is_some_and(|(lock, _)| lock.is_valid());
         assert!(!is_valid, "the lock is the parent's");
@@ -86,8 +96,7 @@ fn s17_a_worker_that_drops_its_copies_leaves_the_lock_of_its_parent(fleet: &Flee
         drop((lock, runtime));
         single_threaded().block_on(async {
             drop(redlock.lock("worker").await.unwrap());
-            let settled = timeout(PATIENCE, redlock.settled()).await;
-            settled.expect("the worker has nothing else to release");
+            finished(redlock.settled()).await;
         });
     });
     assert_eq!(waitpid(worker).unwrap(), 0, "the worker failed");
@@ -95,8 +104,7 @@ fn s17_a_worker_that_drops_its_copies_leaves_the_lock_of_its_parent(fleet: &Flee
     let values = single_threaded().block_on(fleet.get("parent"));
     let token = Some(lock.token().as_bytes());
     let held = values.iter().filter(|value| value.as_deref() == token);
-    assert!(held.count() >= 2, "{values:?}");
-    println!("a worker that drops its copy of a lock leaves the lock of its parent");
+    assert_eq!(held.count(), 3, "{values:?}");
 }
 
 /// Runs this in a child process, which ends with it; gives the child's number.

@@ -3,10 +3,10 @@
 use std::future::{Future, IntoFuture, poll_fn};
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
 
 use crate::setup::*;
 use redquorum::{Guard, MemoryMaster, Wait};
+use redquorum_test_support::wait::LONG_TTL;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
 
@@ -340,13 +340,14 @@ fn a_guard_can_be_asked_outside_of_its_runtime() {
     let lock = runtime.block_on(async {
         let masters = masters::<3>();
         delay(&masters, &[0, 0, 1000]);
-        let lock = redlock(&masters).lock(KEY).await.unwrap();
+        let redlock = builder(&masters).ttl(LONG_TTL).build().unwrap();
+        let lock = redlock.lock(KEY).await.unwrap();
         sleep(ms(1000)).await;
         lock
     });
     assert_eq!(lock.granted(), 2, "the third grant is on its way back");
     assert!(lock.is_valid());
-    assert!(lock.ensure(Duration::from_secs(8)).is_ok());
+    assert!(lock.ensure(LONG_TTL / 2).is_ok());
 }
 
 #[test]
@@ -378,17 +379,10 @@ async fn s17_a_waiter_dropped_after_the_lock_was_handed_to_it_leaves_nothing() {
 /// With paused time, the caller's runtime also runs the background work.
 #[test]
 fn s17_a_lost_release_is_retried_though_its_runtime_ends() {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_time().start_paused(true).build().unwrap();
-    let master = runtime.block_on(async {
-        let master = redquorum::MemoryMaster::new("m");
-        let builder = redquorum::Redlock::builder().memory_masters([&master]);
-        let guard = builder.build().unwrap().lock("a").await.unwrap();
-        master.lose_requests(1);
-        drop(guard);
-        assert!(master.get("a").is_some());
-        master
-    });
+    let (runtime, masters, lock) = held();
+    masters[0].lose_requests(1);
+    runtime.block_on(async { drop(lock) });
+    assert!(masters[0].get(KEY).is_some());
     drop(runtime);
-    assert_eq!(master.get("a"), None);
+    assert_no_keys(&masters);
 }

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 
-use crate::progress::{SOON, old_client};
 use crate::support::fleet::Fleet;
-use crate::support::wait::eventually;
+use crate::support::wait::{LIMIT, eventually};
+use crate::support::{self, client};
 
 /// Records only that gauge of one master, so it costs the other tests of this process next to nothing.
 struct Connected {
@@ -50,18 +50,19 @@ async fn p4_a_master_counts_as_connected_after_a_second_client_is_dropped() {
     // Global, because the library's own thread sets the gauge.
     metrics::set_global_recorder(recorder).unwrap();
     let gauge = || f64::from_bits(value.load(Ordering::SeqCst));
-    let _first = old_client(&[proxy.url()]).await;
+    let builder = support::builder().masters([proxy.url()]);
+    let _first = client::connect(builder.clone()).await;
     let of_first = proxy.open_connections();
-    let second = old_client(&[proxy.url()]).await;
+    let second = client::connect(builder.clone()).await;
     assert_eq!(gauge(), 1.0);
 
     drop(second);
-    eventually("the second client disconnects", SOON, async || {
+    eventually("the second client disconnects", LIMIT, async || {
         proxy.open_connections() == of_first
     })
     .await;
     assert_eq!(gauge(), 1.0);
 
     fleet[0].kill();
-    eventually("the gauge falls to 0", SOON, async || gauge() == 0.0).await;
+    eventually("the gauge falls to 0", LIMIT, async || gauge() == 0.0).await;
 }

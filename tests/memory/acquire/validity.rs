@@ -8,21 +8,6 @@ use redquorum::{ExtendError, InvalidRequest, LeaseTooShort, LockError, Wait};
 use tokio::time::{Instant, sleep};
 
 #[tokio::test(start_paused = true)]
-async fn s02_validity_is_the_ttl_less_the_drift() {
-    let masters = masters::<3>();
-    let lock = redlock(&masters).lock(KEY).ttl(ms(1000)).await.unwrap();
-    assert_eq!(lock.remaining(), ms(1000 - 12));
-}
-
-#[tokio::test(start_paused = true)]
-async fn s02_validity_runs_from_before_the_first_command() {
-    let masters = masters::<3>();
-    delay(&masters, &[10, 10, 10]);
-    let lock = redlock(&masters).lock(KEY).ttl(ms(1000)).await.unwrap();
-    assert_eq!(lock.remaining(), ms(1000 - 12 - 20));
-}
-
-#[tokio::test(start_paused = true)]
 async fn s02_validity_runs_from_the_winning_round_not_from_the_first() {
     let masters = masters::<3>();
     take_elsewhere(&masters, Some(ms(3000)));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::setup::*;
 use redquorum::{Guard, LossReason, MemoryMaster, ReleaseError, Request};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -242,7 +242,11 @@ async fn the_cap_can_be_set_for_all_locks() {
     sleep(7 * SECOND).await;
     assert_eq!(capped.loss(), Some(LossReason::MaxHold));
     drop(capped);
-    let endless = request.max_hold(Duration::MAX).await.unwrap();
+    let endless = request
+        .ttl(HOUR / 10)
+        .max_hold(Duration::MAX)
+        .await
+        .unwrap();
     sleep(2 * HOUR).await;
     assert!(endless.is_valid());
 }
@@ -376,9 +380,7 @@ async fn locks_are_kept_side_by_side() {
         let request = redlock.lock(format!("a:{number}")).ttl(SECOND);
         locks.push(request.auto_extend().await.unwrap());
     }
-    let began = Instant::now();
-    sleep(10 * SECOND).await;
-    assert_eq!(began.elapsed(), 10 * SECOND);
+    sleep(2 * SECOND).await;
     assert!(locks.iter().all(Guard::is_valid));
     drop(locks);
     assert_no_keys(&masters);

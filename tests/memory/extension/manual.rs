@@ -186,18 +186,6 @@ async fn s10_silence_until_the_deadline_is_a_loss_at_the_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn s10_the_report_says_what_each_master_said() {
-    let masters = masters::<3>();
-    let lock = hold(&masters, ms(1000)).await;
-    masters[0].wipe();
-    masters[1].wipe();
-    let Err(ExtendError::Lost { report, .. }) = lock.extend(ms(1000)).await else {
-        panic!("it is lost");
-    };
-    assert_eq!(report.count(Vote::No), 2);
-}
-
-#[tokio::test(start_paused = true)]
 async fn s10_a_shorter_extension_shortens_the_lease_and_no_key() {
     let masters = masters::<3>();
     let lock = hold(&masters, ms(1000)).await;
@@ -329,7 +317,10 @@ async fn s06_an_extension_that_found_the_lease_lost_releases_everywhere() {
     let masters = masters::<5>();
     let lock = hold(&masters, ms(1000)).await;
     masters[..3].iter().for_each(MemoryMaster::wipe);
-    assert_lost(lock.extend(ms(1000)).await);
+    let Err(ExtendError::Lost { report, .. }) = lock.extend(ms(1000)).await else {
+        panic!("it is lost");
+    };
+    assert_eq!(report.count(Vote::No), 3);
     assert_no_keys(&masters);
     let report = match lock.release().await {
         Err(ReleaseError::NotHeld { report }) => report,

@@ -3,38 +3,32 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use redquorum::{Kind, LeaseTooShort, LossReason, MemoryMaster, Request, blocking};
+use redquorum::{LeaseTooShort, LossReason, MemoryMaster, Wait, blocking};
+use redquorum_test_support::kind::Kind;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::setup::{KEY, assert_backed, assert_no_keys, delay, executed, masters, ms, redlock};
 
 const TTL: Duration = Duration::from_secs(10);
 
-/// Asks at a hundred points of the cycle of extensions.
-async fn always_gets<K: Kind>(request: Request<K>, wanted: Duration) {
-    let held = request.hold(async |lease| {
-        for round in 0..100 {
-            sleep(ms(round * 137 % 5_000)).await;
-            let asked = Instant::now();
-            lease.reserve(wanted).await.unwrap();
-            assert!(lease.remaining() >= wanted);
-            assert!(asked.elapsed() <= ms(50), "{:?}", asked.elapsed());
-        }
-    });
-    held.await.unwrap();
-}
-
 #[tokio::test(start_paused = true)]
 async fn each_kind_gets_nearly_its_whole_ttl_at_any_time() {
-    for wanted in [ms(8_000), ms(9_800)] {
+    // A blocking section runs in real time, and has its own test.
+    for kind in Kind::all_but(&[Kind::Blocking]) {
         let masters = masters::<3>();
         delay(&masters, &[3, 5, 10]);
-        let redlock = redlock(&masters);
-        always_gets(redlock.lock("a"), wanted).await;
-        always_gets(redlock.lock("b").fenced(), wanted).await;
-        always_gets(redlock.lock("c").shared(), wanted).await;
-        always_gets(redlock.lock("d").some_of(2, 3), wanted).await;
-        always_gets(redlock.lock_all(["e", "f"]), wanted).await;
+        let call = kind.call(&redlock(&masters), KEY).size(3).auto_extend();
+        let held = call.acquire(Wait::No).await.unwrap();
+        let lease = held.lease();
+        for wanted in [ms(8_000), ms(9_800)] {
+            for pause in (0..5_000).step_by(237) {
+                sleep(ms(pause)).await;
+                let reserved = timeout(ms(50), lease.reserve(wanted)).await;
+                assert_eq!(reserved, Ok(Ok(())), "{kind:?}");
+                assert!(lease.remaining() >= wanted, "{kind:?}");
+            }
+        }
+        held.release().await.unwrap();
     }
 }
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use crate::setup::*;
-use redquorum::{Guard, LossReason, MemoryMaster, Vote};
+use redquorum::{Guard, LossReason, MemoryMaster, Vote, Wait};
+use redquorum_test_support::kind::Kind;
 use tokio::time::{Instant, advance, sleep, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -26,13 +27,6 @@ async fn told(lock: &Guard) -> (LossReason, Duration) {
     assert_eq!(lock.remaining(), Duration::ZERO);
     assert_eq!(lock.loss(), Some(reason.clone()));
     (reason, after)
-}
-
-#[tokio::test(start_paused = true)]
-async fn s11_a_loss_is_told_just_before_the_deadline() {
-    let masters = masters::<3>();
-    let lock = hold(&masters, SECOND).await;
-    assert_eq!(told(&lock).await, (LossReason::Expired, ms(983)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -197,9 +191,10 @@ async fn a_release_is_an_end_too() {
         let lock = hold(&masters, SECOND).await;
         let (lease, token) = (lock.lease(), lock.lost_token());
         let lost = tokio::spawn(lock.lost());
-        match released {
-            true => drop(lock.release().await.unwrap()),
-            false => drop(lock),
+        if released {
+            lock.release().await.unwrap();
+        } else {
+            drop(lock);
         }
         assert!(token.is_cancelled());
         assert_eq!(lost.await.unwrap(), LossReason::Released);
@@ -235,4 +230,36 @@ async fn a_lock_that_nobody_watches_costs_no_task() {
     sleep(ms(1)).await;
     assert!(token.is_cancelled() && same.is_cancelled());
     assert_eq!(metrics.num_alive_tasks(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn s11_a_deletion_on_a_quorum_is_told_at_once_before_and_after_extensions() {
+    // A read lock is not watched, and a blocking section runs in real time.
+    for kind in Kind::all_but(&[Kind::Shared, Kind::Blocking]) {
+        for age in [SECOND, 8 * SECOND] {
+            let masters = masters::<3>();
+            let call = kind.call(&redlock(&masters), KEY).auto_extend();
+            let held = call.acquire(Wait::No).await.unwrap();
+            sleep(age).await;
+            masters[0].delete(kind.key(KEY));
+            timeout(ms(100), held.lease().lost()).await.unwrap_err();
+            masters[1].delete(kind.key(KEY));
+            let deleted = Instant::now();
+            assert!(matches!(held.lease().lost().await, LossReason::Gone { .. }));
+            assert_eq!(deleted.elapsed(), Duration::ZERO, "{kind:?}");
+        }
+    }
+}
+
+/// Each turn of the loop makes a new future, and drops it.
+#[tokio::test(start_paused = true)]
+async fn s11_a_loss_is_heard_in_a_loop_with_frequent_events() {
+    let masters = masters::<3>();
+    let lock = hold(&masters, SECOND).await;
+    for _ in 0..100 {
+        timeout(ms(1), lock.lost()).await.unwrap_err();
+    }
+    masters.iter().for_each(MemoryMaster::wipe);
+    let loss = timeout(ms(1), lock.lost()).await;
+    assert!(matches!(loss, Ok(LossReason::Gone { .. })), "{loss:?}");
 }

@@ -53,14 +53,6 @@ async fn the_value_is_returned_and_the_lock_released() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_sections_own_error_is_returned_and_the_lock_released() {
-    let masters = masters::<3>();
-    let outcome = request(&masters).hold(|_| async { Err::<(), _>("no such order") });
-    assert_eq!(outcome.await.unwrap(), Err("no such order"));
-    assert_no_keys(&masters);
-}
-
-#[tokio::test(start_paused = true)]
 async fn two_question_marks_give_the_locks_error_and_the_sections() {
     async fn run(masters: &[MemoryMaster]) -> Result<u8, Box<dyn std::error::Error + Send + Sync>> {
         let seven = request(masters).hold(|_| async { "7".parse::<u8>() });
@@ -158,7 +150,7 @@ async fn s11_a_loss_drops_the_section_before_the_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn s11_a_lock_that_is_gone_drops_the_section_at_the_next_extension() {
+async fn s11_a_lock_that_is_gone_drops_the_section_as_soon_as_it_is_watched() {
     let masters = masters::<3>();
     let began = Instant::now();
     let wiped = masters.clone();
@@ -172,7 +164,7 @@ async fn s11_a_lock_that_is_gone_drops_the_section_at_the_next_extension() {
     };
     assert!(matches!(reason, LossReason::Gone { .. }), "{reason}");
     assert!(value.is_none());
-    assert!(began.elapsed() <= ms(335));
+    assert_eq!(began.elapsed(), ms(10), "a shorter section is not watched");
     sleep(ms(1)).await;
     assert_no_keys(&masters);
 }

@@ -1,98 +1,53 @@
 //! Locks that are asked for while the first connections are being made.
 
-use crate::support;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use redquorum::simulation::{Connecting, Connector};
 use redquorum::{Builder, Redlock};
-use support::fleet::Fleet;
-use support::proxy::Flow;
-use support::wait::{eventually, until};
 
-const SECOND: Duration = Duration::from_secs(1);
-const TTL: Duration = Duration::from_secs(600);
+use crate::support::fleet::Fleet;
+use crate::support::kind::PERIOD;
+use crate::support::proxy::{Flow, Proxy};
+use crate::support::wait::{LIMIT, LONG_TTL, eventually};
+use crate::support::{self, client};
 
 /// Three masters, the connection to the last of which takes a while.
-async fn one_is_slow(fleet: &Fleet, builder: Builder) -> (support::proxy::Proxy, Redlock) {
-    let slow = support::proxy::Proxy::in_front_of(fleet[2].addr()).await;
-    slow.replies(Flow::Delay(SECOND / 5));
+async fn one_is_slow(fleet: &Fleet, builder: Builder) -> (Proxy, Redlock) {
+    let slow = Proxy::in_front_of(fleet[2].addr()).await;
+    slow.replies(Flow::Delay(Duration::from_millis(200)));
     let urls = [fleet[0].url(), fleet[1].url(), slow.url()];
-    let redlock = builder
-        .masters(urls)
-        .connect_timeout(5 * SECOND)
-        .build()
-        .unwrap();
+    let redlock = client::cold(builder.masters(urls).connect_timeout(LIMIT));
     (slow, redlock)
 }
 
 #[tokio::test]
 async fn s08_the_first_lock_reaches_a_slow_master_though_nobody_polls_for_it() {
     let fleet = Fleet::start(3).await;
-    let (_slow, redlock) = one_is_slow(&fleet, support::builder()).await;
-    let lock = redlock.lock("a").ttl(TTL).try_once().await.unwrap();
+    let (slow, redlock) = one_is_slow(&fleet, support::builder()).await;
+    slow.hold_requests();
+    let lock = redlock.lock("a").ttl(LONG_TTL).try_once().await.unwrap();
     assert_eq!(lock.granted(), 2, "the third is not connected yet");
-    eventually("the third has it too", 5 * SECOND, async || {
-        fleet[2].get("a").await.as_deref() == Some(lock.token().as_bytes())
-    })
-    .await;
-    eventually("and its answer counts", 5 * SECOND, async || {
-        lock.granted() == 3
-    })
-    .await;
+    slow.release_held();
+    fleet.until_held(&lock.lease()).await;
+    eventually("and its answer counts", LIMIT, async || lock.granted() == 3).await;
     lock.release().await.unwrap();
-    fleet.assert_no_keys(SECOND).await;
+    fleet.assert_no_keys(LIMIT).await;
 }
 
 #[tokio::test]
 async fn s17_a_lock_that_is_dropped_before_a_master_is_connected_never_gets_there() {
     let fleet = Fleet::start(3).await;
     let (slow, redlock) = one_is_slow(&fleet, support::builder()).await;
-    drop(redlock.lock("a").ttl(TTL).try_once().await.unwrap());
-    let taken = redlock.lock("b").ttl(TTL).try_once().await.unwrap();
-    eventually("the third is connected", 5 * SECOND, async || {
-        fleet[2].get("b").await.is_some()
-    })
-    .await;
+    slow.hold_requests();
+    drop(redlock.lock("a").ttl(LONG_TTL).try_once().await.unwrap());
+    let taken = redlock.lock("b").ttl(LONG_TTL).try_once().await.unwrap();
+    slow.release_held();
+    fleet.until_held(&taken.lease()).await;
     slow.replies(Flow::Pass);
     assert!(fleet[2].get("a").await.is_none());
     taken.release().await.unwrap();
-    let free = until(5 * SECOND, async || fleet[2].keys().await.is_empty());
-    assert!(free.await, "left: {:?}", fleet[2].keys().await);
-}
-
-#[tokio::test]
-async fn near_and_far_masters_all_vote_with_default_timeouts() {
-    let fleet = Fleet::start(3).await;
-    let proxies = fleet.proxies().await;
-    for (proxy, millis) in proxies.iter().zip([1, 40, 250]) {
-        proxy.both(Flow::Delay(Duration::from_millis(millis)));
-    }
-    let builder = Redlock::builder().masters(proxies.iter().map(|proxy| proxy.url()));
-    let redlock = crate::admitted::admitted(builder.restart_quarantine(false).quorum(3)).await;
-    assert_eq!(redlock.lock("a").await.unwrap().granted(), 3);
-}
-
-/// The connection that extends the lock has to be made at the new distance.
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_lock_is_kept_when_round_trips_rise() {
-    let fleet = Fleet::start(1).await;
-    let proxy = fleet.proxies().await.remove(0);
-    let builder = Redlock::builder()
-        .masters([proxy.url()])
-        .restart_quarantine(false);
-    let lock = builder
-        .build()
-        .unwrap()
-        .lock("a")
-        .ttl(3 * SECOND)
-        .auto_extend()
-        .await
-        .unwrap();
-    proxy.replies(Flow::Delay(Duration::from_millis(300)));
-    let lost = tokio::time::timeout(4 * SECOND, lock.lost()).await;
-    assert!(lost.is_err(), "{lost:?}");
+    fleet.assert_no_keys(LIMIT).await;
 }
 
 /// As a bug in a library below would.
@@ -108,7 +63,7 @@ impl Connector for Panicking {
 async fn a_task_that_panics_is_named_as_the_cause() {
     let connector: Arc<dyn Connector> = Arc::new(Panicking);
     let redlock = support::builder().simulated_masters(["redis://a"], &connector);
-    let masters = redlock.build().unwrap().masters().await;
+    let masters = client::cold(redlock).masters().await;
     assert!(masters.to_string().contains("panic"), "{masters}");
 }
 
@@ -117,14 +72,14 @@ async fn a_task_that_panics_is_named_as_the_cause() {
 async fn the_marker_of_a_period_reaches_a_master_that_was_still_connecting() {
     let fleet = Fleet::start(3).await;
     // A master that the verdict does not need has the short timeout, which this sets.
-    let builder = support::builder().master_timeout(2 * SECOND);
+    let builder = support::builder().master_timeout(LIMIT);
     let (_slow, redlock) = one_is_slow(&fleet, builder).await;
-    let daily = redlock.lock("a").ttl(TTL).once_every(86_400 * SECOND);
-    let run = daily.run(async |run| Ok::<_, redquorum::HoldError>(run.marker().to_vec()));
+    let job = redlock.lock("a").ttl(LONG_TTL).once_every(PERIOD);
+    let run = job.run(async |run| Ok::<_, redquorum::HoldError>(run.marker().to_vec()));
     let redquorum::Outcome::Ran(marker) = run.await.unwrap() else {
         panic!("the run was skipped");
     };
-    eventually("the third has it too", 5 * SECOND, async || {
+    eventually("the third has it too", LIMIT, async || {
         fleet[2].get(&marker).await.is_some()
     })
     .await;

@@ -1,52 +1,35 @@
 //! The order of commands on one master (S7): a release is never overtaken by
 //! the command that it takes back, on a new connection neither.
 
-use crate::support;
-
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use redquorum::{LockError, Redlock};
-use support::proxy::Proxy;
-use support::server::Server;
-use support::wait::{eventually, until};
 use tokio::task::unconstrained;
 
-const SECOND: Duration = Duration::from_secs(1);
-const TTL: Duration = Duration::from_secs(600);
+use crate::support::proxy::Proxy;
+use crate::support::server::Server;
+use crate::support::wait::{LIMIT, LONG_TTL, eventually, until};
+use crate::support::{self, client};
 
 /// One master behind a proxy, so that everything depends on it.
 async fn one_behind_a_proxy(server: &Server) -> (Proxy, Redlock) {
     let proxy = Proxy::in_front_of(server.addr()).await;
-    let redlock = behind(&proxy);
-    redlock
-        .lock("warm-up")
-        .await
-        .unwrap()
-        .release()
-        .await
-        .unwrap();
+    let redlock = client::connect(support::builder().masters([proxy.url()]).ttl(LONG_TTL)).await;
     (proxy, redlock)
-}
-
-fn behind(proxy: &Proxy) -> Redlock {
-    support::builder().masters([proxy.url()]).build().unwrap()
 }
 
 /// Whether the lock can be had again, and nothing of former attempts is left.
 async fn comes_back(redlock: &Redlock, server: &Server) {
-    eventually(
-        "the lock can be had again",
-        5 * SECOND,
-        async || match redlock.lock("a").ttl(TTL).try_once().await {
+    eventually("the lock can be had again", LIMIT, async || {
+        match redlock.lock("a").try_once().await {
             Ok(lock) => lock.release().await.is_ok(),
             Err(_) => false,
-        },
-    )
+        }
+    })
     .await;
-    let free = until(SECOND, async || server.keys().await.is_empty());
+    let free = until(LIMIT, async || server.keys().await.is_empty());
     assert!(free.await, "left: {:?}", server.keys().await);
 }
 
@@ -54,6 +37,7 @@ async fn comes_back(redlock: &Redlock, server: &Server) {
 async fn s07_a_delayed_set_of_a_broken_connection_is_killed_before_the_release() {
     let server = Server::start().await;
     let (proxy, redlock) = one_behind_a_proxy(&server).await;
+    let releases = server.commandstats("evalsha").await;
     let kills = server.commandstats("client|kill").await;
 
     // The SET is under way when the client gives the connection up, and it is
@@ -61,15 +45,14 @@ async fn s07_a_delayed_set_of_a_broken_connection_is_killed_before_the_release()
     proxy.hold_requests_with("SET");
     let refused = redlock
         .lock("a")
-        .ttl(TTL)
         .retry(support::single_round())
         .await
         .unwrap_err();
     assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
     let kill = async || server.commandstats("client|kill").await > kills;
-    eventually("the old connection is killed", 5 * SECOND, kill).await;
-    eventually("all that is owed is repeated", SECOND, async || {
-        server.commandstats("evalsha").await >= 2
+    eventually("the old connection is killed", LIMIT, kill).await;
+    eventually("all that is owed is repeated", LIMIT, async || {
+        server.commandstats("evalsha").await > releases
     })
     .await;
 
@@ -80,47 +63,27 @@ async fn s07_a_delayed_set_of_a_broken_connection_is_killed_before_the_release()
 #[tokio::test]
 async fn s07_where_it_may_not_be_killed_the_release_behind_a_delayed_set_removes_the_key() {
     let server = Server::start().await;
-    let admin = &server.url();
-    let _: () = support::inspect::ask(
-        admin,
-        redis::cmd("ACL").arg(&[
-            "SETUSER",
-            "locks",
-            "on",
-            ">pw",
-            "~*",
-            "+@all",
-            "-client|kill",
-        ]),
-    )
-    .await;
+    server
+        .run("ACL SETUSER locks on >pw ~* +@all -client|kill")
+        .await;
     let proxy = Proxy::in_front_of(server.addr()).await;
     let url = proxy.url().replace("redis://", "redis://locks:pw@");
-    let redlock = support::builder().masters([url]).build().unwrap();
-    redlock
-        .lock("warm-up")
-        .await
-        .unwrap()
-        .release()
-        .await
-        .unwrap();
+    let redlock = client::connect(support::builder().masters([url]).ttl(LONG_TTL)).await;
 
     proxy.hold_requests_with("SET");
     let sets = server.commandstats("set").await;
     let releases = server.commandstats("evalsha").await;
-    proxy
-        .cancel_when_held(redlock.lock("a").ttl(TTL).try_once())
-        .await;
+    proxy.cancel_when_held(redlock.lock("a").try_once()).await;
     eventually(
         "the owed release is executed on a new connection",
-        5 * SECOND,
+        LIMIT,
         async || server.commandstats("evalsha").await > releases,
     )
     .await;
 
     // Only now the SET of the old connection comes, and the first release behind it.
     proxy.release_held();
-    let removed = until(8 * SECOND, async || {
+    let removed = until(LIMIT, async || {
         server.commandstats("set").await > sets && server.keys().await.is_empty()
     });
     assert!(removed.await, "left: {:?}", server.keys().await);
@@ -151,7 +114,7 @@ async fn s07_a_reset_in_the_middle_of_a_lock_leaves_nothing() {
     for word in ["SET", "EVALSHA"] {
         for _ in 0..5 {
             proxy.reset_at_reply_to(word);
-            if let Ok(lock) = redlock.lock("a").ttl(TTL).try_once().await {
+            if let Ok(lock) = redlock.lock("a").try_once().await {
                 let _ = lock.release().await;
             }
             comes_back(&redlock, &server).await;
@@ -176,7 +139,6 @@ async fn s07_garbage_is_a_broken_connection_and_no_vote() {
         proxy.replace_reply_to("SET", garbage);
         let refused = redlock
             .lock("a")
-            .ttl(TTL)
             .retry(support::single_round())
             .await
             .unwrap_err();
@@ -193,9 +155,9 @@ fn use_up_the_budget(context: &mut Context<'_>) {
 #[tokio::test]
 async fn s06_s07_a_release_is_sent_before_the_next_set_by_a_task_without_budget_too() {
     let server = Server::start().await;
-    let redlock = support::builder().masters([server.url()]).build().unwrap();
+    let redlock = client::connect(support::builder().masters([server.url()]).ttl(LONG_TTL)).await;
     for _ in 0..20 {
-        let mut guard = Some(redlock.lock("a").ttl(TTL).try_once().await.unwrap());
+        let mut guard = Some(redlock.lock("a").try_once().await.unwrap());
         poll_fn(|context| {
             use_up_the_budget(context);
             guard.take();
@@ -203,7 +165,7 @@ async fn s06_s07_a_release_is_sent_before_the_next_set_by_a_task_without_budget_
         })
         .await;
         // The task that hears the release out has not been polled yet.
-        let next = unconstrained(redlock.lock("a").ttl(TTL).try_once()).await;
+        let next = unconstrained(redlock.lock("a").try_once()).await;
         next.unwrap().release().await.unwrap();
     }
 }

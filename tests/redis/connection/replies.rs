@@ -1,24 +1,15 @@
 //! The loss of one command's reply, at each position of acquire, extend and
 //! release: no wrong verdict, and no key left (S5).
 
-use crate::support;
+use redquorum::{ExtendError, Guard, LockError, Redlock, ReleaseError};
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use redquorum::{ExtendError, LockError, Redlock, ReleaseError};
-use support::fleet::Fleet;
-use support::machine::{self, Alone};
-use support::proxy::{Flow, Proxy};
-use support::server::Server;
-use support::wait::eventually;
-
-const SECOND: Duration = Duration::from_secs(1);
-const TTL: Duration = Duration::from_secs(600);
+use crate::support::fleet::Fleet;
+use crate::support::proxy::{Flow, Proxy};
+use crate::support::server::Server;
+use crate::support::wait::{LIMIT, LONG_TTL, eventually};
+use crate::support::{self, client};
 
 struct Masters {
-    /// All but the lost replies come within the master time-out.
-    _peace: Arc<Alone>,
     fleet: Fleet,
     proxies: Vec<Proxy>,
     redlock: Redlock,
@@ -30,28 +21,31 @@ async fn masters(count: usize, quorum: usize) -> Masters {
     let proxies = fleet.proxies().await;
     let urls = proxies.iter().map(Proxy::url);
     let builder = support::builder().masters(urls).quorum(quorum);
-    let masters = Masters {
-        _peace: machine::quiet().await,
-        redlock: builder.build().unwrap(),
+    let redlock = client::connect(builder.ttl(LONG_TTL)).await;
+    Masters {
         fleet,
         proxies,
-    };
-    masters.all_take_part().await;
-    masters
+        redlock,
+    }
 }
 
 impl Masters {
-    async fn all_take_part(&self) {
-        eventually("all masters take part", 5 * SECOND, async || {
-            match self.redlock.lock("warm-up").try_once().await {
-                Ok(lock) => lock
-                    .release()
-                    .await
-                    .is_ok_and(|released| released.removed == released.masters),
-                Err(_) => false,
-            }
-        })
-        .await;
+    async fn hold(&self) -> Guard {
+        self.fleet.hold(self.redlock.lock("a")).await
+    }
+
+    /// No key is left, and all masters vote again.
+    async fn assert_recovered(&self) {
+        self.fleet.assert_no_keys(LIMIT).await;
+        client::until_all_vote(&self.redlock).await;
+        self.redlock
+            .lock("a")
+            .try_once()
+            .await
+            .unwrap()
+            .release()
+            .await
+            .unwrap();
     }
 }
 
@@ -63,13 +57,11 @@ async fn s05_a_lost_reply_to_an_acquisition() {
     let refused = masters
         .redlock
         .lock("a")
-        .ttl(TTL)
         .retry(support::single_round())
         .await
         .unwrap_err();
     assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
-    masters.fleet.assert_no_keys(5 * SECOND).await;
-    masters.all_take_part().await;
+    masters.assert_recovered().await;
 }
 
 /// Scripts that a server has lost are sent again, and nothing else is.
@@ -87,58 +79,43 @@ async fn s07_a_set_is_sent_once_whatever_the_server_says() {
 async fn s05_s10_a_lost_reply_to_an_extension() {
     let masters = masters(3, 3).await;
     let proxy = &masters.proxies[1];
-    let lock = masters.redlock.lock("a").ttl(TTL / 10).await.unwrap();
+    let lock = masters.redlock.lock("a").ttl(LONG_TTL / 10).await.unwrap();
     proxy.lose_reply_to("EVAL");
-    let undecided = lock.extend(TTL).await.unwrap_err();
+    let undecided = lock.extend(LONG_TTL).await.unwrap_err();
     assert!(
         matches!(undecided, ExtendError::Unknown { .. }),
         "{undecided}"
     );
-    assert!(lock.remaining() <= TTL / 10, "the deadline stands");
-    eventually("another attempt succeeds", 5 * SECOND, async || {
-        lock.extend(TTL).await.is_ok()
+    assert!(lock.remaining() <= LONG_TTL / 10, "the deadline stands");
+    eventually("another attempt succeeds", LIMIT, async || {
+        lock.extend(LONG_TTL).await.is_ok()
     })
     .await;
-    assert!(lock.remaining() > TTL / 2);
+    assert!(lock.remaining() > LONG_TTL / 2);
     assert_eq!(lock.release().await.unwrap().removed, 3);
-    masters.fleet.assert_no_keys(SECOND).await;
+    masters.fleet.assert_no_keys(LIMIT).await;
 }
 
 #[tokio::test]
-async fn s05_a_lost_reply_to_a_release() {
-    let masters = masters(3, 3).await;
-    let proxy = &masters.proxies[1];
-    let lock = masters.redlock.lock("a").ttl(TTL).await.unwrap();
-    proxy.replies(Flow::BlackHole);
-    let unconfirmed = lock.release().await.unwrap_err();
-    proxy.replies(Flow::Pass);
-    let told = matches!(unconfirmed, ReleaseError::Unconfirmed { .. });
-    assert!(told, "all must be free for the next owner: {unconfirmed}");
-    masters.fleet.assert_no_keys(5 * SECOND).await;
-    masters.all_take_part().await;
-}
-
-#[tokio::test]
-async fn s05_s06_lost_replies_of_a_majority_to_a_release() {
-    let masters = masters(3, 2).await;
-    let lock = masters.redlock.lock("a").ttl(TTL).await.unwrap();
-    let majority = &masters.proxies[..2];
-    majority
-        .iter()
-        .for_each(|proxy| proxy.replies(Flow::BlackHole));
-    let unconfirmed = lock.release().await.unwrap_err();
-    majority.iter().for_each(|proxy| proxy.replies(Flow::Pass));
-    let told = matches!(unconfirmed, ReleaseError::Unconfirmed { .. });
-    assert!(told, "{unconfirmed}");
-    masters.fleet.assert_no_keys(5 * SECOND).await;
-    masters.all_take_part().await;
+async fn s05_s06_a_release_is_unconfirmed_if_lost_replies_leave_no_quorum() {
+    let lose = async |quorum, lost: usize| {
+        let masters = masters(3, quorum).await;
+        let lock = masters.hold().await;
+        let mute = &masters.proxies[..lost];
+        mute.iter().for_each(|proxy| proxy.replies(Flow::BlackHole));
+        let error = lock.release().await.unwrap_err();
+        mute.iter().for_each(|proxy| proxy.replies(Flow::Pass));
+        assert!(matches!(error, ReleaseError::Unconfirmed { .. }), "{error}");
+        masters.assert_recovered().await;
+    };
+    tokio::join!(lose(3, 1), lose(2, 2));
 }
 
 /// The repeated release finds no key, which is no sign that the lock was lost.
 #[tokio::test]
 async fn s05_s06_a_release_that_is_repeated_on_new_connections_reports_no_loss() {
     let masters = masters(3, 2).await;
-    let lock = masters.redlock.lock("a").ttl(TTL).await.unwrap();
+    let lock = masters.hold().await;
     masters.proxies[0].lose_reply_to("EVALSHA");
     masters.proxies[1].lose_reply_to("EVALSHA");
     let released = lock.release().await;
@@ -146,7 +123,7 @@ async fn s05_s06_a_release_that_is_repeated_on_new_connections_reports_no_loss()
         !matches!(released, Err(ReleaseError::NotHeld { .. })),
         "{released:?}"
     );
-    masters.fleet.assert_no_keys(5 * SECOND).await;
+    masters.fleet.assert_no_keys(LIMIT).await;
 }
 
 #[tokio::test]
@@ -154,11 +131,10 @@ async fn s05_a_lost_reply_of_a_minority_changes_nothing() {
     let lose = async |master: usize, command| {
         let masters = masters(3, 2).await;
         masters.proxies[master].lose_reply_to(command);
-        let lock = masters.redlock.lock("a").ttl(TTL).try_once().await.unwrap();
-        lock.extend(TTL).await.unwrap();
+        let lock = masters.redlock.lock("a").try_once().await.unwrap();
+        lock.extend(LONG_TTL).await.unwrap();
         lock.release().await.unwrap();
-        masters.fleet.assert_no_keys(5 * SECOND).await;
-        masters.all_take_part().await;
+        masters.assert_recovered().await;
     };
     tokio::join!(lose(0, "SET"), lose(1, "EVAL"), lose(2, "EVALSHA"));
 }
@@ -170,7 +146,7 @@ async fn what_a_server_says_is_shown_in_one_short_line() {
     let words = format!("DENIED one\r\ntwo \x1b[31m{}", "x".repeat(70_000));
     let error = format!("!{}\r\n{words}\r\n", words.len());
     proxy.replace_reply_to("HELLO", error.as_bytes());
-    let redlock = support::builder().masters([proxy.url()]).build().unwrap();
+    let redlock = client::cold(support::builder().masters([proxy.url()]));
     let masters = redlock.masters().await;
     let said = masters.masters()[0].last_error.as_deref();
     assert!(

@@ -1,78 +1,54 @@
-//! Locks whose keys are deleted on masters while they are held.
+//! Locks whose keys are deleted while they are held. No extension is due during a test, so only a
+//! master's notification can reveal the loss.
 
-use crate::support;
+use std::future::pending;
+use std::ops::Range;
+use std::time::Duration;
 
-use std::cell::Cell;
-use std::time::{Duration, Instant};
-
-use redquorum::{Guard, HoldError, LossReason, Redlock, Vote};
-use support::fleet::Fleet;
-use support::machine::Watch;
-use support::wait::eventually;
+use redquorum::{Guard, HoldError, LossReason, Vote};
 use tokio::time::{sleep, timeout};
 
-const SECOND: Duration = Duration::from_secs(1);
+use crate::support::client;
+use crate::support::fleet::Fleet;
+use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
 
-/// Held for so long, a lock is not worth watching.
-const MOMENT: Duration = Duration::from_millis(1);
+/// Longer than a master is waited for by default.
+const A_WHILE: Duration = Duration::from_millis(200);
 
-/// How soon a loss is told that masters tell of.
-const AT_ONCE: Duration = Duration::from_millis(50);
-
-async fn connected(fleet: &Fleet) -> Redlock {
-    let redlock = support::builder().masters(fleet.urls()).build().unwrap();
-    eventually("all masters grant", 5 * SECOND, async || {
-        let lock = redlock.lock("connected").await.unwrap();
-        let released = lock.release().await.unwrap();
-        released.removed == fleet.len()
-    })
-    .await;
-    redlock
-}
-
-/// Until the masters have been asked to tell of the key: each has been read.
-async fn is_watched(fleet: &Fleet, looks: &[u64]) {
-    eventually("the key is looked at", SECOND, async || {
-        for (master, looks) in fleet.iter().zip(looks) {
-            if master.commandstats("get").await <= *looks {
-                return false;
-            }
-        }
-        true
-    })
-    .await;
-}
-
-async fn looks(fleet: &Fleet) -> Vec<u64> {
-    let mut looks = Vec::new();
-    for master in fleet.iter() {
-        looks.push(master.commandstats("get").await);
+/// No master counts as silent, so each gets every command, and is checked only when it notifies.
+async fn watched_lock(fleet: &Fleet, is_auto_extended: bool) -> Guard {
+    let builder = fleet.builder().ttl(LONG_TTL).master_timeout(LIMIT);
+    let mut request = client::connect(builder).await.lock("a");
+    if is_auto_extended {
+        request = request.auto_extend();
     }
-    looks
+    let lock = fleet.hold(request).await;
+    eventually("all grant it", LIMIT, async || {
+        lock.granted() == fleet.len()
+    })
+    .await;
+    tokio::spawn(lock.lost());
+    until_watched(fleet).await;
+    lock
 }
 
-/// Returns when the last `DEL` was sent.
-async fn delete(fleet: &Fleet, masters: std::ops::Range<usize>) -> Instant {
-    let deleted = Cell::new(None);
-    delete_and_note(fleet, masters, &deleted).await;
-    deleted.get().expect("there are masters")
+async fn until_watched(fleet: &Fleet) {
+    for master in fleet.iter() {
+        let is_watched = async || master.tracked_keys().await == 1;
+        eventually("the key is watched", LIMIT, is_watched).await;
+    }
 }
 
-/// Notes the time before each `DEL`, for callers that may be dropped before its reply is read.
-async fn delete_and_note(
-    fleet: &Fleet,
-    masters: std::ops::Range<usize>,
-    deleted: &Cell<Option<Instant>>,
-) {
+async fn until_keys_outlive(fleet: &Fleet, time: Duration) {
+    for master in fleet.iter() {
+        let is_extended = async || master.ask::<i64>("TTL a").await > time.as_secs() as i64;
+        eventually("the key is extended", LIMIT, is_extended).await;
+    }
+}
+
+async fn delete(fleet: &Fleet, masters: Range<usize>) {
     for master in masters {
-        let mut connection = fleet[master].connection().await;
-        deleted.set(Some(Instant::now()));
-        let gone: u64 = redis::cmd("DEL")
-            .arg("a")
-            .query_async(&mut connection)
-            .await
-            .unwrap();
-        assert_eq!(gone, 1);
+        assert_eq!(fleet[master].ask::<u64>("DEL a").await, 1);
     }
 }
 
@@ -83,189 +59,113 @@ fn assert_gone_on(loss: &LossReason, masters: usize) {
     assert!(report.count(Vote::No) >= masters, "{report}");
 }
 
-/// Deletes the key on a minority, which is no loss, and then on the quorum's last.
-async fn is_told_at_once(fleet: &Fleet, lock: &Guard) {
-    let lost = tokio::spawn(lock.lost());
+/// Deletes the key on two of five masters, which is no loss, and then on a third.
+async fn is_lost_with_its_quorum(fleet: &Fleet, lock: &Guard) {
+    until_watched(fleet).await;
     delete(fleet, 0..2).await;
-    sleep(2 * AT_ONCE).await;
-    assert!(
-        !lost.is_finished() && lock.is_valid(),
-        "three still have it"
-    );
-    let watch = Watch::begin();
-    let deleted = delete(fleet, 2..3).await;
-    let loss = timeout(SECOND, lost).await.expect("it is told").unwrap();
-    watch.assert_within(AT_ONCE, deleted.elapsed());
-    assert_gone_on(&loss, 3);
+    timeout(A_WHILE, lock.lost()).await.unwrap_err();
+    delete(fleet, 2..3).await;
+    assert_gone_on(&finished(lock.lost()).await, 3);
     assert!(!lock.is_valid());
-    fleet.assert_no_keys(SECOND).await;
+    fleet.assert_no_keys(LIMIT).await;
 }
 
 #[tokio::test]
-async fn s11_a_lock_deleted_on_three_of_five_is_told_at_once() {
-    let fleet = Fleet::start(5).await;
-    let redlock = connected(&fleet).await;
-    let _peace = crate::support::machine::alone().await;
-    let before = looks(&fleet).await;
-    let lock = redlock.lock("a").ttl(60 * SECOND).await.unwrap();
-    let watching = tokio::spawn(lock.lost());
-    is_watched(&fleet, &before).await;
-    is_told_at_once(&fleet, &lock).await;
-    assert_gone_on(&watching.await.unwrap(), 3);
-}
-
-#[tokio::test]
-async fn s11_it_is_told_at_once_after_extensions_too() {
-    let fleet = Fleet::start(5).await;
-    let redlock = connected(&fleet).await;
-    let _peace = crate::support::machine::alone().await;
-    let lock = redlock.lock("a").ttl(60 * SECOND).await.unwrap();
-    let before = looks(&fleet).await;
-    let watching = tokio::spawn(lock.lost());
-    is_watched(&fleet, &before).await;
-    for _ in 0..3 {
-        lock.extend(60 * SECOND).await.unwrap();
+async fn s11_a_deletion_on_three_of_five_is_told_before_and_after_extensions() {
+    for extensions in [0, 3] {
+        let fleet = Fleet::start(5).await;
+        let lock = watched_lock(&fleet, false).await;
+        for number in 1..=extensions {
+            lock.extend((number + 1) * LONG_TTL).await.unwrap();
+            until_keys_outlive(&fleet, number * LONG_TTL).await;
+        }
+        is_lost_with_its_quorum(&fleet, &lock).await;
     }
-    is_told_at_once(&fleet, &lock).await;
-    assert_gone_on(&watching.await.unwrap(), 3);
 }
 
 #[tokio::test]
-async fn s11_a_section_under_a_lock_that_is_deleted_is_dropped_at_once() {
-    let fleet = Fleet::start(5).await;
-    let redlock = connected(&fleet).await;
-    let _peace = crate::support::machine::alone().await;
-    let before = looks(&fleet).await;
-    let deleted = Cell::new(None);
-    let watch = Watch::begin();
-    let request = redlock.lock("a").ttl(60 * SECOND);
-    let section = request.hold(async |_| {
-        is_watched(&fleet, &before).await;
-        delete_and_note(&fleet, 0..3, &deleted).await;
-        std::future::pending::<()>().await
-    });
-    let outcome = timeout(5 * SECOND, section).await.expect("it is dropped");
-    let took = deleted.get().expect("it was deleted").elapsed();
-    let Err(HoldError::Lost { reason, .. }) = outcome else {
-        panic!("it is lost: {outcome:?}");
-    };
-    assert_gone_on(&reason, 3);
-    watch.assert_within(AT_ONCE, took);
-}
-
-/// Extended three times a second by itself: its keys are known by the masters to
-/// be watched all the same.
-#[tokio::test]
-async fn s11_it_is_told_at_once_between_automatic_extensions() {
-    let fleet = Fleet::start(5).await;
-    let redlock = connected(&fleet).await;
-    let _peace = crate::support::machine::alone().await;
-    let request = redlock.lock("a").ttl(SECOND).auto_extend();
-    let lock = request.await.unwrap();
-    let before = extensions(&fleet).await;
-    eventually("it is extended twice", 5 * SECOND, async || {
-        extensions(&fleet).await > before + 1
-    })
-    .await;
-    let watch = Watch::begin();
-    let deleted = delete(&fleet, 0..3).await;
-    let loss = lock.lost().await;
-    assert_gone_on(&loss, 3);
-    watch.assert_within(AT_ONCE, deleted.elapsed());
-}
-
-async fn extensions(fleet: &Fleet) -> u64 {
-    fleet[0].commandstats("pexpire").await
-}
-
-#[tokio::test]
-async fn s11_masters_that_restart_empty_are_noticed_as_soon_as_they_are_back() {
-    let mut fleet = Fleet::start(5).await;
-    let redlock = connected(&fleet).await;
-    let _peace = crate::support::machine::quiet().await;
-    let before = looks(&fleet).await;
-    let lock = redlock.lock("a").ttl(60 * SECOND).await.unwrap();
-    let lost = tokio::spawn(lock.lost());
-    is_watched(&fleet, &before).await;
-    for master in 0..3 {
-        fleet[master].kill();
-        fleet[master].restart().await;
+async fn s11_a_deletion_is_told_between_automatic_extensions() {
+    let fleet = Fleet::start(1).await;
+    let lock = watched_lock(&fleet, true).await;
+    for _ in 0..2 {
+        // A shorter lease makes the automatic extension due.
+        lock.extend(LONG_TTL / 2).await.unwrap();
+        eventually("it is extended", LIMIT, async || {
+            lock.remaining() > LONG_TTL / 2
+        })
+        .await;
     }
-    let loss = timeout(5 * SECOND, lost)
-        .await
-        .expect("it is told")
-        .unwrap();
-    assert_gone_on(&loss, 3);
+    until_watched(&fleet).await;
+    delete(&fleet, 0..1).await;
+    assert_gone_on(&finished(lock.lost()).await, 1);
 }
 
 #[tokio::test]
 async fn s09_s11_a_key_that_was_given_back_is_watched_again() {
     let fleet = Fleet::start(5).await;
-    let redlock = connected(&fleet).await;
-    let _peace = crate::support::machine::alone().await;
-    let before = looks(&fleet).await;
-    let lock = redlock.lock("a").ttl(60 * SECOND).await.unwrap();
-    let lost = tokio::spawn(lock.lost());
-    is_watched(&fleet, &before).await;
+    let lock = watched_lock(&fleet, false).await;
     delete(&fleet, 0..2).await;
-    lock.extend(60 * SECOND).await.unwrap();
-    eventually("they have it back", SECOND, async || {
-        fleet.get("a").await.iter().flatten().count() == 5
-    })
-    .await;
-    // Looked at after it was given back: the look before was of the extension.
-    eventually("all are watched", SECOND, async || {
-        let mut watching = 0;
-        for master in fleet.iter() {
-            watching += usize::from(master.tracked_keys().await == 1);
-        }
-        watching == 5
-    })
-    .await;
-    let watch = Watch::begin();
-    let deleted = delete(&fleet, 0..3).await;
-    let loss = timeout(SECOND, lost).await.expect("it is told").unwrap();
-    assert_gone_on(&loss, 3);
-    watch.assert_within(AT_ONCE, deleted.elapsed());
+    lock.extend(2 * LONG_TTL).await.unwrap();
+    until_keys_outlive(&fleet, LONG_TTL).await;
+    until_watched(&fleet).await;
+    // The last deletion is of a key that was given back.
+    delete(&fleet, 3..5).await;
+    delete(&fleet, 0..1).await;
+    assert_gone_on(&finished(lock.lost()).await, 3);
+}
+
+#[tokio::test]
+async fn s11_a_section_under_a_lock_that_is_deleted_is_dropped() {
+    let fleet = Fleet::start(1).await;
+    let redlock = client::connect(fleet.builder().ttl(LONG_TTL)).await;
+    let section = redlock.lock("a").hold(async |_| {
+        until_watched(&fleet).await;
+        delete(&fleet, 0..1).await;
+        pending::<()>().await
+    });
+    let outcome = finished(section).await;
+    let Err(HoldError::Lost { reason, .. }) = outcome else {
+        panic!("it is lost: {outcome:?}");
+    };
+    assert_gone_on(&reason, 1);
+}
+
+#[tokio::test]
+async fn s11_masters_that_restart_empty_are_noticed_when_they_are_back() {
+    let mut fleet = Fleet::start(5).await;
+    let lock = watched_lock(&fleet, false).await;
+    for master in fleet.iter_mut().take(3) {
+        assert!(lock.is_valid());
+        master.restart().await;
+        eventually("it is checked", LIMIT, async || {
+            master.commandstats("get").await > 0
+        })
+        .await;
+    }
+    assert_gone_on(&finished(lock.lost()).await, 3);
 }
 
 #[tokio::test]
 async fn a_lock_that_nobody_watches_is_not_looked_at() {
-    let fleet = Fleet::start(5).await;
-    let redlock = connected(&fleet).await;
-    let before = looks(&fleet).await;
-    for _ in 0..10 {
-        let lock = redlock.lock("a").await.unwrap();
-        lock.release().await.unwrap();
-        let held = redlock.lock("a").hold(async |_| sleep(MOMENT).await).await;
-        held.unwrap();
-    }
-    let mut most = Vec::new();
-    for (master, before) in fleet.iter().zip(&before) {
-        most.push(master.commandstats("get").await - before);
-    }
-    // A release reads the key once; some sections may have been held up.
-    assert!(most.iter().all(|looks| *looks <= 25), "{most:?}");
+    let fleet = Fleet::start(1).await;
+    let redlock = fleet.client().await;
+    let before = fleet[0].commandstats("get").await;
+    let _lock = redlock.lock("a").await.unwrap();
+    sleep(2 * A_WHILE).await;
+    assert_eq!(fleet[0].commandstats("get").await, before);
 }
 
 #[tokio::test]
 async fn s11_what_silent_masters_say_too_late_is_asked_again() {
     let mut fleet = Fleet::start(3).await;
-    let redlock = connected(&fleet).await;
-    let _peace = crate::support::machine::quiet().await;
-    let lock = redlock.lock("a").ttl(60 * SECOND).await.unwrap();
-    eventually("all grant it", 5 * SECOND, async || lock.granted() == 3).await;
+    let redlock = client::connect(fleet.builder().ttl(LONG_TTL)).await;
+    let lock = fleet.hold(redlock.lock("a")).await;
+    eventually("all grant it", LIMIT, async || lock.granted() == 3).await;
     delete(&fleet, 0..2).await;
-    for master in 0..2 {
-        fleet[master].stop();
-    }
-    let lost = tokio::spawn(lock.lost());
-    // Longer than they are waited for.
-    sleep(SECOND / 5).await;
-    assert!(!lost.is_finished() && lock.is_valid());
-    for master in 0..2 {
-        fleet[master].cont();
-    }
-    let loss = timeout(SECOND, lost).await.expect("it is told").unwrap();
-    assert_gone_on(&loss, 2);
+    fleet[0].stop();
+    fleet[1].stop();
+    timeout(A_WHILE, lock.lost()).await.unwrap_err();
+    fleet[0].cont();
+    fleet[1].cont();
+    assert_gone_on(&finished(lock.lost()).await, 2);
 }

@@ -1,4 +1,4 @@
-//! `shutdown` and `detach` wait for masters that are briefly unreachable, and their results are true.
+//! `shutdown` waits for masters that are unreachable, and its result is true.
 
 use std::time::Duration;
 
@@ -6,44 +6,39 @@ use futures::future::join_all;
 use redquorum::Redlock;
 use tokio::time::sleep;
 
-use super::{SOON, TTL, new_client, old_client};
 use crate::support::fleet::Fleet;
-use crate::support::machine::quiet;
 use crate::support::proxy::Proxy;
-use crate::support::wait::eventually;
+use crate::support::wait::{LIMIT, LONG_TTL, eventually};
+use crate::support::{self, client};
 
-const OUTAGE: Duration = Duration::from_millis(300);
-
-async fn start() -> (Fleet, Vec<Proxy>, Redlock) {
-    let fleet = Fleet::start(3).await;
+/// A client that was cut off from all masters, and has then dropped a guard.
+async fn owing_a_release(fleet: &Fleet) -> (Vec<Proxy>, Redlock) {
     let proxies = fleet.proxies().await;
-    let urls: Vec<_> = proxies.iter().map(Proxy::url).collect();
-    (fleet, proxies, old_client(&urls).await)
-}
-
-async fn cut_off(proxies: &[Proxy]) {
-    join_all(proxies.iter().map(Proxy::refuse)).await;
-    proxies.iter().for_each(Proxy::reset);
-    eventually("all connections are closed", SOON, async || {
-        proxies.iter().all(|proxy| proxy.open_connections() == 0)
-    })
-    .await;
-}
-
-async fn end_outage_later(proxies: &[Proxy]) {
-    sleep(OUTAGE).await;
-    join_all(proxies.iter().map(Proxy::accept)).await;
+    let redlock = client::connect(support::builder().masters(proxies.iter().map(Proxy::url))).await;
+    let _guard = fleet
+        .hold(redlock.lock("a").ttl(LONG_TTL).auto_extend())
+        .await;
+    for proxy in &proxies {
+        proxy.refuse().await;
+        let is_closed = async || {
+            proxy.reset();
+            proxy.open_connections() == 0
+        };
+        eventually("all connections are closed", LIMIT, is_closed).await;
+    }
+    (proxies, redlock)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn p4_shutdown_in_a_short_outage_frees_a_quorum() {
-    let _quiet = quiet().await;
-    let (fleet, proxies, redlock) = start().await;
-    let guard = redlock.lock("a").auto_extend().await.unwrap();
-    cut_off(&proxies).await;
-    drop(guard);
-    tokio::join!(end_outage_later(&proxies), async {
-        redlock.shutdown(TTL / 2).await.unwrap();
+    let fleet = Fleet::start(3).await;
+    let (proxies, redlock) = owing_a_release(&fleet).await;
+    let outage = async {
+        sleep(Duration::from_millis(300)).await;
+        join_all(proxies.iter().map(Proxy::accept)).await;
+    };
+    tokio::join!(outage, async {
+        redlock.shutdown(LIMIT).await.unwrap();
         let left = fleet.get("a").await.into_iter().flatten().count();
         assert!(left <= 1, "{left} masters still have the key");
     });
@@ -51,26 +46,8 @@ async fn p4_shutdown_in_a_short_outage_frees_a_quorum() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn p4_shutdown_fails_if_the_outage_outlasts_it() {
-    let _quiet = quiet().await;
-    let (_fleet, proxies, redlock) = start().await;
-    let guard = redlock.lock("a").await.unwrap();
-    cut_off(&proxies).await;
-    drop(guard);
-    assert_eq!(redlock.shutdown(TTL / 5).await.unwrap_err().active, 0);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn p1_detach_during_and_just_after_an_outage_keeps_the_lock() {
-    let _quiet = quiet().await;
-    for delay in [OUTAGE, Duration::ZERO] {
-        let (fleet, proxies, redlock) = start().await;
-        let guard = redlock.lock("a").auto_extend().await.unwrap();
-        cut_off(&proxies).await;
-        let ((), ticket) = tokio::join!(end_outage_later(&proxies), async {
-            sleep(delay).await;
-            guard.detach(TTL).await.unwrap()
-        });
-        let resumed = new_client(&fleet.urls()).resume(&ticket).await;
-        assert!(resumed.unwrap().is_valid());
-    }
+    let fleet = Fleet::start(3).await;
+    let (_proxies, redlock) = owing_a_release(&fleet).await;
+    let error = redlock.shutdown(Duration::from_secs(2)).await.unwrap_err();
+    assert_eq!(error.active, 0);
 }

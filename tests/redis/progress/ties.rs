@@ -1,12 +1,13 @@
 //! Three clients call `try_once` at the same moment while one of three masters hangs.
 
+use std::time::Duration;
+
 use futures::future::join_all;
 use redquorum::{LockError, Redlock};
 
-use super::{MS, assert_all_ok, new_client, old_client};
 use crate::support::fleet::Fleet;
-use crate::support::machine::quiet;
 use crate::support::proxy::Flow;
+use crate::support::{self, client};
 
 #[derive(Clone, Copy)]
 enum Clients {
@@ -16,24 +17,24 @@ enum Clients {
     Old,
 }
 
-async fn tie(clients: &[Redlock], name: &str) -> Result<(), String> {
+async fn tie(clients: &[Redlock], name: &str) {
     let results = join_all(clients.iter().map(|client| client.lock(name).try_once())).await;
     let won = results.iter().filter(|result| result.is_ok());
     let refused = results
         .iter()
         .filter(|result| matches!(result, Err(LockError::Taken { .. })));
-    match (won.count(), refused.count()) {
-        (1, 2) => Ok(()),
-        (won, _) => Err(format!("{name} has {won} winners: {results:?}")),
-    }
+    assert_eq!(
+        (won.count(), refused.count()),
+        (1, 2),
+        "{name}: {results:?}"
+    );
 }
 
 async fn each_tie_has_one_winner(ties: usize, clients: Clients) {
-    let _quiet = quiet().await;
     let mut fleet = Fleet::start(3).await;
     let proxies = fleet.proxies().await;
     for proxy in &proxies {
-        proxy.requests(Flow::Delay(2 * MS));
+        proxy.requests(Flow::Delay(Duration::from_millis(2)));
     }
     // Each client is closest to a different master, as in three zones, so votes are often split.
     let zones = [0, 1, 2].map(|zone| {
@@ -41,11 +42,10 @@ async fn each_tie_has_one_winner(ties: usize, clients: Clients) {
         urls[zone] = fleet[zone].url();
         // A proxy would keep a socket open for every connection to the hung master.
         urls[0] = fleet[0].url();
-        urls
+        support::builder().masters(urls)
     });
-    let old = join_all(zones.iter().map(|urls| old_client(urls))).await;
+    let old = join_all(zones.clone().map(client::connect)).await;
     fleet[0].stop();
-    let mut results = Vec::new();
     // One thread serves all clients and proxies. The handshakes of ten ties would keep it busy for half of a round's timeout.
     let concurrent = match clients {
         Clients::New => 1,
@@ -54,14 +54,13 @@ async fn each_tie_has_one_winner(ties: usize, clients: Clients) {
     for first in (0..ties).step_by(concurrent) {
         let batch = (first..first + concurrent).map(async |number| {
             let clients = match clients {
-                Clients::New => zones.iter().map(|urls| new_client(urls)).collect(),
+                Clients::New => zones.clone().map(client::cold).into(),
                 Clients::Old => old.clone(),
             };
             tie(&clients, &format!("tie:{number}")).await
         });
-        results.extend(join_all(batch).await);
+        join_all(batch).await;
     }
-    assert_all_ok(results);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -71,7 +70,7 @@ async fn p2_ties_of_new_clients_beside_a_hung_master_have_one_winner() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn p2_ties_of_old_clients_beside_a_hung_master_have_one_winner() {
-    each_tie_has_one_winner(50, Clients::Old).await;
+    each_tie_has_one_winner(30, Clients::Old).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -1,20 +1,19 @@
 //! One `Redlock` in several runtimes. Each multi-thread runtime has connections of its own, and what must go on runs on
 //! the library's own thread: so it makes no difference to a lock which runtimes are idle, or have ended.
 
-use crate::support;
-
 use std::thread;
 use std::time::Duration;
 
 use redquorum::{Guard, Redlock};
-use support::proxy::{Flow, Proxy};
-use support::server::Server;
-use support::wait::eventually;
-use tokio::runtime::{Builder, Runtime};
-use tokio::time::timeout;
+use tokio::runtime::Runtime;
+
+use super::{current_thread, multi_thread};
+use crate::support::proxy::{Flow, Proxy};
+use crate::support::server::Server;
+use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
+use crate::support::{self, client, inspect};
 
 const SECOND: Duration = Duration::from_secs(1);
-const TTL: Duration = Duration::from_secs(600);
 
 /// A master behind a proxy, and a coordinator of its own; the runtime that the
 /// proxy runs on outlives those of the coordinator.
@@ -27,14 +26,14 @@ struct Master {
 
 impl Master {
     fn start() -> Self {
-        let lasting = Runtime::new().unwrap();
+        let lasting = multi_thread();
         let (server, proxy) = lasting.block_on(async {
             let server = Server::start().await;
             let proxy = Proxy::in_front_of(server.addr()).await;
             (server, proxy)
         });
-        let builder = support::builder().masters([proxy.url()]).ttl(TTL);
-        let redlock = builder.build().unwrap();
+        let builder = support::builder().masters([proxy.url()]).ttl(LONG_TTL);
+        let redlock = client::cold(builder);
         Self {
             server,
             proxy,
@@ -49,25 +48,11 @@ impl Master {
     }
 
     async fn assert_free(&self, key: &str) {
-        eventually("the key is gone", 5 * SECOND, async || {
-            self.server.get(key).await.is_none()
-        })
-        .await;
+        inspect::assert_free(&[self.server.url()], key, LIMIT).await;
     }
 }
 
-/// A runtime that does nothing unless it is entered. It uses the connections of the library's thread.
-fn rare() -> Runtime {
-    Builder::new_current_thread().enable_all().build().unwrap()
-}
-
-/// A runtime with connections of its own, which end with it.
-fn multi_thread() -> Runtime {
-    let mut builder = Builder::new_multi_thread();
-    builder.worker_threads(1).enable_all().build().unwrap()
-}
-
-const BOTH_KINDS: [fn() -> Runtime; 2] = [rare, multi_thread];
+const BOTH_KINDS: [fn() -> Runtime; 2] = [current_thread, multi_thread];
 
 #[test]
 fn connections_of_runtimes_that_ended_are_closed() {
@@ -79,7 +64,7 @@ fn connections_of_runtimes_that_ended_are_closed() {
     }
     assert!(master.proxy.connections() > RUNTIMES, "each had its own");
     let closed = async || master.proxy.open_connections() <= 1;
-    let closed = eventually("only the library's own is left", 5 * SECOND, closed);
+    let closed = eventually("only the library's own is left", LIMIT, closed);
     master.lasting.block_on(closed);
 }
 
@@ -89,8 +74,7 @@ fn s17_a_guard_that_is_dropped_while_its_runtime_is_idle_or_gone_frees_the_lock(
         let master = Master::start();
         let assert_freed = || {
             master.lasting.block_on(async {
-                let settled = timeout(5 * SECOND, master.redlock.settled()).await;
-                settled.expect("another runtime hears of the release");
+                finished(master.redlock.settled()).await;
                 master.assert_free("a").await;
             });
         };
@@ -118,7 +102,7 @@ fn a_lock_is_extended_and_released_in_another_runtime_than_its_own() {
             let lock = master.take(&taking);
             let idle = (!has_ended).then_some(taking);
             new_runtime().block_on(async {
-                assert!(lock.extend(2 * TTL).await.unwrap() > TTL);
+                assert!(lock.extend(2 * LONG_TTL).await.unwrap() > LONG_TTL);
                 assert_eq!(lock.release().await.unwrap().removed, 1);
             });
             drop(idle);
@@ -135,14 +119,14 @@ fn s17_a_release_that_is_being_repeated_when_its_runtime_ends_is_repeated_all_th
             let lock = master.redlock.lock("a").await.unwrap();
             master.proxy.refuse().await;
             master.proxy.reset();
-            eventually("the loss is known", 5 * SECOND, async || {
+            eventually("the loss is known", LIMIT, async || {
                 master.redlock.lock("other").try_once().await.is_err()
             })
             .await;
             let _ = lock.release().await.unwrap_err();
             master.proxy.hold_requests_with("EVALSHA");
             master.proxy.accept().await;
-            eventually("the release is repeated", 5 * SECOND, async || {
+            eventually("the release is repeated", LIMIT, async || {
                 master.proxy.requests_waiting() > 0
             })
             .await;
@@ -158,7 +142,7 @@ fn s17_a_release_that_is_being_repeated_when_its_runtime_ends_is_repeated_all_th
 #[test]
 fn s07_the_connection_of_a_runtime_that_ended_is_closed_before_its_releases_are_repeated() {
     let master = Master::start();
-    let ending = Runtime::new().unwrap();
+    let ending = multi_thread();
     ending.block_on(async {
         let lock = master.redlock.lock("other").await.unwrap();
         lock.release().await.unwrap();
@@ -169,7 +153,7 @@ fn s07_the_connection_of_a_runtime_that_ended_is_closed_before_its_releases_are_
     drop(ending);
 
     master.lasting.block_on(async {
-        eventually("it is closed", 5 * SECOND, async || {
+        eventually("it is closed", LIMIT, async || {
             master.server.commandstats("client|kill").await > 0
         })
         .await;
@@ -184,7 +168,7 @@ fn s07_the_connection_of_a_runtime_that_ended_is_closed_before_its_releases_are_
 #[test]
 fn a_release_waits_for_the_connection_that_is_made_anew() {
     let master = Master::start();
-    let runtime = Runtime::new().unwrap();
+    let runtime = multi_thread();
     let lock = master.take(&runtime);
     // A connection that has stood for so long is made anew at once.
     thread::sleep(SECOND);
@@ -193,7 +177,7 @@ fn a_release_waits_for_the_connection_that_is_made_anew() {
     let before = master.proxy.connections();
     master.proxy.reset();
     runtime.block_on(async {
-        eventually("the loss is known", 5 * SECOND, async || {
+        eventually("the loss is known", LIMIT, async || {
             master.proxy.connections() > before
         })
         .await;
@@ -204,11 +188,12 @@ fn a_release_waits_for_the_connection_that_is_made_anew() {
 /// In such a runtime nobody connects anew while it is idle.
 #[test]
 fn try_once_works_again_after_an_outage_in_a_runtime_that_is_entered_for_it_alone() {
+    let master = Master::start();
     // The break races with the attempt.
     for is_refused in [false; 20].into_iter().chain([true]) {
-        let master = Master::start();
-        let runtime = rare();
-        let attempt = || runtime.block_on(master.redlock.lock("a").try_once());
+        let redlock = client::cold(support::builder().masters([master.proxy.url()]));
+        let runtime = current_thread();
+        let attempt = || runtime.block_on(redlock.lock("a").try_once());
         runtime.block_on(attempt().unwrap().release()).unwrap();
         if is_refused {
             master.lasting.block_on(master.proxy.refuse());
@@ -217,14 +202,14 @@ fn try_once_works_again_after_an_outage_in_a_runtime_that_is_entered_for_it_alon
         let error = attempt().err();
         assert_eq!(error.is_some(), is_refused, "{error:?}");
         master.lasting.block_on(master.proxy.accept());
-        drop(attempt().unwrap());
+        runtime.block_on(attempt().unwrap().release()).unwrap();
     }
 }
 
 #[test]
 fn a_release_right_after_the_connection_broke_waits_for_the_new_one() {
     let master = Master::start();
-    let runtime = rare();
+    let runtime = current_thread();
     let lock = master.take(&runtime);
     // A connection that has stood for so long is made anew at once.
     thread::sleep(SECOND);

@@ -1,0 +1,54 @@
+//! Releases outlive their guard, their client and their runtime (S17).
+
+use crate::support::client;
+use crate::support::fleet::Fleet;
+use crate::support::wait::{LIMIT, LONG_TTL, finished};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn s17_drops_leave_no_key_when_the_coordinator_is_dropped_too() {
+    let mut fleet = Fleet::start(5).await;
+    for turn in 0..4 {
+        let redlock = fleet.client().await;
+        if turn % 2 == 1 {
+            fleet[2].stop();
+        }
+        let guards = (0..20).map(|guard| {
+            redlock
+                .lock(format!("{turn}:{guard}"))
+                .ttl(LONG_TTL)
+                .try_once()
+        });
+        let guards = futures::future::join_all(guards).await;
+        assert!(guards.iter().all(Result::is_ok), "{guards:?}");
+        drop(redlock);
+        drop(guards);
+        fleet[2].cont();
+    }
+    fleet.assert_no_keys(LIMIT).await;
+}
+
+#[test]
+fn s17_a_runtime_that_ends_after_all_is_settled_leaves_no_key() {
+    let looking = tokio::runtime::Runtime::new().unwrap();
+    let fleet = looking.block_on(Fleet::start(5));
+    for master in fleet.iter().take(3) {
+        looking.block_on(master.run("SET a another"));
+    }
+    for _ in 0..10 {
+        let ending = tokio::runtime::Runtime::new().unwrap();
+        ending.block_on(async {
+            // `settled` waits for a master only for this timeout.
+            let redlock = client::cold(fleet.builder().master_timeout(LIMIT));
+            redlock
+                .lock("a")
+                .ttl(LONG_TTL)
+                .try_once()
+                .await
+                .unwrap_err();
+            finished(redlock.settled()).await;
+        });
+        ending.shutdown_background();
+        let values = looking.block_on(fleet.get("a"));
+        assert_eq!(values.iter().flatten().count(), 3, "{values:?}");
+    }
+}

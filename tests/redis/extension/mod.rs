@@ -1,4 +1,0 @@
-//! Extending a held lock.
-
-mod late;
-mod leases;
