@@ -4,7 +4,8 @@
 #     Redlock::builder().cluster(["redis://127.0.0.1:7301"], 3)
 #
 # All of them are on the host's own network, because the nodes give clients the addresses by which
-# they know one another. REDQUORUM_IMAGE: see docker-compose.yml.
+# they know one another. They have no password, so they and their cluster bus listen only on
+# loopback. REDQUORUM_IMAGE: see docker-compose.yml.
 
 x-node: &node
   image: ${REDQUORUM_IMAGE:-redis:7.2}
@@ -12,7 +13,7 @@ x-node: &node
   command:
     - sh
     - -c
-    - exec redis-server --port $$PORT --save "" --cluster-enabled yes --cluster-require-full-coverage no --cluster-node-timeout 5000
+    - exec redis-server --bind 127.0.0.1 --port $$PORT --save "" --cluster-enabled yes --cluster-require-full-coverage no --cluster-node-timeout 5000
   healthcheck:
     test: ["CMD", "sh", "-c", "redis-cli -p $$PORT ping"]
     interval: 1s

@@ -4,7 +4,8 @@
 #     Redlock::builder().sentinel("redis://mymaster", ["redis://127.0.0.1:26201", …])
 #
 # All of them are on the host's own network, because the sentinels give clients the address by which
-# they know the primary. REDQUORUM_IMAGE: see docker-compose.yml.
+# they know the primary. They have no password, so they listen only on loopback.
+# REDQUORUM_IMAGE: see docker-compose.yml.
 
 x-server: &server
   image: ${REDQUORUM_IMAGE:-redis:7.2}
@@ -19,6 +20,7 @@ x-sentinel: &sentinel
     - -c
     - |
       echo "port $$PORT
+      bind 127.0.0.1
       sentinel monitor mymaster 127.0.0.1 7201 2
       sentinel down-after-milliseconds mymaster 2000" > /sentinel.conf
       exec redis-server /sentinel.conf --sentinel
@@ -26,13 +28,13 @@ x-sentinel: &sentinel
 services:
   redis1:
     <<: *server
-    command: redis-server --port 7201 --save "" --min-replicas-to-write 1 --min-replicas-max-lag 3
+    command: redis-server --bind 127.0.0.1 --port 7201 --save "" --min-replicas-to-write 1 --min-replicas-max-lag 3
   redis2:
     <<: *server
-    command: redis-server --port 7202 --save "" --min-replicas-to-write 1 --min-replicas-max-lag 3 --replicaof 127.0.0.1 7201
+    command: redis-server --bind 127.0.0.1 --port 7202 --save "" --min-replicas-to-write 1 --min-replicas-max-lag 3 --replicaof 127.0.0.1 7201
   redis3:
     <<: *server
-    command: redis-server --port 7203 --save "" --min-replicas-to-write 1 --min-replicas-max-lag 3 --replicaof 127.0.0.1 7201
+    command: redis-server --bind 127.0.0.1 --port 7203 --save "" --min-replicas-to-write 1 --min-replicas-max-lag 3 --replicaof 127.0.0.1 7201
   sentinel1:
     <<: *sentinel
     environment: {PORT: "26201"}
