@@ -16,6 +16,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 pub(crate) use self::plan::Plan;
+pub(crate) use self::workload::redlock;
 use super::clock::now;
 use super::run::step;
 use super::sim::Sim;

@@ -18,6 +18,10 @@ impl Journal {
         }
     }
 
+    pub(crate) fn lines(&self) -> &[String] {
+        self.0.as_deref().unwrap_or_default()
+    }
+
     pub(crate) fn take(&mut self) -> Vec<String> {
         self.0.take().unwrap_or_default()
     }

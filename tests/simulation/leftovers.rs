@@ -38,8 +38,9 @@ const WAITER: Case = Case {
     slowed: None,
 };
 
-/// Asserts that the request is granted within this time after the lock became free.
-fn assert_served(case: Case, within: Duration) {
+/// Asserts that the request is granted within this time after the lock became free. Returns whether
+/// it has queued behind a leftover.
+fn assert_served(case: Case, within: Duration) -> bool {
     let is_served = Rc::new(Cell::new(false));
     let (shared, kind, wait, held_for) = (is_served.clone(), case.kind, case.wait, case.held_for);
     let task = move |redlock: Redlock, task| {
@@ -62,6 +63,7 @@ fn assert_served(case: Case, within: Duration) {
         Wait::No => START + ASKED - ms(5),
         _ => START + held_for,
     };
+    let mut has_queued = false;
     simulate(setting, 2, START + held_for + within, task, |world| {
         for master in case.stale.iter().filter(|_| now() < START) {
             world.masters[*master].plant("a", LEFTOVER);
@@ -73,9 +75,11 @@ fn assert_served(case: Case, within: Duration) {
             };
             world.network().set_path(1, master, flaw);
         }
+        has_queued |= case.stale.iter().any(|at| world.masters[*at].has_queue());
         !is_served.get()
     });
     assert!(is_served.get(), "{case:?}");
+    has_queued
 }
 
 #[test]
@@ -94,12 +98,11 @@ fn p3_a_waiter_finds_a_lock_free_beside_leftovers() {
                 held_for,
                 ..WAITER
             };
-            assert_served(case, ms(2_200));
+            assert_served(case, ms(2_200))
         };
-        for first in 0..5 {
-            (0..first).for_each(|second| case(5, &[first, second]));
-        }
-        (0..3).for_each(|first| case(3, &[first]));
+        let pairs = (0..5).flat_map(|first| (0..first).map(move |second| [first, second]));
+        assert_ne!(pairs.filter(|stale| case(5, stale)).count(), 0);
+        assert_ne!((0..3).filter(|stale| case(3, &[*stale])).count(), 0);
     }
 }
 

@@ -3,12 +3,11 @@
 //! scripts, with faults; all of it from a seed. See `tests/README.md`.
 
 mod campaign;
-mod cancelled;
+mod cancellation;
 mod client;
 mod clock;
 mod drain;
 mod failover;
-mod faithful;
 mod frame;
 mod job;
 mod journal;
@@ -16,19 +15,22 @@ mod late_writes;
 mod ledger;
 mod leftovers;
 mod liveness;
-mod markers;
 mod master;
 mod max_pause;
 mod nemesis;
 mod network;
+mod once;
 mod outages;
 mod overload;
+mod parity;
 mod planted;
 mod process;
 mod progress;
+mod rare;
 mod run;
 mod runs;
 mod runtimes;
+mod scene;
 mod script;
 mod server;
 mod setting;
@@ -167,14 +169,14 @@ const WANTED: &[&str] = &[
     "several locks were kept through a failover",
 ];
 
-/// A number instead of a time, so that a slow machine sees the same as a fast one.
+/// These seeds find every planted fault.
 const SEEDS: Range<u64> = 0..24;
 const FAILOVER_SEEDS: Range<u64> = failover::FIRST_SEED..failover::FIRST_SEED + 6;
 
-/// These seeds find every planted fault.
+/// Short runs: one, three and four masters, one and two sets of connections, and a failover.
 #[test]
 fn all_promises_hold_whatever_fails() {
-    Campaign::on_all_cores(SEEDS.chain(FAILOVER_SEEDS)).assert_sound();
+    Campaign::on_all_cores([2, 7, 8, 11, failover::FIRST_SEED + 1].into_iter()).assert_sound();
 }
 
 #[test]
@@ -188,21 +190,14 @@ fn more_seeds_reach_every_wanted_event() {
     campaign.assert_rules_applied();
 }
 
-/// Cases that fewer than one in 300 seeds have: a writer that queues on the wrong master behind short read locks, and a reader that
-/// can't remove a stale key yet; a repair after a missed heartbeat, a tie beside a dead master of four, and a detach in quarantine;
-/// a batch of extensions that is refused after the release, and readers that queue behind a leftover key.
-#[test]
-fn p1_p3_rare_cases_hold() {
-    Campaign::on_all_cores(setting::RARE_SEEDS.into_iter()).assert_sound();
-}
-
 #[test]
 fn a_seed_replays_exactly() {
-    assert_replays(SEEDS.take(2).chain(FAILOVER_SEEDS.take(1)));
+    assert_replays([2].into_iter());
 }
 
 #[test]
-fn seeds_that_end_runtimes_replay_exactly() {
+fn more_seeds_replay_exactly() {
+    assert_replays(SEEDS.take(2).chain(FAILOVER_SEEDS.take(1)));
     let ends_runtimes = |seed: &u64| Setting::of(*seed, Planted::Nothing).ends_runtimes;
     assert_replays((2..).filter(ends_runtimes).take(2));
 }

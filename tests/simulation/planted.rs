@@ -1,26 +1,34 @@
-//! Each planted fault is found by the seeds of `make test`.
+//! Each planted fault is found by one of the first seeds.
 
 use std::iter;
 
-use super::markers::after_a_half_written_marker;
-use super::setting::Planted;
+use super::clock::now;
+use super::once::after_a_half_written_marker;
+use super::setting::{Planted, Setting};
 use super::tie::in_a_stall;
 use super::{FAILOVER_SEEDS, SEEDS, run};
 
-/// Tries the seed `likely` first, which only saves time. With `MARGIN` set, it also prints all seeds that find the fault.
+/// Tries the seed `likely` first, and then the small ones, which only saves time. With `MARGIN`
+/// set, it also prints all seeds that find the fault.
 fn is_found(planted: Planted, promise: &str, likely: u64) {
     let seeds = [SEEDS, FAILOVER_SEEDS]
         .into_iter()
         .find(|seeds| seeds.contains(&likely))
         .expect("a seed of the suite");
+    let mut seeds = Vec::from_iter(seeds);
+    seeds.sort_by_cached_key(|seed| {
+        let setting = Setting::of(*seed, planted);
+        setting.chaos * (setting.masters * setting.clients * setting.workers) as u32
+    });
     let finds = |seed: &u64| {
         run::run(*seed, planted, false)
             .broken
             .is_some_and(|broken| broken.contains(promise))
     };
     if std::env::var_os("MARGIN").is_some() {
-        let found: Vec<_> = seeds.clone().filter(finds).collect();
-        println!("{planted:?}: {found:?} of {seeds:?}");
+        for seed in seeds.iter().copied().filter(finds) {
+            println!("{planted:?}: seed {seed}, after {:?}", now());
+        }
     }
     let found = iter::once(likely).chain(seeds).find(finds);
     assert!(found.is_some(), "{planted:?} escapes");
@@ -53,7 +61,7 @@ fn masters_that_take_no_notice_of_shares() {
 
 #[test]
 fn s16_counters_that_are_not_raised() {
-    is_found(Planted::NoRaise, "S16", 4);
+    is_found(Planted::NoRaise, "S16", 20);
 }
 
 #[test]
@@ -63,7 +71,7 @@ fn s18_a_client_that_counts_more_permits() {
 
 #[test]
 fn a_minimum_hold_that_is_not_asked_for() {
-    is_found(Planted::NoMinHold, "before its minimum hold", 1);
+    is_found(Planted::NoMinHold, "before its minimum hold", 14);
 }
 
 #[test]
@@ -73,7 +81,7 @@ fn several_locks_of_which_one_is_not_asked_for() {
 
 #[test]
 fn holders_that_are_named_too_late() {
-    is_found(Planted::OldNews, "is named as a holder", 6);
+    is_found(Planted::OldNews, "is named as a holder", 12);
 }
 
 #[test]
@@ -85,7 +93,7 @@ fn s25_a_refused_marker_that_counts_as_a_run() {
 
 #[test]
 fn s12_extensions_that_need_no_heartbeat() {
-    is_found(Planted::NoHeartbeat, "without a heartbeat", 0);
+    is_found(Planted::NoHeartbeat, "without a heartbeat", 5);
 }
 
 #[test]
@@ -95,7 +103,7 @@ fn a_warning_that_comes_after_its_margin() {
 
 #[test]
 fn a_reservation_that_extends_nothing() {
-    is_found(Planted::EnsureForReserve, "without an extension", 1);
+    is_found(Planted::EnsureForReserve, "without an extension", 18);
 }
 
 #[test]
@@ -110,7 +118,7 @@ fn a_drain_that_does_not_let_sections_finish() {
 
 #[test]
 fn p1_keys_that_are_not_repaired() {
-    is_found(Planted::NoRepair, "P1", 5);
+    is_found(Planted::NoRepair, "P1", 10);
 }
 
 #[test]
@@ -124,7 +132,7 @@ fn p2_a_timeout_that_is_too_short() {
 
 #[test]
 fn p3_shares_that_are_given_before_those_who_wait() {
-    is_found(Planted::NoQueues, "overtaking", 0);
+    is_found(Planted::NoQueues, "overtaking", 18);
 }
 
 #[test]
@@ -134,7 +142,7 @@ fn p3_waiters_that_poll_too_rarely() {
 
 #[test]
 fn p3_waiters_that_poll_without_a_pause() {
-    is_found(Planted::BusyPolls, "commands", 0);
+    is_found(Planted::BusyPolls, "commands", 2);
 }
 
 #[test]

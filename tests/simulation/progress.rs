@@ -167,7 +167,7 @@ impl View<'_> {
     fn answers(self, master: &Master, from: Duration, to: Duration) -> Option<Span> {
         let span = self.span(master, from, to);
         let slowest = span.stalled + span.worst.round_trip + ROUNDING;
-        let is_fast = slowest <= self.timeout().min(self.ttl / 10);
+        let is_fast = slowest <= self.timeout();
         (span.worst.health != Health::Down && !span.broke && is_fast).then_some(span)
     }
 

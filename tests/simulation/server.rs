@@ -1,5 +1,5 @@
 //! What a Redis server does with commands, as far as this library uses it.
-//! `faithful.rs` compares it with a real one.
+//! `parity.rs` compares it with a real one.
 
 mod keys;
 mod replication;

@@ -17,11 +17,6 @@ const DEFAULT_CONNECT_TIMEOUT: Duration = ms(1000);
 /// What a promotion at a fixed address adds to the quarantine (S13).
 pub(crate) const ENDPOINT_OVERLAP: Duration = ms(15_000);
 
-/// Seeds that are kept for a rare case. They reach it with one set of connections.
-pub(crate) const RARE_SEEDS: [u64; 9] = [
-    217, 263, 1044, 7693, 9041, 9151, 1_000_672, 1_000_838, 1_000_894,
-];
-
 #[derive(Clone, Debug)]
 pub(crate) struct Setting {
     pub(crate) seed: u64,
@@ -312,10 +307,8 @@ impl Setting {
 
 /// Whether clients have two sets of connections (three seeds in four), and whether their runtimes end (a third of those).
 fn layout(seed: u64) -> (bool, bool) {
-    match Rng::of(seed ^ 0x006c_6179_6f75_7400).below(4) {
-        _ if RARE_SEEDS.contains(&seed) => (false, false),
-        choice => (choice > 0, choice == 3),
-    }
+    let choice = Rng::of(seed ^ 0x006c_6179_6f75_7400).below(4);
+    (choice > 0, choice == 3)
 }
 
 fn time_scale(ttl: Duration) -> Duration {

@@ -22,7 +22,7 @@ use redquorum::{Redlock, Request, Wait};
 use tokio::time::{sleep, timeout};
 
 pub(crate) use self::survivors::Shelf;
-use super::cancelled::Cancelled;
+use super::cancellation::Cancelled;
 use super::clock::{ms, now};
 use super::nemesis::Event;
 use super::progress::waiting::Waiter;

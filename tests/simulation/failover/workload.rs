@@ -69,7 +69,7 @@ pub(super) async fn run(world: Rc<World>, client: usize) {
     pending().await
 }
 
-pub(super) fn redlock(world: &World, client: usize) -> Redlock {
+pub(crate) fn redlock(world: &World, client: usize) -> Redlock {
     let (plan, network) = (Plan::of_world(world), world.network.clone());
     let dialer: Arc<dyn Connector> = Arc::new(Dialer { network, client });
     let sentinels = plan.clients[client].sentinels.iter();

@@ -2,7 +2,7 @@
 //! and the same pushes.
 
 use std::ops::Range;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
@@ -65,9 +65,6 @@ const READ: &str = "return redis.call('GET', KEYS[1])";
 
 /// Long enough for a time to live of some milliseconds to be over.
 const A_WHILE: Duration = Duration::from_millis(40);
-
-/// By how much the times to live of the two may differ, in milliseconds.
-const TOLERANCE: u64 = 500;
 
 const CONNECTIONS: usize = 3;
 const KEYS: [&str; 2] = ["r0", "r1"];
@@ -141,12 +138,12 @@ fn millis(range: Range<u32>) -> impl Strategy<Value = String> {
 
 /// So long that it isn't over before the case is.
 fn long() -> impl Strategy<Value = String> {
-    millis(20_000..60_000)
+    millis(200_000..600_000)
 }
 
 /// A lock, and a token with its time. Shares that end in the same millisecond would have no order.
 fn held() -> impl Strategy<Value = [String; 3]> {
-    let times = [millis(20_000..40_000), millis(50_000..60_000)];
+    let times = [millis(200_000..400_000), millis(500_000..600_000)];
     (key(), 0..VALUES.len(), times).prop_map(|(key, value, times)| {
         [key, VALUES[value], &times[value]].map(ToString::to_string)
     })
@@ -286,10 +283,11 @@ fn wrong() -> impl Strategy<Value = Vec<String>> {
 
 async fn compare(real: &server::Server, steps: &[Step]) -> Result<(), TestCaseError> {
     let mut pair = Pair::new(real).await;
+    let began = Instant::now();
     for step in steps {
         let (real, simulated) = pair.both(step).await;
         prop_assert!(
-            alike(&step.words, &real, &simulated),
+            alike(&step.words, &real, &simulated, began.elapsed()),
             "{:?}: {:?} and not {:?}",
             step,
             text(&real),
@@ -449,8 +447,8 @@ impl Connection {
 }
 
 /// Whether two replies mean the same: errors have the same code, and times to live
-/// are about the same.
-fn alike(words: &[String], real: &[u8], simulated: &[u8]) -> bool {
+/// differ by no more than the `lag` between the two servers explains.
+fn alike(words: &[String], real: &[u8], simulated: &[u8], lag: Duration) -> bool {
     let has_times =
         words[0] == "PTTL" || words.get(1).is_some_and(|s| s == JOIN || s == READ_LOCKS);
     match (real.first(), simulated.first()) {
@@ -459,7 +457,7 @@ fn alike(words: &[String], real: &[u8], simulated: &[u8]) -> bool {
             let (real, simulated) = (text(real), text(simulated));
             let mut lines = real.lines().zip(simulated.lines());
             real.lines().count() == simulated.lines().count()
-                && lines.all(|(real, simulated)| real == simulated || is_near(real, simulated))
+                && lines.all(|(real, simulated)| real == simulated || is_near(real, simulated, lag))
         }
         // Its fields are too many to be simulated.
         _ if words[0] == "HELLO" => true,
@@ -468,13 +466,15 @@ fn alike(words: &[String], real: &[u8], simulated: &[u8]) -> bool {
 }
 
 /// Whether both are numbers that are about the same.
-fn is_near(real: &str, simulated: &str) -> bool {
+fn is_near(real: &str, simulated: &str, lag: Duration) -> bool {
     let number = |line: &str| line.trim_start_matches(':').parse::<i64>().ok();
+    // Each server rounds to milliseconds, when it writes and when it reads.
+    let tolerance = lag.as_millis() as u64 + 4;
     let both = number(real).zip(number(simulated));
     both.is_some_and(|(real, simulated)| {
         // Scores in a queue are in microseconds.
         let is_score = real.abs() > 1 << 50;
-        real.signum() == simulated.signum() && (is_score || real.abs_diff(simulated) < TOLERANCE)
+        real.signum() == simulated.signum() && (is_score || real.abs_diff(simulated) < tolerance)
     })
 }
 

@@ -1,0 +1,150 @@
+//! Cases that fewer than one in 300 seeds have. Each test builds one, and asserts that it happened.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::{join_all, try_join_all};
+use redquorum::HoldError;
+use tokio::time::{sleep, timeout};
+
+use super::clock::{ms, now};
+use super::master::{Kept, Master};
+use super::network::{Flaw, Health};
+use super::scene::{BEGIN, Scene, setting};
+use super::server::Next;
+use super::setting::{DEFAULT_TTL, Setting};
+
+/// Readers ask only the preferred master who waits. Behind their short TTL, no sleep of the writer
+/// lasts for a whole poll interval.
+#[test]
+fn p3_a_writer_returns_to_the_preferred_master_behind_short_read_locks() {
+    let mut scene = Scene::new(setting(3));
+    const PREFERRED: usize = 2;
+    let cut = Flaw {
+        deaf: true,
+        ..Flaw::default()
+    };
+    scene.world.network().set_path(1, PREFERRED, cut);
+    scene.start(0, async |redlock| {
+        let read = async |start| {
+            sleep(ms(start)).await;
+            for _ in 0..100 {
+                let _share = redlock.lock("r0").ttl(ms(300)).shared().await.unwrap();
+                sleep(ms(200)).await;
+            }
+        };
+        tokio::join!(biased; read(0), read(100));
+    });
+    let mut written = scene.start(1, async |redlock| {
+        sleep(ms(50)).await;
+        redlock.lock("r0").await.is_ok()
+    });
+    scene.run_until(1_000);
+    let queues = Vec::from_iter(scene.world.masters.iter().map(Master::has_queue));
+    assert!(queues.contains(&true) && !queues[PREFERRED], "{queues:?}");
+    assert!(written.try_recv().is_err(), "the readers overtake it");
+    scene
+        .world
+        .network()
+        .set_path(1, PREFERRED, Flaw::default());
+    scene.run_until(4_000);
+    assert_eq!(written.try_recv(), Ok(true));
+}
+
+/// An extension waits for a hung master, and then another master returns with the key free.
+#[test]
+fn s12_no_repair_extends_a_lock_after_a_missed_heartbeat() {
+    for (heartbeat, is_extended) in [(3_200, true), (2_700, false)] {
+        let mut scene = Scene::new(setting(3));
+        scene.world.masters[2].plant("r0", "other");
+        let mut remaining = scene.start(0, async move |redlock| {
+            let request = redlock.lock("r0").heartbeat(ms(heartbeat));
+            let section = request.run(async |lease| {
+                sleep(ms(3_300)).await;
+                Ok::<_, HoldError>(lease.remaining())
+            });
+            section.await.unwrap()
+        });
+        scene.run_until(2_500);
+        scene.world.network().set_master(1, Health::Stalled);
+        let before = scene.lines(&["to m0", "EVAL"]).len();
+        scene.run_until(2_900);
+        assert_eq!(scene.lines(&["to m0", "EVAL"]).len(), before + 1, "a round");
+        let freed = &scene.world.masters[2];
+        freed.server().replace_keys(BTreeMap::new(), 0);
+        for connection in freed.connections() {
+            freed.reset(&scene.world, connection);
+        }
+        scene.run_until(4_500);
+        let remaining = remaining.try_recv().unwrap();
+        assert_eq!(remaining > ms(9_000), is_extended, "{remaining:?}");
+    }
+}
+
+/// One refusal and the dead master already rule out a quorum, but don't show a holder.
+#[test]
+fn p2_a_tie_beside_a_dead_master_of_four_has_a_winner() {
+    for clients in [2, 3] {
+        let mut scene = Scene::new(setting(4));
+        scene.world.masters[3].kill(&scene.world, false);
+        let mut results = Vec::new();
+        for client in 0..clients {
+            for master in 0..3 {
+                scene.delay(client, master, ms(4 * ((client + master) % 3) as u64));
+            }
+            results.push(scene.start(client, async |redlock| {
+                let attempt = redlock.lock("r0").try_once().await;
+                sleep(ms(1_000)).await;
+                attempt.is_ok()
+            }));
+        }
+        scene.run_until(9);
+        let tokens = scene
+            .world
+            .masters
+            .iter()
+            .filter_map(|master| master.token("r0"));
+        assert_eq!(BTreeSet::from_iter(tokens).len(), clients, "a split vote");
+        scene.run_until(2_000);
+        results.retain_mut(|has_won| has_won.try_recv().unwrap());
+        assert_eq!(results.len(), 1);
+    }
+}
+
+/// A promoted replica answers each repair at once, but has no vote. P3 limits the commands.
+#[test]
+fn p3_a_detach_in_quarantine_does_not_spin() {
+    let mut scene = Scene::new(setting(1));
+    let mut ended = scene.start(0, async |redlock| {
+        let guard = redlock.lock("r0").await.unwrap();
+        sleep(ms(1_000)).await;
+        let _ = guard.detach(DEFAULT_TTL).await;
+        now()
+    });
+    scene.run_until(100);
+    scene.world.masters[0].kill(&scene.world, false);
+    scene.world.masters[0].go_on(&scene.world, Next::Promoted, Kept::All);
+    scene.run_until(5_500);
+    assert!(ended.try_recv().unwrap() >= BEGIN + ms(3_000));
+    assert!(scene.lines(&["SET r0"]).len() > 20, "it repeats its repair");
+}
+
+/// The server can't compare TTLs, which the client learns only from this refusal.
+#[test]
+fn s12_a_batch_of_extensions_that_is_refused_after_the_release_leaves_no_key() {
+    let mut scene = Scene::new(Setting {
+        old: true,
+        ..setting(1)
+    });
+    scene.delay(0, 0, ms(10));
+    scene.start(0, async |redlock| {
+        let requests = ["r0", "r1", "r2"].map(|name| redlock.lock(name).into_future());
+        let guards = try_join_all(requests).await.unwrap();
+        let extensions = join_all(guards.iter().map(|guard| guard.extend(DEFAULT_TTL)));
+        timeout(ms(5), extensions).await.unwrap_err();
+    });
+    scene.run_until(1_000);
+    let refused = scene.lines(&["3 r0 r1 r2", "-ERR"]);
+    let released = scene.lines(&["3 r0 r1 r2", "release -> $3 111"]);
+    assert!(refused[0] < released[0]);
+    assert_eq!(scene.world.masters[0].keys(), [""; 0]);
+}
