@@ -9,13 +9,12 @@ use redis::AsyncTypedCommands;
 use rustix::process::Signal;
 use tokio::time::sleep;
 
-use crate::PATIENCE;
 use crate::masters::Masters;
 use crate::program::{Log, Program, example};
 use crate::provider::Provider;
 use crate::support::rng::{Rng, random};
 use crate::support::server::{DURABLE, Server};
-use crate::support::wait::eventually;
+use crate::support::wait::{LIMIT, eventually};
 
 /// An instance of the example.
 struct Shop {
@@ -54,7 +53,7 @@ impl Shop {
     }
 
     async fn order(&self, order: usize) -> (u16, String) {
-        let answer = self.ask(format!("orders/{order}"), PATIENCE).await;
+        let answer = self.ask(format!("orders/{order}"), LIMIT).await;
         answer.expect("the shop answers")
     }
 
@@ -64,7 +63,7 @@ impl Shop {
         loop {
             match self.order(order).await {
                 (200, receipt) => return receipt,
-                (402 | 409 | 503, _) if began.elapsed() < PATIENCE => {}
+                (402 | 409 | 503, _) if began.elapsed() < LIMIT => {}
                 other => panic!("order {order}: {other:?}"),
             }
             sleep(Duration::from_millis(50)).await;
@@ -78,12 +77,12 @@ impl Shop {
             assert_eq!(answer.await, None);
             !provider.calls(order).charges.is_empty()
         };
-        eventually("the order is charged", PATIENCE, is_charged).await;
+        eventually("the order is charged", LIMIT, is_charged).await;
     }
 
     async fn wait_for_health(&self, status: u16) {
-        let has_it = async || self.ask("health".into(), PATIENCE).await.unwrap().0 == status;
-        eventually(&format!("the health is {status}"), PATIENCE, has_it).await;
+        let has_it = async || self.ask("health".into(), LIMIT).await.unwrap().0 == status;
+        eventually(&format!("the health is {status}"), LIMIT, has_it).await;
     }
 }
 
@@ -102,7 +101,7 @@ fn submissions(orders: usize) -> Vec<Submission> {
         let copies = 2 + dice.index(2);
         let insisting = dice.index(copies);
         for copy in 0..copies {
-            let patience = [PATIENCE, dice.millis(1, 80)][dice.index(2)];
+            let patience = [LIMIT, dice.millis(1, 80)][dice.index(2)];
             let submission = Submission {
                 order,
                 shop: dice.index(2),
@@ -135,15 +134,17 @@ async fn two_shops(orders: usize, store_restarts: usize) {
         match answer {
             Some((200, receipt)) => confirmed.lock().unwrap().push((order, receipt)),
             Some((402 | 409 | 503, _)) => {}
-            None if submission.hangs_up_after < Some(PATIENCE) => *hung_up.lock().unwrap() += 1,
+            None if submission.hangs_up_after < Some(LIMIT) => *hung_up.lock().unwrap() += 1,
             other => panic!("order {order}: {other:?}"),
         }
     });
     let restarting = async {
         for restart in 1..=store_restarts {
             let due = orders * restart / (store_restarts + 1);
-            let is_due = async || confirmed.lock().unwrap().len() >= due;
-            eventually("orders are confirmed", 4 * PATIENCE, is_due).await;
+            for count in 1..=due {
+                let is_reached = async || confirmed.lock().unwrap().len() >= count;
+                eventually("another order is confirmed", LIMIT, is_reached).await;
+            }
             store.kill();
             sleep(Duration::from_secs(1)).await;
             store.restart().await;
@@ -231,7 +232,7 @@ async fn a_charge_is_stored_though_its_lock_is_lost_while_the_store_is_down() {
     }
     sleep(Duration::from_secs(2)).await;
     store.restart().await;
-    eventually("the receipt is stored", PATIENCE, async || {
+    eventually("the receipt is stored", LIMIT, async || {
         store.get("receipt:1").await.is_some()
     })
     .await;
@@ -269,7 +270,7 @@ async fn the_health_follows_the_store_and_the_masters_and_customers_learn_nothin
     let _provider = Program::start(example("provider").env("ADDRESS", "127.0.0.1:0"), &log);
     let shop = Shop::open(&masters, &store, &log.url().await).await;
     let is_unavailable = async || {
-        let answers = tokio::join!(shop.ask("health".into(), PATIENCE), shop.order(2));
+        let answers = tokio::join!(shop.ask("health".into(), LIMIT), shop.order(2));
         let unavailable = (503, "try again later".to_owned());
         assert_eq!(answers, (Some(unavailable.clone()), unavailable));
     };

@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use tempfile::tempdir;
 
-use crate::PATIENCE;
 use crate::masters::Masters;
 use crate::program::{Log, Program};
+use crate::support::wait::LIMIT;
 
 const BEGINS: &str = "computing page 1";
 const WRITTEN: &str = "the report is written";
@@ -19,7 +19,7 @@ async fn masters() -> Masters {
     let (day, skew) = (86_400, 30);
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
     let left = Duration::from_secs(day - (now + skew) % day);
-    if left < 2 * PATIENCE {
+    if left < 3 * LIMIT {
         tokio::time::sleep(left).await;
     }
     Masters::start(&["--appendonly", "yes"]).await

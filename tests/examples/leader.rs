@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
-use crate::PATIENCE;
 use crate::masters::Masters;
 use crate::program::{Log, Program};
-use crate::support::wait::until_some;
+use crate::support::wait::{LIMIT, until_some};
 
 const BEGINS: &str = "a batch begins";
 const ENDS: &str = "item 12 of 12 is done";
@@ -43,7 +42,7 @@ fn work(log: &Log) -> Vec<Work> {
 /// Waits for the first such line of a term after this one.
 async fn after(log: &Log, term: u64, what: &str) -> Work {
     let is_it = |work: &Work| work.term > term && work.what == what;
-    let found = until_some(PATIENCE, async || work(log).into_iter().find(is_it)).await;
+    let found = until_some(LIMIT, async || work(log).into_iter().find(is_it)).await;
     found.unwrap_or_else(|| panic!("never after term {term}: {what}"))
 }
 

@@ -1,4 +1,6 @@
 //! The examples are run as their users would, with default settings, and judged by their outcome.
+//!
+//! `cargo test` builds them. To run only this suite, first run `cargo build --examples`.
 #![cfg(feature = "testing")]
 
 mod checkout;
@@ -9,14 +11,9 @@ mod masters;
 mod program;
 mod provider;
 
-use std::time::Duration;
-
 use masters::Masters;
 use program::{Log, Program, example};
 use redquorum_test_support as support;
-
-/// Only a failing test waits this long.
-const PATIENCE: Duration = Duration::from_secs(90);
 
 #[tokio::test]
 async fn basic() {

@@ -1,4 +1,4 @@
-//! The manual shows the examples' own code. Its other samples are run in `tests/memory/jobs_guide.rs`, or as doctests.
+//! The manual shows the examples' own code. Its other samples are run in `tests/memory/api/samples.rs`, or as doctests.
 
 const BASIC: &str = include_str!("../../examples/basic.rs");
 const CHECKOUT: &str = include_str!("../../examples/checkout.rs");

@@ -8,6 +8,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::program::example;
+use crate::support::client;
 use crate::support::fleet::Fleet;
 use crate::support::rng::{Rng, random};
 
@@ -28,7 +29,7 @@ impl Masters {
         let mut dice = Rng::of(random());
         Self {
             fleet,
-            observer: observer.build().unwrap(),
+            observer: client::cold(observer),
             victim: dice.index(3),
             dice,
             faults: 0,
@@ -78,16 +79,18 @@ impl Masters {
     async fn fail(&mut self, victims: &[usize], are_killed: bool, lasting: impl Future) {
         self.faults += 1;
         for &victim in victims {
-            match are_killed {
-                true => self.fleet[victim].kill(),
-                false => self.fleet[victim].stop(),
+            if are_killed {
+                self.fleet[victim].kill()
+            } else {
+                self.fleet[victim].stop()
             }
         }
         lasting.await;
         for &victim in victims {
-            match are_killed {
-                true => self.fleet[victim].restart().await,
-                false => self.fleet[victim].cont(),
+            if are_killed {
+                self.fleet[victim].restart().await
+            } else {
+                self.fleet[victim].cont()
             }
         }
     }

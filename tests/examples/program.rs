@@ -2,34 +2,19 @@
 
 use std::fs::File;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::LazyLock;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::NamedTempFile;
 
-use crate::PATIENCE;
-use crate::support::wait::{eventually, until_some};
-
-/// Compiles the examples, as `cargo test` does unless it is to run this program alone.
-static COMPILED: LazyLock<()> = LazyLock::new(|| {
-    let mut cargo = Command::new(env!("CARGO"));
-    // Build scripts that read these would run again, and all that depends on them would be compiled twice.
-    for (name, _) in std::env::vars_os() {
-        let name = name.to_string_lossy();
-        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
-            cargo.env_remove(&*name);
-        }
-    }
-    let built = cargo.args(["build", "--quiet", "--examples"]).status();
-    assert!(built.unwrap().success());
-});
+use crate::support::wait::{LIMIT, eventually, until_some};
 
 /// Where cargo has put the example.
 pub(crate) fn example(name: &str) -> Command {
-    LazyLock::force(&COMPILED);
     let own = std::env::current_exe().unwrap();
     let build = own.parent().and_then(|deps| deps.parent()).unwrap();
-    let mut command = Command::new(build.join("examples").join(name));
+    let path = build.join("examples").join(name);
+    assert!(path.exists(), "first run `cargo build --examples`");
+    let mut command = Command::new(path);
     // Its HTTP calls go to the test's own servers.
     command.env("NO_PROXY", "127.0.0.1");
     command
@@ -54,7 +39,7 @@ impl Program {
     }
 
     pub(crate) async fn exit(&mut self) -> ExitStatus {
-        let exited = until_some(PATIENCE, async || self.0.try_wait().unwrap());
+        let exited = until_some(LIMIT, async || self.0.try_wait().unwrap());
         exited.await.expect("the program exits")
     }
 }
@@ -90,7 +75,7 @@ impl Log {
 
     /// Waits for the first line with this text.
     pub(crate) async fn line_with(&self, text: &str) -> String {
-        eventually(text, PATIENCE, async || self.count(text) > 0).await;
+        eventually(text, LIMIT, async || self.count(text) > 0).await;
         let mut lines = self.lines().into_iter();
         lines.find(|line| line.contains(text)).unwrap()
     }
