@@ -1,15 +1,16 @@
-//! `Election::repeat`: a worker that works only while it leads.
+//! Elections, their observers, and workers that work only while they lead.
 
 use std::future::pending;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
-use redquorum::{LockError, MemoryMaster};
+use redquorum::{LockError, MemoryMaster, Retry};
 use tokio::time::{Instant, advance, sleep, timeout};
 
-use crate::setup::{KEY, assert_no_keys, heal, masters, ms, redlock};
+use crate::setup::{KEY, assert_no_keys, builder, heal, masters, ms, redlock};
 
+const HOUR: Duration = Duration::from_secs(3600);
 const TTL: Duration = Duration::from_secs(10);
 
 /// Counts a step for as long as it runs.
@@ -138,4 +139,47 @@ async fn a_candidate_ends_only_at_a_drain_or_for_an_invalid_request() {
     assert!(ended.is_ok() && drained.is_ok());
     leader.release().await.unwrap();
     assert_no_keys(&masters);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_election_ignores_the_limits_of_the_builder_and_can_be_watched() {
+    let masters = masters::<3>();
+    let [first, second] = ["first", "second"].map(|name| {
+        let builder = builder(&masters).owner(name).max_hold(ms(1));
+        builder
+            .retry(Retry::default().attempts(1))
+            .build()
+            .unwrap()
+            .election(KEY)
+    });
+    let mut watch = first.watch();
+    assert_eq!(watch.changed().await, None);
+    let leadership = first.campaign().await.unwrap();
+    assert_eq!(watch.changed().await.unwrap().owner.unwrap(), "first");
+    let successor = tokio::spawn(async move { second.campaign().await });
+    timeout(HOUR / 60, watch.changed()).await.unwrap_err();
+    let term = leadership.term();
+    leadership.resign().await.unwrap();
+    let successor = successor.await.unwrap().unwrap();
+    assert!(successor.term() > term);
+    assert_eq!(watch.changed().await.unwrap().owner.unwrap(), "second");
+    timeout(HOUR + HOUR / 60, successor.lost())
+        .await
+        .unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_observer_sees_no_change_when_the_leader_survives_a_restart() {
+    let masters = masters::<3>();
+    let leadership = redlock(&masters).election(KEY).campaign().await.unwrap();
+    let mut watch = redlock(&masters).election(KEY).watch();
+    assert_eq!(watch.changed().await.unwrap().token, leadership.token());
+    masters.iter().for_each(MemoryMaster::kill);
+    timeout(ms(2_000), watch.changed()).await.unwrap_err();
+    let mut newcomer = redlock(&masters).election(KEY).watch();
+    assert_eq!(newcomer.changed().await, None);
+    masters.iter().for_each(MemoryMaster::restart);
+    timeout(ms(20_000), watch.changed()).await.unwrap_err();
+    leadership.resign().await.unwrap();
+    assert_eq!(watch.changed().await, None);
 }

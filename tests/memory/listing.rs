@@ -1,7 +1,9 @@
 //! Who has a lock, and for how long nobody else gets it.
 
 use crate::setup::*;
-use redquorum::{ConfigError, Inspection, InvalidRequest, LockError, MemoryMaster, Redlock};
+use redquorum::{
+    ConfigError, Inspection, InvalidRequest, LockError, LockKind, MemoryMaster, Redlock,
+};
 use tokio::time::{Instant, sleep};
 
 fn owned_by(masters: &[MemoryMaster], owner: &str) -> Redlock {
@@ -156,9 +158,10 @@ async fn a_lock_stays_taken_for_its_minimum_however_it_is_given_up() {
             .await
             .unwrap();
         sleep(ms(1_000)).await;
-        match is_dropped {
-            true => drop(lock),
-            false => assert_eq!(lock.release().await.unwrap().removed, 3),
+        if is_dropped {
+            drop(lock)
+        } else {
+            assert_eq!(lock.release().await.unwrap().removed, 3)
         }
         redlock.settled().await;
         assert_eq!(masters[0].expires_in(KEY), Some(ms(4_000)));
@@ -232,4 +235,22 @@ async fn an_inspection_does_not_wait_for_a_slow_minority() {
         redlock.inspect("written").await,
         Inspection::Held(_)
     ));
+}
+
+#[tokio::test(start_paused = true)]
+async fn list_and_unlock_need_a_quorum_and_no_more() {
+    let masters = masters::<3>();
+    let redlock = builder(&masters).ttl(ms(3_600_000)).build().unwrap();
+    let _share = redlock.lock("{a}b").shared().await.unwrap();
+    let _permit = redlock.lock("{a}b").one_of(1024).await.unwrap();
+    masters[0].stall();
+    let locks = redlock.list("{a}b").await.unwrap();
+    let kinds: Vec<_> = locks.iter().map(|lock| lock.kind).collect();
+    assert_eq!(kinds, [LockKind::Shared, LockKind::Permits]);
+    assert_eq!(redlock.unlock(&locks[0]).await.unwrap(), 1);
+    assert_eq!(redlock.find("{a}b").await.unwrap().len(), 1);
+    masters[1].kill();
+    let error = redlock.list("").await.unwrap_err();
+    assert!(error.to_string().contains("cut off [m2]"), "{error}");
+    redlock.unlock(&locks[1]).await.unwrap_err();
 }

@@ -1,32 +1,29 @@
 //! Five candidates, each a process.
 
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use redquorum::{Leadership, LossReason};
 use rustix::process::Signal;
 
-use crate::jobs::{PATIENCE, builder};
-use crate::support;
 use crate::support::fleet::Fleet;
 use crate::support::process::{self, Process};
 use crate::support::proxy::{Flow, Proxy};
-use crate::support::wait::until_some;
+use crate::support::wait::{LIMIT, until_some};
+use crate::support::{self, client};
 
+/// Nothing has to succeed within it: a leader that loses its lease campaigns again.
 const TTL: Duration = Duration::from_secs(1);
 
 /// Campaigns until it resigns. Answers each line with its term, or with 0 if it does not lead.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "a child process of other tests"]
 async fn candidate() {
-    let Some(urls) = process::argument() else {
+    let Some(urls) = process::argument::<Vec<String>>() else {
         return;
     };
-    let election = support::pin_timeout(builder(urls))
-        .build()
-        .unwrap()
-        .election("leader")
-        .ttl(TTL);
+    let redlock = client::connect(support::builder().masters(urls)).await;
+    let election = redlock.election("leader").ttl(TTL);
     let office: Arc<Mutex<Option<Leadership>>> = Arc::default();
     let won = office.clone();
     tokio::spawn(async move {
@@ -72,7 +69,7 @@ impl Candidate {
 
 /// Waits until one of the candidates leads, and takes it out.
 async fn elected(candidates: &mut Vec<Candidate>, latest: &mut u64) -> Candidate {
-    let found = until_some(PATIENCE, async || {
+    let found = until_some(LIMIT, async || {
         for (index, candidate) in candidates.iter_mut().enumerate() {
             if candidate.ask("term", latest).await {
                 return Some(index);
@@ -101,7 +98,7 @@ async fn one_successor_follows_a_leader_that_resigns_or_is_stopped_cut_off_or_ki
     let mut latest = 0;
     let mut leader = elected(&mut candidates, &mut latest).await;
     for fault in ["stop", "resign", "cut off", "kill"] {
-        let (began, before) = (Instant::now(), latest);
+        let before = latest;
         match fault {
             "stop" => leader.process.signal(Signal::STOP),
             "resign" => _ = leader.ask("resign", &mut latest).await,
@@ -112,10 +109,6 @@ async fn one_successor_follows_a_leader_that_resigns_or_is_stopped_cut_off_or_ki
             _ => leader.process.signal(Signal::KILL),
         }
         let successor = elected(&mut candidates, &mut latest).await;
-        println!(
-            "{fault}: a new leader after {:?}, TTL {TTL:?}",
-            began.elapsed()
-        );
         assert!(latest > before);
         if fault != "kill" {
             leader.process.signal(Signal::CONT);

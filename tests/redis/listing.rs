@@ -2,43 +2,35 @@
 
 use redis::cmd;
 use redquorum::{Builder, HolderState, LockKind, LossReason};
-use tokio::time::timeout;
 
-use crate::jobs::{MINUTE, PATIENCE, builder};
-use crate::support;
 use crate::support::fleet::Fleet;
 use crate::support::inspect::ask;
 use crate::support::process::{self, Process};
 use crate::support::sentinels::{GROUP, Group};
 use crate::support::shards::Shards;
-use crate::support::wait::eventually;
+use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
+use crate::support::{self, client};
 
 const UUID: &str = "0f8fad5bd9cb469fa16570867728950e";
 
-async fn every_kind_is_listed_and_unlocked(builder: impl Fn() -> Builder) {
-    let client = |owner: &str| {
-        builder()
-            .key_prefix("l[*]\\:")
-            .owner(owner)
-            .ttl(MINUTE)
-            .wait(MINUTE)
-            .build()
-            .unwrap()
-    };
-    let (worker, operator) = (client("worker-1"), client("operator"));
+async fn every_kind_is_listed_and_unlocked(builder: Builder, fault: impl FnOnce()) {
+    let builder = builder.key_prefix("l[*]\\:").ttl(LONG_TTL).wait(LONG_TTL);
+    let worker = client::connect(builder.clone().owner("worker-1")).await;
+    let operator = client::connect(builder.owner("operator")).await;
+    fault();
     let exclusive = worker.lock("a").fenced().await.unwrap();
     let mut others = Vec::new();
     for _ in 0..2 {
         others.push(worker.lock(b"b\xff").shared().await.unwrap());
         others.push(worker.lock("gpu").one_of(2).await.unwrap().into());
     }
-    let kept = worker.lock("kept").min_hold(MINUTE).await.unwrap();
+    let kept = worker.lock("kept").min_hold(LONG_TTL).await.unwrap();
     kept.release().await.unwrap();
     let waiter = tokio::spawn(operator.lock("a").into_future());
     let permit_waiter = tokio::spawn(operator.lock("gpu").one_of(2).into_future());
     for name in ["a", "gpu"] {
         let waits = async || operator.find(name).await.unwrap()[0].waiters == 1;
-        eventually("the waiter is counted", PATIENCE, waits).await;
+        eventually("the waiter is counted", LIMIT, waits).await;
     }
 
     let lister = operator.clone();
@@ -63,7 +55,7 @@ async fn every_kind_is_listed_and_unlocked(builder: impl Fn() -> Builder) {
     assert_eq!(Vec::from_iter(shown), expected);
     for holder in locks.iter().flat_map(|lock| &lock.holders) {
         assert_eq!(holder.owner.as_deref(), Some("worker-1"));
-        assert!((PATIENCE..2 * MINUTE).contains(&holder.remaining));
+        assert!(holder.remaining.abs_diff(LONG_TTL) < LIMIT);
     }
     assert_eq!(locks[0].holders[0].token, exclusive.token());
     assert_eq!(
@@ -74,13 +66,10 @@ async fn every_kind_is_listed_and_unlocked(builder: impl Fn() -> Builder) {
     for lock in &locks {
         assert_eq!(operator.unlock(lock).await.unwrap(), lock.holders.len());
     }
-    let next = timeout(PATIENCE, waiter).await.unwrap().unwrap().unwrap();
-    let permit = timeout(PATIENCE, permit_waiter)
-        .await
-        .unwrap()
-        .unwrap()
-        .unwrap();
-    assert!(matches!(exclusive.lost().await, LossReason::Gone { .. }));
+    let next = finished(waiter).await.unwrap().unwrap();
+    let permit = finished(permit_waiter).await.unwrap().unwrap();
+    let loss = finished(exclusive.lost()).await;
+    assert!(matches!(loss, LossReason::Gone { .. }));
     // An outdated listing does not remove the next holder.
     assert_eq!(operator.unlock(&locks[0]).await.unwrap(), 0);
     assert_eq!(operator.find("a").await.unwrap()[0].waiters, 0);
@@ -92,21 +81,20 @@ async fn every_kind_is_listed_and_unlocked(builder: impl Fn() -> Builder) {
 #[tokio::test]
 async fn on_masters_of_which_one_is_down() {
     let mut fleet = Fleet::start(3).await;
-    fleet[0].kill();
-    every_kind_is_listed_and_unlocked(|| builder(fleet.urls())).await;
+    every_kind_is_listed_and_unlocked(fleet.builder(), || fleet[0].kill()).await;
 }
 
 #[tokio::test]
 async fn behind_sentinel() {
     let group = Group::start().await;
-    let builder = || support::builder().sentinel(format!("redis://{GROUP}"), group.sentinel_urls());
-    every_kind_is_listed_and_unlocked(builder).await;
+    let builder = support::builder().sentinel(format!("redis://{GROUP}"), group.sentinel_urls());
+    every_kind_is_listed_and_unlocked(builder, || ()).await;
 }
 
 #[tokio::test]
 async fn on_a_cluster() {
     let shards = Shards::start(3, 0).await;
-    every_kind_is_listed_and_unlocked(|| support::builder().cluster(shards.urls(), 3)).await;
+    every_kind_is_listed_and_unlocked(support::builder().cluster(shards.urls(), 3), || ()).await;
 }
 
 #[tokio::test]
@@ -122,7 +110,7 @@ async fn the_keys_of_an_application_are_not_shown() {
         for _, key in ipairs(redis.call('KEYS', '*')) do redis.call('EXPIRE', key, 600) end
         redis.call('SET', 'permanent', '0123456789ab' .. ARGV[1])";
     let () = ask(&fleet[0].url(), cmd("EVAL").arg(fill).arg(0).arg(UUID)).await;
-    let redlock = builder(fleet.urls()).build().unwrap();
+    let redlock = fleet.client().await;
     assert_eq!(redlock.list("").await.unwrap(), []);
     for key in fleet[0].keys().await {
         assert_eq!(redlock.find(key).await.unwrap(), []);
@@ -134,23 +122,21 @@ async fn a_lock_of_the_first_release_is_shown_and_a_leftover_on_a_minority_is_no
     let fleet = Fleet::start(3).await;
     let token = format!("0123456789ab{UUID}");
     for (master, key, value) in [(0, "old", UUID), (1, "old", UUID), (2, "leftover", &token)] {
-        let () = ask(
-            &fleet[master].url(),
-            cmd("SETEX").arg(key).arg(60).arg(value),
-        )
-        .await;
+        fleet[master]
+            .run(&format!("SETEX {key} 3600 {value}"))
+            .await;
     }
-    let redlock = builder(fleet.urls()).build().unwrap();
+    let redlock = fleet.client().await;
     let [lock] = &redlock.list("").await.unwrap().try_into().unwrap();
     assert_eq!(redlock.unlock(lock).await.unwrap(), 1);
-    assert_eq!(fleet.get("old").await, [None, None, None]);
+    fleet.assert_free("old", LIMIT).await;
 }
 
 #[tokio::test]
 async fn without_scan_list_names_the_cause_and_find_works() {
     let fleet = Fleet::start_with(1, &["--rename-command", "SCAN", "hidden"]).await;
-    let redlock = builder(fleet.urls()).build().unwrap();
-    let _lock = redlock.lock("a").await.unwrap();
+    let redlock = fleet.client().await;
+    let _lock = redlock.lock("a").ttl(LONG_TTL).await.unwrap();
     let error = redlock.list("").await.unwrap_err().to_string();
     assert!(
         error.contains("SCAN") && error.contains(&fleet[0].addr().to_string()),
@@ -163,10 +149,11 @@ async fn without_scan_list_names_the_cause_and_find_works() {
 #[tokio::test]
 #[ignore = "a child process of other tests"]
 async fn lister() {
-    let Some(urls) = process::argument() else {
+    let Some(urls) = process::argument::<Vec<String>>() else {
         return;
     };
-    process::answer(&builder(urls).build().unwrap().list("").await.unwrap().len());
+    let redlock = client::connect(support::builder().masters(urls)).await;
+    process::answer(&redlock.list("").await.unwrap().len());
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     process::answer(
         &status

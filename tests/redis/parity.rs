@@ -5,17 +5,19 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use redquorum::{
-    HoldError, Inspection, LockError, LossReason, MemoryMaster, Outcome, Redlock, Retry, blocking,
+    Guard, HoldError, Inspection, LeaseHandle, LockError, LossReason, MemoryMaster, Outcome,
+    Redlock, Request, Retry, blocking,
 };
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
-use crate::support;
 use crate::support::fleet::Fleet;
+use crate::support::wait::{LIMIT, finished};
+use crate::support::{self, client};
 
 /// With this TTL or backoff, no extension, expiry or retry comes in time to pass a test that needs a notification.
 const HOUR: Duration = Duration::from_secs(3_600);
-const PATIENCE: Duration = Duration::from_secs(20);
+const DEFAULT_TTL: Duration = Duration::from_secs(10);
 const KEY: &str = "stock";
 
 enum Masters {
@@ -43,14 +45,23 @@ impl Masters {
     /// Another instance of the service. It is connected to all masters, so that it queues on the same one as the others.
     async fn redlock(&self) -> Redlock {
         let builder = match self {
-            Self::Real(fleet) => support::builder().masters(fleet.urls()),
+            Self::Real(fleet) => fleet.builder(),
             Self::Memory(masters) => support::builder().memory_masters(masters),
         };
         let retry = Retry::default().base(HOUR).cap(HOUR);
         let builder = support::pin_timeout(builder).ttl(HOUR).wait(HOUR);
-        let redlock = builder.retry(retry).build().unwrap();
-        redlock.masters().await;
-        redlock
+        client::connect(builder.retry(retry)).await
+    }
+
+    /// Takes the lock on all masters.
+    async fn hold(&self, request: Request) -> Guard {
+        match self {
+            Self::Real(fleet) => {
+                fleet.assert_free(KEY, LIMIT).await;
+                fleet.hold(request).await
+            }
+            Self::Memory(_) => request.await.unwrap(),
+        }
     }
 
     async fn redlocks<const N: usize>(&self) -> [Redlock; N] {
@@ -108,18 +119,14 @@ impl Masters {
     }
 }
 
-async fn soon<T>(future: impl IntoFuture<Output = T>) -> T {
-    timeout(PATIENCE, future).await.expect("it is notified")
-}
-
 async fn a_holder_notices_that_its_key_is_gone(mut masters: Masters) {
     let redlock = masters.redlock().await;
     for event in [Event::Delete, Event::Flush, Event::Overwrite] {
-        let guard = redlock.lock(KEY).auto_extend().await.unwrap();
+        let guard = masters.hold(redlock.lock(KEY).auto_extend()).await;
         // Let the watch begin, so that its first check is not what finds the change.
         sleep(Duration::from_millis(100)).await;
         masters.apply(event, 0..3).await;
-        let loss = soon(guard.lost()).await;
+        let loss = finished(guard.lost()).await;
         assert!(matches!(loss, LossReason::Gone { .. }), "{event:?}: {loss}");
     }
 }
@@ -127,13 +134,14 @@ async fn a_holder_notices_that_its_key_is_gone(mut masters: Masters) {
 async fn waiters_are_woken_in_order(masters: Masters) {
     let [holder, shared] = masters.redlocks().await;
     for is_one_instance in [false, true] {
-        let guard = holder.lock(KEY).await.unwrap();
+        let guard = masters.hold(holder.lock(KEY)).await;
         let order = Arc::new(Mutex::new(Vec::new()));
         let mut waiters = Vec::new();
         for number in 0..4 {
-            let (redlock, queued) = match is_one_instance {
-                true => (shared.clone(), 1),
-                false => (masters.redlock().await, number + 1),
+            let (redlock, queued) = if is_one_instance {
+                (shared.clone(), 1)
+            } else {
+                (masters.redlock().await, number + 1)
             };
             let order = order.clone();
             let section = redlock.lock(KEY).hold(move |_| async move {
@@ -143,7 +151,7 @@ async fn waiters_are_woken_in_order(masters: Masters) {
         }
         guard.release().await.unwrap();
         for waiter in waiters {
-            soon(waiter).await.unwrap().unwrap();
+            finished(waiter).await.unwrap().unwrap();
         }
         assert_eq!(*order.lock().unwrap(), [0, 1, 2, 3]);
     }
@@ -151,7 +159,7 @@ async fn waiters_are_woken_in_order(masters: Masters) {
 
 async fn a_waiter_that_gave_up_is_skipped(masters: Masters) {
     let [holder, quitter, patient] = masters.redlocks().await;
-    let guard = holder.lock(KEY).await.unwrap();
+    let guard = masters.hold(holder.lock(KEY)).await;
     let first = masters
         .start_waiter(1, quitter.lock(KEY).into_future())
         .await;
@@ -161,12 +169,15 @@ async fn a_waiter_that_gave_up_is_skipped(masters: Masters) {
     first.abort();
     assert!(first.await.unwrap_err().is_cancelled());
     drop(guard);
-    assert!(soon(second).await.unwrap().unwrap().is_valid());
+    assert!(finished(second).await.unwrap().unwrap().is_valid());
 }
 
 async fn a_waiting_writer_goes_before_later_readers(masters: Masters) {
     let [reader, writer, second, third] = masters.redlocks().await;
     let read = reader.lock(KEY).shared().await.unwrap();
+    if let Masters::Real(fleet) = &masters {
+        fleet.until_held(&read.lease()).await;
+    }
     let write = masters
         .start_waiter(1, writer.lock(KEY).into_future())
         .await;
@@ -176,10 +187,10 @@ async fn a_waiting_writer_goes_before_later_readers(masters: Masters) {
         reads.push(masters.start_waiter(2 + reads.len(), request).await);
     }
     read.release().await.unwrap();
-    let written = soon(write).await.unwrap().unwrap();
+    let written = finished(write).await.unwrap().unwrap();
     assert!(reads.iter().all(|read| !read.is_finished()));
     written.release().await.unwrap();
-    for read in soon(join_all(reads)).await {
+    for read in finished(join_all(reads)).await {
         assert!(read.unwrap().unwrap().is_valid());
     }
 }
@@ -196,7 +207,7 @@ async fn a_released_permit_goes_to_a_waiter(masters: Masters) {
         .unwrap_err();
     let number = first.lease().permit();
     first.release().await.unwrap();
-    let permit = soon(waiter).await.unwrap().unwrap();
+    let permit = finished(waiter).await.unwrap().unwrap();
     assert_eq!(permit.lease().permit(), number);
 }
 
@@ -207,21 +218,23 @@ async fn a_minority_may_fail_and_a_majority_may_not(mut masters: Masters) {
         (Event::Stop, Event::Continue),
     ] {
         masters.apply(fault, [0]).await;
-        soon(redlock.lock(KEY).hold(|_| async {})).await.unwrap();
+        finished(redlock.lock(KEY).hold(|_| async {}))
+            .await
+            .unwrap();
         masters.apply(fault, [1]).await;
         let refused = redlock.lock(KEY).try_once().await.unwrap_err();
         assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
         let waiter = tokio::spawn(redlock.lock(KEY).hold(|_| async {}));
         sleep(Duration::from_millis(10)).await;
         masters.apply(repair, 0..2).await;
-        soon(waiter).await.unwrap().unwrap();
+        finished(waiter).await.unwrap().unwrap();
     }
 }
 
 async fn an_operator_finds_and_unlocks_a_lock(masters: Masters) {
     let [service, operator] = masters.redlocks().await;
     assert_eq!(operator.inspect(KEY).await, Inspection::Free);
-    let guard = service.lock(KEY).auto_extend().await.unwrap();
+    let guard = masters.hold(service.lock(KEY).auto_extend()).await;
     sleep(Duration::from_millis(100)).await;
     let inspection = operator.inspect(KEY).await;
     assert!(matches!(inspection, Inspection::Held(holders) if holders[0].token == guard.token()));
@@ -229,7 +242,10 @@ async fn an_operator_finds_and_unlocks_a_lock(masters: Masters) {
     assert_eq!(listed.len(), 1);
     assert_eq!(listed[0].resource, KEY.as_bytes());
     operator.unlock(&listed[0]).await.unwrap();
-    assert!(matches!(soon(guard.lost()).await, LossReason::Gone { .. }));
+    assert!(matches!(
+        finished(guard.lost()).await,
+        LossReason::Gone { .. }
+    ));
 }
 
 async fn a_job_runs_once_and_a_ticket_is_resumed_once(masters: Masters) {
@@ -254,20 +270,32 @@ async fn a_job_runs_once_and_a_ticket_is_resumed_once(masters: Masters) {
 async fn an_applications_key_is_no_lock(mut masters: Masters) {
     masters.apply(Event::StoreData, 0..3).await;
     let redlock = masters.redlock().await;
-    let refused = soon(redlock.lock(KEY).retry(Retry::default()))
+    let refused = finished(redlock.lock(KEY).retry(Retry::default()))
         .await
         .unwrap_err();
     assert!(matches!(refused, LockError::NotALock { .. }), "{refused}");
     assert_eq!(redlock.inspect(KEY).await, Inspection::NotALock);
 }
 
+fn block_until_extended(lease: LeaseHandle) {
+    let mut least = Duration::MAX;
+    loop {
+        let remaining = lease.remaining();
+        assert!(!remaining.is_zero(), "it was not extended");
+        if remaining > least {
+            return;
+        }
+        least = remaining;
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
 async fn a_section_that_blocks_its_thread_keeps_its_lock(masters: Masters) {
-    let ttl = Duration::from_secs(2);
-    let outlast = move || std::thread::sleep(ttl + ttl / 10);
     let redlock = masters.redlock().await;
-    let request = redlock.lock("plain").ttl(ttl);
-    let plain = spawn_blocking(move || blocking::hold(request, |_| outlast()));
-    let section = redlock.lock(KEY).ttl(ttl).hold(|_| async { outlast() });
+    let request = redlock.lock("plain").ttl(DEFAULT_TTL);
+    let plain = spawn_blocking(move || blocking::hold(request, block_until_extended));
+    let request = redlock.lock(KEY).ttl(DEFAULT_TTL);
+    let section = request.hold(async |lease| block_until_extended(lease));
     section.await.unwrap();
     plain.await.unwrap().unwrap();
 }
@@ -281,7 +309,7 @@ async fn a_section_that_blocks_its_thread_notices_a_loss(masters: Masters) {
         unlocking.join().unwrap().unwrap();
         let began = Instant::now();
         while lease.is_valid() {
-            assert!(began.elapsed() < PATIENCE, "the loss goes unnoticed");
+            assert!(began.elapsed() < LIMIT, "the loss goes unnoticed");
             std::thread::sleep(Duration::from_millis(1));
         }
     });
@@ -291,7 +319,7 @@ async fn a_section_that_blocks_its_thread_notices_a_loss(masters: Masters) {
 #[tokio::test]
 async fn a_held_lock_is_still_extended_after_the_clock_is_paused() {
     let redlock = Masters::memory().redlock().await;
-    let request = redlock.lock(KEY).ttl(Duration::from_secs(10));
+    let request = redlock.lock(KEY).ttl(DEFAULT_TTL);
     let guard = request.auto_extend().await.unwrap();
     sleep(Duration::from_millis(50)).await;
     tokio::time::pause();
@@ -305,13 +333,13 @@ async fn a_held_lock_is_still_extended_after_the_clock_is_paused() {
 async fn an_instance_that_locks_in_a_loop_lets_another_go_first() {
     let masters = Masters::memory();
     let [busy, other] = masters.redlocks().await;
-    let guard = busy.lock(KEY).await.unwrap();
+    let guard = masters.hold(busy.lock(KEY)).await;
     let waiter = masters
         .start_waiter(1, other.lock(KEY).hold(|_| async {}))
         .await;
     guard.release().await.unwrap();
-    let _again = soon(busy.lock(KEY)).await.unwrap();
-    soon(waiter).await.unwrap().unwrap();
+    let _again = finished(busy.lock(KEY)).await.unwrap();
+    finished(waiter).await.unwrap().unwrap();
 }
 
 macro_rules! suite {

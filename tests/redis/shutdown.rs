@@ -4,17 +4,18 @@ use std::future::pending;
 
 use tokio::sync::oneshot;
 
-use crate::jobs::{MINUTE, PATIENCE, builder};
 use crate::support::fleet::Fleet;
 use crate::support::process::{self, Process};
+use crate::support::wait::{LIMIT, LONG_TTL};
+use crate::support::{self, client};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a child process of other tests"]
 async fn service() {
-    let Some(urls) = process::argument() else {
+    let Some(urls) = process::argument::<Vec<String>>() else {
         return;
     };
-    let redlock = builder(urls).ttl(MINUTE).build().unwrap();
+    let redlock = client::connect(support::builder().masters(urls).ttl(LONG_TTL)).await;
     let (started, has_started) = oneshot::channel();
     tokio::spawn(redlock.lock("job").hold(|_| {
         started.send(()).unwrap();
@@ -28,7 +29,7 @@ async fn service() {
                 .hold(|_| pending::<()>()),
         );
     }
-    process::answer(&redlock.shutdown(PATIENCE).await.is_ok());
+    process::answer(&redlock.shutdown(LIMIT).await.is_ok());
     std::process::exit(0);
 }
 
@@ -38,6 +39,6 @@ async fn twenty_exits_leave_no_lock_of_a_spawned_job() {
     for _ in 0..20 {
         let mut service = Process::test("shutdown::service", &fleet.urls());
         assert!(service.answer::<bool>().await);
-        fleet.assert_no_keys(PATIENCE).await;
+        fleet.assert_no_keys(LIMIT).await;
     }
 }

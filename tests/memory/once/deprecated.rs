@@ -1,25 +1,84 @@
-//! The deprecated `once_per`, elections and listings.
+//! The deprecated `once_per`.
 #![allow(deprecated)]
 
-use std::time::Duration;
+use std::cell::RefCell;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use redquorum::{InvalidRequest, LockError, LockKind, MemoryMaster, Retry};
+use futures::future::join_all;
+use redquorum::{InvalidRequest, LeaseHandle, LockError, Redlock};
 use tokio::time::{sleep, timeout};
 
-use crate::setup::{KEY, builder, executed, masters, ms, redlock};
+use crate::setup::{KEY, executed, masters, ms, redlock};
 
 const HOUR: Duration = Duration::from_secs(3600);
-const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+const PERIOD: Duration = Duration::from_secs(10);
+
+/// A period that does not end in the next two days.
+fn year() -> Duration {
+    let today = UNIX_EPOCH.elapsed().unwrap().as_secs() / 86_400;
+    let days = (300..366).find(|days| today % days + 3 < *days).unwrap();
+    Duration::from_secs(days * 86_400)
+}
+
+/// Sleeps until just after the start of a period, which it returns.
+async fn next_period(redlock: &Redlock) -> SystemTime {
+    let tick = || redlock.lock("clock").once_per(PERIOD).skew(Duration::ZERO);
+    drop(tick().await.unwrap());
+    loop {
+        sleep(PERIOD / 20).await;
+        if let Some(run) = tick().await.unwrap() {
+            return run.period_start;
+        }
+    }
+}
+
+/// They start up to a quarter of a period before or after each boundary.
+#[tokio::test(start_paused = true)]
+async fn ten_hosts_run_once_in_each_period() {
+    let masters = masters::<5>();
+    masters[4].kill();
+    let hosts = [(); 10].map(|()| redlock(&masters));
+    let origin = next_period(&hosts[0]).await;
+    let runs = RefCell::new(Vec::<LeaseHandle>::new());
+    let start = async |(number, host): (u32, u32)| {
+        let offset = PERIOD * ((host + number) % 5) / 8;
+        sleep(number * PERIOD - PERIOD / 4 + offset).await;
+        let request = hosts[host as usize].lock(KEY).once_per(PERIOD);
+        let run = request.await.unwrap()?;
+        assert!(!runs.borrow().iter().any(LeaseHandle::is_valid), "overlap");
+        runs.borrow_mut().push(run.guard.lease());
+        // Most runs end before the other hosts start. Some reach into the next period.
+        if number % 3 == 1 {
+            sleep(PERIOD + PERIOD / 10).await;
+        }
+        Some(run.period_start)
+    };
+    let starts = (1..=6).flat_map(|number| (0..10).map(move |host| (number, host)));
+    let ran = Vec::from_iter(join_all(starts.map(start)).await.into_iter().flatten());
+    assert_eq!(ran, Vec::from_iter((1..=6).map(|n| origin + n * PERIOD)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_that_is_delayed_past_a_boundary_leaves_the_next_period_open() {
+    let redlock = redlock(&masters::<1>());
+    let origin = next_period(&redlock).await;
+    sleep(PERIOD / 2).await;
+    let _earlier_run = redlock.lock(KEY).ttl(PERIOD * 3 / 4).await.unwrap();
+    for start in [origin, origin + PERIOD] {
+        let request = redlock.lock(KEY).once_per(PERIOD).skew(Duration::ZERO);
+        assert_eq!(request.await.unwrap().unwrap().period_start, start);
+    }
+}
 
 #[tokio::test(start_paused = true)]
 async fn a_period_has_one_run_until_its_marker_is_unlocked() {
     let masters = masters::<3>();
     let (here, there) = (redlock(&masters), redlock(&masters));
-    let other = || there.lock(KEY).once_per(YEAR).hold(async |_| 7);
+    let other = || there.lock(KEY).once_per(year()).hold(async |_| 7);
     let run = here
         .lock(KEY)
         .fenced()
-        .once_per(YEAR)
+        .once_per(year())
         .await
         .unwrap()
         .unwrap();
@@ -41,10 +100,10 @@ async fn a_period_has_one_run_until_its_marker_is_unlocked() {
 async fn a_request_that_gives_up_does_not_use_up_the_period() {
     let redlock = redlock(&masters::<1>());
     let earlier_run = redlock.lock(KEY).auto_extend().await.unwrap();
-    let error = redlock.lock(KEY).once_per(YEAR).await.unwrap_err();
+    let error = redlock.lock(KEY).once_per(year()).await.unwrap_err();
     assert!(matches!(error.cause(), LockError::Taken { .. }), "{error}");
     drop(earlier_run);
-    assert!(redlock.lock(KEY).once_per(YEAR).await.unwrap().is_some());
+    assert!(redlock.lock(KEY).once_per(year()).await.unwrap().is_some());
 }
 
 #[tokio::test(start_paused = true)]
@@ -71,53 +130,8 @@ async fn an_unusable_period_is_refused_before_anything_is_sent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_election_ignores_the_limits_of_the_builder_and_can_be_watched() {
-    let masters = masters::<3>();
-    let [first, second] = ["first", "second"].map(|name| {
-        let builder = builder(&masters).owner(name).max_hold(ms(1));
-        builder
-            .retry(Retry::default().attempts(1))
-            .build()
-            .unwrap()
-            .election(KEY)
-    });
-    let mut watch = first.watch();
-    assert_eq!(watch.changed().await, None);
-    let leadership = first.campaign().await.unwrap();
-    assert_eq!(watch.changed().await.unwrap().owner.unwrap(), "first");
-    let successor = tokio::spawn(async move { second.campaign().await });
-    timeout(HOUR / 60, watch.changed()).await.unwrap_err();
-    let term = leadership.term();
-    leadership.resign().await.unwrap();
-    let successor = successor.await.unwrap().unwrap();
-    assert!(successor.term() > term);
-    assert_eq!(watch.changed().await.unwrap().owner.unwrap(), "second");
-    timeout(HOUR + HOUR / 60, successor.lost())
-        .await
-        .unwrap_err();
-}
-
-#[tokio::test(start_paused = true)]
-async fn list_and_unlock_need_a_quorum_and_no_more() {
-    let masters = masters::<3>();
-    let redlock = builder(&masters).ttl(HOUR).build().unwrap();
-    let _share = redlock.lock("{a}b").shared().await.unwrap();
-    let _permit = redlock.lock("{a}b").one_of(1024).await.unwrap();
-    masters[0].stall();
-    let locks = redlock.list("{a}b").await.unwrap();
-    let kinds: Vec<_> = locks.iter().map(|lock| lock.kind).collect();
-    assert_eq!(kinds, [LockKind::Shared, LockKind::Permits]);
-    assert_eq!(redlock.unlock(&locks[0]).await.unwrap(), 1);
-    assert_eq!(redlock.find("{a}b").await.unwrap().len(), 1);
-    masters[1].kill();
-    let error = redlock.list("").await.unwrap_err();
-    assert!(error.to_string().contains("cut off [m2]"), "{error}");
-    redlock.unlock(&locks[1]).await.unwrap_err();
-}
-
-#[tokio::test(start_paused = true)]
 async fn the_leftover_of_a_failed_attempt_is_no_run() {
-    let elsewhere = redlock(&masters::<1>()).lock(KEY).once_per(YEAR).await;
+    let elsewhere = redlock(&masters::<1>()).lock(KEY).once_per(year()).await;
     let masters = masters::<3>();
     masters[0].set(
         &elsewhere.unwrap().unwrap().marker,
@@ -128,25 +142,9 @@ async fn the_leftover_of_a_failed_attempt_is_no_run() {
     assert!(
         redlock(&masters)
             .lock(KEY)
-            .once_per(YEAR)
+            .once_per(year())
             .await
             .unwrap()
             .is_some()
     );
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_observer_sees_no_change_when_the_leader_survives_a_restart() {
-    let masters = masters::<3>();
-    let leadership = redlock(&masters).election(KEY).campaign().await.unwrap();
-    let mut watch = redlock(&masters).election(KEY).watch();
-    assert_eq!(watch.changed().await.unwrap().token, leadership.token());
-    masters.iter().for_each(MemoryMaster::kill);
-    timeout(ms(2_000), watch.changed()).await.unwrap_err();
-    let mut newcomer = redlock(&masters).election(KEY).watch();
-    assert_eq!(newcomer.changed().await, None);
-    masters.iter().for_each(MemoryMaster::restart);
-    timeout(ms(20_000), watch.changed()).await.unwrap_err();
-    leadership.resign().await.unwrap();
-    assert_eq!(watch.changed().await, None);
 }

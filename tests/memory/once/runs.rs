@@ -22,9 +22,10 @@ enum Error {
 
 fn charge(redlock: &Redlock, until_success: bool) -> Once {
     let once = redlock.lock(KEY).once("charge", DAY);
-    match until_success {
-        true => once.until_success(),
-        false => once,
+    if until_success {
+        once.until_success()
+    } else {
+        once
     }
 }
 
@@ -304,9 +305,10 @@ async fn a_success_is_recorded_after_an_outage_or_else_reported() {
             sleep(outage).await;
             masters.iter().for_each(MemoryMaster::restart);
         });
-        match outage < ms(10_000) {
-            true => assert!(result.is_ok() && copies(&masters) >= 2, "{result:?}"),
-            false => assert!(matches!(result, Err(HoldError::Unrecorded { .. }))),
+        if outage < ms(10_000) {
+            assert!(result.is_ok() && copies(&masters) >= 2, "{result:?}")
+        } else {
+            assert!(matches!(result, Err(HoldError::Unrecorded { .. })))
         }
     }
 }

@@ -1,9 +1,9 @@
 //! The cases of `matrix.rs` under the ACL lines that releases have documented.
 
 use super::case::Operation;
-use super::kind::Kind;
 use super::matrix;
 use crate::support::fleet::Fleet;
+use crate::support::kind::Kind;
 
 const PLAIN_7C263DC: &str = "~lock:* -@all +client|id +client|kill +client|tracking +client|caching +info +ping \
     +set +get +del +pexpire +eval +evalsha +script|load";

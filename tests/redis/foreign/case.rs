@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use redis::AsyncCommands;
 use redis::aio::MultiplexedConnection;
-use redquorum::{Inspection, LockError, Redlock, Wait};
+use redquorum::{ExtendError, Guard, Inspection, LockError, Redlock, Wait};
 
 use super::data::{Data, Snapshot, assert_error, assert_hidden};
-use super::kind::{Held, Key, Kind};
-
-const TTL: Duration = Duration::from_secs(10);
+use super::key::Key;
+use crate::support::held::Held;
+use crate::support::kind::Kind;
+use crate::support::wait::LONG_TTL;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Operation {
@@ -42,15 +43,15 @@ impl Operation {
             Wait(Queue),
             KeepWaiting(Lock),
             KeepWaiting(Queue),
-            Extend,
             Release,
             Drop,
         ];
+        let extend: &[Self] = if kind.has_guard() { &[Extend] } else { &[] };
         let special: &[Self] = match kind {
             Kind::Plain => &[Inspect, List, Detach, Resume, ResumeInTurn, Unlock],
             Kind::Fenced => &[Acquire(Counter), KeepWaiting(Counter), Detach, Resume],
             Kind::Shared => &[Unlock],
-            Kind::Permit => &[
+            Kind::OneOf => &[
                 Wait(Reservations),
                 KeepWaiting(Reservations),
                 Inspect,
@@ -59,11 +60,14 @@ impl Operation {
                 Resume,
                 Unlock,
             ],
-            Kind::OncePer => &[Acquire(Marker)],
+            Kind::SomeOf => &[Wait(Reservations), KeepWaiting(Reservations)],
             Kind::Election => &[Acquire(Counter), Inspect],
-            Kind::Several | Kind::MinHold => &[],
+            // It waits like a plain lock, before it has a ticket.
+            Kind::Resume => return vec![Extend, Release, Drop],
+            _ if kind.is_once() => &[Acquire(Marker)],
+            _ => &[],
         };
-        [&common, special].concat()
+        [&common, extend, special].concat()
     }
 }
 
@@ -101,9 +105,7 @@ impl Case<'_> {
     }
 
     async fn occupy(&mut self, key: Key) {
-        for key in self.kind.keys(key, &self.name) {
-            self.write(&key).await;
-        }
+        self.write(&key.of(self.kind, &self.name)).await;
     }
 
     async fn write(&mut self, key: &str) {
@@ -126,13 +128,15 @@ impl Case<'_> {
         let expected = self.expected_error(key);
         async move {
             let result = match (looks_taken, kind) {
-                (true, Kind::Election) => Kind::Fenced.acquire_taken(&redlock, &name).await,
-                (true, _) => kind.acquire_taken(&redlock, &name).await,
-                (false, _) => Box::pin(kind.acquire(&redlock, &name, Wait::Forever)).await,
+                (true, Kind::Election) => acquire_taken(Kind::Fenced, &redlock, &name).await,
+                (true, _) => acquire_taken(kind, &redlock, &name).await,
+                (false, _) => kind.call(&redlock, &name).acquire(Wait::Forever).await,
             };
             match (result, expected) {
                 (Ok(held), None) => {
-                    held.guard().extend(TTL).await.unwrap();
+                    if kind.has_guard() {
+                        extend(&held).await.unwrap();
+                    }
                     held.release().await.unwrap();
                 }
                 (Err(error), Some((variant, phrases))) => {
@@ -164,29 +168,14 @@ impl Case<'_> {
         let ([_, holder, impatient], rival) = (self.clients, self.kind.rival());
         // A request that times out must meet the data before it does.
         let occupy_first = occupy_first || self.looks_taken(key);
-        let held = rival
-            .acquire(holder, &self.name, Wait::Forever)
-            .await
-            .unwrap();
         // Otherwise the waiter could get a master's vote before the data replaces it there.
-        let lock = &rival.keys(Key::Lock, &self.name)[0];
-        for master in self.masters {
-            let exists = redis::cmd("EXISTS").arg(lock).take();
-            while !exists
-                .query_async::<bool>(&mut master.clone())
-                .await
-                .unwrap()
-            {
-                held.guard().extend(TTL).await.unwrap();
-            }
-        }
+        let held = self.hold_everywhere(rival, holder).await;
         if occupy_first {
             self.occupy(key).await;
         }
         let waiter = self.acquire(key);
         let others = async {
-            let error = rival
-                .acquire_taken(impatient, &self.name)
+            let error = acquire_taken(rival, impatient, &self.name)
                 .await
                 .unwrap_err();
             assert_error(
@@ -208,7 +197,7 @@ impl Case<'_> {
         self.occupy(Key::Lock).await;
         let (redlock, name) = (&self.clients[0], &*self.name);
         let found = match self.kind {
-            Kind::Permit => redlock.inspect_permits(name, 2).await.unwrap(),
+            Kind::OneOf => redlock.inspect_permits(name, 2).await.unwrap(),
             Kind::Election => {
                 let election = redlock.election(name);
                 for leader in [election.leader().await, election.watch().changed().await] {
@@ -235,28 +224,31 @@ impl Case<'_> {
         assert_eq!(self.clients[0].find(&self.name).await.unwrap(), []);
     }
 
-    /// An acquisition skips a master that is slow. On a bare quorum, data on one master would end the lock.
-    async fn hold_everywhere(&self, redlock: &Redlock) -> Held {
-        let held = self
-            .kind
-            .acquire(redlock, &self.name, Wait::Forever)
-            .await
-            .unwrap();
-        let key = &self.kind.keys(Key::Lock, &self.name)[0];
+    /// On a bare quorum, data on one master would end the lock. Unlike `Fleet::hold`, this opens no
+    /// connections, of which thousands of cases would need too many.
+    async fn hold_everywhere(&self, kind: Kind, redlock: &Redlock) -> Held {
+        let call = kind.call(redlock, &self.name);
+        let held = call.acquire(Wait::Forever).await.unwrap();
+        let key = Key::Lock.of(kind, &self.name);
         for master in self.masters {
-            while !master.clone().exists::<_, bool>(key).await.unwrap() {
-                held.guard().extend(TTL).await.unwrap();
+            while !master.clone().exists::<_, bool>(&key).await.unwrap() {
+                // An acquisition skips a master that is slow. A section repairs that by itself.
+                if kind.has_guard() {
+                    extend(&held).await.unwrap();
+                }
             }
         }
         held
     }
 
     async fn overwrite_held(&mut self, operation: Operation) {
-        let held = self.hold_everywhere(&self.clients[0]).await;
+        let held = self.hold_everywhere(self.kind, &self.clients[0]).await;
         self.occupy(Key::Lock).await;
         match operation {
-            Operation::Extend => self.assert_fails_if_blocked(held.guard().extend(TTL).await),
-            Operation::Detach => self.assert_fails_if_blocked(held.into_guard().detach(TTL).await),
+            Operation::Extend => self.assert_fails_if_blocked(extend(&held).await),
+            Operation::Detach => {
+                self.assert_fails_if_blocked(into_guard(held).detach(LONG_TTL).await)
+            }
             Operation::Release => {
                 let released = held.release().await;
                 assert_hidden(&released);
@@ -268,11 +260,11 @@ impl Case<'_> {
 
     async fn resume(&mut self, operation: Operation) {
         let redlock = &self.clients[0];
-        let held = self.hold_everywhere(redlock).await;
-        let ticket = held.into_guard().detach(TTL).await.unwrap();
+        let held = self.hold_everywhere(self.kind, redlock).await;
+        let ticket = into_guard(held).detach(LONG_TTL).await.unwrap();
         let mut wait = Wait::Forever;
         if operation == Operation::ResumeInTurn {
-            let key = &self.kind.keys(Key::Lock, &self.name)[0];
+            let key = &Key::Lock.of(self.kind, &self.name);
             let value: String = self.occupied[0].clone().get(key).await.unwrap();
             let id = value.strip_suffix("-ticket").unwrap();
             self.write(&format!("lock:redquorum:resume:{id}")).await;
@@ -293,7 +285,7 @@ impl Case<'_> {
     /// The listing is older than the data.
     async fn unlock(&mut self) {
         let [redlock, holder, _] = self.clients;
-        let _held = self.hold_everywhere(holder).await;
+        let _held = self.hold_everywhere(self.kind, holder).await;
         self.occupy(Key::Queue).await;
         let [lock] = &redlock.find(&self.name).await.unwrap().try_into().unwrap();
         assert_eq!(lock.waiters, 0);
@@ -309,5 +301,28 @@ impl Case<'_> {
         if let Err(error) = result {
             assert_error(&error, "", &[]);
         }
+    }
+}
+
+/// Waits briefly in vain, and then tries once. The cause of the first error depends on how fast the
+/// masters are.
+async fn acquire_taken(kind: Kind, redlock: &Redlock, name: &str) -> Result<Held, LockError> {
+    let call = kind.call(redlock, name);
+    let waited = call.clone().acquire(Duration::from_millis(100)).await;
+    assert_error(&waited.unwrap_err(), "", &[]);
+    call.acquire(Wait::No).await
+}
+
+pub async fn extend(held: &Held) -> Result<(), ExtendError> {
+    for guard in held.guards() {
+        guard.extend(LONG_TTL).await?;
+    }
+    Ok(())
+}
+
+fn into_guard(held: Held) -> Guard {
+    match held {
+        Held::One(guard) => guard,
+        other => panic!("{other:?} has no single guard"),
     }
 }

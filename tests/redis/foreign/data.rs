@@ -115,9 +115,10 @@ impl Snapshot {
             pipe.query_async(&mut self.connection).await.unwrap();
         assert!(dump.is_some(), "deleted: {key}, {data:?}");
         assert!(dump == Some(self.dump), "changed: {key}, {data:?}");
-        let expected = match data.expires {
-            true => LIFE_MILLIS - 600_000..=LIFE_MILLIS,
-            false => -1..=-1,
+        let expected = if data.expires {
+            LIFE_MILLIS - 600_000..=LIFE_MILLIS
+        } else {
+            -1..=-1
         };
         assert!(
             expected.contains(&left),

@@ -1,7 +1,10 @@
 //! Tokens that have no quorum, and together block one.
 
-use super::{builder, connect};
+use super::builder;
+use crate::support::client::connect;
 use crate::support::fleet::Fleet;
+use crate::support::inspect;
+use crate::support::wait::LIMIT;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn two_leftovers_that_block_a_lock_are_listed_and_removable() {
@@ -14,11 +17,10 @@ async fn two_leftovers_that_block_a_lock_are_listed_and_removable() {
     let redlock = connect(builder(&fleet.urls())).await;
     redlock.lock("a").try_once().await.unwrap_err();
     redlock.settled().await;
+    inspect::assert_free(&fleet.urls()[2..], "lock:a", LIMIT).await;
 
-    let (listed, found) = (
-        redlock.list("").await.unwrap(),
-        redlock.find("a").await.unwrap(),
-    );
+    let listed = redlock.list("").await.unwrap();
+    let found = redlock.find("a").await.unwrap();
     for locks in [&listed, &found] {
         assert_eq!(locks.len(), 1, "{locks:?}");
         let holders = locks[0].holders.iter();
@@ -31,6 +33,6 @@ async fn two_leftovers_that_block_a_lock_are_listed_and_removable() {
         );
     }
     assert_eq!(redlock.unlock(&found[0]).await.unwrap(), 2);
-    assert_eq!(fleet.get("lock:a").await, [None, None, None]);
+    fleet.assert_free("lock:a", LIMIT).await;
     drop(redlock.lock("a").try_once().await.unwrap());
 }

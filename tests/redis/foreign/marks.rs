@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use redquorum::Builder;
+use redquorum::{Builder, Fault};
 
+use super::builder;
 use super::data::{Data, assert_hidden};
-use super::{PATIENCE, builder};
-use crate::support;
 use crate::support::server::{DURABLE, Server};
 use crate::support::shards::Shards;
-use crate::support::wait::eventually;
+use crate::support::wait::{LIMIT, LONG_TTL, eventually};
+use crate::support::{self, client};
 
 const PROBES: &[&str] = &["{none}:since", "{none0}:since", "{none1}:since"];
 
@@ -25,12 +25,10 @@ async fn lock_beside(server: &Server, tag: &str, keys: &[&str], builder: impl Fn
                     .await,
             );
         }
-        let redlock = builder().key_prefix(format!("{number}:")).build().unwrap();
-        let lock = redlock.lock("a").wait(PATIENCE).await;
+        let redlock = client::connect(builder().key_prefix(format!("{number}:"))).await;
+        let lock = redlock.lock("a").wait(LIMIT).await;
         drop(lock.unwrap_or_else(|error| panic!("{data:?}: {error}")));
-        let masters = redlock.masters().await;
-        assert!(masters.has_quorum(), "{data:?}: {masters}");
-        assert_hidden(&masters);
+        assert_hidden(&redlock.masters().await);
         for snapshot in snapshots {
             snapshot.assert_unchanged().await;
         }
@@ -49,12 +47,11 @@ fn quarantined(server: &Server) -> Builder {
 }
 
 async fn replica_of(primary: &Server) -> Server {
-    primary.run("CONFIG SET repl-diskless-sync-delay 0").await;
     let (replica, address) = (Server::start().await, primary.addr());
     replica
         .run(&format!("REPLICAOF {} {}", address.ip(), address.port()))
         .await;
-    eventually("the replica is connected", PATIENCE, async || {
+    eventually("the replica is connected", LIMIT, async || {
         replica
             .ask::<String>("INFO replication")
             .await
@@ -66,8 +63,8 @@ async fn replica_of(primary: &Server) -> Server {
 
 /// The only key on the server that ends with `suffix`, while a client holds the lock `a`.
 async fn key_ending(server: &Server, builder: Builder, suffix: &str) -> String {
-    let redlock = builder.key_prefix("").build().unwrap();
-    let _lock = redlock.lock("a").wait(PATIENCE).await.unwrap();
+    let redlock = client::connect(builder.key_prefix("")).await;
+    let _lock = redlock.lock("a").wait(LIMIT).await.unwrap();
     let [key] = server.ask(&format!("KEYS *{suffix}")).await;
     key
 }
@@ -84,7 +81,7 @@ async fn s21_probes_leave_data_alone_on_a_cluster() {
     let node = &shards.nodes[0];
     lock_beside(node, "", PROBES, || builder(&shards.urls())).await;
 
-    let cluster = || support::builder().cluster(shards.urls(), 1);
+    let cluster = || support::builder().cluster(shards.urls(), 1).ttl(LONG_TTL);
     let key = key_ending(node, cluster(), "}a").await;
     for tag in ["", key.strip_suffix('a').unwrap()] {
         lock_beside(node, tag, PROBES, cluster).await;
@@ -121,12 +118,13 @@ async fn s13_data_at_a_mark_does_not_end_the_quarantine() {
     for data in Data::all() {
         let snapshot = data.write(&connection, "lock:{data}:since").await;
         let builder = builder(&[server.url()]).restart_quarantine(true);
-        let redlock = builder
-            .ttl(3 * PATIENCE)
-            .max_ttl(3 * PATIENCE)
-            .build()
-            .unwrap();
-        assert!(redlock.lock("a").try_once().await.is_err(), "{data:?}");
+        let redlock = client::cold(builder);
+        let is_quarantined = async || {
+            let error = redlock.lock("a").try_once().await.unwrap_err();
+            let fault = error.report().and_then(|report| report.first_fault());
+            matches!(fault, Some(Fault::Quarantined { .. }))
+        };
+        eventually(&format!("a quarantine: {data:?}"), LIMIT, is_quarantined).await;
         snapshot.assert_unchanged().await;
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! A seed decides which cases run side by side, and which masters have the data. `SEED=7` sets another.
 
+use std::collections::HashSet;
 use std::panic::AssertUnwindSafe;
 
 use futures::future::join_all;
@@ -11,14 +12,17 @@ use tokio::time::timeout;
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::{NoSubscriber, set_default};
 
+use super::builder;
 use super::case::{Case, Operation};
 use super::data::{Data, assert_hidden};
-use super::kind::Kind;
-use super::{PATIENCE, builder, connect};
-use crate::support;
+use super::key::kinds;
+
+use crate::support::client::connect;
 use crate::support::fleet::Fleet;
+use crate::support::kind::Kind;
 use crate::support::rng::Rng;
 use crate::support::server::Server;
+use crate::support::wait::LIMIT;
 
 /// Most of the running cases sleep until a waiter polls.
 const CONCURRENCY: usize = 24;
@@ -39,6 +43,16 @@ async fn s21_no_operation_changes_or_shows_data() {
     log.lines().for_each(|line| assert_hidden(&line));
 }
 
+/// Each operation of each kind, with one type of data.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn s21_each_operation_leaves_a_sample_of_data_alone() {
+    let mut seen = HashSet::new();
+    let mut cases = cases(|_, _| true);
+    cases.retain(|(kind, operation, _)| seen.insert(format!("{kind:?} {operation:?}")));
+    let fleet = Fleet::start(3).await;
+    run(&fleet, &fleet.urls(), true, cases).await;
+}
+
 fn seed() -> u64 {
     std::env::var("SEED").map_or(0, |seed| seed.parse().expect("SEED is a number"))
 }
@@ -46,7 +60,7 @@ fn seed() -> u64 {
 /// The selected operations with all data, shuffled.
 pub fn cases(select: impl Fn(Kind, Operation) -> bool) -> Vec<(Kind, Operation, Data)> {
     let mut cases = Vec::new();
-    for kind in Kind::ALL {
+    for kind in kinds() {
         for operation in Operation::all(kind) {
             if select(kind, operation) {
                 cases.extend(Data::all().map(|data| (kind, operation, data)));
@@ -66,12 +80,17 @@ pub async fn run(
     cases: Vec<(Kind, Operation, Data)>,
 ) {
     let masters = join_all(fleet.iter().map(Server::connection)).await;
-    let of_one = clients(builder(&urls[..1])).await;
-    // Where the masters differ, a read needs all three, and by default the last has only the short timeout.
-    let of_three = clients(support::pin_timeout(builder(urls))).await;
+    // Where the masters differ, each answer is needed, so none may be skipped as slow.
+    let of_one = clients(builder(&urls[..1]).master_timeout(LIMIT)).await;
+    let of_three = clients(builder(urls).master_timeout(LIMIT)).await;
+    // A detach tries to repair a minority for a whole master timeout.
+    let detaching = clients(builder(urls)).await;
     let run_case = async |(number, (kind, operation, data))| {
         let (layout, clients, occupied, blocks_quorum) =
             match Rng::of(seed() ^ number as u64).index(9) {
+                master @ 0..3 if operation == Operation::Detach => {
+                    ("1 of 3", &detaching, &masters[master..=master], false)
+                }
                 master @ 0..3 => ("1 of 3", &of_three, &masters[master..=master], false),
                 3..5 => ("2 of 3", &of_three, &masters[1..], true),
                 5..7 => ("3 of 3", &of_three, &masters[..], true),
@@ -96,7 +115,8 @@ pub async fn run(
     };
     let running = stream::iter(cases.into_iter().enumerate()).map(run_case);
     let outcomes: Vec<_> = running.buffer_unordered(CONCURRENCY).collect().await;
-    join_all(of_one.iter().chain(&of_three).map(Redlock::settled)).await;
+    let all = of_one.iter().chain(&of_three).chain(&detaching);
+    join_all(all.map(Redlock::settled)).await;
 
     let mut failures = Vec::new();
     for (label, failure, snapshots) in outcomes {
@@ -126,7 +146,7 @@ async fn clients(builder: Builder) -> [Redlock; 3] {
 }
 
 async fn failure_of(label: &str, check: impl Future) -> Option<String> {
-    match timeout(PATIENCE, AssertUnwindSafe(check).catch_unwind()).await {
+    match timeout(LIMIT, AssertUnwindSafe(check).catch_unwind()).await {
         Ok(Ok(_)) => None,
         Ok(Err(panic)) => {
             let message = panic.downcast_ref().map_or("panicked", String::as_str);

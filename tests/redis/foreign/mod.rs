@@ -6,29 +6,18 @@ mod acl;
 mod case;
 mod crossslot;
 mod data;
-mod kind;
+mod key;
 mod leftovers;
 mod marks;
 mod matrix;
 mod waiting;
 
-use std::time::Duration;
-
-use redquorum::{Builder, Redlock};
+use redquorum::Builder;
 
 use crate::support;
-
-/// A limit that only a failing test reaches.
-const PATIENCE: Duration = Duration::from_secs(20);
+use crate::support::wait::LONG_TTL;
 
 fn builder(urls: &[String]) -> Builder {
-    support::builder().masters(urls).key_prefix("lock:")
-}
-
-/// A client that is connected to all its masters.
-async fn connect(builder: Builder) -> Redlock {
-    let redlock = builder.build().unwrap();
-    let masters = redlock.masters().await;
-    assert!(masters.has_quorum(), "{masters}");
-    redlock
+    let builder = support::builder().masters(urls);
+    builder.key_prefix("lock:").ttl(LONG_TTL)
 }

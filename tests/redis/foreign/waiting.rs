@@ -5,30 +5,35 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use redquorum::Wait;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
+use super::builder;
 use super::data::{Data, assert_error};
-use super::kind::{Key, Kind};
-use super::{PATIENCE, builder, connect};
+use super::key::{Key, kinds};
+use crate::support::client::connect;
 use crate::support::fleet::Fleet;
+use crate::support::kind::Kind;
 use crate::support::server::Server;
+use crate::support::wait::finished;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// One waiter for each type of data waits for a second. A single one that spins sends thousands of commands.
 async fn assert_no_spinning(kind: Kind, key: Key) {
     let server = Server::start().await;
-    let (connection, urls) = (server.connection().await, [server.url()]);
-    let (holder, waiter) = (connect(builder(&urls)).await, connect(builder(&urls)).await);
+    let connection = server.connection().await;
+    let holder = connect(builder(&[server.url()])).await;
+    let waiter = connect(builder(&[server.url()])).await;
     let waiters = join_all(Data::all().map(async |data| {
         let name = crate::support::masters::unique("r");
         let _held = kind
             .rival()
-            .acquire(&holder, &name, Wait::Forever)
+            .call(&holder, &name)
+            .acquire(Wait::Forever)
             .await
             .unwrap();
-        let snapshot = data.write(&connection, &kind.keys(key, &name)[0]).await;
-        kind.acquire(&waiter, &name, SECOND).await.unwrap_err();
+        let snapshot = data.write(&connection, &key.of(kind, &name)).await;
+        kind.call(&waiter, &name).acquire(SECOND).await.unwrap_err();
         snapshot.assert_unchanged().await;
     }))
     .await;
@@ -44,11 +49,10 @@ async fn assert_no_spinning(kind: Kind, key: Key) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_waiters_do_not_spin() {
-    let kinds = [Kind::Plain, Kind::Shared, Kind::Permit, Kind::Several];
-    let cases = kinds
-        .into_iter()
-        .flat_map(|kind| [(kind, Key::Lock), (kind, Key::Queue)]);
-    let cases = cases.chain([(Kind::Permit, Key::Reservations)]);
+    // An election never gives up.
+    let kinds = kinds().filter(|kind| *kind != Kind::Election);
+    let cases = kinds.flat_map(|kind| [(kind, Key::Lock), (kind, Key::Queue)]);
+    let cases = cases.chain([(Kind::OneOf, Key::Reservations)]);
     stream::iter(cases)
         .for_each_concurrent(3, |(kind, key)| assert_no_spinning(kind, key))
         .await;
@@ -57,8 +61,9 @@ async fn s21_waiters_do_not_spin() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_a_semaphore_works_with_its_other_permits() {
     let server = Server::start().await;
-    let (connection, urls) = (server.connection().await, [server.url()]);
-    let (holder, waiter) = (connect(builder(&urls)).await, connect(builder(&urls)).await);
+    let connection = server.connection().await;
+    let holder = connect(builder(&[server.url()])).await;
+    let waiter = connect(builder(&[server.url()])).await;
     let cases = Data::all().enumerate().map(async |(number, data)| {
         let (name, free) = (format!("gpu-{number}"), number % 3);
         let occupy = async |permit| {
@@ -87,9 +92,7 @@ async fn s21_a_semaphore_works_with_its_other_permits() {
             snapshot.assert_unchanged().await;
         }
     });
-    timeout(PATIENCE, join_all(cases))
-        .await
-        .expect("no request hangs");
+    finished(join_all(cases)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -98,13 +101,17 @@ async fn a_lock_of_another_library_is_waited_for() {
     let redlock = connect(builder(&[server.url()])).await;
     let cases = Kind::ALL.map(async |kind| {
         let name = format!("{kind:?}");
-        let (key, longest) = (&kind.keys(Key::Lock, &name)[0], "x".repeat(256));
-        server.run(&format!("SET {key} {longest} PX 500")).await;
-        kind.acquire(&redlock, &name, PATIENCE).await.unwrap();
+        let key = Key::Lock.of(kind, &name);
+        let longest = "x".repeat(256);
+        let began = Instant::now();
+        server.run(&format!("SET {key} {longest} PX 501")).await;
+        kind.call(&redlock, &name)
+            .acquire(Wait::Forever)
+            .await
+            .unwrap();
+        assert!(began.elapsed() >= SECOND / 2, "{kind:?}");
     });
-    timeout(PATIENCE, join_all(cases))
-        .await
-        .expect("no request hangs");
+    finished(join_all(cases)).await;
 }
 
 /// Increments a counter on one server a thousand times, and returns how many commands that server got beside them in a second.
@@ -131,14 +138,18 @@ async fn commands_beside_writes(server: &Server, key: &str) -> f64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn p3_a_key_that_keeps_changing_makes_no_waiter_spin() {
-    join_all([Kind::Plain, Kind::Shared, Kind::Permit].map(async |kind| {
+    // Every other kind waits like one of these.
+    join_all([Kind::Plain, Kind::Shared, Kind::OneOf].map(async |kind| {
         let server = Server::start().await;
-        let (redlock, key) = (connect(builder(&[server.url()])).await, &kind.keys(Key::Lock, "r")[0]);
+        let redlock = connect(builder(&[server.url()])).await;
+        let key = &Key::Lock.of(kind, "r");
         server.run(&format!("SET {key} 0 EX 600")).await;
-        tokio::select! {
-            _ = kind.acquire(&redlock, "r", Wait::Forever) => panic!("{kind:?} has stopped waiting"),
-            rate = commands_beside_writes(&server, key) => assert!(rate < 100.0, "{kind:?}: {rate}"),
-        }
+        let waiting = kind.call(&redlock, "r").acquire(Wait::Forever);
+        let rate = tokio::select! {
+            _ = waiting => panic!("{kind:?} has stopped waiting"),
+            rate = commands_beside_writes(&server, key) => rate,
+        };
+        assert!(rate < 100.0, "{kind:?}: {rate}");
     }))
     .await;
 }

@@ -6,19 +6,21 @@ use redquorum::{HoldError, Outcome, Redlock, Wait};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::jobs::{PATIENCE, builder};
 use crate::support::fleet::Fleet;
+use crate::support::kind::DAY;
 use crate::support::process::{self, Process};
 use crate::support::rng::{random, random_share};
+use crate::support::server::DURABLE;
 use crate::support::shards::Shards;
-use crate::support::wait::eventually;
+use crate::support::wait::{LIMIT, LONG_TTL, eventually};
+use crate::support::{self, client};
 
 const BATCH: usize = 20;
-const DAY: Duration = Duration::from_secs(86_400);
 
 /// Returns whether the order was charged here. For odd orders only success counts.
 async fn charge(redlock: Redlock, order: usize) -> bool {
-    let mut once = redlock.lock(format!("order:{order}")).once("charge", DAY);
+    let request = redlock.lock(format!("order:{order}")).wait(LIMIT);
+    let mut once = request.once("charge", DAY);
     if order % 2 == 1 {
         once = once.until_success();
     }
@@ -33,15 +35,14 @@ async fn charge(redlock: Redlock, order: usize) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a child process of other tests"]
 async fn shop() {
-    let Some(urls) = process::argument() else {
+    let Some(urls) = process::argument::<Vec<String>>() else {
         return;
     };
     let mut requests = process::requests::<String>();
     let quarantine = requests.next().unwrap().parse().unwrap();
-    let redlock = builder(urls)
-        .restart_quarantine(quarantine)
-        .build()
-        .unwrap();
+    // Masters may be down already.
+    let builder = support::builder().masters(urls);
+    let redlock = client::cold(builder.restart_quarantine(quarantine));
     for batch in requests {
         let first = BATCH * batch.parse::<usize>().unwrap();
         let orders = (first..first + BATCH).map(|order| {
@@ -55,26 +56,26 @@ async fn shop() {
 
 /// Two masters at a time are stopped. With `restarts` they may be killed instead.
 async fn fail_at_random(fleet: &mut Fleet, restarts: bool, faults: &mut usize) {
-    let observer = builder(fleet.urls()).restart_quarantine(restarts);
-    let observer = observer.build().unwrap();
+    let observer = client::connect(fleet.builder().restart_quarantine(restarts)).await;
     loop {
-        let all_vote = async || observer.masters().await.voting() == fleet.len();
-        eventually("all masters vote", PATIENCE, all_vote).await;
+        client::until_all_vote(&observer).await;
         let first = random() as usize % 5;
         let victims = [first, (first + 1 + random() as usize % 4) % 5];
         let victims = victims.map(|master| (master, restarts && random_share() < 0.25));
         for (master, is_killed) in victims {
-            match is_killed {
-                true => fleet[master].kill(),
-                false => fleet[master].stop(),
+            if is_killed {
+                fleet[master].kill()
+            } else {
+                fleet[master].stop()
             }
             *faults += 1;
         }
         sleep(Duration::from_millis(100 + random() % 900)).await;
         for (master, is_killed) in victims {
-            match is_killed {
-                true => fleet[master].restart().await,
-                false => fleet[master].cont(),
+            if is_killed {
+                fleet[master].restart().await
+            } else {
+                fleet[master].cont()
             }
         }
     }
@@ -82,7 +83,7 @@ async fn fail_at_random(fleet: &mut Fleet, restarts: bool, faults: &mut usize) {
 
 /// Two processes get each order at the same time, and the third this many batches later.
 async fn three_processes(mut fleet: Fleet, orders: usize, lag: usize, restarts: bool) {
-    let mut shops = [(); 3].map(|()| Process::test("once::orders::shop", &fleet.urls()));
+    let mut shops = [(); 3].map(|()| Process::test("once::shop", &fleet.urls()));
     let (batches, mut charges, mut faults) = (orders / BATCH, vec![0; orders], 0);
     let selling = async {
         for shop in &mut shops {
@@ -141,10 +142,10 @@ async fn long_prompt_duplicates_are_refused_without_persistence() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a child process of other tests"]
 async fn dying_shop() {
-    let Some((urls, order)) = process::argument::<(_, usize)>() else {
+    let Some((urls, order)) = process::argument::<(Vec<String>, usize)>() else {
         return;
     };
-    let redlock = builder(urls).build().unwrap();
+    let redlock = client::cold(support::builder().masters(urls));
     let once = redlock.lock(format!("order:{order}")).once("charge", DAY);
     let outcome = once.run(async |_| -> Result<(), HoldError> { std::process::exit(7) });
     panic!("{:?}", outcome.await);
@@ -153,9 +154,9 @@ async fn dying_shop() {
 #[tokio::test]
 async fn a_process_that_ends_in_the_first_line_of_its_run_leaves_a_committed_marker() {
     let fleet = Fleet::start(3).await;
-    let redlock = builder(fleet.urls()).build().unwrap();
+    let redlock = fleet.client().await;
     for order in 0..10 {
-        let mut shop = Process::test("once::orders::dying_shop", &(fleet.urls(), order));
+        let mut shop = Process::test("once::dying_shop", &(fleet.urls(), order));
         assert_eq!(shop.wait().await.code(), Some(7));
         let once = redlock.lock(format!("order:{order}")).once("charge", DAY);
         let outcome = once.wait(Wait::No).run(async |_| Ok::<_, HoldError>(()));
@@ -166,10 +167,7 @@ async fn a_process_that_ends_in_the_first_line_of_its_run_leaves_a_committed_mar
 #[tokio::test]
 async fn each_order_is_charged_once_in_a_cluster() {
     let shards = Shards::start(3, 0).await;
-    let redlock = crate::support::builder()
-        .cluster(shards.urls(), 3)
-        .build()
-        .unwrap();
+    let redlock = client::connect(support::builder().cluster(shards.urls(), 3)).await;
     for order in 0..4 {
         let [first, second] = [(); 2].map(|()| charge(redlock.clone(), order));
         let (first, second) = tokio::join!(first, second);
@@ -177,18 +175,29 @@ async fn each_order_is_charged_once_in_a_cluster() {
     }
 }
 
+/// The masters are durable only so that they begin without a quarantine. They restart empty.
 #[tokio::test]
 async fn a_run_restores_its_marker_after_all_masters_were_killed() {
-    let mut fleet = Fleet::start(3).await;
-    let builder = builder(fleet.urls()).restart_quarantine(true);
-    let redlock = builder.ttl(Duration::from_secs(4)).build().unwrap();
+    let mut fleet = Fleet::start_with(3, DURABLE).await;
+    for master in fleet.iter() {
+        master.mark_data("").await;
+    }
+    let builder = fleet.builder().restart_quarantine(true);
+    let redlock = client::connect(builder.ttl(LONG_TTL / 2)).await;
     let outcome = redlock.lock("job").once("a", DAY).run(async |run| {
+        let is_marked =
+            async |fleet: &Fleet| fleet.get(run.marker()).await.iter().all(Option::is_some);
+        fleet.until_held(&run).await;
+        eventually("the marker is set", LIMIT, async || is_marked(&fleet).await).await;
+        // The client must also have read the grants.
+        client::until_all_vote(&redlock).await;
         fleet.iter_mut().for_each(|master| master.kill());
         for master in fleet.iter_mut() {
+            std::fs::remove_dir_all(master.dir()).unwrap();
+            std::fs::create_dir(master.dir()).unwrap();
             master.restart().await;
         }
-        let is_back = async || fleet.get(run.marker()).await.iter().all(Option::is_some);
-        eventually("the marker is back", PATIENCE, is_back).await;
+        eventually("it is back", LIMIT, async || is_marked(&fleet).await).await;
         Ok::<_, HoldError>(())
     });
     assert_eq!(outcome.await.unwrap(), Outcome::Ran(()));

@@ -1,4 +1,0 @@
-//! Jobs that must not repeat.
-
-mod deprecated;
-mod orders;
