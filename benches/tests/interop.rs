@@ -10,14 +10,14 @@ use rslock::LockManager;
 
 const TTL: Duration = Duration::from_secs(10);
 
-fn ours(urls: &[String]) -> Redlock {
-    support::builder().masters(urls).build().unwrap()
+async fn ours(urls: &[String]) -> Redlock {
+    support::client::connect(support::builder().masters(urls)).await
 }
 
 #[tokio::test]
 async fn a_lock_of_rslock_is_seen_as_taken() {
     let urls = shared().await.urls();
-    let redlock = ours(&urls);
+    let redlock = ours(&urls).await;
     let theirs = LockManager::new(urls);
     let resource = unique("interop");
 
@@ -33,7 +33,7 @@ async fn a_lock_of_rslock_is_seen_as_taken() {
 #[tokio::test]
 async fn rslock_sees_ours_as_taken() {
     let urls = shared().await.urls();
-    let redlock = ours(&urls);
+    let redlock = ours(&urls).await;
     let mut theirs = LockManager::new(urls);
     theirs.set_retry(2, Duration::from_millis(20));
     let resource = unique("interop");
@@ -49,7 +49,7 @@ async fn rslock_sees_ours_as_taken() {
 #[tokio::test]
 async fn shares_and_a_lock_of_rslock_exclude_each_other() {
     let urls = shared().await.urls();
-    let redlock = ours(&urls);
+    let redlock = ours(&urls).await;
     let mut theirs = LockManager::new(urls);
     theirs.set_retry(2, Duration::from_millis(20));
     let resource = unique("interop");
@@ -72,7 +72,7 @@ async fn shares_and_a_lock_of_rslock_exclude_each_other() {
 #[tokio::test]
 async fn their_release_leaves_our_lock_alone() {
     let urls = shared().await.urls();
-    let redlock = ours(&urls);
+    let redlock = ours(&urls).await;
     let theirs = LockManager::new(urls);
     let resource = unique("interop");
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use redquorum::{LockError, Redlock};
+use redquorum::LockError;
 use redquorum_benches::support;
 use redquorum_benches::support::masters::{shared, unique};
 use redquorum_benches::support::process::Process;
@@ -22,7 +22,7 @@ async fn does(theirs: &mut Process, order: &str) -> bool {
 async fn exclude_each_other(library: &str, prefix: &str) {
     let urls = shared().await.urls();
     let builder = support::builder().masters(&urls).key_prefix(prefix);
-    let ours: Redlock = builder.build().unwrap();
+    let ours = support::client::connect(builder).await;
     let resource = unique("interop");
     let args = [PROGRAM, library, &resource];
     let args = args.into_iter().chain(urls.iter().map(String::as_str));

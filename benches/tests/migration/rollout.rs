@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use redis::AsyncCommands;
 use redis::aio::MultiplexedConnection;
+use redquorum_benches::support::client::connect;
 use redquorum_benches::support::fleet::Fleet;
 use redquorum_benches::support::rng::random_share;
 use redquorum_benches::support::server::Server;
-use redquorum_benches::support::wait;
+use redquorum_benches::support::wait::{self, LIMIT};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
@@ -28,9 +29,6 @@ const WORK: Duration = Duration::from_millis(10);
 /// The pauses between sales are random, so that workers without a common lock can't fall into step.
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
-/// Only ends a test that hangs.
-const LIMIT: Duration = Duration::from_secs(120);
-
 #[derive(Debug)]
 pub struct Outcome {
     /// Sales that began during another one.
@@ -44,9 +42,7 @@ pub async fn roll_out(masters: usize, versions: &[Version]) -> Outcome {
     let (fleet, store) = tokio::join!(Fleet::start(masters), Server::start());
     let masters = fleet.urls();
     // A service's masters have been up for longer than the quarantine, which stays on.
-    let observer = page::configure(&masters).build().unwrap();
-    let is_over = async || observer.masters().await.has_quorum();
-    wait::eventually("the quarantine ends", LIMIT, is_over).await;
+    connect(page::configure(&masters)).await;
 
     store.run("SET sales 0").await;
     let shop = Arc::new(Shop {

@@ -1,4 +1,5 @@
 //! A client that `scripts/build-released` compiles against every release. Its arguments are a resource and the masters.
+//! A number before the masters turns the restart quarantine on, and is the TTL in seconds.
 //! It reads one order a line, and answers with the fencing token (0 for a plain lock), or `null` if it holds no lock.
 //! The answer to `detach` is the ticket, and `recipes` has the orders that came with 544a5b4.
 
@@ -15,10 +16,14 @@ const LONG: Duration = Duration::from_secs(120);
 
 #[tokio::main(worker_threads = 1)]
 async fn main() {
-    let mut arguments = std::env::args().skip(1);
+    let mut arguments = std::env::args().skip(1).peekable();
     let resource = arguments.next().unwrap();
+    let seconds = arguments.next_if(|argument| !argument.contains("://"));
     let builder = Redlock::builder().masters(arguments).ttl(LONG).wait(LONG);
-    let builder = builder.restart_quarantine(false);
+    let builder = match seconds {
+        Some(seconds) => builder.ttl(Duration::from_secs(seconds.parse().unwrap())),
+        None => builder.restart_quarantine(false),
+    };
     #[cfg(feature = "recipes")]
     let builder = builder.owner(concat!("[::1]:", env!("CARGO_PKG_NAME")));
     // By default, older versions fail when a busy machine stalls for 50 ms.

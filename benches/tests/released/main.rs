@@ -1,6 +1,7 @@
 //! Released clients beside the current one, on the same masters. `make interop` builds them.
 
 mod recipes;
+mod switchover;
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -11,9 +12,10 @@ use redquorum_benches::support::process::Process;
 use redquorum_benches::support::{self, fleet::Fleet};
 use serde::de::DeserializeOwned;
 
-const RELEASES: [&str; 4] = ["7c263dc", "9b23a16", "ca9a13c", "544a5b4"];
-const WITH_READ_LOCKS_AND_QUEUES: [&str; 3] = ["9b23a16", "ca9a13c", "544a5b4"];
-const WITH_TICKETS: [&str; 2] = ["ca9a13c", "544a5b4"];
+const RELEASES: [&str; 5] = ["7c263dc", "9b23a16", "ca9a13c", "544a5b4", "2b4c90b"];
+const WITH_READ_LOCKS_AND_QUEUES: [&str; 4] = ["9b23a16", "ca9a13c", "544a5b4", "2b4c90b"];
+const WITH_TICKETS: [&str; 3] = ["ca9a13c", "544a5b4", "2b4c90b"];
+const WITH_RECIPES: [&str; 2] = ["544a5b4", "2b4c90b"];
 const CURRENT: &str = "current";
 const RESOURCE: &str = "stock";
 
@@ -21,6 +23,15 @@ struct Client(Process);
 
 impl Client {
     fn start(version: &str, fleet: &Fleet) -> Self {
+        Self::with_arguments(version, fleet.urls())
+    }
+
+    /// A client that observes the restart quarantine for this TTL.
+    fn with_quarantine(version: &str, url: String, ttl: Duration) -> Self {
+        Self::with_arguments(version, vec![ttl.as_secs().to_string(), url])
+    }
+
+    fn with_arguments(version: &str, arguments: Vec<String>) -> Self {
         let program = format!(
             "{}/../target/debug/client-{version}",
             env!("CARGO_MANIFEST_DIR")
@@ -31,7 +42,7 @@ impl Client {
         );
         Self(Process::start(
             program,
-            [vec![RESOURCE.to_owned()], fleet.urls()].concat(),
+            [vec![RESOURCE.to_owned()], arguments].concat(),
         ))
     }
 
@@ -67,7 +78,7 @@ async fn released_and_current_clients_exclude_each_other() {
 async fn a_read_lock_and_a_released_writer_exclude_each_other() {
     for release in RELEASES {
         let fleet = Fleet::start(3).await;
-        let redlock = current(&fleet);
+        let redlock = current(&fleet).await;
         let mut writer = Client::start(release, &fleet);
         let share = redlock.lock(RESOURCE).shared().auto_extend().await.unwrap();
         assert_eq!(writer.does("try").await, None, "{release}");
@@ -128,9 +139,8 @@ async fn on_a_busy_lock_tokens_increase_and_no_version_starves() {
     }
 }
 
-fn current(fleet: &Fleet) -> Redlock {
-    let builder = support::builder().masters(fleet.urls()).owner("[::1]:80");
-    builder.build().unwrap()
+async fn current(fleet: &Fleet) -> Redlock {
+    support::client::connect(fleet.builder().owner("[::1]:80")).await
 }
 
 #[tokio::test]
@@ -141,7 +151,7 @@ async fn released_read_locks_are_recognised() {
         old.does("share").await.unwrap();
         assert_eq!(new.does("try").await, None, "{release}");
         new.does("share").await.unwrap();
-        let locks = current(&fleet).find(RESOURCE).await.unwrap();
+        let locks = current(&fleet).await.find(RESOURCE).await.unwrap();
         assert_eq!(
             (locks[0].kind, locks[0].holders.len()),
             (LockKind::Shared, 2),
@@ -158,7 +168,11 @@ async fn released_read_locks_are_recognised() {
 async fn a_request_for_several_permits_shares_them_with_a_released_client() {
     let fleet = Fleet::start(3).await;
     let mut old = Client::start("ca9a13c", &fleet);
-    let both = current(&fleet).lock(RESOURCE).some_of(2, 2).auto_extend();
+    let both = current(&fleet)
+        .await
+        .lock(RESOURCE)
+        .some_of(2, 2)
+        .auto_extend();
     let queue = format!("{{{RESOURCE}}}:permit:any");
     old.does("permit").await;
     assert!(both.clone().try_once().await.unwrap_err().is_busy());
@@ -178,7 +192,7 @@ async fn a_request_for_several_permits_shares_them_with_a_released_client() {
 async fn a_current_waiter_joins_a_released_queue() {
     for release in WITH_READ_LOCKS_AND_QUEUES {
         let fleet = Fleet::start(3).await;
-        let redlock = current(&fleet);
+        let redlock = current(&fleet).await;
         let guard = redlock.lock(RESOURCE).auto_extend().await.unwrap();
         let mut waiters = [release, CURRENT].map(|version| Client::start(version, &fleet));
         for (ahead, waiter) in waiters.iter_mut().enumerate() {
@@ -205,7 +219,9 @@ async fn either_version_resumes_the_tickets_of_both_and_only_one_resumer_wins() 
     for release in WITH_TICKETS {
         race_for_tickets(release, "detach").await;
     }
-    race_for_tickets("544a5b4", "detach for long").await;
+    for release in WITH_RECIPES {
+        race_for_tickets(release, "detach for long").await;
+    }
 }
 
 async fn race_for_tickets(release: &str, detach: &str) {

@@ -1,19 +1,18 @@
 //! What 544a5b4 was the first to store: named markers, the turnstile, tickets that count their copies, and labels with colons.
 
-use std::time::Duration;
-
 use futures::future::join_all;
 use redquorum_benches::support::fleet::Fleet;
-use redquorum_benches::support::wait::eventually;
+use redquorum_benches::support::wait::{LIMIT, eventually};
 
-use crate::{CURRENT, Client, RESOURCE};
+use crate::{CURRENT, Client, RESOURCE, WITH_RECIPES};
 
-const RELEASE: &str = "544a5b4";
-const BOTH_WAYS: [[&str; 2]; 2] = [[RELEASE, CURRENT], [CURRENT, RELEASE]];
 const MODES: [&str; 2] = ["from-start", "until-success"];
 
-/// Only a failing test waits for this long.
-const LIMIT: Duration = Duration::from_secs(30);
+fn both_ways() -> impl Iterator<Item = [&'static str; 2]> {
+    WITH_RECIPES
+        .into_iter()
+        .flat_map(|release| [[release, CURRENT], [CURRENT, release]])
+}
 
 async fn start(versions: [&str; 2]) -> (Fleet, [Client; 2]) {
     let fleet = Fleet::start(3).await;
@@ -23,7 +22,7 @@ async fn start(versions: [&str; 2]) -> (Fleet, [Client; 2]) {
 
 #[tokio::test]
 async fn s25_a_run_that_counts_makes_the_other_version_skip_and_no_other_run_does() {
-    for versions in BOTH_WAYS {
+    for versions in both_ways() {
         let (_fleet, [mut first, mut second]) = start(versions).await;
         let mut days = 350..;
         for (mode, result, counts) in [
@@ -54,8 +53,10 @@ async fn s25_a_run_that_counts_makes_the_other_version_skip_and_no_other_run_doe
 #[tokio::test]
 async fn s25_in_a_race_between_versions_one_client_runs_the_job() {
     let fleet = Fleet::start(3).await;
-    let mut clients =
-        [RELEASE, RELEASE, CURRENT, CURRENT].map(|version| Client::start(version, &fleet));
+    let versions = WITH_RECIPES.into_iter().chain([CURRENT; 2]);
+    let mut clients: Vec<_> = versions
+        .map(|version| Client::start(version, &fleet))
+        .collect();
     for name in 0..80 {
         // The bits of the name give every combination of modes.
         let race = clients
@@ -79,7 +80,7 @@ async fn s25_in_a_race_between_versions_one_client_runs_the_job() {
 #[tokio::test]
 async fn s25_a_marker_of_one_version_lives_on_in_the_copies_of_the_other() {
     let marker = format!("{{{RESOURCE}}}:once:a:run");
-    for versions in BOTH_WAYS {
+    for versions in both_ways() {
         for mode in MODES {
             let (fleet, [mut first, mut second]) = start(versions).await;
             let order = format!("once a {mode} ok");
@@ -102,7 +103,7 @@ async fn s25_a_marker_of_one_version_lives_on_in_the_copies_of_the_other() {
 #[tokio::test]
 async fn requests_for_several_permits_of_both_versions_share_one_turnstile() {
     let turnstile = format!("{{{RESOURCE}}}:permit:turnstile");
-    for versions in BOTH_WAYS {
+    for versions in both_ways() {
         let (fleet, [mut first, mut second]) = start(versions).await;
         let mut holder = Client::start(CURRENT, &fleet);
         holder.does("permit").await;
@@ -127,7 +128,7 @@ async fn requests_for_several_permits_of_both_versions_share_one_turnstile() {
 /// After a restart, a resumer trusts a long ticket only by the TTL and the number of copies at the start of its UUID.
 #[tokio::test]
 async fn s26_both_versions_write_a_long_ticket_alike_and_resume_it_without_one_master() {
-    for versions in BOTH_WAYS {
+    for versions in both_ways() {
         let (mut fleet, [mut first, mut second]) = start(versions).await;
         fleet[0].kill();
         let fence = first.does("fence").await;
@@ -150,7 +151,7 @@ async fn s26_both_versions_write_a_long_ticket_alike_and_resume_it_without_one_m
 
 #[tokio::test]
 async fn either_version_lists_and_unlocks_the_holders_of_the_other_whose_labels_have_colons() {
-    for versions in BOTH_WAYS {
+    for versions in both_ways() {
         for order in ["lock", "fence", "share", "permit"] {
             let (_fleet, [mut holder, mut operator]) = start(versions).await;
             holder.does(order).await;

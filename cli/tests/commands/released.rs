@@ -1,5 +1,5 @@
-//! The flags, variables, configuration keys, exit statuses and JSON fields of releases 9b23a16, ca9a13c and 544a5b4.
-//! Add to these; never change them.
+//! The flags, variables, configuration keys, exit statuses and JSON fields of releases 9b23a16,
+//! ca9a13c, 544a5b4 and 2b4c90b. Add to these; never change them.
 
 use serde_json::Value;
 use tokio::process::Command;
@@ -110,6 +110,22 @@ async fn released_command_lines_keep_their_exit_status() {
         (0, "rq run a --key-prefix q: -- rq run a -- true"),
         (0, "rq run a --wait forever -- printenv REDQUORUM_HELD"),
         (0, "rq status --verbose && rq status -v"),
+        (
+            0,
+            "REDQUORUM_KEY_PREFIX=q: rq run a -- redis-cli -u $URL exists q:a | grep 1",
+        ),
+        (0, "rq run a --time-limit forever -- true"),
+        (124, "rq run a --time-limit 100ms -- sleep 60"),
+        (
+            0,
+            "rq run a --time-limit 100ms --json -- sleep 60 2>&1 | grep '\"reason\":\"time_limit\"'",
+        ),
+        (0, "rq status --max-pause forever"),
+        (2, "REDQUORUM_MAX_PAUSE=nonsense rq status"),
+        (
+            0,
+            "printf '\\nmax-pause = \"forever\"' >>all.toml; rq status",
+        ),
         (1, "rq status >/dev/full"),
         (7, "rq run a -- sh -c 'exit 7'"),
         (143, "rq run a -- sh -c 'kill $$'"),
@@ -260,16 +276,19 @@ async fn released_json_fields_of_list_and_unlock_keep_their_types() {
 async fn released_json_fields_of_forecasts_keep_their_types() {
     let fleet = Fleet::start(1).await;
     let status: Value = serde_json::from_str(&shell(&fleet, "rq status --json").await.1).unwrap();
-    for (incident, answer) in [
-        ("restart", "no"),
-        ("planned_failover", "yes"),
-        ("crash", "no"),
-        ("memory_pressure", "yes"),
+    for (subject, incident, answer) in [
+        ("survives", "restart", "no"),
+        ("survives", "planned_failover", "yes"),
+        ("survives", "crash", "no"),
+        ("survives", "memory_pressure", "yes"),
+        ("markers_survive", "restart", "no"),
+        ("markers_survive", "crash", "no"),
+        ("markers_survive", "memory_pressure", "yes"),
     ] {
-        let forecast = &status["survives"][incident];
+        let forecast = &status[subject][incident];
         assert!(
             forecast["answer"] == answer && forecast["detail"].is_string(),
-            "{incident}: {status}"
+            "{subject} {incident}: {status}"
         );
     }
 }
@@ -327,10 +346,13 @@ async fn released_json_fields_of_jobs_keep_their_types() {
 #[tokio::test]
 #[ignore = "needs the released command: make interop"]
 async fn interop_each_command_sees_the_runs_of_the_other() {
-    let released = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../target/debug/command-544a5b4"
-    );
+    for release in ["544a5b4", "2b4c90b"] {
+        let here = env!("CARGO_MANIFEST_DIR");
+        see_the_runs_of_each_other(&format!("{here}/../target/debug/command-{release}")).await;
+    }
+}
+
+async fn see_the_runs_of_each_other(released: &str) {
     let (host, _fleet) = Host::with_masters(3).await;
     for (run, [first, second]) in [[released, "redquorum"], ["redquorum", released]]
         .into_iter()

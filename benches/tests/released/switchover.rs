@@ -1,0 +1,60 @@
+//! What 2b4c90b was the first to store: the mark of a switchover.
+
+use std::time::Duration;
+
+use redquorum_benches::support::inspect;
+use redquorum_benches::support::proxy::Proxy;
+use redquorum_benches::support::server::Server;
+use redquorum_benches::support::wait::{LIMIT, LONG_TTL, eventually, finished};
+
+use crate::{CURRENT, Client};
+
+const RELEASE: &str = "2b4c90b";
+const DEFAULT_TTL: Duration = Duration::from_secs(10);
+
+#[tokio::test]
+async fn s27_a_switchover_that_one_version_has_proved_ends_the_quarantine_of_the_other() {
+    tokio::join!(switch_over(RELEASE, CURRENT), switch_over(CURRENT, RELEASE));
+}
+
+async fn switch_over(writer: &str, reader: &str) {
+    let old = Server::start().await;
+    let port = old.addr().port().to_string();
+    let new = Server::start_with(&["--replicaof", "127.0.0.1", &port]).await;
+    until_replication(&new, "master_link_status", "up").await;
+    let endpoint = Proxy::in_front_of(old.addr()).await;
+    let mut witness = Client::with_quarantine(writer, endpoint.url(), DEFAULT_TTL);
+    witness.does("lock").await.unwrap();
+    witness.does("release").await;
+
+    let (seconds, _): (u64, u64) = old.ask("TIME").await;
+    old.run("FAILOVER").await;
+    until_replication(&new, "role", "master").await;
+    endpoint.lead_to(new.addr());
+    witness.does("lock").await.unwrap();
+    witness.does("release").await;
+
+    let id = replication(&new, "master_replid").await;
+    let mark = format!("{{switchover-{id}}}:since");
+    let since: Option<u64> = new.ask(&format!("GET {mark}")).await;
+    let since = Duration::from_micros(since.unwrap_or_else(|| panic!("{writer} left no mark")));
+    assert!(since.as_secs() < seconds, "{writer}: {since:?}");
+
+    // With this TTL, only a client that reads the backdated mark gets a lock within the hour.
+    let backdating = (2 * LONG_TTL).as_micros();
+    new.run(&format!("DECRBY {mark} {backdating}")).await;
+    let mut newcomer = Client::with_quarantine(reader, endpoint.url(), LONG_TTL);
+    finished(newcomer.does("lock")).await.unwrap();
+}
+
+async fn replication(server: &Server, field: &str) -> String {
+    let value = inspect::info(&server.url(), "replication", field).await;
+    value.unwrap_or_default()
+}
+
+async fn until_replication(server: &Server, field: &str, value: &str) {
+    eventually(&format!("{field} is {value}"), LIMIT, async || {
+        replication(server, field).await == value
+    })
+    .await;
+}
