@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-long check-install interop tls model mutants simulate chaos test-compose test-servers lint docs features platforms bench bench-regression bench-core bench-instructions bench-life ci
+.PHONY: help demo test test-root test-long check-install interop tls model mutants simulate chaos test-compose test-servers test-valkey lint docs features msrv licences platforms bench bench-regression bench-core bench-instructions bench-life ci
 
 UNOPTIMISED = --config .cargo/unoptimised.toml
 
@@ -8,46 +8,49 @@ help: ## List the targets
 
 demo: ## Run the demo on five local masters
 	@scripts/need redis-server cc
-	CARGO_INCREMENTAL=0 cargo $(UNOPTIMISED) run -p redquorum-demo -- $(ARGS)
+	CARGO_INCREMENTAL=0 cargo $(UNOPTIMISED) run --locked -p redquorum-demo -- $(ARGS)
 
 test: ## Run the tests on local masters; ALL=1 adds the slow ones
 	@scripts/need redis-server cc openssl perl
 	@ALL=$(ALL) scripts/test
 
-test-long: ## Run the long tests of the library and the command line, one at a time
-	@scripts/need redis-server cc git haproxy
-	scripts/install-server valkey-server=9.1
-	scripts/build-released
-	cargo test --tests --no-fail-fast -- long_ --ignored --nocapture --test-threads=1
+test-root: ## Run the tests that need root on Linux, with sudo unless you are root
+	scripts/test-root
 
-check-install: ## Install the last commit from a git URL and from its packages, and take locks
-	scripts/check-install
+test-long: ## Run the long tests of the library and the command line, one at a time
+	scripts/build-released
+	@scripts/need redis-server haproxy
+	scripts/install-server valkey-server=9.1
+	cargo test --locked --tests --no-fail-fast -- long_ --ignored --nocapture --test-threads=1
+
+check-install: ## Install the last commit from a git URL and from its packages, and take locks; QUICK=1 for debug builds
+	QUICK=$(QUICK) scripts/check-install
 
 interop: ## Run the tests against released versions and other libraries on the same masters
-	@scripts/need redis-server cc git python3-venv
+	scripts/build-released
+	@scripts/need redis-server python3-venv
 	python3 -m venv target/python
 	target/python/bin/pip install --quiet --disable-pip-version-check -r benches/tests/python/requirements.txt
-	scripts/build-released
-	cargo $(UNOPTIMISED) test -p redquorum-benches
-	cargo test --test commands -- interop_ --ignored
+	cargo $(UNOPTIMISED) test --locked -p redquorum-benches
+	scripts/test-matching --test commands -- interop_ --ignored
 
 tls: ## Take locks over TLS, with each TLS feature alone
 	scripts/test-tls
 
 model: ## Run the model checker with larger bounds
-	cargo test -p redquorum-model --release deep -- --ignored --nocapture --test-threads=1
+	cargo test --locked -p redquorum-model --release deep -- --ignored --nocapture --test-threads=1
 
 mutants: ## Run mutation tests on the pure core
 	scripts/mutants
 
 simulate: ## Run the simulation (SEEDS=10000), or replay one seed (SEED=123)
-	SEED=$(SEED) SEEDS=$(SEEDS) FROM=$(FROM) cargo test -p redquorum --release --test simulation simulate -- --exact --ignored --nocapture
+	SEED=$(SEED) SEEDS=$(SEEDS) FROM=$(FROM) cargo test --locked -p redquorum --release --test simulation simulate -- --exact --ignored --nocapture
 
 # BREAK switches a rule off, some rules in a build of its own.
 BROKEN_BUILD = RUSTFLAGS="--cfg redquorum_break" CARGO_TARGET_DIR=target/break
 chaos: ## Run the chaos test (SECONDS=30, SEED=1; BREAK=quorum disables a safety rule)
 	@scripts/need redis-server cc
-	$(if $(filter quorum fresh-tokens,$(BREAK)),$(BROKEN_BUILD)) cargo test --test chaos -- \
+	$(if $(filter quorum fresh-tokens,$(BREAK)),$(BROKEN_BUILD)) cargo test --locked --test chaos -- \
 		--seconds $(or $(SECONDS),$(if $(BREAK),60,30)) \
 		$(if $(SEED),--seed $(SEED)) $(if $(BREAK),--break $(BREAK))
 
@@ -58,36 +61,44 @@ test-compose: ## Run the tests on masters in containers, with network faults
 test-servers: ## Run the tests on other servers too: Redis 6.2, 7.4, 8.8 and Valkey 9.1
 	scripts/test-servers
 
+test-valkey: ## Run the tests that depend on the server's version on Valkey 9.1
+	SERVERS=valkey-server=9.1 scripts/test-servers
+
 lint: ## Check the format, and run clippy on everything
 	@scripts/need cc openssl
 	cargo fmt --all --check
-	cargo clippy --workspace --all-targets --all-features -- -D warnings
+	cargo clippy --locked --workspace --all-targets --all-features -- -D warnings
 
 docs: ## Build the documentation; a warning is an error
 	@scripts/need cc openssl
-	RUSTDOCFLAGS="-D warnings" cargo doc -p redquorum --no-deps --all-features
+	RUSTDOCFLAGS="-D warnings" cargo doc --locked -p redquorum --no-deps --all-features
 
-features: ## Compile with each feature alone, and check the minimum Rust version
+features: ## Compile with each feature alone
 	scripts/check-features
-	scripts/check-msrv
+
+msrv: ## Build the library and the command with the oldest Rust and dependencies that they allow
+	ALL=$(ALL) scripts/check-msrv
+
+licences: ## Check the licences and sources of the dependencies with cargo-deny
+	scripts/check-licences
 
 platforms: ## Type-check everything for macOS, and the library for Windows
 	scripts/check-platforms
 
 bench: ## Compare with the baseline and other libraries (20 minutes); OUT=dir for files of figures
 	@scripts/need redis-server cc
-	cargo bench -p redquorum-benches --bench compare -- $(if $(OUT),--out $(abspath $(OUT)))
-	cargo bench -p redquorum-benches --bench contention -- $(if $(OUT),--out $(abspath $(OUT)))
-	cargo bench -p redquorum-benches --bench leases -- $(if $(OUT),--out $(abspath $(OUT)))
-	cargo bench -p redquorum-benches --bench listing -- $(if $(OUT),--out $(abspath $(OUT)))
+	cargo bench --locked -p redquorum-benches --bench compare -- $(if $(OUT),--out $(abspath $(OUT)))
+	cargo bench --locked -p redquorum-benches --bench contention -- $(if $(OUT),--out $(abspath $(OUT)))
+	cargo bench --locked -p redquorum-benches --bench leases -- $(if $(OUT),--out $(abspath $(OUT)))
+	cargo bench --locked -p redquorum-benches --bench listing -- $(if $(OUT),--out $(abspath $(OUT)))
 
 bench-regression: ## Compare with the last release (2 minutes); ARGS=--check fails if over 5 % slower
 	@scripts/need redis-server cc git
 	scripts/build-released --bench
-	cargo bench -p redquorum-benches --bench regression -- $(ARGS) $(if $(OUT),--out $(abspath $(OUT)))
+	cargo bench --locked -p redquorum-benches --bench regression -- $(ARGS) $(if $(OUT),--out $(abspath $(OUT)))
 
 bench-core: ## Measure the decisions of the pure core
-	cargo bench -p redquorum-benches --bench core
+	cargo bench --locked -p redquorum-benches --bench core
 
 bench-instructions: ## Count instructions and allocations of one acquire and release
 	scripts/bench-instructions
