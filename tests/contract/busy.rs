@@ -4,12 +4,12 @@ use redquorum::{MemoryMaster, Wait};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::way::Way;
-use crate::{assert_none, client, memory_masters, ms};
+use crate::support::kind::Kind;
+use crate::{assert_none, client, memory_masters, ms, occupy, prepare};
 
 /// Those that wait for a holder, within a limit, and in paused time.
-fn ways() -> impl Iterator<Item = Way> {
-    Way::all_but(&[Way::Resume, Way::Election, Way::Blocking])
+fn kinds() -> impl Iterator<Item = Kind> {
+    Kind::all_but(&[Kind::Resume, Kind::Election, Kind::Blocking])
 }
 
 /// Who is ahead of the request.
@@ -25,16 +25,17 @@ enum Ahead {
 }
 
 /// Whether a request for a held lock is told that it is busy, if the masters stall for the last `stall` ms of its `wait`.
-async fn is_busy(way: Way, ahead: Ahead, wait: u64, stall: u64) -> bool {
+async fn is_busy(kind: Kind, ahead: Ahead, wait: u64, stall: u64) -> bool {
     let masters = memory_masters();
-    let (redlock, other) = (client(&masters), client(&masters));
+    let redlock = client(&masters);
+    let other = client(&masters);
     let holder = if ahead == Ahead::Holder {
         &redlock
     } else {
         &other
     };
-    let _held = way.occupy(holder, "a").await;
-    let (call, mut tasks) = (way.prepare(&redlock, "a").await, JoinSet::new());
+    let _held = occupy(kind, holder, "a").await;
+    let (call, mut tasks) = (prepare(kind, &redlock, "a").await, JoinSet::new());
     match ahead {
         Ahead::Waiter => drop(tasks.spawn(call.clone().hold(Wait::Forever, || ()))),
         Ahead::Quitter => drop(call.clone().hold(ms(100), || ()).await),
@@ -51,10 +52,10 @@ async fn is_busy(way: Way, ahead: Ahead, wait: u64, stall: u64) -> bool {
 
 async fn assert_all(wait: u64, stall: u64, expected: bool) {
     let mut failures = Vec::new();
-    for way in ways() {
+    for kind in kinds() {
         for ahead in [Ahead::Nobody, Ahead::Waiter, Ahead::Holder, Ahead::Quitter] {
-            if is_busy(way, ahead, wait, stall).await != expected {
-                failures.push((way, format!("{ahead:?} is ahead")));
+            if is_busy(kind, ahead, wait, stall).await != expected {
+                failures.push((kind, format!("{ahead:?} is ahead")));
             }
         }
     }
@@ -94,16 +95,17 @@ async fn an_old_refusal_does_not_hide_an_outage_that_another_task_has_met() {
 #[tokio::test(start_paused = true)]
 async fn one_refusal_beside_two_broken_masters_is_not_busy() {
     let mut failures = Vec::new();
-    for way in ways() {
+    for kind in kinds() {
         for wait in [Wait::No, ms(200).into(), ms(3_000).into()] {
             let masters = memory_masters();
-            let (redlock, other) = (client(&masters), client(&masters));
-            let _held = way.occupy(&other, "a").await;
-            let call = way.prepare(&redlock, "a").await;
+            let redlock = client(&masters);
+            let other = client(&masters);
+            let _held = occupy(kind, &other, "a").await;
+            let call = prepare(kind, &redlock, "a").await;
             masters[0].kill();
             masters[1].stall();
             if call.hold(wait, || ()).await.unwrap_err().is_busy() {
-                failures.push((way, format!("{wait:?}")));
+                failures.push((kind, format!("{wait:?}")));
             }
         }
     }

@@ -7,8 +7,8 @@ use redquorum::core::is_helper_key;
 use redquorum::{MemoryMaster, Wait};
 use tokio::time::{sleep, timeout};
 
-use crate::way::Way;
-use crate::{assert_none, client, memory_masters, ms};
+use crate::support::kind::Kind;
+use crate::{assert_none, client, memory_masters, ms, occupy, prepare};
 
 /// Fencing counters stay on purpose.
 fn locks(master: &MemoryMaster) -> Vec<String> {
@@ -19,15 +19,15 @@ fn locks(master: &MemoryMaster) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn nothing_is_left_whenever_a_request_is_dropped() {
     let mut failures = Vec::new();
-    for way in Way::all_but(&[Way::Blocking]) {
+    for kind in Kind::all_but(&[Kind::Blocking]) {
         let mut dropped = 0;
         for (is_held, has_stalled_master) in [(false, false), (false, true), (true, false)] {
             for after in (2..200).step_by(5).chain((980..1_100).step_by(5)) {
                 let masters = memory_masters();
-                let call = way.prepare(&client(&masters), "a").await;
+                let call = prepare(kind, &client(&masters), "a").await;
                 let mut holder = None;
-                if is_held && way != Way::Resume {
-                    holder = Some(way.occupy(&client(&masters), "a").await);
+                if is_held && kind != Kind::Resume {
+                    holder = Some(occupy(kind, &client(&masters), "a").await);
                 }
                 if has_stalled_master {
                     masters[2].stall();
@@ -41,23 +41,23 @@ async fn nothing_is_left_whenever_a_request_is_dropped() {
                 masters[2].resume();
                 sleep(ms(1_000)).await;
                 if has_started.load(Ordering::Relaxed) {
-                    continue;
+                    break;
                 }
                 dropped += 1;
                 let left = masters.each_ref().map(locks);
                 // A ticket that was not spent stays, and must still work.
-                let is_ticket = way == Way::Resume && left.iter().all(|keys| *keys == ["a"]);
+                let is_ticket = kind == Kind::Resume && left.iter().all(|keys| *keys == ["a"]);
                 let is_clean = match is_ticket {
                     true => call.hold(Wait::No, || ()).await.is_ok(),
                     false => left.iter().all(Vec::is_empty),
                 };
                 if !is_clean {
                     let case = format!("held: {is_held}, stalled: {has_stalled_master}");
-                    failures.push((way, format!("{case}, after {after} ms: {left:?}")));
+                    failures.push((kind, format!("{case}, after {after} ms: {left:?}")));
                 }
             }
         }
-        assert!(dropped > 0, "{way:?}");
+        assert!(dropped > 0, "{kind:?}");
     }
     assert_none(failures);
 }

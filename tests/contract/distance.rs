@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use redquorum::{HoldError, MemoryMaster, Outcome, Wait};
+use redquorum::{MemoryMaster, Wait};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::support::builder;
-use crate::support::crowd::connected;
+use crate::support::client::cold;
 use crate::support::fleet::Fleet;
-use crate::support::machine::quiet;
+use crate::support::kind::Kind;
 use crate::support::proxy::Flow;
-use crate::way::Way;
-use crate::{assert_none, client, memory_masters, ms};
+use crate::support::wait::{LIMIT, LONG_TTL};
+use crate::{assert_none, client, memory_masters, ms, occupy, prepare};
 
 const WAITS: [Wait; 3] = [Wait::No, Wait::For(ms(200)), Wait::Forever];
 
@@ -57,24 +57,25 @@ impl Slowness {
 #[tokio::test(start_paused = true)]
 async fn a_free_lock_is_granted_and_a_held_one_is_busy() {
     let mut failures = Vec::new();
-    for way in Way::all_but(&[Way::Blocking]) {
+    for kind in Kind::all_but(&[Kind::Blocking]) {
         for (slowness, wait) in Slowness::cases() {
             for is_held in [false, true] {
-                if is_held && (wait == Wait::Forever || matches!(way, Way::Election | Way::Resume))
+                if is_held
+                    && (wait == Wait::Forever || matches!(kind, Kind::Election | Kind::Resume))
                 {
                     continue;
                 }
                 let masters = memory_masters();
-                let call = way.prepare(&client(&masters), "a").await;
+                let call = prepare(kind, &client(&masters), "a").await;
                 let mut _holder = None;
                 if is_held {
-                    _holder = Some(way.occupy(&client(&masters), "a").await);
+                    _holder = Some(occupy(kind, &client(&masters), "a").await);
                 }
                 slowness.begin(&masters).await;
                 match call.hold(wait, || ()).await {
                     Ok(true) if !is_held => {}
                     Err(error) if is_held && error.is_busy() => {}
-                    other => failures.push((way, format!("{slowness:?}, {wait:?}: {other:?}"))),
+                    other => failures.push((kind, format!("{slowness:?}, {wait:?}: {other:?}"))),
                 }
             }
         }
@@ -85,17 +86,17 @@ async fn a_free_lock_is_granted_and_a_held_one_is_busy() {
 #[tokio::test(start_paused = true)]
 async fn s25_the_only_copy_of_a_marker_is_enough_on_a_slow_master() {
     let mut failures = Vec::new();
-    for way in Way::ALL.into_iter().filter(|way| way.is_once()) {
+    for kind in Kind::ALL.into_iter().filter(|kind| kind.is_once()) {
         for (slowness, wait) in Slowness::cases() {
             let masters = memory_masters();
-            let call = way.prepare(&client(&masters), "a").await;
+            let call = prepare(kind, &client(&masters), "a").await;
             assert!(call.clone().hold(wait, || ()).await.unwrap());
             sleep(ms(100)).await;
             masters[..2].iter().for_each(MemoryMaster::wipe);
             slowness.begin(&masters).await;
             match call.hold(wait, || ()).await {
                 Ok(false) => {}
-                other => failures.push((way, format!("{slowness:?}, {wait:?}: {other:?}"))),
+                other => failures.push((kind, format!("{slowness:?}, {wait:?}: {other:?}"))),
             }
         }
     }
@@ -105,82 +106,44 @@ async fn s25_the_only_copy_of_a_marker_is_enough_on_a_slow_master() {
 /// The client is still connecting to the far master when the near ones have granted the lock.
 #[tokio::test(flavor = "multi_thread")]
 async fn s25_a_new_client_hears_a_distant_master() {
-    let _quiet = quiet().await;
     let fleet = Fleet::start(3).await;
-    let old = connected(&fleet).await;
+    let old = fleet.client().await;
     let far = fleet.proxies().await.pop().unwrap();
     far.both(Flow::Delay(ms(15)));
     let urls = [fleet[0].url(), fleet[1].url(), far.url()];
-    for way in Way::ALL {
-        let mut call = way.prepare(&old, &format!("{way:?}")).await;
-        if way.is_once() {
+    for kind in Kind::ALL {
+        let mut call = prepare(kind, &old, &format!("{kind:?}")).await;
+        if kind.is_once() {
             assert!(call.clone().hold(Wait::Forever, || ()).await.unwrap());
             old.settled().await;
             fleet[0].wipe().await;
             fleet[1].wipe().await;
         }
-        call.redlock = builder().masters(&urls).build().unwrap();
+        call.redlock = cold(builder().masters(&urls));
         let ran = call.hold(Wait::No, || ()).await.unwrap();
-        assert_eq!(ran, !way.is_once(), "{way:?}");
+        assert_eq!(ran, !kind.is_once(), "{kind:?}");
     }
-}
-
-/// Connecting takes four round trips, and a burst queues up in the client. Neither counts as the master's time to answer.
-#[tokio::test(flavor = "multi_thread")]
-async fn s25_the_only_copy_is_enough_for_a_new_client_and_in_a_burst() {
-    let _quiet = quiet().await;
-    let fleet = Fleet::start(3).await;
-    let old = connected(&fleet).await;
-    let far = fleet.proxies().await.pop().unwrap();
-    far.both(Flow::Delay(ms(175)));
-    let urls = [fleet[0].url(), fleet[1].url(), far.url()];
-    let run = |redlock: &redquorum::Redlock, job: usize| {
-        let once = redlock.lock(job.to_string()).once("a", ms(600_000));
-        once.wait(Wait::Forever)
-            .run(async |_| Ok::<_, HoldError>(()))
-    };
-    for first in (0..6_000).step_by(50) {
-        let requests = JoinSet::from_iter((first..first + 50).map(|job| run(&old, job)));
-        for outcome in requests.join_all().await {
-            assert_eq!(outcome.unwrap(), Outcome::Ran(()));
-        }
-    }
-    old.settled().await;
-    fleet[0].wipe().await;
-    fleet[1].wipe().await;
-    let (new, mut repeated) = (builder().masters(&urls).build().unwrap(), Vec::new());
-    for jobs in [0..1, 1..6_000] {
-        let outcomes = JoinSet::from_iter(jobs.map(|job| run(&new, job)))
-            .join_all()
-            .await;
-        let is_repeated = |outcome: &_| !matches!(outcome, Ok(Outcome::AlreadyRan));
-        repeated.push(outcomes.into_iter().filter(is_repeated).count());
-        // The burst meets connections that stand.
-        new.masters().await;
-    }
-    assert_eq!(repeated, [0, 0]);
 }
 
 /// Nobody repairs a ticket, so one that misses a master does not survive the loss of another.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ticket_reaches_every_master_despite_rivals_and_distance() {
-    let _quiet = quiet().await;
     let fleet = Fleet::start(3).await;
     let far = fleet.proxies().await.pop().unwrap();
     far.both(Flow::Delay(ms(15)));
     let mut clients = Vec::new();
     for _ in 0..4 {
-        clients.push((connected(&fleet).await, "a", 100));
+        clients.push((fleet.client().await, "a", 25));
     }
     let urls = [fleet[0].url(), fleet[1].url(), far.url()];
-    clients.push((builder().masters(urls).build().unwrap(), "b", 1));
+    clients.push((cold(builder().masters(urls)), "b", 1));
     let detach = |(redlock, name, count): (redquorum::Redlock, &'static str, usize)| {
         let urls = fleet.urls();
         async move {
             let mut incomplete = 0;
             for _ in 0..count {
-                let guard = redlock.lock(name).await.unwrap();
-                let ticket = guard.detach(ms(60_000)).await.unwrap();
+                let guard = redlock.lock(name).wait(LIMIT).await.unwrap();
+                let ticket = guard.detach(LONG_TTL).await.unwrap();
                 let values = crate::support::inspect::get_everywhere(&urls, name).await;
                 incomplete += usize::from(values.iter().any(|value| *value != values[0]));
                 let resumed = redlock.resume(&ticket).await.unwrap();

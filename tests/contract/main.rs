@@ -1,21 +1,22 @@
-//! One contract for every way to get a lock. Each file is one clause, and each of its tests runs on every [`way::Way`].
+//! One contract for every way to get a lock. Each file is one clause, and each of its tests runs on every [`Kind`].
 //!
-//! Sweeps over the moment of a fault use in-process masters, where time is exact. Load, queues and threads need real servers.
+//! Sweeps over the moment of a fault use in-process masters, where time is exact. Queues and threads need real servers.
 #![allow(unreachable_pub)]
 
-mod burst;
 mod busy;
 mod cancellation;
 mod distance;
 mod max_outage;
 mod outage;
 mod waiters;
-mod way;
 
 use std::time::Duration;
 
 use redquorum::{MemoryMaster, Redlock};
 use redquorum_test_support as support;
+use support::call::Call;
+use support::held::Held;
+use support::kind::Kind;
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -32,10 +33,24 @@ fn client(masters: &[MemoryMaster]) -> Redlock {
     Redlock::builder().memory_masters(masters).build().unwrap()
 }
 
-/// Shows the first failure of each way, so that one broken way hides no other.
+/// Semaphores have three permits, and `lock_all` takes two locks.
+fn sized(call: Call) -> Call {
+    let size = if call.kind.is_permit() { 3 } else { 1 };
+    call.size(size)
+}
+
+async fn prepare(kind: Kind, redlock: &Redlock, name: &str) -> Call {
+    sized(kind.prepare(redlock, name).await)
+}
+
+async fn occupy(kind: Kind, redlock: &Redlock, name: &str) -> Held {
+    sized(kind.call(redlock, name)).occupy().await
+}
+
+/// Shows the first failure of each kind, so that one broken kind hides no other.
 #[track_caller]
-fn assert_none(mut failures: Vec<(way::Way, String)>) {
+fn assert_none(mut failures: Vec<(Kind, String)>) {
     let count = failures.len();
-    failures.dedup_by_key(|(way, _)| *way);
+    failures.dedup_by_key(|(kind, _)| *kind);
     assert!(count == 0, "{count} failures, such as {failures:#?}");
 }

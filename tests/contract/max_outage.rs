@@ -6,28 +6,29 @@ use redquorum::{HoldError, LockError, MemoryMaster, Redlock, Retry, Wait};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::support::crowd::connected;
+use crate::support::call::Call;
 use crate::support::fleet::Fleet;
-use crate::way::{Call, Way};
-use crate::{assert_none, client, memory_masters, ms};
+use crate::support::kind::Kind;
+use crate::support::wait::LIMIT;
+use crate::{assert_none, client, memory_masters, ms, occupy, prepare};
 
 /// The longest attempt, and some round trips.
 const ATTEMPT: Duration = ms(1_050);
 
 /// Those that have the options of a request, in paused time.
-fn ways() -> impl Iterator<Item = Way> {
-    Way::all_but(&[Way::Election, Way::Blocking])
+fn kinds() -> impl Iterator<Item = Kind> {
+    Kind::all_but(&[Kind::Election, Kind::Blocking])
 }
 
 /// Those of them that wait for a holder.
-fn waiting_ways() -> impl Iterator<Item = Way> {
-    ways().filter(|way| *way != Way::Resume)
+fn waiting_kinds() -> impl Iterator<Item = Kind> {
+    kinds().filter(|kind| *kind != Kind::Resume)
 }
 
 /// When the request has failed for lack of a quorum, or what happened instead.
 async fn gives_up(mut call: Call, limit: Duration) -> Result<Instant, String> {
     call.max_outage = Some(limit);
-    match timeout(ms(60_000), call.hold(Wait::Forever, || ())).await {
+    match timeout(LIMIT, call.hold(Wait::Forever, || ())).await {
         Ok(Err(HoldError::Lock(LockError::NoQuorum { .. }))) => Ok(Instant::now()),
         other => Err(format!("{other:?}")),
     }
@@ -40,11 +41,11 @@ const FAULTS: [fn(&MemoryMaster); 3] = [MemoryMaster::cut_off, MemoryMaster::sta
 #[tokio::test(start_paused = true)]
 async fn a_request_that_starts_in_an_outage_fails_at_its_limit() {
     let mut failures = Vec::new();
-    for way in ways() {
+    for kind in kinds() {
         for (fault, fail) in FAULTS.into_iter().enumerate() {
             for limit in [ms(0), ms(300), ms(3_000)] {
                 let masters = memory_masters();
-                let call = way.prepare(&client(&masters), "a").await;
+                let call = prepare(kind, &client(&masters), "a").await;
                 masters[1..].iter().for_each(fail);
                 let began = Instant::now();
                 let took = gives_up(call, limit).await.map(|ended| ended - began);
@@ -52,7 +53,7 @@ async fn a_request_that_starts_in_an_outage_fails_at_its_limit() {
                     .as_ref()
                     .is_ok_and(|took| (limit..=limit + ATTEMPT).contains(took))
                 {
-                    failures.push((way, format!("fault {fault}, {limit:?}: {took:?}")));
+                    failures.push((kind, format!("fault {fault}, {limit:?}: {took:?}")));
                 }
             }
         }
@@ -64,12 +65,13 @@ async fn a_request_that_starts_in_an_outage_fails_at_its_limit() {
 #[tokio::test(start_paused = true)]
 async fn all_who_wait_for_a_holder_notice_an_outage() {
     let mut failures = Vec::new();
-    for way in waiting_ways() {
+    for kind in waiting_kinds() {
         for (fault, fail) in FAULTS.into_iter().enumerate() {
             for (spared, limit) in [(0, ms(0)), (1, ms(300)), (2, ms(3_000))] {
                 let masters = memory_masters();
-                let _held = way.occupy(&client(&masters), "a").await;
-                let (call, mut head) = (way.prepare(&client(&masters), "a").await, JoinSet::new());
+                let _held = occupy(kind, &client(&masters), "a").await;
+                let (call, mut head) =
+                    (prepare(kind, &client(&masters), "a").await, JoinSet::new());
                 head.spawn(call.clone().hold(Wait::Forever, || ()));
                 sleep(ms(50)).await;
                 let waiters = JoinSet::from_iter((0..10).map(|_| gives_up(call.clone(), limit)));
@@ -81,7 +83,7 @@ async fn all_who_wait_for_a_holder_notice_an_outage() {
                 for ended in waiters.join_all().await {
                     let took = ended.map(|ended| ended - began);
                     if !took.as_ref().is_ok_and(|took| allowed.contains(took)) {
-                        failures.push((way, format!("fault {fault}, {limit:?}: {took:?}")));
+                        failures.push((kind, format!("fault {fault}, {limit:?}: {took:?}")));
                     }
                 }
             }
@@ -93,11 +95,11 @@ async fn all_who_wait_for_a_holder_notice_an_outage() {
 #[tokio::test(start_paused = true)]
 async fn a_request_waits_for_a_holder_through_hiccups_and_short_outages() {
     let stall: fn(&MemoryMaster) = MemoryMaster::stall;
-    for way in waiting_ways() {
+    for kind in waiting_kinds() {
         for (fail, length, limit) in [(stall, ms(900), ms(0)), (FAULTS[0], ms(1_200), ms(1_500))] {
             let masters = memory_masters();
-            let held = way.occupy(&client(&masters), "a").await;
-            let mut call = way.prepare(&client(&masters), "a").await;
+            let held = occupy(kind, &client(&masters), "a").await;
+            let mut call = prepare(kind, &client(&masters), "a").await;
             call.max_outage = Some(limit);
             let waiter = tokio::spawn(call.hold(Wait::Forever, || ()));
             // Together they last longer than the limit.
@@ -107,9 +109,9 @@ async fn a_request_waits_for_a_holder_through_hiccups_and_short_outages() {
                 masters.iter().for_each(MemoryMaster::resume);
                 sleep(ms(2_300)).await;
             }
-            assert!(!waiter.is_finished(), "{way:?}: {:?}", waiter.await);
+            assert!(!waiter.is_finished(), "{kind:?}: {:?}", waiter.await);
             drop(held);
-            assert!(waiter.await.unwrap().unwrap(), "{way:?}");
+            assert!(waiter.await.unwrap().unwrap(), "{kind:?}");
         }
     }
 }
@@ -117,28 +119,28 @@ async fn a_request_waits_for_a_holder_through_hiccups_and_short_outages() {
 /// Its fault and one refusal decide a round before the third master has answered.
 #[tokio::test(start_paused = true)]
 async fn one_broken_master_of_three_is_no_outage() {
-    for way in waiting_ways() {
+    for kind in waiting_kinds() {
         for fail in FAULTS {
             let masters = memory_masters();
-            let held = way.occupy(&client(&masters), "a").await;
-            let mut call = way.prepare(&client(&masters), "a").await;
+            let held = occupy(kind, &client(&masters), "a").await;
+            let mut call = prepare(kind, &client(&masters), "a").await;
             call.max_outage = Some(Duration::ZERO);
             fail(&masters[0]);
             masters[2].delay(ms(20));
             let waiter = tokio::spawn(call.hold(Wait::Forever, || ()));
             sleep(ms(5_000)).await;
-            assert!(!waiter.is_finished(), "{way:?}: {:?}", waiter.await);
+            assert!(!waiter.is_finished(), "{kind:?}: {:?}", waiter.await);
             drop(held);
-            assert!(waiter.await.unwrap().unwrap(), "{way:?}");
+            assert!(waiter.await.unwrap().unwrap(), "{kind:?}");
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_that_breaks_under_an_attempt_is_no_outage() {
-    for way in ways() {
+    for kind in kinds() {
         let masters = memory_masters();
-        let mut call = way.prepare(&client(&masters), "a").await;
+        let mut call = prepare(kind, &client(&masters), "a").await;
         call.max_outage = Some(Duration::ZERO);
         let breaking = async {
             sleep(ms(2)).await;
@@ -146,63 +148,60 @@ async fn a_connection_that_breaks_under_an_attempt_is_no_outage() {
             masters.iter().for_each(MemoryMaster::restart);
         };
         let (result, ()) = tokio::join!(call.hold(Wait::Forever, || ()), breaking);
-        assert!(result.is_ok(), "{way:?}: {result:?}");
+        assert!(result.is_ok(), "{kind:?}: {result:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_quarantine_is_waited_for_only_if_it_ends_within_the_limit() {
-    for way in waiting_ways() {
+    for kind in waiting_kinds() {
         let masters = memory_masters();
-        let mut call = way.prepare(&client(&masters), "a").await;
+        let mut call = prepare(kind, &client(&masters), "a").await;
         masters.iter().for_each(MemoryMaster::kill);
         masters.iter().for_each(MemoryMaster::restart);
         let began = Instant::now();
         let ended = gives_up(call.clone(), ms(3_000)).await.unwrap();
-        assert!(ended - began < ms(100), "{way:?}");
+        assert!(ended - began < ms(100), "{kind:?}");
         sleep(ms(8_000)).await;
         call.max_outage = Some(ms(3_000));
-        assert!(call.hold(Wait::Forever, || ()).await.unwrap(), "{way:?}");
+        assert!(call.hold(Wait::Forever, || ()).await.unwrap(), "{kind:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_waiters_of_one_lock_share_their_checks() {
-    for way in waiting_ways().filter(|way| !way.is_once()) {
+    for kind in waiting_kinds().filter(|kind| !kind.is_once()) {
         let masters = memory_masters();
-        let _held = way.occupy(&client(&masters), "a").await;
+        let _held = occupy(kind, &client(&masters), "a").await;
         // These masters wake nobody. With the default backoff, the random number of polls would hide that of the checks.
         let retry = Retry::default().base(ms(1_000)).cap(ms(1_000));
         let redlock = Redlock::builder().memory_masters(&masters).retry(retry);
-        let call = way.prepare(&redlock.build().unwrap(), "a").await;
+        let call = prepare(kind, &redlock.build().unwrap(), "a").await;
         let _waiters = JoinSet::from_iter((0..100).map(|_| gives_up(call.clone(), ms(0))));
         sleep(ms(3_000)).await;
         let before = masters[0].executed();
         sleep(ms(5_000)).await;
         let commands = masters[0].executed() - before;
-        assert!(commands <= 5 * 20, "{way:?}: {commands}");
+        assert!(commands <= 5 * 20, "{kind:?}: {commands}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_without_a_wait_limit_fail_when_their_server_dies() {
     let mut fleet = Fleet::start(1).await;
-    let (mut calls, mut held) = (Vec::new(), Vec::new());
-    let (holder, redlock) = (connected(&fleet).await, connected(&fleet).await);
-    for way in Way::all_but(&[Way::Election, Way::Resume]) {
-        let name = format!("{way:?}");
-        held.push(way.occupy(&holder, &name).await);
-        calls.push((way, way.prepare(&redlock, &name).await));
+    let holder = fleet.client().await;
+    let redlock = fleet.client().await;
+    let mut held = Vec::new();
+    let mut waiters = Vec::new();
+    for kind in Kind::all_but(&[Kind::Election, Kind::Resume]) {
+        let name = format!("{kind:?}");
+        held.push(occupy(kind, &holder, &name).await);
+        let call = prepare(kind, &redlock, &name).await;
+        waiters.push((kind, tokio::spawn(gives_up(call, ms(300)))));
+        fleet.wait_until_queued(&kind.queue(&name), 1).await;
     }
-    let waiters = calls.into_iter();
-    let waiters = waiters.map(|(way, call)| async move { (way, gives_up(call, ms(300)).await) });
-    let waiters = JoinSet::from_iter(waiters);
-    sleep(ms(200)).await;
     fleet[0].kill();
-    let results = waiters.join_all().await.into_iter();
-    assert_none(
-        results
-            .filter_map(|(way, result)| Some((way, result.err()?)))
-            .collect(),
-    );
+    for (kind, waiter) in waiters {
+        assert_eq!(waiter.await.unwrap().err(), None, "{kind:?}");
+    }
 }

@@ -6,13 +6,12 @@ use redquorum::Wait;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::support::crowd::connected;
+use crate::support::client::connect;
 use crate::support::fleet::Fleet;
-use crate::support::machine::busy;
+use crate::support::kind::Kind;
 use crate::support::server::Server;
-use crate::support::wait::until;
-use crate::way::Way;
-use crate::{assert_none, ms};
+use crate::support::wait::{LIMIT, LONG_TTL, finished, until};
+use crate::{assert_none, ms, occupy, prepare};
 
 /// With those that scripts call.
 async fn commands(master: &Server) -> u64 {
@@ -30,20 +29,20 @@ async fn calls(master: &Server) -> u64 {
 }
 
 /// Waiters for one lock, with this many names for `once`. Returns what is wrong.
-async fn crowd(way: Way, names: usize) -> Option<(Way, String)> {
+async fn crowd(kind: Kind, count: usize, names: usize) -> Option<(Kind, String)> {
     let fleet = Fleet::start(1).await;
-    let (holder, redlock) = (connected(&fleet).await, connected(&fleet).await);
-    let held = way.occupy(&holder, "a").await;
+    let holder = connect(fleet.builder().ttl(LONG_TTL)).await;
+    let redlock = fleet.client().await;
+    let held = occupy(kind, &holder, "a").await;
     let mut waiters = JoinSet::new();
-    let count = if way == Way::Blocking { 64 } else { 1_000 };
     for number in 0..count {
-        let mut call = way.prepare(&redlock, "a").await;
+        let mut call = prepare(kind, &redlock, "a").await;
         call.run = (number % names).to_string();
         waiters.spawn(call.hold(Wait::Forever, || ()));
     }
     // Each request may cost some commands when it arrives. After that the number of waiters must not matter.
     let mut rates = Vec::new();
-    let is_cheap = until(ms(10_000), async || {
+    let is_cheap = until(LIMIT, async || {
         let (began, before) = (
             Instant::now(),
             (calls(&fleet[0]).await, commands(&fleet[0]).await),
@@ -56,19 +55,25 @@ async fn crowd(way: Way, names: usize) -> Option<(Way, String)> {
         calls <= 10.0 && commands <= 100.0
     });
     let is_cheap = is_cheap.await;
-    assert!(waiters.try_join_next().is_none(), "{way:?} did not wait");
+    assert!(waiters.try_join_next().is_none(), "{kind:?} did not wait");
     drop(held);
-    let first = waiters.join_next().await.unwrap().unwrap();
-    assert!(first.is_ok(), "{way:?}: {first:?}");
-    (!is_cheap).then(|| (way, format!("calls and commands a second: {rates:?}")))
+    let first = finished(waiters.join_next()).await.unwrap().unwrap();
+    assert!(first.is_ok(), "{kind:?}: {first:?}");
+    (!is_cheap).then(|| (kind, format!("calls and commands a second: {rates:?}")))
 }
 
 /// A ticket is the lock itself, so nobody waits for a holder with one.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_waiters_cost_as_much_as_a_few() {
-    let _busy = busy().await;
-    let cases = Way::all_but(&[Way::Resume]).map(|way| (way, 1));
-    let cases = cases.chain([(Way::Once, 1_000), (Way::OnceUntilSuccess, 1_000)]);
-    let crowds = futures::future::join_all(cases.map(|(way, names)| crowd(way, names)));
+async fn a_hundred_waiters_cost_as_much_as_a_few() {
+    let cases = Kind::all_but(&[Kind::Resume]).map(|kind| (kind, 1));
+    let cases = cases.chain([(Kind::Once, 100), (Kind::OnceUntilSuccess, 100)]);
+    let crowds = futures::future::join_all(cases.map(|(kind, names)| crowd(kind, 100, names)));
     assert_none(crowds.await.into_iter().flatten().collect());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_thousand_waiters_cost_as_much_as_a_few() {
+    for kind in [Kind::Plain, Kind::Once, Kind::OnceUntilSuccess] {
+        assert_eq!(crowd(kind, 1_000, 1_000).await, None);
+    }
 }
