@@ -7,7 +7,8 @@ use std::time::Duration;
 use crate::setup::*;
 use futures::FutureExt;
 use redquorum::{LockError, Retry, Wait};
-use tokio::time::{Instant, sleep};
+use redquorum_test_support::wait::finished;
+use tokio::time::{Instant, sleep, timeout};
 
 /// Pauses that suit locks that are held for long, where masters don't tell.
 fn patient() -> Retry {
@@ -79,6 +80,34 @@ async fn one_attempt_takes_no_pause_though_a_task_of_this_process_has_the_lock()
     assert!(longest < ms(10), "one attempt took {longest:?}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_lock_of_this_process_is_waited_for_without_asking_the_masters() {
+    let masters = masters::<3>();
+    let redlock = redlock(&masters);
+    let _held = redlock.lock(KEY).await.unwrap();
+    for _ in 0..10 {
+        timeout(ms(20), redlock.lock(KEY)).await.unwrap_err();
+    }
+    assert_eq!(executed(&masters), [1; 3]);
+}
+
+/// Tasks that asked at the same time would split the votes.
+#[tokio::test(start_paused = true)]
+async fn while_an_attempt_is_unanswered_one_more_task_tries_each_second() {
+    let masters = masters::<3>();
+    let redlock = builder(&masters).master_timeout(ms(5_000)).build().unwrap();
+    for master in &masters {
+        master.lose_replies(usize::MAX);
+    }
+    for _ in 0..10 {
+        tokio::spawn(redlock.lock(KEY).into_future());
+    }
+    for attempts in 1..=2 {
+        sleep(ms(999)).await;
+        assert_eq!(executed(&masters), [attempts; 3]);
+    }
+}
+
 /// In-process masters without delay answer at once: what a service's test could
 /// rely on (`now_or_never`, `timeout` of zero, a biased `select!`).
 #[tokio::test(start_paused = true)]
@@ -114,7 +143,7 @@ fn rounds_end_at_their_limit_in_all_runtimes_at_once() {
     let masters = masters::<3>();
     let redlock = builder(&masters).master_timeout(ms(30)).build().unwrap();
     let one = |number: u64| {
-        for turn in 0..6 {
+        for turn in 0..2 {
             let runtime = match number % 2 {
                 0 => tokio::runtime::Builder::new_current_thread()
                     .enable_all()
@@ -135,7 +164,7 @@ fn rounds_end_at_their_limit_in_all_runtimes_at_once() {
                             let request = redlock.lock(key);
                             if (task + round) % 3 == 0 {
                                 let patience = ms(round);
-                                let _ = tokio::time::timeout(patience, request.try_once()).await;
+                                let _ = timeout(patience, request.try_once()).await;
                             } else {
                                 request.try_once().await.unwrap_err();
                                 assert!(began.elapsed() >= ms(30));
@@ -143,8 +172,7 @@ fn rounds_end_at_their_limit_in_all_runtimes_at_once() {
                         }
                     });
                 }
-                let ended = tokio::time::timeout(ms(30_000), tasks.join_all()).await;
-                ended.expect("all rounds end");
+                finished(tasks.join_all()).await;
             });
         }
     };

@@ -1,153 +1,50 @@
-//! Waiting for each kind of lock. This file has the kinds, and the set-up that the tests share.
+//! Waiting for a busy lock. How long that takes is checked in `tests/simulation/turns/`.
 
-mod cancelling;
-mod cases;
-mod contending;
+mod attempts;
 mod crowds;
-mod idle;
-mod kinds;
+mod order;
+mod relay;
 mod wakeup;
 
 use std::time::Duration;
 
-use redquorum::{LockError, Redlock, Wait};
-use tokio::runtime::Runtime;
+use redquorum::{Redlock, Wait};
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
 
-use crate::support::crowd::{LONG, connected};
+use crate::support::call::Call;
 use crate::support::fleet::Fleet;
+use crate::support::held::Held;
+use crate::support::kind::Kind;
+use crate::support::wait::{LONG_TTL, finished};
 
-const TTL: Duration = Duration::from_secs(60);
-
-/// A waiter that has just joined a queue, and is not woken, polls after a second.
-const BEFORE_A_POLL: Duration = Duration::from_millis(700);
-
-#[derive(Clone, Copy, PartialEq)]
-enum Kind {
-    Plain,
-    Fenced,
-    Shared,
-    OneOf(usize),
-    /// All of so many permits.
-    SomeOf(usize),
-    AllOf(usize),
+/// A request that shares the masters with those of other kinds, and whose lock never expires.
+fn call(kind: Kind, redlock: &Redlock) -> Call {
+    kind.call(redlock, &format!("{kind:?}")).ttl(LONG_TTL)
 }
 
-type Held = Box<dyn Send>;
-
-impl Kind {
-    async fn acquire(self, redlock: &Redlock, wait: Wait) -> Result<Held, LockError> {
-        let request = redlock.lock("a").ttl(TTL).wait(wait);
-        Ok(match self {
-            Self::Plain => Box::new(request.await?),
-            Self::Fenced => Box::new(request.fenced().await?),
-            Self::Shared => Box::new(request.shared().await?),
-            Self::OneOf(permits) => Box::new(request.one_of(permits).await?),
-            Self::SomeOf(permits) => Box::new(request.some_of(permits, permits).await?),
-            Self::AllOf(count) => {
-                let names = (1..=count).rev().map(|length| "a".repeat(length));
-                Box::new(redlock.lock_all(names).ttl(TTL).wait(wait).await?)
-            }
-        })
+/// A request whose holder makes this kind wait until it releases.
+fn rival(kind: Kind, redlock: &Redlock) -> Call {
+    let mut call = call(kind, redlock);
+    if kind.is_once() || matches!(kind, Kind::Shared | Kind::MinHold) {
+        call.kind = Kind::Plain;
     }
-
-    fn spawn(self, redlock: &Redlock) -> JoinHandle<Held> {
-        let redlock = redlock.clone();
-        tokio::spawn(async move { self.acquire(&redlock, Wait::Forever).await.unwrap() })
-    }
-
-    /// The kind that excludes this one.
-    fn rival(self) -> Self {
-        if self == Self::Shared {
-            Self::Plain
-        } else {
-            self
-        }
-    }
-
-    fn queue(self) -> &'static str {
-        match self {
-            Self::OneOf(_) | Self::SomeOf(_) => "{a}:permit:any",
-            _ => "a",
-        }
-    }
+    call
 }
 
-/// Masters with room for one more holder: of a semaphore, all permits but the first are held.
-struct Scene {
-    kind: Kind,
-    fleet: Fleet,
-    here: Redlock,
-    _others: Vec<redquorum::Guard>,
+async fn until_queued(fleet: &Fleet, kind: Kind, processes: usize) {
+    let queue = kind.queue(&format!("{kind:?}"));
+    fleet.wait_until_queued(&queue, processes).await;
 }
 
-impl Scene {
-    async fn new(kind: Kind, masters: usize) -> Self {
-        let fleet = Fleet::start(masters).await;
-        let here = connected(&fleet).await;
-        let mut others = Vec::new();
-        if let Kind::OneOf(permits) = kind {
-            for number in 1..permits {
-                others.push(
-                    here.lock(format!("{{a}}:permit:{number}"))
-                        .ttl(TTL)
-                        .await
-                        .unwrap(),
-                );
-            }
-        }
-        Self {
-            kind,
-            fleet,
-            here,
-            _others: others,
-        }
-    }
-
-    async fn block(&self) -> Held {
-        served(self.kind.rival().spawn(&self.here)).await
-    }
-
-    async fn queued(&self, processes: usize) {
-        self.fleet
-            .wait_until_queued(self.kind.queue(), processes)
-            .await;
-    }
-
-    fn key(&self) -> &'static str {
-        match self.kind {
-            Kind::OneOf(_) | Kind::SomeOf(_) => "{a}:permit:0",
-            _ => "a",
-        }
-    }
+/// Panics if the request is not served.
+async fn acquire(call: Call) -> Held {
+    finished(call.acquire(Wait::Forever)).await.unwrap()
 }
 
-async fn served<T>(waiter: JoinHandle<T>) -> T {
-    timeout(2 * LONG, waiter)
-        .await
-        .expect("it is served")
-        .unwrap()
+fn spawn(call: Call) -> JoinHandle<Held> {
+    tokio::spawn(acquire(call))
 }
 
-fn assert_woken(mut waits: Vec<Duration>) {
-    waits.sort();
-    assert!(
-        waits[waits.len() / 2] < BEFORE_A_POLL,
-        "it polled: {waits:?}"
-    );
-}
-
-fn runtime_with_one_worker() -> Runtime {
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(1).enable_all().build().unwrap()
-}
-
-/// Blocks the runtime's only worker until the result is dropped.
-async fn block_worker(runtime: &Runtime) -> std::sync::mpsc::Sender<()> {
-    let (unblock, blocked) = std::sync::mpsc::channel();
-    let (started, is_blocked) = tokio::sync::oneshot::channel();
-    runtime.spawn(async move { (started.send(()), blocked.recv()) });
-    is_blocked.await.unwrap();
-    unblock
+const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
 }

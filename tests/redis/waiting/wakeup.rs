@@ -1,244 +1,245 @@
-//! Waiters that are woken by the masters, and queue within one process.
+//! What wakes a waiter.
 
-use crate::support;
+use std::time::Duration;
 
-use std::time::{Duration, Instant};
+use futures::future::join_all;
+use redquorum::{Redlock, Retry};
+use tokio::runtime::Runtime;
 
-use redquorum::{LockError, Redlock, Retry, Wait};
-use support::crowd::{connected, connected_to};
-use support::fleet::Fleet;
-use support::machine::Watch;
-use support::proxy::{Flow, Proxy};
-use support::wait::eventually;
-use tokio::time::{sleep, timeout};
+use super::relay::{self, without_polls};
+use super::{acquire, call, ms, rival, spawn, until_queued};
+use crate::support::fleet::Fleet;
+use crate::support::kind::Kind::{self, Plain};
+use crate::support::proxy::Proxy;
+use crate::support::wait::{LIMIT, LONG_TTL, eventually};
+use crate::support::{builder, client, inspect};
 
-const SECOND: Duration = Duration::from_secs(1);
-
-/// Pauses that no test waits for: what is faster was woken.
-fn never() -> Retry {
-    Retry::default().base(100 * SECOND).cap(1_000 * SECOND)
+/// Outside of a queue, this client tries again only if it is woken.
+async fn without_backoff(urls: Vec<String>) -> Redlock {
+    let never = Retry::default().base(LONG_TTL).cap(LONG_TTL);
+    client::connect(builder().masters(urls).retry(never)).await
 }
 
-fn redlock(fleet: &Fleet) -> Redlock {
-    support::builder()
-        .masters(fleet.urls())
-        .retry(never())
-        .wait(Wait::Forever)
-        .build()
-        .unwrap()
-}
-
-/// The owner was faster than the one that waits, and nobody has told it of that one. Whoever comes next does.
 #[tokio::test]
-async fn an_owner_that_came_between_wakes_the_first_of_those_who_wait() {
-    let _peace = crate::support::machine::quiet().await;
-    // With more masters, a late reply can put the two waiters into different queues, which have no order between them.
+async fn a_release_wakes_the_waiter() {
     let fleet = Fleet::start(1).await;
-    let [before, first, between, last] = [(); 4].map(|()| redlock(&fleet));
-    for redlock in [&first, &between, &last] {
-        redlock.lock("b").await.unwrap().release().await.unwrap();
+    let here = fleet.client().await;
+    let there = without_polls(&fleet).await;
+    for kind in Kind::ALL {
+        // With two permits, `SomeOf` needs both.
+        let size = if kind == Kind::SomeOf { 2 } else { 1 };
+        let held = acquire(rival(kind, &here).size(size)).await;
+        let waiter = spawn(call(kind, &there).size(size));
+        until_queued(&fleet, kind, 1).await;
+        // A queue lives for ten poll intervals.
+        let queue = kind.queue(&format!("{kind:?}"));
+        let queue = redquorum::core::helper_key(queue.as_bytes(), "queue");
+        let life: u64 = inspect::ask(&fleet[0].url(), redis::cmd("TTL").arg(queue)).await;
+        assert!(life > 10 * LIMIT.as_secs(), "the relay missed the join");
+        drop(held);
+        assert!(waiter.await.is_ok(), "{kind:?}");
     }
-    let lock = before.lock("a").ttl(60 * SECOND).await.unwrap();
-    let first = tokio::spawn(first.lock("a").into_future());
-    fleet.wait_until_queued("a", 1).await;
-    for master in fleet.iter() {
-        let () = support::inspect::ask(&master.url(), redis::cmd("DEL").arg("a")).await;
-    }
-    let between = between.lock("a").try_once().await.unwrap();
-    let last = tokio::spawn(last.lock("a").into_future());
-    fleet.wait_until_queued("a", 2).await;
-    let machine = Watch::begin();
-    let released = Instant::now();
-    between.release().await.unwrap();
-    let first = timeout(5 * SECOND, first).await.expect("it is woken");
-    machine.assert_within(SECOND / 10, released.elapsed());
-    first.unwrap().unwrap().release().await.unwrap();
-    last.await.unwrap().unwrap().release().await.unwrap();
-    drop(lock);
 }
 
-/// Many who gave up their places and asked for the lock instead would keep slow masters busy with that.
 #[tokio::test]
-async fn one_that_waits_does_not_ask_again_and_again_while_masters_are_slow() {
-    let fleet = Fleet::start(3).await;
-    let proxies = fleet.proxies().await;
-    // Both have reached all masters, so that no late `SET` of theirs is counted.
-    let there = connected_to(proxies.iter().map(Proxy::url).collect(), 3).await;
-    let here = connected(&fleet).await;
-    let _lock = here.lock("a").await.unwrap();
-    let is_everywhere = async || fleet.get("a").await.iter().all(Option::is_some);
-    eventually("all masters have the lock", SECOND, is_everywhere).await;
-
-    let slow = |proxy: &Proxy| proxy.both(Flow::Delay(SECOND / 20));
-    proxies.iter().for_each(slow);
-    let before = fleet[0].commandstats("set").await;
-    let waiter = tokio::spawn(there.lock("a").into_future());
-    sleep(4 * SECOND).await;
-    let attempts = fleet[0].commandstats("set").await - before;
-    assert!(attempts <= 2, "{attempts}");
-    waiter.abort();
+async fn permits_are_queued_for_without_the_permission_for_mget() {
+    let fleet = Fleet::start(1).await;
+    let permit = call(Kind::OneOf, &without_polls(&fleet).await).size(3);
+    fleet[0].run("ACL SETUSER default -mget").await;
+    let mut held = Vec::new();
+    for _ in 0..3 {
+        held.push(acquire(permit.clone()).await);
+    }
+    let waiter = spawn(permit);
+    until_queued(&fleet, Kind::OneOf, 1).await;
+    held.pop();
+    waiter.await.unwrap();
 }
 
 #[tokio::test]
 async fn a_waiter_is_woken_by_expiry() {
-    let fleet = Fleet::start(5).await;
-    let (here, there) = (redlock(&fleet), redlock(&fleet));
-    let forgotten = here.lock("a").ttl(SECOND).await.unwrap();
-    std::mem::forget(forgotten);
-    let lock = timeout(3 * SECOND, there.lock("a").into_future()).await;
-    lock.expect("it is woken").unwrap().release().await.unwrap();
+    let fleet = Fleet::start(1).await;
+    let here = fleet.client().await;
+    let there = without_polls(&fleet).await;
+    // The key has the token of a live process, so the master does not track it for the waiter.
+    let other = here.lock("other").await.unwrap();
+    let expiring = format!("SET Plain {} PX 1500", other.token());
+    fleet[0].run(&expiring).await;
+    acquire(call(Plain, &there)).await;
 }
 
+/// Behind another library's lock, a waiter polls whatever the master says. A poll always reads the
+/// key's TTL before its attempt, and a woken waiter does not, unless a poll was due just then.
 #[tokio::test]
 async fn a_waiter_is_woken_by_deletion() {
-    let fleet = Fleet::start(5).await;
-    let (here, there) = (redlock(&fleet), redlock(&fleet));
-    // No master refuses this holder. Otherwise it would be monitored, and put its key back between two wipes.
-    let lock = there.lock("a").await.unwrap();
-    let waiter = tokio::spawn(here.lock("a").into_future());
-    fleet.wait_until_queued("a", 1).await;
-    for master in fleet.iter() {
-        master.wipe().await;
-    }
-    // It looks once a second.
-    let second = timeout(SECOND * 5 / 4, waiter).await.expect("it looks");
-    assert!(lock.release().await.is_err(), "it had been deleted");
-    second.unwrap().unwrap().release().await.unwrap();
+    let fleet = Fleet::start(1).await;
+    let master = &fleet[0];
+    let redlock = fleet.client().await;
+    eventually("it is served without a poll", LIMIT, async || {
+        master.run("SET a theirs EX 3600").await;
+        let waiter = spawn(Plain.call(&redlock, "a"));
+        let is_tracked = async || master.tracked_keys().await > 0;
+        eventually("the key is tracked", LIMIT, is_tracked).await;
+        let reads = master.commandstats("pttl").await;
+        master.run("DEL a").await;
+        let held = waiter.await.unwrap();
+        let has_polled = master.commandstats("pttl").await > reads;
+        held.release().await.unwrap();
+        !has_polled
+    })
+    .await;
 }
 
 #[tokio::test]
 async fn a_waiter_is_woken_when_masters_come_back() {
     let mut fleet = Fleet::start(3).await;
-    let (here, there) = (redlock(&fleet), redlock(&fleet));
-    let lock = here.lock("a").await.unwrap();
-    let waiter = tokio::spawn(there.lock("a").into_future());
-    fleet.wait_until_queued("a", 1).await;
-    for master in 0..3 {
-        fleet[master].kill();
-        fleet[master].restart().await;
+    let redlock = without_backoff(fleet.urls()).await;
+    fleet.iter_mut().for_each(|master| master.kill());
+    let waiter = spawn(call(Plain, &redlock));
+    // This request is behind the waiter, so both have met the outage when it fails.
+    tokio::task::yield_now().await;
+    let behind = redlock.lock("Plain").max_outage(ms(200));
+    behind.await.unwrap_err();
+    for master in fleet.iter_mut() {
+        master.restart().await;
     }
-    let second = timeout(5 * SECOND, waiter).await.expect("it is woken");
-    second.unwrap().unwrap().release().await.unwrap();
-    drop(lock);
+    waiter.await.unwrap();
 }
 
+fn runtime_with_one_worker() -> Runtime {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(1).enable_all().build().unwrap()
+}
+
+/// Blocks the runtime's only worker until the result is dropped.
+async fn block_worker(runtime: &Runtime) -> std::sync::mpsc::Sender<()> {
+    let (unblock, blocked) = std::sync::mpsc::channel();
+    let (started, is_blocked) = tokio::sync::oneshot::channel();
+    runtime.spawn(async move { (started.send(()), blocked.recv()) });
+    is_blocked.await.unwrap();
+    unblock
+}
+
+/// The holder's runtime is blocked, so its release is retried on the library's connections. The
+/// waiter has joined over those.
 #[tokio::test]
-async fn a_cancelled_waiter_leaves_no_trace() {
-    let fleet = Fleet::start(5).await;
-    let redlock = redlock(&fleet);
-    let lock = redlock.lock("a").await.unwrap();
-    let waiters: Vec<_> = (0..10)
-        .map(|_| tokio::spawn(redlock.lock("a").into_future()))
-        .collect();
-    sleep(SECOND / 10).await;
-    let last = tokio::spawn(redlock.lock("a").into_future());
-    sleep(SECOND / 10).await;
-    for waiter in waiters {
-        waiter.abort();
+async fn a_retried_release_wakes_the_waiter() {
+    for masters in [1, 3] {
+        let fleet = Fleet::start(masters).await;
+        // A section can't end while its runtime is blocked.
+        let kinds = Kind::ALL.into_iter().filter(|kind| kind.has_guard());
+        let checks = kinds.map(async |kind| {
+            let size = if kind == Kind::SomeOf { 2 } else { 1 };
+            let redlock = without_polls(&fleet).await;
+            let other = runtime_with_one_worker();
+            let held = other.spawn(acquire(rival(kind, &redlock).size(size)));
+            let held = held.await.unwrap();
+            let _unblock = block_worker(&other).await;
+            drop(held);
+            let waiter = spawn(call(kind, &redlock).size(size));
+            assert!(waiter.await.is_ok(), "{kind:?} on {masters}");
+            other.shutdown_background();
+        });
+        join_all(checks).await;
     }
-    lock.release().await.unwrap();
-    let lock = timeout(SECOND, last).await.expect("its turn comes");
-    lock.unwrap().unwrap().release().await.unwrap();
-    fleet.assert_no_keys(SECOND).await;
 }
 
+/// The holder's runtime is blocked, so the waiter's commands overtake the release.
 #[tokio::test]
-async fn a_wait_that_ends_in_the_queue_says_what_it_waited_for() {
-    let fleet = Fleet::start(5).await;
-    let redlock = redlock(&fleet);
-    let lock = redlock.lock("a").await.unwrap();
-    let long = tokio::spawn(redlock.lock("a").into_future());
-    sleep(SECOND / 10).await;
-    let started = Instant::now();
-    let over = redlock.lock("a").wait(SECOND / 5).await.unwrap_err();
-    assert!(started.elapsed() >= SECOND / 5);
-    let LockError::WaitedTooLong { last, .. } = over else {
-        panic!("{over}");
-    };
-    assert!(matches!(*last, LockError::Taken { .. }), "{last}");
-    lock.release().await.unwrap();
-    long.await.unwrap().unwrap().release().await.unwrap();
-}
-
-#[tokio::test]
-async fn a_thousand_waiters_are_one_to_the_masters() {
-    let fleet = Fleet::start(5).await;
-    let (here, there) = (redlock(&fleet), redlock(&fleet));
-    let lock = here.lock("a").ttl(60 * SECOND).await.unwrap();
-    let first = tokio::spawn(there.lock("a").into_future());
-    fleet.wait_until_queued("a", 1).await;
-    let waiters: Vec<_> = (0..1_000)
-        .map(|_| tokio::spawn(there.lock("a").into_future()))
-        .collect();
-    sleep(SECOND).await;
-    let before = fleet[0].commandstats("set").await;
-    sleep(2 * SECOND).await;
-    let asked = fleet[0].commandstats("set").await - before;
-    assert!(asked <= 10, "{asked} attempts in two seconds");
-    for waiter in waiters {
-        waiter.abort();
+async fn a_release_wakes_a_waiter_in_another_runtime() {
+    let fleet = Fleet::start(1).await;
+    let redlock = without_polls(&fleet).await;
+    let other = runtime_with_one_worker();
+    for (name, waits_before_the_release) in [("a", true), ("b", false)] {
+        let mut request = call(Plain, &redlock);
+        request.name = name.to_owned();
+        let held = other.spawn(acquire(request.clone())).await.unwrap();
+        let unblock = block_worker(&other).await;
+        let waiter = spawn(request);
+        if waits_before_the_release {
+            tokio::task::yield_now().await;
+        }
+        drop(held);
+        // The release is soon retried on other connections, so the waiter may be served already.
+        let has_joined = async || fleet.queued(name).await == 1 || waiter.is_finished();
+        eventually("the waiter has joined", LIMIT, has_joined).await;
+        drop(unblock);
+        waiter.await.unwrap();
     }
-    lock.release().await.unwrap();
-    first.await.unwrap().unwrap().release().await.unwrap();
+    other.shutdown_background();
 }
 
-/// The URL of a user who may not be woken on this master: by one of the permissions that it takes.
-async fn mute(fleet: &Fleet, master: usize) -> String {
-    let mut acl = redis::cmd("ACL");
-    acl.arg(&["SETUSER", "mute", "on", ">pw", "~*", "&*", "+@all"]);
-    acl.arg(["-subscribe", "-zadd", "-publish"][master % 3]);
-    let url = fleet[master].url();
-    let () = support::inspect::ask(&url, &acl).await;
+/// The holder was woken by this master, and won on the others: its `SET` never arrived here, and
+/// its release comes as a retry.
+#[tokio::test]
+async fn a_retried_release_ends_the_turn_of_a_holder_that_has_no_key() {
+    let fleet = Fleet::start(1).await;
+    let here = fleet.client().await;
+    let there = without_polls(&fleet).await;
+    let other = runtime_with_one_worker();
+    let held = other.spawn(acquire(call(Plain, &here))).await.unwrap();
+    let _unblock = block_worker(&other).await;
+    let waiter = spawn(call(Plain, &there));
+    until_queued(&fleet, Plain, 1).await;
+    let holder = &held.guards()[0].token()[..12];
+    let mark_as_woken = format!("ZADD {{Plain}}:queue -1 redquorum:{holder}");
+    fleet[0].run(&mark_as_woken).await;
+    fleet[0].run("DEL Plain").await;
+    drop(held);
+    waiter.await.unwrap();
+    other.shutdown_background();
+}
+
+/// On each master, the user `mute` lacks another of the permissions that a wake-up takes.
+async fn fleet_with_a_mute_user() -> Fleet {
+    let fleet = Fleet::start(3).await;
+    for (master, command) in fleet.iter().zip(["subscribe", "zadd", "publish"]) {
+        let user = format!("ACL SETUSER mute on >pw ~* &* +@all -{command}");
+        master.run(&user).await;
+    }
+    fleet
+}
+
+fn mute(url: &str) -> String {
     url.replace("redis://", "redis://mute:pw@")
 }
 
 #[tokio::test]
 async fn masters_that_wake_nobody_are_asked_from_time_to_time() {
-    let fleet = Fleet::start(3).await;
-    let mut urls = Vec::new();
-    for master in 0..3 {
-        urls.push(mute(&fleet, master).await);
-    }
-    let builder = support::builder().masters(urls);
-    let (here, there) = (builder.clone().build().unwrap(), builder.build().unwrap());
-    for _ in 0..3 {
-        let lock = here.lock("a").await.unwrap();
-        let waiter = tokio::spawn(there.lock("a").into_future());
-        sleep(SECOND / 10).await;
-        lock.release().await.unwrap();
-        let second = timeout(2 * SECOND, waiter).await.expect("it asks again");
-        second.unwrap().unwrap().release().await.unwrap();
-    }
+    let fleet = fleet_with_a_mute_user().await;
+    let builder = builder().masters(fleet.iter().map(|master| mute(&master.url())));
+    let here = client::connect(builder.clone()).await;
+    let there = client::connect(builder).await;
+    let held = acquire(call(Plain, &here)).await;
+    let before = fleet[0].commandstats("set").await;
+    let waiter = spawn(call(Plain, &there));
+    let asks_again = async || fleet[0].commandstats("set").await > before + 3;
+    eventually("it asks again", LIMIT, asks_again).await;
+    held.release().await.unwrap();
+    waiter.await.unwrap();
 }
 
 /// The first master that can wake this process has its queue.
 #[tokio::test]
 async fn one_master_that_wakes_is_enough() {
-    let _peace = crate::support::machine::quiet().await;
-    let fleet = Fleet::start(3).await;
-    // A waiter queues only on masters that refuse it, so the holder must have its key on the one that wakes.
-    let here = connected(&fleet).await;
-    for waking in 0..3 {
-        let mut urls = fleet.urls();
-        for (master, url) in urls.iter_mut().enumerate() {
-            if master != waking {
-                *url = mute(&fleet, master).await;
-            }
-        }
-        let builder = support::builder().masters(urls);
-        let there = builder.retry(never()).wait(Wait::Forever).build().unwrap();
-        there.lock("b").await.unwrap().release().await.unwrap();
-        for _ in 0..5 {
-            let lock = here.lock("a").await.unwrap();
-            let waiter = tokio::spawn(there.lock("a").into_future());
-            fleet.wait_until_queued("a", 1).await;
-            let machine = Watch::begin();
-            let released = Instant::now();
-            lock.release().await.unwrap();
-            let lock = timeout(5 * SECOND, waiter).await.expect("it is woken");
-            println!("{waking} wakes:");
-            machine.assert_within(SECOND / 10, released.elapsed());
-            lock.unwrap().unwrap().release().await.unwrap();
-        }
+    let fleet = fleet_with_a_mute_user().await;
+    let proxies = fleet.proxies().await;
+    let relays = relay::urls(&fleet, Duration::ZERO).await;
+    for (waking, proxy) in proxies.iter().enumerate() {
+        let here = client::connect(builder().masters(proxies.iter().map(Proxy::url))).await;
+        let mut urls = Vec::from_iter(relays.iter().map(|url| mute(url)));
+        urls[waking].clone_from(&relays[waking]);
+        let there = without_backoff(urls).await;
+        let held = acquire(call(Plain, &here)).await;
+        fleet.until_held(&held.lease()).await;
+        let waiter = spawn(call(Plain, &there));
+        until_queued(&fleet, Plain, 1).await;
+
+        // If the wake-up overtook the release to the other masters, the waiter would back off.
+        proxy.hold_requests();
+        held.release().await.unwrap();
+        proxy.release_held();
+        drop(waiter.await.unwrap());
+        fleet.assert_no_keys(LIMIT).await;
     }
 }

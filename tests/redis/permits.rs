@@ -1,18 +1,16 @@
-//! Requests for several permits, on real servers.
-
-use crate::support;
+//! Semaphores.
 
 use std::cell::Cell;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::join_all;
-use redquorum::{Guard, Redlock};
-use support::crowd::{LONG, connected};
-use support::fleet::Fleet;
-use support::rng::random;
-use support::server::Server;
-use support::wait::eventually;
-use tokio::time::{sleep, timeout};
+use redquorum::{Guard, Redlock, Wait};
+use tokio::time::sleep;
+
+use crate::support::fleet::Fleet;
+use crate::support::rng::random;
+use crate::support::server::Server;
+use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
 
 const PERMITS: usize = 4;
 
@@ -21,36 +19,32 @@ struct Worker {
     redlock: Redlock,
     wanted: usize,
     turns: Cell<usize>,
-    longest_wait: Cell<Duration>,
 }
 
 /// Workers that ask again as soon as they have released their permits.
 struct Crew {
     workers: Vec<Worker>,
     is_in_use: [Cell<bool>; PERMITS],
-    most_in_use: Cell<usize>,
 }
 
 impl Crew {
     async fn new(fleet: &Fleet, processes: usize, wanted: &[usize]) -> Self {
-        let processes = join_all((0..processes).map(|_| connected(fleet))).await;
+        let processes = join_all((0..processes).map(|_| fleet.client())).await;
         let workers = wanted.iter().zip(processes.iter().cycle());
         let workers = workers.map(|(wanted, redlock)| Worker {
             redlock: redlock.clone(),
             wanted: *wanted,
             turns: Cell::default(),
-            longest_wait: Cell::default(),
         });
         Self {
             workers: workers.collect(),
             is_in_use: Default::default(),
-            most_in_use: Cell::default(),
         }
     }
 
     async fn work_during(&self, scenario: impl Future<Output = ()>) {
         let work = async |worker: &Worker| loop {
-            let (request, began) = (worker.redlock.lock("gpu"), Instant::now());
+            let request = worker.redlock.lock("gpu").wait(Wait::Forever);
             let (numbers, _held): (_, Box<dyn Send>) = match worker.wanted {
                 1 => {
                     let permit = request.one_of(PERMITS).await.unwrap();
@@ -62,13 +56,10 @@ impl Crew {
                     (permits.numbers().to_vec(), Box::new(permits))
                 }
             };
-            worker.longest_wait.update(|wait| wait.max(began.elapsed()));
             assert_eq!(numbers.len(), worker.wanted);
             for number in &numbers {
                 assert!(!self.is_in_use[*number].replace(true), "a number twice");
             }
-            let in_use = self.is_in_use.iter().filter(|used| used.get()).count();
-            self.most_in_use.update(|most| most.max(in_use));
             sleep(Duration::from_millis(5 + random() % 10)).await;
             for number in numbers {
                 self.is_in_use[number].set(false);
@@ -79,14 +70,6 @@ impl Crew {
             _ = join_all(self.workers.iter().map(&work)) => unreachable!("the workers never end"),
             () = scenario => {}
         }
-        for worker in &self.workers {
-            let (turns, wait) = (worker.turns.get(), worker.longest_wait.get());
-            println!(
-                "needs {}: {turns} turns, longest wait {wait:?}",
-                worker.wanted
-            );
-        }
-        println!("at most {} permits in use", self.most_in_use.get());
     }
 
     /// After two more turns each, no permit that was granted before is still held.
@@ -94,14 +77,28 @@ impl Crew {
         let turns = || self.workers.iter().map(|worker| worker.turns.get());
         let before: Vec<usize> = turns().collect();
         let are_served = async || turns().zip(&before).all(|(now, then)| now >= then + 2);
-        eventually("each worker is served", 3 * LONG, are_served).await;
+        eventually("each worker is served", LIMIT, are_served).await;
     }
+}
+
+#[tokio::test]
+async fn s18_every_task_gets_a_permit_of_its_own_while_masters_are_killed() {
+    let mut fleet = Fleet::start(3).await;
+    let crew = Crew::new(&fleet, 4, &[1; 4 * PERMITS]).await;
+    let kill_each = async {
+        for master in fleet.iter_mut() {
+            crew.all_are_served().await;
+            master.kill();
+            crew.all_are_served().await;
+            master.restart().await;
+        }
+    };
+    crew.work_during(kill_each).await;
 }
 
 /// Six workers that need two permits and three that need one, each with connections of its own. In each round, a random minority
 /// of masters is killed or stopped.
 async fn pairs_and_singles(masters: usize, rounds: usize) {
-    let _peace = support::machine::busy().await;
     let mut fleet = Fleet::start(masters).await;
     let crew = Crew::new(&fleet, 9, &[2, 2, 2, 2, 2, 2, 1, 1, 1]).await;
     let faults = async {
@@ -113,16 +110,18 @@ async fn pairs_and_singles(masters: usize, rounds: usize) {
             let is_killed = |victim: usize| (round + victim).is_multiple_of(2);
             for (victim, master) in victims.iter_mut().enumerate() {
                 sleep(Duration::from_millis(random() % 50)).await;
-                match is_killed(victim) {
-                    true => master.kill(),
-                    false => master.stop(),
+                if is_killed(victim) {
+                    master.kill();
+                } else {
+                    master.stop();
                 }
             }
             crew.all_are_served().await;
             for (victim, master) in victims.iter_mut().enumerate() {
-                match is_killed(victim) {
-                    true => master.restart().await,
-                    false => master.cont(),
+                if is_killed(victim) {
+                    master.restart().await;
+                } else {
+                    master.cont();
                 }
             }
         }
@@ -143,7 +142,6 @@ async fn long_s18_workers_that_need_two_permits_are_served_while_masters_fail() 
 
 #[tokio::test]
 async fn neither_large_nor_small_requests_starve() {
-    let _peace = support::machine::busy().await;
     let fleet = Fleet::start(3).await;
     let crews: [&[usize]; 2] = [&[4, 4, 4, 1], &[4, 1, 1, 1, 1, 1, 1, 1, 1]];
     for wanted in crews {
@@ -164,18 +162,19 @@ async fn neither_large_nor_small_requests_starve() {
 
 #[tokio::test]
 async fn all_of_many_permits_pass_from_one_process_to_the_next() {
-    let _peace = support::machine::busy().await;
     let fleet = Fleet::start(3).await;
-    let (here, there) = (connected(&fleet).await, connected(&fleet).await);
+    let here = fleet.client().await;
+    let there = fleet.client().await;
     for permits in [64, 1_024] {
-        let all = |redlock: &Redlock| redlock.lock("gpu").some_of(permits, permits);
+        let all = |redlock: &Redlock| {
+            let request = redlock.lock("gpu").ttl(LONG_TTL).wait(Wait::Forever);
+            request.some_of(permits, permits)
+        };
         let held = all(&here).await.unwrap();
         let waiter = tokio::spawn(all(&there).into_future());
         fleet.wait_until_queued("{gpu}:permit:any", 1).await;
-        let released = Instant::now();
         drop(held);
-        let held = timeout(3 * LONG, waiter).await.unwrap().unwrap().unwrap();
-        println!("{permits} permits passed in {:?}", released.elapsed());
+        let held = finished(waiter).await.unwrap().unwrap();
         assert_eq!(held.numbers(), Vec::from_iter(0..permits));
         drop(held);
         there.settled().await;

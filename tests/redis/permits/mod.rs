@@ -1,5 +1,0 @@
-//! Semaphores.
-
-mod one_of;
-mod resizing;
-mod some_of;

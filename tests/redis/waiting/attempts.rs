@@ -1,0 +1,127 @@
+//! Waiters make no needless attempts.
+
+use std::time::Instant;
+
+use futures::future::join_all;
+use redquorum::{LockError, Retry, Wait};
+use tokio::time::sleep;
+
+use super::relay::without_polls;
+use super::{acquire, call, ms, spawn, until_queued};
+use crate::support::client;
+use crate::support::fleet::Fleet;
+use crate::support::kind::Kind::{OneOf, Plain};
+use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
+
+/// A connection that is new, or that answers again after a delay, wakes its waiters. So only the
+/// simulation can count attempts from the start.
+#[tokio::test]
+async fn a_waiter_in_another_runtime_falls_idle_however_the_holder_came_by_the_lock() {
+    let fleet = Fleet::start(1).await;
+    let holder = client::connect(fleet.builder().ttl(LONG_TTL)).await;
+    let lock = holder.lock("resumed").await.unwrap();
+    let permit = holder.lock("resumed").one_of(1).await.unwrap();
+    let mut held = vec![holder.lock("read").shared().await.unwrap()];
+    for guard in [lock, permit.into()] {
+        let ticket = guard.detach(LONG_TTL).await.unwrap();
+        held.push(holder.resume(&ticket).await.unwrap());
+    }
+    let released = holder.lock("leftover").await.unwrap();
+    let restore = format!("SET leftover {} EX 3600", released.token());
+    released.release().await.unwrap();
+    fleet[0].run(&restore).await;
+
+    let other = tokio::runtime::Runtime::new().unwrap();
+    for resource in ["resumed", "{resumed}:permit:0", "read", "leftover"] {
+        let before = fleet[0].commandstats("set").await;
+        let waiter = other.spawn(holder.lock(resource).wait(Wait::Forever).into_future());
+        let has_tried = async || fleet[0].commandstats("set").await > before;
+        eventually("the first attempt", LIMIT, has_tried).await;
+        let is_idle = async || {
+            let before = fleet[0].commandstats("set").await;
+            sleep(ms(300)).await;
+            fleet[0].commandstats("set").await == before
+        };
+        eventually(&format!("no attempts for {resource}"), LIMIT, is_idle).await;
+        waiter.abort();
+        waiter.await.expect_err("it was still waiting");
+    }
+    other.shutdown_background();
+}
+
+/// One has a key that nobody releases, and one refuses writes: two of three look free.
+#[tokio::test]
+async fn masters_that_look_free_and_refuse_are_not_asked_in_a_tight_loop() {
+    let fleet = Fleet::start(3).await;
+    let processes = join_all((0..3).map(|_| fleet.client())).await;
+    fleet[0].run("SET Plain orphan EX 3600").await;
+    fleet[1].run("CONFIG SET min-replicas-to-write 1").await;
+    let turn = |redlock| call(Plain, redlock).hold(Wait::Forever, || ());
+    let turns = tokio::spawn(join_all(processes.iter().map(turn)));
+    sleep(ms(500)).await;
+    let began = Instant::now();
+    let before = fleet[2].commandstats("set").await;
+    sleep(ms(2_000)).await;
+    let attempts = fleet[2].commandstats("set").await - before;
+    let rate = attempts as f64 / began.elapsed().as_secs_f64();
+    assert!(rate <= 150.0, "{rate} attempts a second");
+    assert!(!turns.is_finished());
+    fleet[0].wipe().await;
+    for turn in finished(turns).await.unwrap() {
+        turn.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn no_more_attempts_are_made_than_are_allowed() {
+    let fleet = Fleet::start(1).await;
+    let redlock = fleet.client().await;
+    fleet[0].run("SET a theirs EX 3600").await;
+    for most in 1..6 {
+        let before = fleet[0].commandstats("set").await;
+        let request = redlock.lock("a").retry(Retry::default().attempts(most));
+        let request = tokio::spawn(request.wait(Wait::Forever).into_future());
+        // Each change of the key wakes the waiter.
+        let touch = async {
+            while !request.is_finished() {
+                fleet[0].run("EXPIRE a 3600").await;
+                sleep(ms(20)).await;
+            }
+        };
+        finished(touch).await;
+        let refused = request.await.unwrap().unwrap_err();
+        assert!(matches!(refused, LockError::Taken { .. }), "{refused}");
+        let attempts = fleet[0].commandstats("set").await - before;
+        assert!(attempts <= most.into(), "{attempts} of {most}");
+    }
+}
+
+#[tokio::test]
+async fn limited_attempts_for_a_permit_run_out_behind_another_task() {
+    let fleet = Fleet::start(1).await;
+    let permit = call(OneOf, &fleet.client().await).size(2);
+    let _held = permit.clone().occupy().await;
+    let _head = spawn(permit.clone());
+    until_queued(&fleet, OneOf, 1).await;
+    let request = permit.redlock.lock(&permit.name).one_of(2);
+    let request = request.retry(Retry::default().attempts(2));
+    let refused = finished(request.wait(Wait::Forever)).await.unwrap_err();
+    assert!(matches!(refused, LockError::Taken { .. }), "{refused}");
+}
+
+#[tokio::test]
+async fn a_permit_that_no_waiter_can_use_is_not_passed_back_and_forth() {
+    let fleet = Fleet::start(1).await;
+    let permit = call(OneOf, &fleet.client().await);
+    let _held = permit.clone().size(2).occupy().await;
+    let third = acquire(permit.size(3)).await;
+    for _ in 0..2 {
+        spawn(call(OneOf, &without_polls(&fleet).await).size(2));
+    }
+    until_queued(&fleet, OneOf, 2).await;
+    let before = fleet[0].commandstats("evalsha").await;
+    third.release().await.unwrap();
+    sleep(ms(700)).await;
+    let scripts = fleet[0].commandstats("evalsha").await - before;
+    assert!(scripts < 20, "{scripts}");
+}

@@ -1,0 +1,156 @@
+//! Scenarios in which one task directs several clients and the masters.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use redquorum::{Redlock, Wait};
+use tokio::task::JoinHandle;
+use tokio::time::sleep;
+
+use super::ROUND_TRIP;
+use crate::clock::{ms, now};
+use crate::liveness::{LATENCY, healthy};
+use crate::master::Master;
+use crate::network::Flaw;
+use crate::setting::Setting;
+use crate::sim::Sim;
+use crate::support::call::Call;
+use crate::support::held::Held;
+use crate::support::kind::Kind;
+use crate::world::World;
+use crate::{client, server};
+
+/// Time enough for a request to be refused and to join a queue.
+pub(super) const SETTLE: Duration = ms(50);
+
+pub(super) fn play(masters: usize, scenario: impl AsyncFnOnce(&World) + 'static) {
+    // With one set of connections, one simulated process can have several clients.
+    let mut settings = (0..).map(|seed| healthy(seed, LATENCY));
+    let is_suitable = |setting: &Setting| setting.masters == masters && !setting.has_two_sets;
+    let world = World::new(settings.find(is_suitable).unwrap(), false);
+    let mut sim = Sim::new(&world);
+    let has_passed = Rc::new(Cell::new(false));
+    let passes = has_passed.clone();
+    sim.start(0, async move {
+        scenario(&world).await;
+        passes.set(true);
+    });
+    while !sim.has_exited(0) {
+        assert!(now() < ms(60_000), "the scenario hangs");
+        sim.step();
+    }
+    assert!(has_passed.get(), "the scenario panicked");
+}
+
+pub(super) async fn connect(world: &World) -> Redlock {
+    let redlock = client::redlock(world, 0);
+    redlock.masters().await;
+    redlock
+}
+
+/// Delays the connections of the newest client, in each direction.
+pub(super) fn delay_newest(world: &World, delay: Duration) {
+    for master in &world.masters {
+        let connection = master.connections().pop().unwrap();
+        let flaw = Flaw {
+            delay,
+            ..Flaw::default()
+        };
+        world.network().spoil(connection, flaw);
+    }
+}
+
+/// Executes a command whose words are separated by spaces, as another library would.
+pub(super) fn run(world: &World, master: &Master, line: &str) {
+    let mut server = master.server();
+    let call = server::Call {
+        client: server.connect(),
+        now: world.setting.skews[master.index].read(now()),
+        cannot_compare_ttls: false,
+    };
+    server.execute(call, &Vec::from_iter(line.split(' ').map(Vec::from)));
+    server.disconnect(call.client);
+}
+
+pub(super) fn run_everywhere(world: &World, line: &str) {
+    for master in &world.masters {
+        run(world, master, line);
+    }
+}
+
+/// Returns when all masters have the lock.
+pub(super) async fn hold(call: Call) -> Held {
+    let held = call.acquire(Wait::Forever).await.unwrap();
+    sleep(ROUND_TRIP).await;
+    held
+}
+
+/// Returns when the request is in the queue.
+pub(super) async fn queue(call: Call) -> JoinHandle<Held> {
+    let waiter = tokio::spawn(async { call.acquire(Wait::Forever).await.unwrap() });
+    sleep(SETTLE).await;
+    assert!(!waiter.is_finished(), "the request does not wait");
+    waiter
+}
+
+pub(super) async fn served_within(limit: Duration, waiter: JoinHandle<Held>) -> Held {
+    let began = now();
+    let held = waiter.await.unwrap();
+    let took = now() - began;
+    assert!(took <= limit, "served after {took:?}, not {limit:?}");
+    held
+}
+
+/// A resource named "a" with room for one holder of some kind.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Room {
+    pub(super) kind: Kind,
+    size: usize,
+}
+
+impl Room {
+    /// Plays the scenario on one master for each wanted kind but `Blocking`, which needs real time.
+    pub(super) fn play(
+        is_wanted: impl Fn(Kind) -> bool,
+        scenario: impl AsyncFnOnce(&World, Self) + Copy + 'static,
+    ) {
+        let rooms = Kind::all_but(&[Kind::Blocking]).map(|kind| (kind, 2));
+        let rooms = rooms.chain([(Kind::OneOf, 64)]);
+        for (kind, size) in rooms.filter(|(kind, _)| is_wanted(*kind)) {
+            println!("{kind:?} of size {size}");
+            play(1, async move |world| {
+                let mut permits = Vec::new();
+                if kind == Kind::OneOf {
+                    let names = (1..size).map(|number| format!("{{a}}:permit:{number}"));
+                    permits.push(connect(world).await.lock_all(names).await.unwrap());
+                }
+                scenario(world, Self { kind, size }).await;
+            });
+        }
+    }
+
+    pub(super) fn call(self, redlock: &Redlock) -> Call {
+        self.kind.call(redlock, "a").size(self.size)
+    }
+
+    /// A request that excludes those of [`Self::call`] until it releases.
+    pub(super) fn rival(self, redlock: &Redlock) -> Call {
+        if self.kind.is_once() || matches!(self.kind, Kind::Shared | Kind::MinHold) {
+            Kind::Plain.call(redlock, "a")
+        } else {
+            self.call(redlock)
+        }
+    }
+
+    /// From a release until the next request has its lock.
+    pub(super) fn hand_over(self) -> Duration {
+        let rounds = match self.kind {
+            Kind::Resume => 6,
+            Kind::SomeOf | Kind::LockAll => 4,
+            kind if kind.is_once() => 3,
+            _ => 2,
+        };
+        rounds * ROUND_TRIP
+    }
+}
