@@ -806,7 +806,6 @@ const _: () = { fn f(a0: &mut rq::core::History, a1: &rq::core::Replication, a2:
 const _: () = { fn f(a0: &rq::core::History, a1: &rq::core::Replication, a2: rq::core::Drift, a3: rq::core::Moment) -> rq::core::Switchover { <rq::core::History>::switchover(a0, a1, a2, a3) } };
 const _: () = { fn f(a0: &mut rq::core::History, a1: &rq::core::Replication, a2: Duration, a3: rq::core::Moment) -> Option<rq::core::Term> { <rq::core::History>::continue_term(a0, a1, a2, a3) } };
 const _: () = { fn f(a0: &rq::core::History) -> bool { <rq::core::History>::has_previous_primary(a0) } };
-const _: () = { fn f(a0: rq::core::Term, a1: rq::core::Quarantine) -> Option<impl Sized> { <rq::core::Term>::takeover(a0, a1) } };
 const _: () = { const fn f(a0: rq::core::Term) -> bool { <rq::core::Term>::is_continued(a0) } };
 const _: () = { fn f(a0: rq::core::Term, a1: rq::core::Term) -> bool { <rq::core::Term>::is_same(a0, a1) } };
 const _: () = { fn f(x: rq::core::Lease) -> impl Clone + Copy + Debug + Eq + Hash + PartialEq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe { x } };
@@ -814,7 +813,6 @@ const _: () = { const fn f(a0: rq::core::Quarantine, a1: Option<Duration>) -> rq
 const _: () = { const fn f(a0: rq::core::Quarantine) -> Option<Duration> { <rq::core::Quarantine>::max_pause(a0) } };
 const _: () = { const fn f(a0: rq::core::Quarantine) -> rq::core::Quarantine { <rq::core::Quarantine>::in_full(a0) } };
 const _: () = { fn f(a0: rq::core::Quarantine, a1: rq::core::Moment, a2: rq::core::Moment) -> bool { <rq::core::Quarantine>::allows_removal(a0, a1, a2) } };
-const _: () = { fn f(a0: rq::core::Quarantine, a1: rq::core::Age, a2: rq::core::Moment) -> Option<impl Sized> { <rq::core::Quarantine>::takeover(a0, a1, a2) } };
 const _: () = { fn f(x: rq::core::Refusal) -> impl Clone + Copy + Debug + Eq + Hash + PartialEq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe { x } };
 const _: () = { fn f(x: &rq::core::Replication) -> () { match x { rq::core::Replication { process: f0, is_read_only: f1, id: f2, previous: f3, time: f4, .. } => { let _: &Option<Arc<str>> = f0; let _: &bool = f1; let _: &Option<Arc<str>> = f2; let _: &Option<(Arc<str>,u64,)> = f3; let _: &Option<Duration> = f4; } } } };
 const _: () = { fn f(x: rq::core::Replication) -> impl Clone + Debug + Default + Eq + PartialEq + RefUnwindSafe + Send + Sync + Unpin + UnwindSafe { x } };
