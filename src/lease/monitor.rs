@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::auto_extend::AutoExtend;
 use super::{LeaseState, LossReason, upkeep};
 use crate::coordinator::Masters;
+use crate::coordinator::watches::Watcher;
 use crate::core::MasterSet;
 use crate::core::record::LockRecord;
 use crate::round::replies::Replies;
@@ -121,23 +122,28 @@ impl Monitor {
     }
 }
 
-/// Checks the key on the suspects, and then on all masters if a suspect lacks it. Ends the lease if too few still have the key for a
-/// quorum (S11).
-async fn check(lease: &LeaseState, masters: &Arc<Masters>, suspects: MasterSet) {
+/// Checks the key on the suspects, and then on all masters if a suspect may lack it. Ends the lease
+/// if too few still have the key for a quorum (S11).
+async fn check(lease: &Arc<LeaseState>, masters: &Arc<Masters>, suspects: MasterSet) {
     let replies = ask(
         lease,
         masters,
         suspects.intersection(masters.with_tracking()),
     )
     .await;
-    if replies.refused().is_empty() {
+    if replies.refused().is_empty() && replies.timed_out().is_empty() {
         return;
     }
     let replies = ask(lease, masters, MasterSet::first(masters.all.len())).await;
-    let (asked, missing) = (replies.started(), replies.refused());
-    if lease.with_record(|record, now| record.is_gone(&**masters, now, asked, missing)) {
+    let is_gone = |missing: MasterSet| {
+        lease.with_record(|record, now| record.is_gone(&**masters, now, replies.started(), missing))
+    };
+    if is_gone(replies.refused()) {
         let report = replies.report();
         lease.lose_and_release(LossReason::Gone { report });
+    } else if is_gone(replies.refused().union(replies.timed_out())) {
+        // A master reports a change only once. If it hangs, it is skipped until it answers again.
+        lease.clone().suspect(replies.timed_out());
     }
 }
 

@@ -346,6 +346,11 @@ impl Replies {
         self.select(|slot| matches!(slot.fault(), Some(Fault::Silent { .. })))
     }
 
+    /// The masters that were asked, and did not reply in time.
+    pub(crate) fn timed_out(&self) -> MasterSet {
+        self.select(|slot| matches!(slot.fault(), Some(Fault::TimedOut { .. })))
+    }
+
     /// The masters whose connection broke before the reply, or was closed because the server has stepped down.
     pub(crate) fn broken(&self) -> MasterSet {
         self.select(Slot::is_broken)

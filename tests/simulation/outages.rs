@@ -341,7 +341,6 @@ fn p1_a_repair_does_not_wait_for_the_round_that_waits_for_a_hung_master() {
 
 /// The checks time out, but a master with a backlog does not count as silent.
 #[test]
-#[ignore = "a check that times out on a busy master is not repeated"]
 fn s11_a_deletion_of_many_locks_is_noticed_on_masters_that_have_slowed_down() {
     for each_way in [25, 30, 40] {
         play(async move |world| {
