@@ -145,12 +145,15 @@ fn tls_remedy(error: &RedisError) -> Option<&'static str> {
 
 /// Like [`of_connecting`], for an error that may be due to this password.
 pub(crate) fn of_login(error: &RedisError, password: Option<&str>) -> Fault {
-    match is_login_error(error) && password.is_some_and(|password| password != password.trim()) {
-        true => Fault::unreachable(format!(
+    if !is_login_error(error) {
+        of_step(error, "+select")
+    } else if password.is_some_and(|password| password != password.trim()) {
+        Fault::unreachable(format!(
             "{} (white space before or after a password is part of it: remove it from the password file, provider or URL)",
             of_connecting(error)
-        )),
-        false => of_step(error, "+select"),
+        ))
+    } else {
+        of_connecting(error)
     }
 }
 
