@@ -129,12 +129,14 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[test]
     fn s03_the_system_clock_is_the_one_that_counts_suspended_time() {
+        let now = || Clock::System.now().since(Moment::default()).as_secs_f64();
+        let before = now();
         let uptime = std::fs::read_to_string("/proc/uptime").unwrap();
         let uptime: f64 = uptime.split(' ').next().unwrap().parse().unwrap();
-        let now = Clock::System.now().since(Moment::default()).as_secs_f64();
+        // The uptime is rounded down to 10 ms.
         assert!(
-            (now - uptime).abs() < 1.0,
-            "{now} is not the uptime {uptime}"
+            (before - 0.02..=now()).contains(&uptime),
+            "{before} is not the uptime {uptime}"
         );
     }
 

@@ -77,12 +77,12 @@ impl Shop {
             assert_eq!(answer.await, None);
             !provider.calls(order).charges.is_empty()
         };
-        eventually("the order is charged", LIMIT, is_charged).await;
+        eventually("the order is charged", is_charged).await;
     }
 
     async fn wait_for_health(&self, status: u16) {
         let has_it = async || self.ask("health".into(), LIMIT).await.unwrap().0 == status;
-        eventually(&format!("the health is {status}"), LIMIT, has_it).await;
+        eventually(&format!("the health is {status}"), has_it).await;
     }
 }
 
@@ -143,7 +143,7 @@ async fn two_shops(orders: usize, store_restarts: usize) {
             let due = orders * restart / (store_restarts + 1);
             for count in 1..=due {
                 let is_reached = async || confirmed.lock().unwrap().len() >= count;
-                eventually("another order is confirmed", LIMIT, is_reached).await;
+                eventually("another order is confirmed", is_reached).await;
             }
             store.kill();
             sleep(Duration::from_secs(1)).await;
@@ -232,7 +232,7 @@ async fn a_charge_is_stored_though_its_lock_is_lost_while_the_store_is_down() {
     }
     sleep(Duration::from_secs(2)).await;
     store.restart().await;
-    eventually("the receipt is stored", LIMIT, async || {
+    eventually("the receipt is stored", async || {
         store.get("receipt:1").await.is_some()
     })
     .await;

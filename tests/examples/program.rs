@@ -75,7 +75,7 @@ impl Log {
 
     /// Waits for the first line with this text.
     pub(crate) async fn line_with(&self, text: &str) -> String {
-        eventually(text, LIMIT, async || self.count(text) > 0).await;
+        eventually(text, async || self.count(text) > 0).await;
         let mut lines = self.lines().into_iter();
         lines.find(|line| line.contains(text)).unwrap()
     }

@@ -37,7 +37,7 @@ async fn a_server_that_may_evict_locks_or_wakes_nobody_is_told_of_once() {
     let builder = support::builder().masters(proxies.iter().map(Proxy::url));
     let redlock = client::cold(builder.quorum(3));
     for turn in 1..=3 {
-        eventually("all are connected anew", LIMIT, async || {
+        eventually("all are connected anew", async || {
             let lock = redlock.lock("a").try_once().await;
             let again = proxies.iter().all(|proxy| proxy.connections() >= turn);
             again && lock.is_ok()
@@ -76,7 +76,7 @@ async fn each_loss_and_return_of_a_vote_is_one_line_for_all_connections() {
                 log.count(address, "votes again"),
             )
         };
-        eventually("health and log agree", LIMIT, async || {
+        eventually("health and log agree", async || {
             redlock.masters().await.has_quorum() == (lost == back) && lines() >= (lost, back)
         })
         .await;
@@ -116,7 +116,7 @@ async fn a_permission_that_a_script_lacks_is_logged_once() {
                 .unwrap_err();
             log.count(server.addr(), "lacks a permission")
         };
-        eventually("it is logged", LIMIT, async || lines().await > 0).await;
+        eventually("it is logged", async || lines().await > 0).await;
         assert_eq!(lines().await, 1, "{denied}");
     }
 }

@@ -5,8 +5,8 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use crate::setup::*;
+use crate::support::wait::LONG_TTL;
 use redquorum::{Guard, MemoryMaster, Wait};
-use redquorum_test_support::wait::LONG_TTL;
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
 

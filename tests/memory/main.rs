@@ -1,6 +1,6 @@
 //! In-process masters, with time that is paused: what is sent when, and the order of events, are exact.
 //!
-//! `cargo test --test memory keeping::` runs one file.
+//! `cargo test --test memory waiting::` runs the tests of one feature.
 #![cfg(feature = "testing")]
 
 mod acquire;
@@ -20,6 +20,7 @@ mod overload;
 mod permits;
 mod quarantine;
 mod release;
+mod runtimes;
 mod sections;
 mod setup;
 mod several;
@@ -27,3 +28,5 @@ mod shared;
 mod shutdown;
 mod tickets;
 mod waiting;
+
+use redquorum_test_support as support;

@@ -2,10 +2,10 @@
 
 use std::cell::RefCell;
 
+use crate::support::process::{self, Process};
+use crate::support::wait::{LONG_TTL, eventually, finished};
 use futures::FutureExt;
 use redquorum::{Guard, Wait};
-use redquorum_test_support::process::{self, Process};
-use redquorum_test_support::wait::{LIMIT, LONG_TTL, eventually, finished};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
@@ -63,10 +63,7 @@ async fn thread_that_ends() {
     let guard = redlock.lock(&key).await.unwrap();
     let before = masters[0].executed();
     let waiting = tokio::spawn(redlock.lock(&key).wait(Wait::Forever).into_future());
-    eventually("it waits", LIMIT, async || {
-        masters[0].executed() >= before + 6
-    })
-    .await;
+    eventually("it waits", async || masters[0].executed() >= before + 6).await;
     drop_with_its_thread(Handle::current(), guard);
     process::answer(&finished(waiting).await.unwrap().unwrap().granted());
 }

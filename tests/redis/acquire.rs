@@ -7,7 +7,7 @@ use redquorum::{Builder, LockError, Redlock, ReleaseError, Vote, Wait};
 use crate::support::fleet::Fleet;
 use crate::support::kind::Kind;
 use crate::support::masters::{shared, unique};
-use crate::support::wait::{LIMIT, LONG_TTL, finished};
+use crate::support::wait::{LONG_TTL, finished};
 use crate::support::{self, client, inspect};
 
 async fn builder() -> Builder {
@@ -30,7 +30,8 @@ async fn holding(resource: impl AsRef<[u8]>, value: &str) -> usize {
 #[tokio::test]
 async fn it_is_held_on_the_masters_until_it_is_released() {
     let resource = unique("lock");
-    let lock = redlock().await.lock(&resource).await.unwrap();
+    let holder = client::connect(client::patient(builder().await)).await;
+    let lock = holder.lock(&resource).await.unwrap();
     assert!(lock.is_valid());
     assert!(lock.granted() >= 3);
     inspect::until_held(&shared().await.urls(), "", &lock.lease()).await;
@@ -49,7 +50,7 @@ async fn it_is_held_on_the_masters_until_it_is_released() {
 
     let released = lock.release().await.unwrap();
     assert!(released.removed >= 3 && released.masters == 5);
-    shared().await.assert_free(&resource, LIMIT).await;
+    shared().await.assert_free(&resource).await;
 }
 
 #[tokio::test]
@@ -73,7 +74,7 @@ async fn a_waiter_gets_it_when_it_expires() {
 async fn s17_dropping_it_releases_it_everywhere() {
     let resource = unique("lock");
     drop(redlock().await.lock(&resource).await.unwrap());
-    shared().await.assert_free(&resource, LIMIT).await;
+    shared().await.assert_free(&resource).await;
 }
 
 #[tokio::test]
@@ -90,7 +91,7 @@ async fn any_bytes_are_a_resource_and_the_key_is_exactly_them() {
         assert!(holding(&resource, lock.token()).await >= 3);
         lock.extend(LONG_TTL).await.unwrap();
         lock.release().await.unwrap();
-        shared().await.assert_free(&resource, LIMIT).await;
+        shared().await.assert_free(&resource).await;
     }
 }
 

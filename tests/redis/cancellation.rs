@@ -24,7 +24,7 @@ async fn s17_drops_leave_no_key_when_the_coordinator_is_dropped_too() {
         drop(guards);
         fleet[2].cont();
     }
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 }
 
 #[test]

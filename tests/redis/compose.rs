@@ -39,10 +39,7 @@ async fn no_two_hold_a_lock_while_one_master_is_cut_off_and_another_is_frozen() 
     };
     let progress = async |what: &str| {
         let before = sections.load(Ordering::SeqCst);
-        eventually(what, LIMIT, async || {
-            sections.load(Ordering::SeqCst) > before + 20
-        })
-        .await;
+        eventually(what, async || sections.load(Ordering::SeqCst) > before + 20).await;
     };
     let faults = async || {
         progress("sections on healthy masters").await;
@@ -59,7 +56,7 @@ async fn no_two_hold_a_lock_while_one_master_is_cut_off_and_another_is_frozen() 
     tokio::join!(work(), work(), work(), work(), faults());
     println!("{} sections", sections.load(Ordering::SeqCst));
     connect(builder().await).await;
-    shared().await.assert_free(&resource, LIMIT).await;
+    shared().await.assert_free(&resource).await;
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use redquorum::ExtendError;
 
 use crate::support::fleet::Fleet;
-use crate::support::wait::{LIMIT, LONG_TTL, eventually};
+use crate::support::wait::{LONG_TTL, eventually};
 use crate::support::{self, client, inspect};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -34,10 +34,10 @@ async fn s09_s10_an_extension_that_comes_late_shortens_no_lock() {
     let before = fleet[0].commandstats("eval").await;
     proxy.release_held();
     let has_arrived = async || fleet[0].commandstats("eval").await > before;
-    eventually("the first arrives", LIMIT, has_arrived).await;
+    eventually("the first arrives", has_arrived).await;
     assert!(fleet[0].ask::<u64>("TTL a").await > LONG_TTL.as_secs());
     drop(lock);
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 }
 
 /// The first release documented this ACL line, which lacks `+pttl`.

@@ -30,7 +30,7 @@ async fn every_kind_is_listed_and_unlocked(builder: Builder, fault: impl FnOnce(
     let permit_waiter = tokio::spawn(operator.lock("gpu").one_of(2).into_future());
     for name in ["a", "gpu"] {
         let waits = async || operator.find(name).await.unwrap()[0].waiters == 1;
-        eventually("the waiter is counted", LIMIT, waits).await;
+        eventually("the waiter is counted", waits).await;
     }
 
     let lister = operator.clone();
@@ -129,7 +129,7 @@ async fn a_lock_of_the_first_release_is_shown_and_a_leftover_on_a_minority_is_no
     let redlock = fleet.client().await;
     let [lock] = &redlock.list("").await.unwrap().try_into().unwrap();
     assert_eq!(redlock.unlock(lock).await.unwrap(), 1);
-    fleet.assert_free("old", LIMIT).await;
+    fleet.assert_free("old").await;
 }
 
 #[tokio::test]

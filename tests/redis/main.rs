@@ -1,6 +1,6 @@
 //! Real servers, which the tests start themselves, some of them behind a proxy that fails.
 //!
-//! `cargo test --test redis cluster::` runs one file.
+//! `cargo test --test redis waiting::` runs the tests of one feature.
 #![allow(unreachable_pub)]
 
 #[path = "../../docs/samples/guarded_put.rs"]
@@ -12,7 +12,7 @@ mod guarded_update;
 
 mod acl;
 mod acquire;
-mod admitted;
+mod cancellation;
 mod compose;
 mod connection;
 mod credentials;
@@ -23,7 +23,6 @@ mod fencing;
 mod fixture;
 mod foreign;
 mod health;
-mod jobs;
 mod listing;
 mod loss;
 mod membership;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 
 use crate::support::fleet::Fleet;
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 use crate::support::{self, client};
 
 /// Records only that gauge of one master, so it costs the other tests of this process next to nothing.
@@ -57,12 +57,12 @@ async fn p4_a_master_counts_as_connected_after_a_second_client_is_dropped() {
     assert_eq!(gauge(), 1.0);
 
     drop(second);
-    eventually("the second client disconnects", LIMIT, async || {
+    eventually("the second client disconnects", async || {
         proxy.open_connections() == of_first
     })
     .await;
     assert_eq!(gauge(), 1.0);
 
     fleet[0].kill();
-    eventually("the gauge falls to 0", LIMIT, async || gauge() == 0.0).await;
+    eventually("the gauge falls to 0", async || gauge() == 0.0).await;
 }

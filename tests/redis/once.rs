@@ -188,7 +188,7 @@ async fn a_run_restores_its_marker_after_all_masters_were_killed() {
         let is_marked =
             async |fleet: &Fleet| fleet.get(run.marker()).await.iter().all(Option::is_some);
         fleet.until_held(&run).await;
-        eventually("the marker is set", LIMIT, async || is_marked(&fleet).await).await;
+        eventually("the marker is set", async || is_marked(&fleet).await).await;
         // The client must also have read the grants.
         client::until_all_vote(&redlock).await;
         fleet.iter_mut().for_each(|master| master.kill());
@@ -197,7 +197,7 @@ async fn a_run_restores_its_marker_after_all_masters_were_killed() {
             std::fs::create_dir(master.dir()).unwrap();
             master.restart().await;
         }
-        eventually("it is back", LIMIT, async || is_marked(&fleet).await).await;
+        eventually("it is back", async || is_marked(&fleet).await).await;
         Ok::<_, HoldError>(())
     });
     assert_eq!(outcome.await.unwrap(), Outcome::Ran(()));

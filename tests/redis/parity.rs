@@ -57,7 +57,7 @@ impl Masters {
     async fn hold(&self, request: Request) -> Guard {
         match self {
             Self::Real(fleet) => {
-                fleet.assert_free(KEY, LIMIT).await;
+                fleet.assert_free(KEY).await;
                 fleet.hold(request).await
             }
             Self::Memory(_) => request.await.unwrap(),

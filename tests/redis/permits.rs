@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::support::fleet::Fleet;
 use crate::support::rng::random;
 use crate::support::server::Server;
-use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
+use crate::support::wait::{LONG_TTL, eventually, finished};
 
 const PERMITS: usize = 4;
 
@@ -77,7 +77,7 @@ impl Crew {
         let turns = || self.workers.iter().map(|worker| worker.turns.get());
         let before: Vec<usize> = turns().collect();
         let are_served = async || turns().zip(&before).all(|(now, then)| now >= then + 2);
-        eventually("each worker is served", LIMIT, are_served).await;
+        eventually("each worker is served", are_served).await;
     }
 }
 

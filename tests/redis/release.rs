@@ -37,7 +37,7 @@ async fn s05_a_rejected_release_is_repeated_on_the_connection_that_stands() {
         fleet[0].run("ACL SETUSER locks -evalsha -eval").await;
         let _ = lock.release().await.unwrap_err();
         fleet[0].run("ACL SETUSER locks +evalsha +eval").await;
-        fleet.assert_no_keys(LIMIT).await;
+        fleet.assert_no_keys().await;
     }
 }
 
@@ -49,7 +49,7 @@ async fn s07_a_repetition_that_finds_the_connection_broken_has_it_replaced_witho
     let _ = lock.release().await.unwrap_err();
     fleet[0].run("CLIENT KILL USER locks").await;
     fleet[0].run("ACL SETUSER locks +evalsha +eval").await;
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 }
 
 #[tokio::test]
@@ -72,7 +72,7 @@ async fn releases_that_are_rejected_are_not_repeated_all_of_them_for_each_new_on
     let repetitions = began.elapsed().as_millis() as u64 / 500;
     assert!(sent < (5 + repetitions) * LOCKS, "{sent} for {LOCKS} locks");
     fleet[0].run("ACL SETUSER locks +evalsha +eval").await;
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 }
 
 #[tokio::test]
@@ -84,7 +84,7 @@ async fn a_master_that_rejects_the_lock_is_owed_no_release_of_it() {
         let _ = redlock.lock("a").try_once().await.unwrap_err();
     }
     let sent = async || rejected(&fleet[0]).await - before;
-    eventually("all have arrived", LIMIT, async || sent().await >= 40).await;
+    eventually("all have arrived", async || sent().await >= 40).await;
     tokio::time::sleep(SECOND).await;
     assert_eq!(sent().await, 40, "a SET and a release each");
 }
@@ -113,14 +113,14 @@ async fn what_is_owed_to_a_master_that_is_always_too_slow_is_settled() {
         tokio::time::sleep(SECOND / 20).await;
     }
     // The longest pause before a repetition is half a second.
-    eventually("nothing is repeated any more", LIMIT, async || {
+    eventually("nothing is repeated any more", async || {
         let before = releases(&fleet[0]).await;
         tokio::time::sleep(2 * SECOND).await;
         releases(&fleet[0]).await == before
     })
     .await;
     assert!(releases(&fleet[0]).await > 0, "it was asked for some");
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 }
 
 /// How many commands of locks the server has rejected.

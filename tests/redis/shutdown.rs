@@ -39,6 +39,6 @@ async fn twenty_exits_leave_no_lock_of_a_spawned_job() {
     for _ in 0..20 {
         let mut service = Process::test("shutdown::service", &fleet.urls());
         assert!(service.answer::<bool>().await);
-        fleet.assert_no_keys(LIMIT).await;
+        fleet.assert_no_keys().await;
     }
 }

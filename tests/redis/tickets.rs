@@ -76,7 +76,7 @@ async fn a_permit_is_handed_over_on_a_cluster_past_a_waiter() {
     let permit = web.lock("gpu").one_of(1).await.unwrap();
     let waiter = tokio::spawn(web.lock("gpu").one_of(1).into_future());
     let waits = async || web.find("gpu").await.unwrap()[0].waiters == 1;
-    eventually("it waits", LIMIT, waits).await;
+    eventually("it waits", waits).await;
     let ticket = permit.detach(LONG_TTL).await.unwrap();
     let guard = worker.resume(&ticket).await.unwrap();
     guard.extend(LONG_TTL).await.unwrap();
@@ -94,7 +94,7 @@ async fn detached(fleet: &Fleet) -> Ticket {
         let copies = fleet.get("export").await;
         copies.iter().all(|copy| *copy == copies[0])
     };
-    eventually("all masters have the ticket", LIMIT, is_everywhere).await;
+    eventually("all masters have the ticket", is_everywhere).await;
     ticket
 }
 
@@ -144,5 +144,5 @@ async fn s26_an_old_snapshot_of_one_master_does_not_revive_a_used_ticket() {
     let builder = fleet.builder().restart_quarantine(true);
     let late = client::connect(builder.ttl(quarantine).max_ttl(quarantine)).await;
     assert_gone(&late, &ticket).await;
-    fleet.assert_free("export", LIMIT).await;
+    fleet.assert_free("export").await;
 }

@@ -1,7 +1,5 @@
 //! Relays the bus of a cluster, so that a node can be cut off from its peers while clients still reach it.
 
-use std::time::Duration;
-
 use tokio::io::{self, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -38,7 +36,7 @@ impl Bus {
             ports.push(format!("@{port}"));
         }
         for node in &shards.nodes {
-            eventually("the relays are used", Duration::from_secs(30), async || {
+            eventually("the relays are used", async || {
                 let peers: String = node.ask("CLUSTER NODES").await;
                 let mut peers = peers.lines().filter(|peer| !peer.contains("myself"));
                 peers.all(|peer| {

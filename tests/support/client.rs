@@ -28,6 +28,12 @@ pub fn cold(builder: Builder) -> Redlock {
     builder.build().expect("valid settings")
 }
 
+/// For tests in which no server hangs, and a timeout would change the result: that of a first
+/// report or attempt, or a lock that must reach all masters. Rounds skip a master that was late.
+pub fn patient(builder: Builder) -> Builder {
+    builder.master_timeout(LIMIT).connect_timeout(LIMIT)
+}
+
 /// Waits until every master votes.
 pub async fn until_all_vote(redlock: &Redlock) {
     until_voting(redlock, redlock.addresses().count()).await;

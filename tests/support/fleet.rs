@@ -5,12 +5,16 @@ use std::ops::{Index, IndexMut};
 use std::time::Duration;
 
 use redquorum::{Builder, Guard, LeaseHandle, Redlock, Request};
+use tokio::time::timeout;
 
 use super::client;
 use super::inspect;
 use super::proxy::Proxy;
 use super::server::Server;
 use super::wait;
+
+/// A key that has not reached a master by then is taken to have missed it.
+const REPAIR_AFTER: Duration = Duration::from_millis(500);
 
 /// Independent real masters, started together.
 pub struct Fleet {
@@ -57,7 +61,17 @@ impl Fleet {
     /// Takes a lock that is free on all masters, and waits until all of them have its key.
     pub async fn hold(&self, request: Request) -> Guard {
         let guard = request.await.expect("the lock is free");
-        self.until_held(&guard.lease()).await;
+        wait::finished(async {
+            // A request skips a master that has just been late. An extension repairs that.
+            while timeout(REPAIR_AFTER, self.until_held(&guard.lease()))
+                .await
+                .is_err()
+            {
+                let extended = guard.extend(guard.remaining()).await;
+                extended.expect("the lock is still held");
+            }
+        })
+        .await;
         guard
     }
 
@@ -172,16 +186,16 @@ impl Fleet {
         }
     }
 
-    /// Panics unless all keys are gone within `within`.
-    pub async fn assert_no_keys(&self, within: Duration) {
-        if let Err(left) = self.wait_until_no_keys(within).await {
-            panic!("keys left after {within:?}: {left}");
+    /// Waits until all keys are gone.
+    pub async fn assert_no_keys(&self) {
+        if let Err(left) = self.wait_until_no_keys(wait::LIMIT).await {
+            panic!("keys are left: {left}");
         }
     }
 
-    /// Panics unless `key` is gone from all masters within `within`, whatever else they hold.
-    pub async fn assert_free(&self, key: impl AsRef<[u8]>, within: Duration) {
-        inspect::assert_free(&self.urls(), key, within).await;
+    /// Waits until `key` is gone from all masters, whatever else they hold.
+    pub async fn assert_free(&self, key: impl AsRef<[u8]>) {
+        inspect::assert_free(&self.urls(), key).await;
     }
 
     async fn describe_keys(&self) -> String {

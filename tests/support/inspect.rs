@@ -1,21 +1,16 @@
 //! Looking into a master from outside of the library.
 
-use std::time::Duration;
-
 use redis::AsyncConnectionConfig;
 use redis::aio::MultiplexedConnection;
 use redquorum::LeaseHandle;
 
 use super::wait;
 
-/// Long, so that a slow machine is not taken for a dead server.
-const PATIENCE: Duration = Duration::from_secs(10);
-
 /// A connection of its own.
 pub async fn connect(client: &redis::Client) -> redis::RedisResult<MultiplexedConnection> {
     let config = AsyncConnectionConfig::new()
-        .set_connection_timeout(Some(PATIENCE))
-        .set_response_timeout(Some(PATIENCE));
+        .set_connection_timeout(Some(wait::LIMIT))
+        .set_response_timeout(Some(wait::LIMIT));
     client
         .get_multiplexed_async_connection_with_config(&config)
         .await
@@ -76,8 +71,8 @@ pub async fn get_everywhere(urls: &[String], key: impl AsRef<[u8]>) -> Vec<Optio
     values
 }
 
-/// Panics unless `key`, of whatever type it is, is gone from all of the masters within `within`.
-pub async fn assert_free(urls: &[String], key: impl AsRef<[u8]>, within: Duration) {
+/// Waits until `key`, of whatever type it is, is gone from all of the masters.
+pub async fn assert_free(urls: &[String], key: impl AsRef<[u8]>) {
     let key = key.as_ref();
     let held = async || {
         let mut held = Vec::new();
@@ -88,10 +83,10 @@ pub async fn assert_free(urls: &[String], key: impl AsRef<[u8]>, within: Duratio
         }
         held
     };
-    if !wait::until(within, async || held().await.is_empty()).await {
+    if !wait::until(wait::LIMIT, async || held().await.is_empty()).await {
         let held = held().await;
         let key = String::from_utf8_lossy(key);
-        panic!("{key} is still held after {within:?}, on {held:?}");
+        panic!("{key} is still held on {held:?}");
     }
 }
 
@@ -102,7 +97,7 @@ pub async fn until_held(urls: &[String], prefix: &str, lease: &LeaseHandle) {
         for url in urls {
             let what = format!("{url} has the key {}", key.escape_ascii());
             let has_it = async || has_token(url, &key, lock.token()).await;
-            wait::eventually(&what, wait::LIMIT, has_it).await;
+            wait::eventually(&what, has_it).await;
         }
     }
 }

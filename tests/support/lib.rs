@@ -5,7 +5,6 @@ pub mod bus;
 pub mod call;
 pub mod client;
 pub mod compose;
-pub mod crowd;
 pub mod fleet;
 pub mod held;
 pub mod imitation;
@@ -29,7 +28,7 @@ use std::time::Duration;
 use redquorum::{Builder, Redlock, Retry};
 
 /// A builder for masters that have only just been started, as those of tests are, and on which
-/// nobody held a lock before: without the quarantine, they vote at once. (`tests/redis/admission.rs`
+/// nobody held a lock before: without the quarantine, they vote at once. (`tests/redis/quarantine/`
 /// has it on.)
 pub fn builder() -> Builder {
     Redlock::builder().restart_quarantine(false)

@@ -1,10 +1,10 @@
 //! What the machine itself does to a test's timing: other programs have it too.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use tokio::sync::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use tokio::sync::{Mutex, MutexGuard};
 
 const STEP: Duration = Duration::from_millis(1);
 
@@ -63,34 +63,9 @@ impl Drop for Watch {
     }
 }
 
-/// Tests that assert times, and tests that keep the machine busy, share this lock, so that they don't run
-/// at the same time.
-static PEACE: RwLock<()> = RwLock::const_new(());
-
-/// What [`quiet`] tests share.
-static QUIET: Mutex<Weak<Alone>> = Mutex::const_new(Weak::new());
-
-/// No other test that holds one of these locks runs.
-pub type Alone = RwLockWriteGuard<'static, ()>;
-
-/// For a test that asserts a few milliseconds, or compares times.
-pub async fn alone() -> Alone {
-    PEACE.write().await
-}
-
-/// For a test that asserts how soon something happens, and mostly waits: others of its kind may run, but
-/// nobody keeps the machine busy.
-pub async fn quiet() -> Arc<Alone> {
-    let mut shared = QUIET.lock().await;
-    if let Some(quiet) = shared.upgrade() {
-        return quiet;
-    }
-    let quiet = Arc::new(alone().await);
-    *shared = Arc::downgrade(&quiet);
-    quiet
-}
-
-/// For a test that keeps the machine busy.
-pub async fn busy() -> RwLockReadGuard<'static, ()> {
-    PEACE.read().await
+/// Keeps the tests of a `timed` suite apart under `cargo test`, which runs one suite at a time.
+/// `scripts/test` and nextest's configuration run nothing beside them either.
+pub async fn alone() -> MutexGuard<'static, ()> {
+    static MACHINE: Mutex<()> = Mutex::const_new(());
+    MACHINE.lock().await
 }

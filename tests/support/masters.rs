@@ -1,7 +1,5 @@
 //! Masters that all tests of a file share, for tests that only need healthy ones.
 
-use std::time::Duration;
-
 use tokio::sync::OnceCell;
 
 use super::fleet::Fleet;
@@ -57,8 +55,8 @@ impl Masters {
         inspect::get_everywhere(&self.urls, key).await
     }
 
-    /// Panics unless `key` is gone from all masters within `within`.
-    pub async fn assert_free(&self, key: impl AsRef<[u8]>, within: Duration) {
-        inspect::assert_free(&self.urls, key, within).await;
+    /// Waits until `key` is gone from all masters.
+    pub async fn assert_free(&self, key: impl AsRef<[u8]>) {
+        inspect::assert_free(&self.urls, key).await;
     }
 }

@@ -123,7 +123,7 @@ impl Proxy {
         let is_held = async || self.requests_waiting() > 0;
         tokio::select! {
             _ = request => panic!("the request was not held back"),
-            () = eventually("a request is held back", Duration::from_secs(5), is_held) => {}
+            () = eventually("a request is held back", is_held) => {}
         }
     }
 

@@ -1,15 +1,11 @@
 //! A primary with two replicas, and three sentinels that promote one of them when the primary fails.
 
-use std::time::Duration;
-
 use redis::cmd;
 
 use super::inspect;
 use super::program::Program;
 use super::server::Server;
 use super::wait::eventually;
-
-const SOON: Duration = Duration::from_secs(20);
 
 /// What the sentinels call the group.
 pub const GROUP: &str = "mymaster";
@@ -100,7 +96,7 @@ impl Group {
 
     /// Waits until another server than this is the primary.
     pub async fn until_promoted(&self, former: usize) -> usize {
-        eventually("another server is the primary", SOON, async || {
+        eventually("another server is the primary", async || {
             self.primary().await != former
         })
         .await;
@@ -109,7 +105,7 @@ impl Group {
 
     /// Waits until the primary has its two replicas.
     pub async fn until_replicated(&self) {
-        eventually("the replicas are there", SOON, async || {
+        eventually("the replicas are there", async || {
             let mut good = 0;
             for server in &self.servers {
                 let info = answer::<String>(server, cmd("INFO").arg("replication")).await;
@@ -122,7 +118,7 @@ impl Group {
 
     /// Waits until the sentinels know one another and the replicas.
     pub async fn until_known(&self) {
-        eventually("the sentinels know all", SOON, async || {
+        eventually("the sentinels know all", async || {
             for sentinel in &self.sentinels {
                 let status = inspect::info(&sentinel.url(), "sentinel", "master0").await;
                 let status = status.unwrap_or_default();

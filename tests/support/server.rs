@@ -15,13 +15,11 @@ use tempfile::TempDir;
 use super::inspect;
 use super::port::Port;
 use super::program::Program;
+use super::wait::LIMIT;
 
 /// The arguments under which a server loses nothing when it is killed, so that it needs no
 /// quarantine after a restart.
 pub const DURABLE: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
-
-/// How long a server may take to start.
-const STARTUP: Duration = Duration::from_secs(10);
 
 /// A real `redis-server` on a port of 127.0.0.1, which dies with this value, and with the process
 /// that started it however that ends.
@@ -130,7 +128,7 @@ impl Server {
         let start = Instant::now();
         while self.boot().await.is_err() {
             assert!(
-                start.elapsed() < STARTUP,
+                start.elapsed() < LIMIT,
                 "port {} does not become free",
                 self.port.number()
             );
@@ -209,7 +207,7 @@ impl Server {
                 return self.port_taken(log_start);
             }
             assert!(
-                start.elapsed() < STARTUP,
+                start.elapsed() < LIMIT,
                 "no answer in time:\n{}",
                 self.log_tail()
             );

@@ -1,15 +1,12 @@
 //! A Redis Cluster.
 
 use std::process::Command;
-use std::time::Duration;
 
 use redis::cmd;
 
 use super::inspect;
 use super::server::Server;
 use super::wait::eventually;
-
-const SOON: Duration = Duration::from_secs(30);
 
 pub const DEFAULTS: &[&str] = &["--cluster-enabled", "yes"];
 
@@ -66,7 +63,7 @@ impl Shards {
     }
 
     async fn until_up(&self) {
-        eventually("the cluster is there", SOON, async || {
+        eventually("the cluster is there", async || {
             let mut is_up = true;
             for node in &self.nodes {
                 let mut slots = cmd("CLUSTER");
@@ -95,7 +92,7 @@ impl Shards {
         replica
             .run(&format!("CLUSTER MEET 127.0.0.1 {}", primary.addr().port()))
             .await;
-        eventually("it knows the primary", SOON, async || {
+        eventually("it knows the primary", async || {
             replica.ask::<String>("CLUSTER NODES").await.contains(&id)
         })
         .await;
@@ -116,7 +113,7 @@ impl Shards {
     /// Runs `redis-cli --cluster rebalance` with these options.
     pub async fn rebalance(&self, options: &str) {
         let first = self.nodes[0].addr();
-        eventually("the nodes agree", SOON, async || {
+        eventually("the nodes agree", async || {
             redis_cli(&format!("check {first}")).status.success()
         })
         .await;
@@ -135,7 +132,7 @@ impl Shards {
                 == Some(&port)
             {
                 let id: String = node.ask("CLUSTER MYID").await;
-                eventually("the replica is listed", SOON, async || {
+                eventually("the replica is listed", async || {
                     format!("{:?}", primary.ask::<redis::Value>("CLUSTER SLOTS").await)
                         .contains(&id)
                 })

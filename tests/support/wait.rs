@@ -38,18 +38,14 @@ pub async fn until(limit: Duration, mut condition: impl AsyncFnMut() -> bool) ->
         .is_some()
 }
 
-/// Waits until `condition` holds, and panics when it does not within `limit`.
+/// Waits until `condition` holds, and panics if it never does.
 #[track_caller]
-pub fn eventually(
-    what: &str,
-    limit: Duration,
-    condition: impl AsyncFnMut() -> bool,
-) -> impl Future<Output = ()> {
+pub fn eventually(what: &str, condition: impl AsyncFnMut() -> bool) -> impl Future<Output = ()> {
     let caller = std::panic::Location::caller();
     async move {
         assert!(
-            until(limit, condition).await,
-            "{caller}: not within {limit:?}: {what}"
+            until(LIMIT, condition).await,
+            "{caller}: not within {LIMIT:?}: {what}"
         );
     }
 }

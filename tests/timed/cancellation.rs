@@ -35,7 +35,7 @@ async fn s17_ten_thousand_drops_leave_no_key_on_healthy_masters() {
     let fleet = Fleet::start(5).await;
     let redlock = fleet.client().await;
     drop_at_random_moments(redlock.clone()).await;
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -49,5 +49,5 @@ async fn s17_ten_thousand_drops_leave_no_key_on_masters_that_were_stopped() {
     dropping.await.unwrap();
     fleet[1].cont();
     fleet[3].cont();
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 }

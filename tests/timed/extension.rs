@@ -49,5 +49,5 @@ async fn s10_s12_a_release_that_races_an_extension_leaves_nothing() {
         began.elapsed()
     );
     redlock.settled().await;
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 }

@@ -6,7 +6,7 @@ use tokio::time::timeout;
 
 use crate::support::client::connect;
 use crate::support::shards::{DEFAULTS, Shards};
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 use crate::support::{self, machine};
 
 const HALF_A_POLL: Duration = Duration::from_millis(500);
@@ -20,7 +20,7 @@ async fn a_waiter_in_a_cluster_is_woken_before_its_next_poll() {
     let waiter = connect(builder).await;
     let lock = holder.lock("a").await.unwrap();
     let waiting = tokio::spawn(waiter.lock("a").into_future());
-    eventually("it waits", LIMIT, async || {
+    eventually("it waits", async || {
         let mut keys = Vec::new();
         for node in &shards.nodes {
             keys.extend(node.keys().await);

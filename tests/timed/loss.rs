@@ -27,10 +27,7 @@ async fn s11_a_lock_deleted_on_three_of_five_is_told_at_once() {
         .await;
     let lost = tokio::spawn(lock.lost());
     for master in fleet.iter() {
-        eventually("it is watched", LIMIT, async || {
-            master.tracked_keys().await == 1
-        })
-        .await;
+        eventually("it is watched", async || master.tracked_keys().await == 1).await;
     }
     fleet[0].run("DEL a").await;
     fleet[1].run("DEL a").await;

@@ -77,7 +77,7 @@ async fn all_sell(workers: &[Worker]) {
     let before: Vec<usize> = workers.iter().map(Worker::sales).collect();
     for (worker, before) in workers.iter().zip(before) {
         let what = format!("{:?} gets the lock", worker.version);
-        wait::eventually(&what, LIMIT, async || {
+        wait::eventually(&what, async || {
             assert!(!worker.task.is_finished(), "a worker has panicked");
             worker.sales() >= before + SALES_PER_STAGE
         })

@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use redquorum_benches::support::fleet::Fleet;
-use redquorum_benches::support::wait::{LIMIT, eventually};
+use redquorum_benches::support::wait::eventually;
 
 use crate::{CURRENT, Client, RESOURCE, WITH_RECIPES};
 
@@ -87,7 +87,7 @@ async fn s25_a_marker_of_one_version_lives_on_in_the_copies_of_the_other() {
             assert!(first.answers::<bool>(&order).await);
             for master in fleet.iter() {
                 // A request restores the marker only on the masters that have answered it.
-                eventually("all masters have the marker", LIMIT, async || {
+                eventually("all masters have the marker", async || {
                     assert!(!second.answers::<bool>(&order).await, "{versions:?} {mode}");
                     let mut values = fleet.get(&marker).await.into_iter();
                     values.all(|value| value.is_some_and(|value| value.ends_with(b"-kept")))

@@ -5,7 +5,7 @@ use std::time::Duration;
 use redquorum_benches::support::inspect;
 use redquorum_benches::support::proxy::Proxy;
 use redquorum_benches::support::server::Server;
-use redquorum_benches::support::wait::{LIMIT, LONG_TTL, eventually, finished};
+use redquorum_benches::support::wait::{LONG_TTL, eventually, finished};
 
 use crate::{CURRENT, Client};
 
@@ -53,7 +53,7 @@ async fn replication(server: &Server, field: &str) -> String {
 }
 
 async fn until_replication(server: &Server, field: &str, value: &str) {
-    eventually(&format!("{field} is {value}"), LIMIT, async || {
+    eventually(&format!("{field} is {value}"), async || {
         replication(server, field).await == value
     })
     .await;

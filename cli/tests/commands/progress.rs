@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use crate::shell::Host;
 use crate::support::proxy::Flow;
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 
 #[tokio::test]
 async fn p2_one_of_six_hosts_runs_the_job_beside_a_hung_master() {
@@ -45,14 +45,11 @@ async fn p1_a_job_survives_a_restart_that_leaves_connections_half_open() {
     let mut run = host.start("redquorum run a -- sh idle");
     host.pid("pid").await;
     let ttl = async || fleet[0].ask::<i64>("PTTL a").await;
-    eventually("an extension is nearly due", LIMIT, async || {
-        ttl().await < 8_000
-    })
-    .await;
+    eventually("an extension is nearly due", async || ttl().await < 8_000).await;
 
     proxy.half_open();
     // The proxy must let go of the server first, or it would pass on the end of the stream.
-    eventually("the proxy has disconnected", LIMIT, async || {
+    eventually("the proxy has disconnected", async || {
         fleet[0].ask::<String>("CLIENT LIST").await.lines().count() == 1
     })
     .await;

@@ -5,7 +5,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use crate::session;
 use crate::shell::Host;
 use crate::support::process::is_running;
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 
 /// A pipeline, a child in its own process group, and a daemon in its own session. Only on Linux are those two a part of the job.
 const FAMILY: &str = if cfg!(target_os = "linux") {
@@ -52,10 +52,7 @@ async fn the_job_ends_if_the_command_is_killed() {
         let run = host.start("redquorum run a --ttl 5m -- sh -c 'sh idle a | sh idle b'");
         let pids = [host.pid("a").await, host.pid("b").await];
         kill(run.pid(), Signal::KILL).unwrap();
-        eventually("the job ends", LIMIT, async || {
-            !pids.into_iter().any(is_running)
-        })
-        .await;
+        eventually("the job ends", async || !pids.into_iter().any(is_running)).await;
     }
 }
 
@@ -65,7 +62,7 @@ async fn the_job_ends_if_the_command_is_stopped_for_the_whole_lease() {
     let run = host.start(&format!("redquorum run a -- sh -c '{FAMILY}' 2>err"));
     let pids = family(&host).await;
     run.signal(Signal::STOP);
-    eventually("the job ends", LIMIT, async || {
+    eventually("the job ends", async || {
         !pids.iter().copied().any(is_running)
     })
     .await;
@@ -85,7 +82,7 @@ async fn a_cancelled_job_keeps_the_lock_until_its_children_have_cleaned_up() {
     host.pid("pid").await;
     run.signal(Signal::TERM);
     host.pid("cleaning").await;
-    eventually("the rest ends", LIMIT, async || {
+    eventually("the rest ends", async || {
         !pids.iter().copied().any(is_running)
     })
     .await;
@@ -167,10 +164,7 @@ async fn orphans_are_adopted_and_reaped() {
     host.wait_for(&status, &format!("PPid:\t{}\n", run.pid()))
         .await;
     rustix::process::kill_process(orphan, Signal::KILL).unwrap();
-    eventually("it is reaped", LIMIT, async || {
-        host.read(&status).is_empty()
-    })
-    .await;
+    eventually("it is reaped", async || host.read(&status).is_empty()).await;
 }
 
 #[tokio::test]

@@ -161,7 +161,7 @@ async fn a_job_suspended_beyond_its_lease_never_runs_again() {
     terminal.send("redquorum run a -- sh job\n", "").await;
     let pid = host.pid("pid").await;
     terminal.send(CTRL_Z, "Stopped").await;
-    eventually("it is killed", LIMIT, async || !is_running(pid)).await;
+    eventually("it is killed", async || !is_running(pid)).await;
     host.run("redquorum run a -- true").await.gave(0, "");
     terminal.send("fg\n", "the lock was lost").await;
     terminal.expect_status(74).await;

@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use crate::shell::Host;
 use crate::support::fleet::Fleet;
 use crate::support::proxy::{Flow, Proxy};
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 
 #[tokio::test]
 async fn a_waiter_says_what_it_waits_for() {
@@ -100,10 +100,7 @@ async fn a_refused_or_cancelled_run_leaves_no_key() {
         ));
         // Half of the masters stall. On the others only one connection does, which the command replaces.
         if number % 2 == 0 {
-            eventually("the take is held", LIMIT, async || {
-                proxy.requests_waiting() > 0
-            })
-            .await;
+            eventually("the take is held", async || proxy.requests_waiting() > 0).await;
             proxy.hold_requests();
         }
         if status == 143 {
@@ -113,8 +110,8 @@ async fn a_refused_or_cancelled_run_leaves_no_key() {
         assert_eq!(run.status().await, Some(status));
         proxy.release_held();
         let is_drained = async || proxy.open_connections() == 0;
-        eventually("all has arrived", LIMIT, is_drained).await;
-        fleet.assert_free(&name, LIMIT).await;
+        eventually("all has arrived", is_drained).await;
+        fleet.assert_free(&name).await;
     };
     join_all((0..8).map(check)).await;
     let counted = async || {
@@ -124,7 +121,7 @@ async fn a_refused_or_cancelled_run_leaves_no_key() {
             .iter()
             .any(|key| key.starts_with(b"{lock"))
     };
-    eventually("the late takes were executed", LIMIT, counted).await;
+    eventually("the late takes were executed", counted).await;
 }
 
 #[tokio::test]

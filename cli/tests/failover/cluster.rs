@@ -6,7 +6,7 @@ use tokio::time::sleep;
 
 use crate::SECOND;
 use crate::support::shards::{DEFAULTS, Shards};
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 use crate::target::Target;
 use crate::trial::Trial;
 
@@ -96,7 +96,7 @@ async fn long_locks_survive_the_crash_of_a_shard_unless_it_stops_the_cluster() {
         let target = Target::cluster(shards.urls());
         if replicas > 0 {
             // A cluster lists a replica only after it has received something.
-            eventually("the replicas are listed", LIMIT, async || {
+            eventually("the replicas are listed", async || {
                 sleep(SECOND).await;
                 target.status().await["tolerance"] == 1
             })
@@ -104,7 +104,7 @@ async fn long_locks_survive_the_crash_of_a_shard_unless_it_stops_the_cluster() {
         }
         let crash = async {
             shards.nodes[0].kill();
-            eventually("the others know", LIMIT, async || {
+            eventually("the others know", async || {
                 let nodes: String = shards.nodes[1].ask("CLUSTER NODES").await;
                 nodes.contains("master,fail ")
             })

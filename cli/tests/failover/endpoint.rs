@@ -15,12 +15,12 @@ use crate::support::program::Program;
 use crate::support::proxy::Proxy;
 use crate::support::sentinels::Group;
 use crate::support::server::Server;
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 use crate::target::Target;
 use crate::trial::Trial;
 
 pub async fn until_replication(server: &Server, field: &str, value: &str) {
-    eventually(field, LIMIT, async || {
+    eventually(field, async || {
         inspect::info(&server.url(), "replication", field)
             .await
             .as_deref()
@@ -81,7 +81,7 @@ async fn s24_a_lock_that_changes_hands_during_a_failover_is_kept_and_waited_for(
     primary
         .run(&format!("REPLICAOF 127.0.0.1 {}", replica.addr().port()))
         .await;
-    eventually("the key is the second holder's", LIMIT, async || {
+    eventually("the key is the second holder's", async || {
         assert_eq!(second.loss(), None);
         replica.get("a").await == Some(second.token().into())
     })

@@ -12,7 +12,7 @@ use crate::SECOND;
 use crate::support::held::Held;
 use crate::support::kind::Kind;
 use crate::support::process::is_running;
-use crate::support::wait::{LIMIT, eventually, finished};
+use crate::support::wait::{eventually, finished};
 use crate::target::Target;
 
 const JOB: &str = "job";
@@ -82,7 +82,7 @@ impl Holder {
     pub async fn until_decided(&self) {
         let deadlines = Vec::from_iter(self.leases.iter().map(deadline));
         for (lease, before) in self.leases.iter().zip(deadlines) {
-            eventually("it is extended or lost", LIMIT, async || {
+            eventually("it is extended or lost", async || {
                 !lease.is_valid() || deadline(lease) > before + SECOND
             })
             .await;

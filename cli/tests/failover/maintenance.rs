@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::holder::Holder;
 use crate::load::{self, Request, every};
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 use crate::target::{Target, until_new_clients_vote};
 use crate::{RECOVERY, SECOND, contender};
 
@@ -91,7 +91,7 @@ impl<'a> Maintenance<'a> {
             let is_shared = signals.get() > 0 && signal.is_valid();
             assert!(!is_shared, "two holders of {SIGNAL}");
             drop(signal);
-            eventually("each contender gets a lock", LIMIT, async || {
+            eventually("each contender gets a lock", async || {
                 signals.get() == 1 + usize::from(self.is_beside_release)
             })
             .await;

@@ -5,7 +5,7 @@ use redquorum::Incident;
 
 use crate::support::sentinels::{GROUP, Group, NEEDS_REPLICA};
 use crate::support::server::Server;
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 use crate::target::Target;
 use crate::trial::Trial;
 
@@ -201,7 +201,7 @@ async fn long_s23_a_primary_that_is_cut_off_with_the_only_listed_sentinel_loses_
             .run(Incident::Crash, sides.separate())
             .await;
         assert_eq!(outcome.lost.len(), outcome.held, "{outcome:#?}");
-        eventually("a new client is told why", LIMIT, async || {
+        eventually("a new client is told why", async || {
             let status = near.status().await;
             assert_eq!(status["quorum"], false, "{status}");
             status.to_string().contains("only 1 of 3 sentinels")

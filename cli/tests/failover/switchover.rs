@@ -10,7 +10,7 @@ use crate::support::proxy::Proxy;
 use crate::support::sentinels::{GROUP, Group};
 use crate::support::server::Server;
 use crate::support::shards::Shards;
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 
 /// `FAILOVER`. Open connections stay on the old primary.
 pub async fn behind(endpoint: &Proxy, old: &Server, new: &Server) {
@@ -33,7 +33,7 @@ pub async fn manually(
     let offset = async |server: &Server| {
         inspect::info(&server.url(), "replication", "master_repl_offset").await
     };
-    eventually("the replica has caught up", LIMIT, async || {
+    eventually("the replica has caught up", async || {
         offset(old).await == offset(new).await
     })
     .await;

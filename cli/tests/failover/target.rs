@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use crate::SECOND;
 use crate::support::client;
 use crate::support::sentinels::GROUP;
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 
 pub struct Target {
     pub topology: &'static str,
@@ -98,7 +98,7 @@ impl Target {
 
 /// Waits until the servers are out of the quarantine that follows their start, for a new client too.
 pub async fn until_new_clients_vote(target: &Target) {
-    eventually("all masters vote for a new client", LIMIT, async || {
+    eventually("all masters vote for a new client", async || {
         sleep(SECOND).await;
         let redlock = target.cold_client();
         redlock.masters().await.voting() == redlock.addresses().count()

@@ -12,7 +12,7 @@ use crate::support::fleet::Fleet;
 use crate::support::sentinels::{GROUP, watching};
 use crate::support::server::Server;
 use crate::support::shards::Shards;
-use crate::support::wait::{LIMIT, eventually, finished};
+use crate::support::wait::{eventually, finished};
 use crate::support::{self, client};
 
 fn urls_of(user: &str, fleet: &Fleet) -> Vec<String> {
@@ -54,7 +54,7 @@ async fn a_refused_login_is_retried_and_one_master_without_a_permission_is_outvo
     let campaign = tokio::spawn(async move { redlock.election("a").campaign().await });
     sleep(Duration::from_secs(1)).await;
     for master in 1..3 {
-        eventually("a login was refused", LIMIT, async || {
+        eventually("a login was refused", async || {
             let refusals: Vec<redis::Value> = fleet[master].ask("ACL LOG").await;
             !refusals.is_empty()
         })
@@ -223,7 +223,7 @@ mod tls {
         };
         present(&other).await;
         server.run("CLIENT KILL USER default").await;
-        eventually("it is rejected", LIMIT, async || {
+        eventually("it is rejected", async || {
             let states = redlock.masters().await;
             let fault = &states.masters()[0].fault;
             fault

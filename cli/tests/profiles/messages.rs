@@ -10,7 +10,7 @@ use crate::profile::Rented;
 use crate::shell::Host;
 use crate::site::Site;
 use crate::support::server::Server;
-use crate::support::wait::{LIMIT, finished};
+use crate::support::wait::finished;
 use crate::support::{self, client};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -116,7 +116,7 @@ async fn of_losses() -> Vec<String> {
     let short = redlock.lock("a").ttl(SECOND).wait(Wait::Forever);
     let expired = finished(short).await.unwrap();
     finished(expired.lost()).await;
-    support::inspect::assert_free(&[server.url()], "a", LIMIT).await;
+    support::inspect::assert_free(&[server.url()], "a").await;
     let aged = redlock.lock("b").await.unwrap();
     vec![
         stopped,

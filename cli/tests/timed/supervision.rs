@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::shell::Host;
 use crate::support::machine;
 use crate::support::process::is_running;
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 
 #[tokio::test]
 async fn when_masters_hang_the_job_gets_sigterm_and_has_ended_before_its_lease() {
@@ -20,7 +20,7 @@ async fn when_masters_hang_the_job_gets_sigterm_and_has_ended_before_its_lease()
         let job = host.pid("pid").await;
         fleet.iter_mut().for_each(|server| server.stop());
         let stopped = Instant::now();
-        eventually("the job ends", LIMIT, async || !is_running(job)).await;
+        eventually("the job ends", async || !is_running(job)).await;
         let took = stopped.elapsed();
         assert!(took < Duration::from_secs(4), "{reaction}: {took:?}");
         assert_eq!(run.status().await, Some(74));

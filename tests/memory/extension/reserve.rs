@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use crate::support::kind::Kind;
 use futures::future::join_all;
 use redquorum::{LeaseTooShort, LossReason, MemoryMaster, Wait, blocking};
-use redquorum_test_support::kind::Kind;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::setup::{KEY, assert_backed, assert_no_keys, delay, executed, masters, ms, redlock};

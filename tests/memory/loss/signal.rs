@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::setup::*;
+use crate::support::kind::Kind;
 use redquorum::{Guard, LossReason, MemoryMaster, Vote, Wait};
-use redquorum_test_support::kind::Kind;
 use tokio::time::{Instant, advance, sleep, timeout};
 
 const SECOND: Duration = Duration::from_secs(1);

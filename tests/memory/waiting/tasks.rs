@@ -5,9 +5,9 @@ use std::future::IntoFuture;
 use std::time::Duration;
 
 use crate::setup::*;
+use crate::support::wait::finished;
 use futures::FutureExt;
 use redquorum::{LockError, Retry, Wait};
-use redquorum_test_support::wait::finished;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Pauses that suit locks that are held for long, where masters don't tell.

@@ -2,9 +2,9 @@
 
 use redquorum::{ExtendError, LockError, Redlock};
 
-use crate::health::{SECOND, patient};
+use crate::health::SECOND;
 use crate::support;
-use crate::support::client::cold;
+use crate::support::client::{cold, patient};
 use crate::support::server::Server;
 use crate::support::wait::LONG_TTL;
 

@@ -3,13 +3,13 @@
 
 use redquorum::{Builder, Fault, Inspection, LockError, Redlock};
 
-use crate::health::{SECOND, patient};
+use crate::health::SECOND;
 use crate::quarantine::long_quarantine;
-use crate::support::client::{cold, connect, until_all_vote};
+use crate::support::client::{cold, connect, patient, until_all_vote};
 use crate::support::proxy::Proxy;
 use crate::support::server::{DURABLE, Server};
 use crate::support::shards::Shards;
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 use crate::support::{self, inspect};
 
 /// The words of one of the documented lines, after `SETUSER`.
@@ -71,9 +71,9 @@ async fn the_documented_line_is_enough_for_everything() {
             .retry(support::single_round())
             .await
             .unwrap_err();
-        eventually("it is killed", LIMIT, async || kills().await > before).await;
+        eventually("it is killed", async || kills().await > before).await;
         proxy.release_held();
-        eventually("the lock can be had again", LIMIT, async || {
+        eventually("the lock can be had again", async || {
             redlock.lock("c").try_once().await.is_ok()
         })
         .await;
@@ -89,7 +89,7 @@ async fn the_documented_line_is_enough_to_wait_for_several_permits() {
     let held = all().await.unwrap();
     let waiters =
         [all(), all()].map(|request| tokio::spawn(async { drop(request.await.unwrap()) }));
-    eventually("both queue", LIMIT, async || {
+    eventually("both queue", async || {
         let keys = server.keys().await;
         let has = |key: &str| keys.contains(&key.into());
         has("lock:{a}:permit:any:queue") && has("lock:{a}:permit:turnstile:queue")
@@ -111,13 +111,13 @@ async fn hand_on(redlock: &Redlock, server: &Server) {
     redlock.inspect("a").await;
     let other = self::redlock(server);
     let waiting = tokio::spawn(other.lock("a").into_future());
-    eventually("it waits", LIMIT, async || {
+    eventually("it waits", async || {
         server.keys().await.len() > 1 || denied(server).await > 0
     })
     .await;
     let _ = lock.release().await;
     // Without some permissions it never gets the lock.
-    eventually("it has the lock", LIMIT, async || {
+    eventually("it has the lock", async || {
         waiting.is_finished() || denied(server).await > 0
     })
     .await;
@@ -137,7 +137,7 @@ async fn each_permission_of_the_line_is_needed() {
 
         let proxy = Proxy::in_front_of(server.addr()).await;
         let redlock = cold(builder(proxy.addr()));
-        eventually(&format!("{without} is missed"), LIMIT, async || {
+        eventually(&format!("{without} is missed"), async || {
             hand_on(&redlock, &server).await;
             match *without {
                 "+ping" => {

@@ -10,7 +10,7 @@ use tokio::task::unconstrained;
 use crate::support::fleet::Fleet;
 use crate::support::server::Server;
 use crate::support::shards::Shards;
-use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
+use crate::support::wait::{LONG_TTL, eventually, finished};
 use crate::support::{self, client, inspect};
 
 /// Runs a test on the only worker thread. The task that sends can't run beside it, so all that it asks for at once queues up.
@@ -249,12 +249,12 @@ async fn s11_a_deletion_is_noticed_after_a_batch_of_extensions() {
     let fleet = Fleet::start(1).await;
     let locks = acquire(&fleet.client().await, 200).await;
     let _watching: Vec<_> = locks.iter().map(Guard::lost_token).collect();
-    eventually("all are watched", LIMIT, async || {
+    eventually("all are watched", async || {
         fleet[0].tracked_keys().await == 200
     })
     .await;
     let batches = fleet[0].commandstats("mget").await;
-    eventually("extensions were batched", LIMIT, async || {
+    eventually("extensions were batched", async || {
         let extended = join_all(locks.iter().map(|lock| lock.extend(2 * LONG_TTL))).await;
         assert!(extended.iter().all(Result::is_ok));
         fleet[0].commandstats("mget").await > batches

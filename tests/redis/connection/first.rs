@@ -30,9 +30,9 @@ async fn s08_the_first_lock_reaches_a_slow_master_though_nobody_polls_for_it() {
     assert_eq!(lock.granted(), 2, "the third is not connected yet");
     slow.release_held();
     fleet.until_held(&lock.lease()).await;
-    eventually("and its answer counts", LIMIT, async || lock.granted() == 3).await;
+    eventually("and its answer counts", async || lock.granted() == 3).await;
     lock.release().await.unwrap();
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 }
 
 #[tokio::test]
@@ -47,7 +47,7 @@ async fn s17_a_lock_that_is_dropped_before_a_master_is_connected_never_gets_ther
     slow.replies(Flow::Pass);
     assert!(fleet[2].get("a").await.is_none());
     taken.release().await.unwrap();
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 }
 
 /// As a bug in a library below would.
@@ -79,7 +79,7 @@ async fn the_marker_of_a_period_reaches_a_master_that_was_still_connecting() {
     let redquorum::Outcome::Ran(marker) = run.await.unwrap() else {
         panic!("the run was skipped");
     };
-    eventually("the third has it too", LIMIT, async || {
+    eventually("the third has it too", async || {
         fleet[2].get(&marker).await.is_some()
     })
     .await;

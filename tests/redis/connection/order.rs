@@ -22,7 +22,7 @@ async fn one_behind_a_proxy(server: &Server) -> (Proxy, Redlock) {
 
 /// Whether the lock can be had again, and nothing of former attempts is left.
 async fn comes_back(redlock: &Redlock, server: &Server) {
-    eventually("the lock can be had again", LIMIT, async || {
+    eventually("the lock can be had again", async || {
         match redlock.lock("a").try_once().await {
             Ok(lock) => lock.release().await.is_ok(),
             Err(_) => false,
@@ -50,8 +50,8 @@ async fn s07_a_delayed_set_of_a_broken_connection_is_killed_before_the_release()
         .unwrap_err();
     assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
     let kill = async || server.commandstats("client|kill").await > kills;
-    eventually("the old connection is killed", LIMIT, kill).await;
-    eventually("all that is owed is repeated", LIMIT, async || {
+    eventually("the old connection is killed", kill).await;
+    eventually("all that is owed is repeated", async || {
         server.commandstats("evalsha").await > releases
     })
     .await;
@@ -76,7 +76,6 @@ async fn s07_where_it_may_not_be_killed_the_release_behind_a_delayed_set_removes
     proxy.cancel_when_held(redlock.lock("a").try_once()).await;
     eventually(
         "the owed release is executed on a new connection",
-        LIMIT,
         async || server.commandstats("evalsha").await > releases,
     )
     .await;

@@ -6,7 +6,7 @@ use redquorum::{ExtendError, Guard, LockError, Redlock, ReleaseError};
 use crate::support::fleet::Fleet;
 use crate::support::proxy::{Flow, Proxy};
 use crate::support::server::Server;
-use crate::support::wait::{LIMIT, LONG_TTL, eventually};
+use crate::support::wait::{LONG_TTL, eventually};
 use crate::support::{self, client};
 
 struct Masters {
@@ -36,7 +36,7 @@ impl Masters {
 
     /// No key is left, and all masters vote again.
     async fn assert_recovered(&self) {
-        self.fleet.assert_no_keys(LIMIT).await;
+        self.fleet.assert_no_keys().await;
         client::until_all_vote(&self.redlock).await;
         self.redlock
             .lock("a")
@@ -87,13 +87,13 @@ async fn s05_s10_a_lost_reply_to_an_extension() {
         "{undecided}"
     );
     assert!(lock.remaining() <= LONG_TTL / 10, "the deadline stands");
-    eventually("another attempt succeeds", LIMIT, async || {
+    eventually("another attempt succeeds", async || {
         lock.extend(LONG_TTL).await.is_ok()
     })
     .await;
     assert!(lock.remaining() > LONG_TTL / 2);
     assert_eq!(lock.release().await.unwrap().removed, 3);
-    masters.fleet.assert_no_keys(LIMIT).await;
+    masters.fleet.assert_no_keys().await;
 }
 
 #[tokio::test]
@@ -123,7 +123,7 @@ async fn s05_s06_a_release_that_is_repeated_on_new_connections_reports_no_loss()
         !matches!(released, Err(ReleaseError::NotHeld { .. })),
         "{released:?}"
     );
-    masters.fleet.assert_no_keys(LIMIT).await;
+    masters.fleet.assert_no_keys().await;
 }
 
 #[tokio::test]

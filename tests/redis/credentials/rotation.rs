@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex};
 
 use redquorum::{ConfigError, Credentials, Fault};
 
-use crate::health::{SECOND, patient, state, until_healthy, until_unhealthy};
+use crate::health::{SECOND, state, until_healthy, until_unhealthy};
 use crate::support;
-use crate::support::client::{cold, connect, until_all_vote, until_health};
+use crate::support::client::{cold, connect, patient, until_all_vote, until_health};
 use crate::support::fleet::Fleet;
 use crate::support::sentinels::{GROUP, watching};
 use crate::support::server::Server;
 use crate::support::shards::Shards;
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 
 async fn set_password(server: &Server, user: &str, password: &str) {
     server
@@ -200,7 +200,7 @@ async fn a_reconnect_works_while_the_file_is_missing_or_ahead_of_the_server() {
     let connections = proxy.connections();
     proxy.reset_at_reply_to("new");
     std::fs::write(&file, "new").unwrap();
-    eventually("the renewal is broken off", LIMIT, async || {
+    eventually("the renewal is broken off", async || {
         proxy.connections() > connections
     })
     .await;

@@ -3,8 +3,7 @@
 use redquorum::{LockError, Redlock};
 use tracing::level_filters::LevelFilter;
 
-use crate::health::patient;
-use crate::support::client::cold;
+use crate::support::client::{cold, patient};
 use crate::support::server::Server;
 use crate::support::{self, process};
 

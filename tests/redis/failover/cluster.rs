@@ -7,8 +7,8 @@ use redquorum::{Builder, Inspection, LockError, Redlock, Wait};
 use tokio::task::JoinHandle;
 
 use super::sentinel::{Failure, Last, works};
-use crate::health::{SECOND, patient};
-use crate::support::client::{cold, connect, until_all_vote};
+use crate::health::SECOND;
+use crate::support::client::{cold, connect, patient, until_all_vote};
 use crate::support::kind::Kind;
 use crate::support::port::Port;
 use crate::support::server::Server;
@@ -34,7 +34,7 @@ async fn node_of<'a>(shards: &'a Shards, ending: &str) -> Vec<&'a Server> {
 
 /// The same of a lock that was just taken: two are a quorum, and the third may answer later.
 async fn three_nodes_of<'a>(shards: &'a Shards, name: &str) -> Vec<&'a Server> {
-    eventually("it has three keys", LIMIT, async || {
+    eventually("it has three keys", async || {
         node_of(shards, name).await.len() == 3
     })
     .await;
@@ -66,7 +66,7 @@ async fn a_lock_of_each_kind_has_a_key_on_each_of_three_shards() {
 
     let lock = here.lock("a").await.unwrap();
     let waiting = tokio::spawn(there.lock("a").wait(LIMIT).into_future());
-    eventually("it waits", LIMIT, async || {
+    eventually("it waits", async || {
         !node_of(&shards, ":queue").await.is_empty()
     })
     .await;
@@ -80,7 +80,7 @@ async fn while_a_shard_fails_over_the_others_go_on() {
     shards.replica_of(&shards.nodes[0]).await;
     let redlock = connect(builder(&shards)).await;
     shards.nodes[0].kill();
-    eventually("all three take part again", LIMIT, async || {
+    eventually("all three take part again", async || {
         let request = redlock.lock(support::masters::unique("a"));
         drop(request.try_once().await.unwrap());
         tokio::time::sleep(SECOND / 20).await;
@@ -129,7 +129,7 @@ async fn long_s13_twenty_failovers_of_shards() {
             Failure::Stopped => shards.nodes[failing].stop(),
             Failure::CutOff => take_over(&shards, &shards.nodes[failing]).await,
         }
-        eventually("a replica is promoted", LIMIT, async || {
+        eventually("a replica is promoted", async || {
             let mut promoted = 0;
             for (index, node) in shards.nodes.iter().enumerate() {
                 if index != failing {
@@ -166,7 +166,7 @@ async fn a_node_that_can_t_be_reached_where_the_cluster_says_is_named() {
     let shards = Shards::start_with(1, 0, &args).await;
     let redlock = cold(builder(&shards));
     let named = format!("found at 127.0.0.1:{port}: ");
-    eventually("the announced address is named", LIMIT, async || {
+    eventually("the announced address is named", async || {
         let refused = redlock.lock("a").try_once().await.unwrap_err();
         refused.to_string().contains(&named)
     })
@@ -210,7 +210,7 @@ async fn a_lock_is_kept_while_its_slots_move() {
     assert!(target.keys().await.is_empty());
     move_slot(&shards.nodes[2], target, 8_192).await;
     let ttl = redis::cmd("TTL").arg(&target.keys().await[0]).take();
-    eventually("it is extended on the new node", LIMIT, async || {
+    eventually("it is extended on the new node", async || {
         lock.extend(2 * LONG_TTL).await.unwrap();
         inspect::ask::<u64>(&target.url(), &ttl).await > LONG_TTL.as_secs()
     })

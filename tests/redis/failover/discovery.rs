@@ -139,7 +139,7 @@ async fn an_idle_client_leaves_a_primary_that_is_cut_off_from_its_cluster() {
     let redlock = connect(support::builder().cluster([old.url()], 1)).await;
     bus.cut_off(old).await;
     replica.run("CLUSTER FAILOVER TAKEOVER").await;
-    eventually("the client follows", LIMIT, async || {
+    eventually("the client follows", async || {
         !replica
             .ask::<String>("CLIENT LIST TYPE pubsub")
             .await
@@ -171,7 +171,7 @@ async fn long_s13_a_forced_failover_with_the_old_primary_cut_off_never_makes_two
     let first = client(old).lock("a").auto_extend().await.unwrap();
     bus.cut_off(old).await;
     replica.run("CLUSTER FAILOVER FORCE").await;
-    eventually("it is promoted", LIMIT, async || {
+    eventually("it is promoted", async || {
         replica
             .ask::<String>("INFO replication")
             .await

@@ -6,11 +6,11 @@ use futures::future::join_all;
 use redquorum::{Builder, Incident, Redlock, Survives};
 use tokio::time::sleep;
 
-use crate::health::{SECOND, patient, until_healthy, until_unhealthy, until_warned};
-use crate::support::client::{cold, connect, until_all_vote, until_health};
+use crate::health::{SECOND, until_healthy, until_unhealthy, until_warned};
+use crate::support::client::{cold, connect, patient, until_all_vote, until_health};
 use crate::support::sentinels::{GROUP, watching};
 use crate::support::server::Server;
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 use crate::support::{self, inspect};
 
 fn listing(sentinels: impl IntoIterator<Item = String>) -> Builder {
@@ -55,7 +55,7 @@ impl Watched {
         let group = Self::start_with(3, &["--replica-announced", "no"]).await;
         let replicas = format!("SENTINEL REPLICAS {GROUP}");
         for sentinel in &group.sentinels {
-            eventually("the replica is hidden", LIMIT, async || {
+            eventually("the replica is hidden", async || {
                 sentinel
                     .ask::<Vec<redis::Value>>(&replicas)
                     .await
@@ -73,7 +73,7 @@ impl Watched {
 
 /// A sentinel lists a server before its first ping is answered.
 async fn until_pinged(sentinel: &Server, which: &str) {
-    eventually("all have answered", LIMIT, async || {
+    eventually("all have answered", async || {
         sleep(SECOND / 50).await;
         let known: Vec<HashMap<String, String>> =
             sentinel.ask(&format!("SENTINEL {which} {GROUP}")).await;
@@ -85,7 +85,7 @@ async fn until_pinged(sentinel: &Server, which: &str) {
 }
 
 async fn until_info(server: &Server, section: &str, field: &str, part: &str) {
-    eventually(part, LIMIT, async || {
+    eventually(part, async || {
         sleep(SECOND / 50).await;
         let value = inspect::info(&server.url(), section, field).await;
         value.is_some_and(|value| value.contains(part))

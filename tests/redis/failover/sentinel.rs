@@ -7,14 +7,14 @@ use redquorum::{Builder, Guard, LeaseHandle, LockError, Redlock, Wait};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use crate::health::{SECOND, patient};
+use crate::health::SECOND;
 use crate::support;
-use crate::support::client::cold;
+use crate::support::client::{cold, patient};
 use crate::support::fleet::Fleet;
 use crate::support::inspect::info;
 use crate::support::sentinels::{GROUP, Group, answer, watching};
 use crate::support::server::Server;
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 
 const TTL: Duration = Duration::from_secs(2);
 
@@ -75,7 +75,7 @@ async fn until_granted(primary: &Server) {
         owner.flatten()
     };
     let before = owner().await;
-    eventually("the lock is granted", LIMIT, async || {
+    eventually("the lock is granted", async || {
         let owner = owner().await;
         owner.is_some() && owner != before
     })
@@ -146,7 +146,7 @@ async fn s13_an_old_primary_that_keeps_a_replica_is_not_asked_any_more() {
     let group = Group::start().await;
     let urls = group.sentinel_urls();
     group.servers[2].run("CONFIG SET replica-priority 0").await;
-    eventually("the sentinels know it", LIMIT, async || {
+    eventually("the sentinels know it", async || {
         let replicas = format!("SENTINEL REPLICAS {GROUP}");
         let replicas: Vec<Vec<String>> = group.sentinels[0].ask(&replicas).await;
         let is_last = |replica: &Vec<String>| {

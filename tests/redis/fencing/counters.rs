@@ -6,8 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use redquorum::core::helper_key;
 use redquorum::{Fault, LockError, MemoryMaster, Redlock};
 
-use crate::health::patient;
-use crate::support::client::connect;
+use crate::support::client::{connect, patient};
 use crate::support::server::Server;
 use crate::support::wait::{LIMIT, LONG_TTL};
 use crate::support::{self, inspect};

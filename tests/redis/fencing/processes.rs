@@ -85,10 +85,7 @@ impl Crew {
     /// Waits until there are this many more tokens.
     async fn goes_on(&self, more: usize) {
         let before = self.tokens().len();
-        eventually("it goes on", LIMIT, async || {
-            self.tokens().len() >= before + more
-        })
-        .await;
+        eventually("it goes on", async || self.tokens().len() >= before + more).await;
     }
 
     fn over(&self) {

@@ -3,12 +3,11 @@
 use redquorum::Redlock;
 
 use crate::guarded_set;
-use crate::health::patient;
 use crate::quarantine::follow;
-use crate::support::client::{connect, until_all_vote};
+use crate::support::client::{connect, patient, until_all_vote};
 use crate::support::fleet::Fleet;
 use crate::support::server::{DURABLE, Server};
-use crate::support::wait::{LIMIT, LONG_TTL, eventually};
+use crate::support::wait::{LONG_TTL, eventually};
 use crate::support::{self, inspect};
 
 /// Takes the lock a few times. Asserts that each token is larger than `last`, and stores it there.
@@ -89,7 +88,7 @@ async fn s16_the_token_of_a_lagging_replica_that_was_promoted_is_larger() {
     let redlock = connect(support::builder().masters([primary.url()])).await;
     let mut last = 0;
     assert_increase(&redlock, &mut last).await;
-    eventually("it has a copy", LIMIT, async || {
+    eventually("it has a copy", async || {
         inspect::count(&replica.url(), "{a}:fence").await == Some(last)
             && replica.get("a").await.is_none()
     })

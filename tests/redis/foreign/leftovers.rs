@@ -4,7 +4,6 @@ use super::builder;
 use crate::support::client::connect;
 use crate::support::fleet::Fleet;
 use crate::support::inspect;
-use crate::support::wait::LIMIT;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn two_leftovers_that_block_a_lock_are_listed_and_removable() {
@@ -17,7 +16,7 @@ async fn two_leftovers_that_block_a_lock_are_listed_and_removable() {
     let redlock = connect(builder(&fleet.urls())).await;
     redlock.lock("a").try_once().await.unwrap_err();
     redlock.settled().await;
-    inspect::assert_free(&fleet.urls()[2..], "lock:a", LIMIT).await;
+    inspect::assert_free(&fleet.urls()[2..], "lock:a").await;
 
     let listed = redlock.list("").await.unwrap();
     let found = redlock.find("a").await.unwrap();
@@ -33,6 +32,6 @@ async fn two_leftovers_that_block_a_lock_are_listed_and_removable() {
         );
     }
     assert_eq!(redlock.unlock(&found[0]).await.unwrap(), 2);
-    fleet.assert_free("lock:a", LIMIT).await;
+    fleet.assert_free("lock:a").await;
     drop(redlock.lock("a").try_once().await.unwrap());
 }

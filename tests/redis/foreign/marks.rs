@@ -51,7 +51,7 @@ async fn replica_of(primary: &Server) -> Server {
     replica
         .run(&format!("REPLICAOF {} {}", address.ip(), address.port()))
         .await;
-    eventually("the replica is connected", LIMIT, async || {
+    eventually("the replica is connected", async || {
         replica
             .ask::<String>("INFO replication")
             .await
@@ -124,7 +124,7 @@ async fn s13_data_at_a_mark_does_not_end_the_quarantine() {
             let fault = error.report().and_then(|report| report.first_fault());
             matches!(fault, Some(Fault::Quarantined { .. }))
         };
-        eventually(&format!("a quarantine: {data:?}"), LIMIT, is_quarantined).await;
+        eventually(&format!("a quarantine: {data:?}"), is_quarantined).await;
         snapshot.assert_unchanged().await;
     }
 }

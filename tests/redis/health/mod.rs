@@ -4,18 +4,11 @@ mod reports;
 
 use std::time::Duration;
 
-use redquorum::{Builder, MasterState, Redlock};
+use redquorum::{MasterState, Redlock};
 
 use crate::support::client::until_health;
-use crate::support::wait::LIMIT;
 
 pub const SECOND: Duration = Duration::from_secs(1);
-
-/// For tests in which no server hangs, and a timeout would change the result: that of a first
-/// report or attempt, or a lock that must reach all masters. Rounds skip a master that was late.
-pub fn patient(builder: Builder) -> Builder {
-    builder.master_timeout(LIMIT).connect_timeout(LIMIT)
-}
 
 pub async fn state(redlock: &Redlock, master: usize) -> MasterState {
     redlock.masters().await.masters()[master].clone()

@@ -5,7 +5,7 @@ use redquorum::{Fault, Incident, Survives};
 use super::*;
 use crate::quarantine::follow;
 use crate::support;
-use crate::support::client::{cold, connect, until_all_vote};
+use crate::support::client::{cold, connect, patient, until_all_vote};
 use crate::support::fleet::Fleet;
 use crate::support::server::Server;
 use crate::support::shards::Shards;

@@ -23,10 +23,7 @@ async fn watched_lock(fleet: &Fleet, is_auto_extended: bool) -> Guard {
         request = request.auto_extend();
     }
     let lock = fleet.hold(request).await;
-    eventually("all grant it", LIMIT, async || {
-        lock.granted() == fleet.len()
-    })
-    .await;
+    eventually("all grant it", async || lock.granted() == fleet.len()).await;
     tokio::spawn(lock.lost());
     until_watched(fleet).await;
     lock
@@ -35,14 +32,14 @@ async fn watched_lock(fleet: &Fleet, is_auto_extended: bool) -> Guard {
 async fn until_watched(fleet: &Fleet) {
     for master in fleet.iter() {
         let is_watched = async || master.tracked_keys().await == 1;
-        eventually("the key is watched", LIMIT, is_watched).await;
+        eventually("the key is watched", is_watched).await;
     }
 }
 
 async fn until_keys_outlive(fleet: &Fleet, time: Duration) {
     for master in fleet.iter() {
         let is_extended = async || master.ask::<i64>("TTL a").await > time.as_secs() as i64;
-        eventually("the key is extended", LIMIT, is_extended).await;
+        eventually("the key is extended", is_extended).await;
     }
 }
 
@@ -67,7 +64,7 @@ async fn is_lost_with_its_quorum(fleet: &Fleet, lock: &Guard) {
     delete(fleet, 2..3).await;
     assert_gone_on(&finished(lock.lost()).await, 3);
     assert!(!lock.is_valid());
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 }
 
 #[tokio::test]
@@ -90,10 +87,7 @@ async fn s11_a_deletion_is_told_between_automatic_extensions() {
     for _ in 0..2 {
         // A shorter lease makes the automatic extension due.
         lock.extend(LONG_TTL / 2).await.unwrap();
-        eventually("it is extended", LIMIT, async || {
-            lock.remaining() > LONG_TTL / 2
-        })
-        .await;
+        eventually("it is extended", async || lock.remaining() > LONG_TTL / 2).await;
     }
     until_watched(&fleet).await;
     delete(&fleet, 0..1).await;
@@ -137,7 +131,7 @@ async fn s11_masters_that_restart_empty_are_noticed_when_they_are_back() {
     for master in fleet.iter_mut().take(3) {
         assert!(lock.is_valid());
         master.restart().await;
-        eventually("it is checked", LIMIT, async || {
+        eventually("it is checked", async || {
             master.commandstats("get").await > 0
         })
         .await;
@@ -160,7 +154,7 @@ async fn s11_what_silent_masters_say_too_late_is_asked_again() {
     let mut fleet = Fleet::start(3).await;
     let redlock = client::connect(fleet.builder().ttl(LONG_TTL)).await;
     let lock = fleet.hold(redlock.lock("a")).await;
-    eventually("all grant it", LIMIT, async || lock.granted() == 3).await;
+    eventually("all grant it", async || lock.granted() == 3).await;
     delete(&fleet, 0..2).await;
     fleet[0].stop();
     fleet[1].stop();

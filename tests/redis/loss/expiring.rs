@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use crate::support::client;
 use crate::support::fleet::Fleet;
-use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
+use crate::support::wait::{LONG_TTL, eventually, finished};
 
 const TTL: Duration = Duration::from_secs(2);
 
@@ -67,7 +67,7 @@ async fn s11_the_warning_has_the_lock_watched() {
     let guard = redlock.lock("a").await.unwrap();
     let warning = tokio::spawn(guard.expiring(TTL));
     let is_tracked = async || fleet[0].tracked_keys().await > 0;
-    eventually("the lock is watched", LIMIT, is_tracked).await;
+    eventually("the lock is watched", is_tracked).await;
     fleet[0].run("DEL a").await;
     finished(warning).await.unwrap();
     assert!(matches!(guard.loss(), Some(LossReason::Gone { .. })));

@@ -48,7 +48,7 @@ async fn roll_out(lists: &[&[usize]]) {
             for running in &clients {
                 running.replace(client(&fleet, change[1]).await);
                 let before = grants.clone();
-                eventually("every client has had the lock again", LIMIT, async || {
+                eventually("every client has had the lock again", async || {
                     grants
                         .iter()
                         .zip(&before)

@@ -42,7 +42,7 @@ async fn s14_the_same_server_under_two_names_has_one_vote_also_after_restarts() 
     let lock = fleet.hold(redlock.lock("a").ttl(LONG_TTL)).await;
     lock.extend(LONG_TTL).await.unwrap();
     lock.release().await.unwrap();
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 
     // Two are left, and one of them has two names: no quorum of five.
     let lock = fleet.hold(redlock.lock("a").ttl(LONG_TTL)).await;

@@ -6,7 +6,7 @@ use redquorum::{ExtendError, Fault, LockError, Vote};
 
 use crate::support::fleet::Fleet;
 use crate::support::server::Server;
-use crate::support::wait::{LIMIT, LONG_TTL, eventually};
+use crate::support::wait::{LONG_TTL, eventually};
 use crate::support::{client, inspect};
 
 /// How long a round waits for a master that it needs, with the default TTL.
@@ -30,7 +30,7 @@ async fn with_three_hung_a_try_times_out_and_leaves_nothing() {
         assert_eq!(timed_out, master >= 2, "{refused}");
         assert_eq!(*report.address, fleet[master].addr().to_string());
     }
-    inspect::assert_free(&fleet.urls()[..2], "a", LIMIT).await;
+    inspect::assert_free(&fleet.urls()[..2], "a").await;
 
     let started = Instant::now();
     let refused = redlock.lock("a").try_once().await.unwrap_err();
@@ -40,7 +40,7 @@ async fn with_three_hung_a_try_times_out_and_leaves_nothing() {
     assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
 
     fleet.iter_mut().skip(2).for_each(Server::cont);
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
     client::until_all_vote(&redlock).await;
 }
 
@@ -59,7 +59,7 @@ async fn s05_an_extension_survives_a_stall_that_is_shorter_than_the_lease() {
     fleet.iter_mut().skip(2).for_each(Server::cont);
     assert!(lock.extend(2 * LONG_TTL).await.unwrap() > LONG_TTL);
     lock.release().await.unwrap();
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 }
 
 #[tokio::test]
@@ -71,7 +71,7 @@ async fn a_release_that_a_hung_master_does_not_confirm_goes_on() {
     let released = lock.release().await.unwrap();
     assert!([3, 4].contains(&released.removed), "{released:?}");
     fleet[0].cont();
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 }
 
 #[tokio::test]
@@ -80,7 +80,7 @@ async fn the_report_tells_who_was_asked_and_who_was_not() {
     let redlock = client::connect(fleet.builder().ttl(LONG_TTL)).await;
     let _held = fleet.hold(redlock.lock("taken")).await;
     fleet[0].stop();
-    eventually("the hung master is skipped", LIMIT, async || {
+    eventually("the hung master is skipped", async || {
         let refused = redlock.lock("taken").try_once().await.unwrap_err();
         let hung = &refused.report().unwrap().masters()[0];
         matches!(hung.fault, Some(Fault::Silent { .. })) && hung.latency.is_none()

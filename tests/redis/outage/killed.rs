@@ -6,7 +6,7 @@ use redquorum::{Fault, LockError, Wait};
 use tokio::time::timeout;
 
 use crate::support::fleet::Fleet;
-use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
+use crate::support::wait::{LONG_TTL, eventually, finished};
 use crate::support::{client, inspect};
 
 #[tokio::test]
@@ -48,7 +48,7 @@ async fn with_three_refusing_connections_a_try_names_them() {
         assert_eq!(report.fault.is_some(), master < 3, "{refused}");
         assert_eq!(refused.to_string().contains(&*report.address), master < 3);
     }
-    eventually("the refusals are reported", LIMIT, async || {
+    eventually("the refusals are reported", async || {
         let refused = redlock.lock("a").try_once().await.unwrap_err();
         let report = refused.report().unwrap().masters();
         report[..3].iter().all(|master| match &master.fault {
@@ -57,7 +57,7 @@ async fn with_three_refusing_connections_a_try_names_them() {
         })
     })
     .await;
-    inspect::assert_free(&fleet.urls()[3..], "a", LIMIT).await;
+    inspect::assert_free(&fleet.urls()[3..], "a").await;
 }
 
 #[tokio::test]
@@ -110,7 +110,7 @@ async fn a_master_that_takes_no_more_clients_is_unreachable_and_says_why() {
     };
     // The first request may give up before the connection is refused.
     let refused = async || matches!(fault().await, Fault::Unreachable { .. });
-    eventually("the connection is refused", LIMIT, refused).await;
+    eventually("the connection is refused", refused).await;
     for _ in 0..20 {
         let fault = fault().await;
         let Fault::Unreachable { cause } = &fault else {

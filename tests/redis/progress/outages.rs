@@ -24,7 +24,7 @@ async fn owing_a_release(fleet: &Fleet) -> (Vec<Proxy>, Redlock) {
             proxy.reset();
             proxy.open_connections() == 0
         };
-        eventually("all connections are closed", LIMIT, is_closed).await;
+        eventually("all connections are closed", is_closed).await;
     }
     (proxies, redlock)
 }

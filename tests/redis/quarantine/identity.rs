@@ -88,12 +88,12 @@ async fn s13_a_server_that_is_busy_during_the_handshake_is_not_taken_for_a_new_o
     let mut other = server.connection().await;
     let script = redis::cmd("EVAL").arg("while true do end").arg(0).take();
     let script = tokio::spawn(async move { script.exec_async(&mut other).await });
-    eventually("it is busy", LIMIT, async || {
+    eventually("it is busy", async || {
         answer::<()>(&server, &redis::cmd("PING")).await.is_none()
     })
     .await;
     proxy.reset();
-    eventually("a handshake was refused", LIMIT, async || {
+    eventually("a handshake was refused", async || {
         state(&redlock, 0)
             .await
             .last_error

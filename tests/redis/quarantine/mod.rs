@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use redquorum::{Builder, Fault, MasterState, Redlock, Wait};
 use tokio::time::sleep;
 
-use crate::health::{SECOND, patient, state};
-use crate::support::client::{cold, until_health};
+use crate::health::{SECOND, state};
+use crate::support::client::{cold, patient, until_health};
 use crate::support::server::Server;
 use crate::support::wait::{LIMIT, eventually, finished, until_some};
 use crate::support::{self, inspect};
@@ -38,7 +38,7 @@ pub fn long_quarantine(urls: impl IntoIterator<Item = impl AsRef<str>>) -> Build
 
 /// Waits until the server's uptime, less its rounding, covers a [`SHORT`] quarantine.
 pub async fn grow_up(server: &Server) {
-    eventually("it has grown up", LIMIT, async || {
+    eventually("it has grown up", async || {
         sleep(SECOND / 10).await;
         let uptime = inspect::info(&server.url(), "server", "uptime_in_seconds").await;
         uptime.unwrap().parse::<u64>().unwrap() > SHORT.as_secs()
@@ -50,7 +50,7 @@ pub async fn grow_up(server: &Server) {
 pub async fn follow(replica: &Server, primary: &Server) {
     let port = primary.addr().port();
     replica.run(&format!("REPLICAOF 127.0.0.1 {port}")).await;
-    eventually("it follows", LIMIT, async || {
+    eventually("it follows", async || {
         let link = inspect::info(&replica.url(), "replication", "master_link_status").await;
         link.as_deref() == Some("up")
     })

@@ -144,7 +144,7 @@ async fn keeps_out_a_shorter_quarantine(count: usize) {
     fleet[0].run("DEL a").await;
     let loss = finished(lock.lost()).await;
     assert!(matches!(loss, LossReason::Gone { .. }), "{loss:?}");
-    fleet.assert_free("a", LIMIT).await;
+    fleet.assert_free("a").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -156,20 +156,20 @@ async fn s20_a_late_reclaim_does_not_outlive_the_release() {
     let lock = long_lock(&redlock).await;
     proxy.hold_requests_with("NX");
     fleet[0].restart().await;
-    eventually("the reclaim is held up", LIMIT, async || {
+    eventually("the reclaim is held up", async || {
         proxy.requests_waiting() > 0
     })
     .await;
-    eventually("this runtime is connected again", LIMIT, async || {
+    eventually("this runtime is connected again", async || {
         redlock.inspect("a").await == redquorum::Inspection::Free
     })
     .await;
     let sets = fleet[0].commandstats("set").await;
     assert_eq!(lock.release().await.unwrap().removed, 0);
     proxy.release_held();
-    eventually("the reclaim arrives", LIMIT, async || {
+    eventually("the reclaim arrives", async || {
         fleet[0].commandstats("set").await > sets
     })
     .await;
-    fleet.assert_free("a", LIMIT).await;
+    fleet.assert_free("a").await;
 }

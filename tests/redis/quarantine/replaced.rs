@@ -61,7 +61,7 @@ async fn s13_a_replica_that_restarts_as_a_master_is_not_taken_for_its_master() {
     let proxy = Proxy::in_front_of(fleet[0].addr()).await;
     let redlock = connect(long_quarantine([proxy.url()])).await;
     follow(&fleet[1], &fleet[0]).await;
-    eventually("the replica has no mark", LIMIT, async || {
+    eventually("the replica has no mark", async || {
         fleet[1].keys().await.is_empty()
     })
     .await;
@@ -103,7 +103,7 @@ async fn s13_a_marker_that_was_refused_at_the_promotion_is_left_later() {
     let redlock = cold(long_quarantine([server.url()]));
     until_unhealthy(&redlock, &["NOREPLICAS"]).await;
     server.run("CONFIG SET min-replicas-to-write 0").await;
-    eventually("the marker is there", LIMIT, async || {
+    eventually("the marker is there", async || {
         server.keys().await.len() == 1
     })
     .await;

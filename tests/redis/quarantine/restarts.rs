@@ -68,7 +68,7 @@ async fn s13_a_lock_that_is_free_in_quarantine_wakes_nobody() {
 async fn s13_the_yes_of_a_master_that_was_given_the_key_back_does_not_extend() {
     let (fleet, redlock) = one_in_quarantine().await;
     let lock = redlock.lock("a").await.unwrap();
-    eventually("the key is given back", LIMIT, async || {
+    eventually("the key is given back", async || {
         lock.extend(LONG).await.unwrap();
         fleet[2].get("a").await == Some(lock.token().into())
     })
@@ -144,6 +144,6 @@ async fn s13_a_new_connection_to_the_same_process_does_not_begin_anew() {
     let connections = proxy.connections();
     proxy.reset();
     let is_back = async || proxy.connections() > connections;
-    eventually("it is connected again", LIMIT, is_back).await;
+    eventually("it is connected again", is_back).await;
     assert!(age(&redlock).await > before);
 }

@@ -74,9 +74,9 @@ fn s07_no_key_is_given_back_after_its_release() {
     thread::sleep(SECOND / 5);
     lasting.block_on(fleet[2].wipe());
     drop(lock.unwrap());
-    lasting.block_on(fleet.assert_no_keys(LIMIT));
+    lasting.block_on(fleet.assert_no_keys());
     idle.block_on(async { sleep(SECOND / 5).await });
-    lasting.block_on(fleet.assert_no_keys(LIMIT));
+    lasting.block_on(fleet.assert_no_keys());
 }
 
 #[test]

@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 use super::{current_thread, multi_thread};
 use crate::support::proxy::{Flow, Proxy};
 use crate::support::server::Server;
-use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
+use crate::support::wait::{LONG_TTL, eventually, finished};
 use crate::support::{self, client, inspect};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -48,7 +48,7 @@ impl Master {
     }
 
     async fn assert_free(&self, key: &str) {
-        inspect::assert_free(&[self.server.url()], key, LIMIT).await;
+        inspect::assert_free(&[self.server.url()], key).await;
     }
 }
 
@@ -64,7 +64,7 @@ fn connections_of_runtimes_that_ended_are_closed() {
     }
     assert!(master.proxy.connections() > RUNTIMES, "each had its own");
     let closed = async || master.proxy.open_connections() <= 1;
-    let closed = eventually("only the library's own is left", LIMIT, closed);
+    let closed = eventually("only the library's own is left", closed);
     master.lasting.block_on(closed);
 }
 
@@ -119,14 +119,14 @@ fn s17_a_release_that_is_being_repeated_when_its_runtime_ends_is_repeated_all_th
             let lock = master.redlock.lock("a").await.unwrap();
             master.proxy.refuse().await;
             master.proxy.reset();
-            eventually("the loss is known", LIMIT, async || {
+            eventually("the loss is known", async || {
                 master.redlock.lock("other").try_once().await.is_err()
             })
             .await;
             let _ = lock.release().await.unwrap_err();
             master.proxy.hold_requests_with("EVALSHA");
             master.proxy.accept().await;
-            eventually("the release is repeated", LIMIT, async || {
+            eventually("the release is repeated", async || {
                 master.proxy.requests_waiting() > 0
             })
             .await;
@@ -153,7 +153,7 @@ fn s07_the_connection_of_a_runtime_that_ended_is_closed_before_its_releases_are_
     drop(ending);
 
     master.lasting.block_on(async {
-        eventually("it is closed", LIMIT, async || {
+        eventually("it is closed", async || {
             master.server.commandstats("client|kill").await > 0
         })
         .await;
@@ -177,7 +177,7 @@ fn a_release_waits_for_the_connection_that_is_made_anew() {
     let before = master.proxy.connections();
     master.proxy.reset();
     runtime.block_on(async {
-        eventually("the loss is known", LIMIT, async || {
+        eventually("the loss is known", async || {
             master.proxy.connections() > before
         })
         .await;

@@ -11,7 +11,7 @@ use super::{acquire, call, ms, spawn, until_queued};
 use crate::support::client;
 use crate::support::fleet::Fleet;
 use crate::support::kind::Kind::{OneOf, Plain};
-use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
+use crate::support::wait::{LONG_TTL, eventually, finished};
 
 /// A connection that is new, or that answers again after a delay, wakes its waiters. So only the
 /// simulation can count attempts from the start.
@@ -36,13 +36,13 @@ async fn a_waiter_in_another_runtime_falls_idle_however_the_holder_came_by_the_l
         let before = fleet[0].commandstats("set").await;
         let waiter = other.spawn(holder.lock(resource).wait(Wait::Forever).into_future());
         let has_tried = async || fleet[0].commandstats("set").await > before;
-        eventually("the first attempt", LIMIT, has_tried).await;
+        eventually("the first attempt", has_tried).await;
         let is_idle = async || {
             let before = fleet[0].commandstats("set").await;
             sleep(ms(300)).await;
             fleet[0].commandstats("set").await == before
         };
-        eventually(&format!("no attempts for {resource}"), LIMIT, is_idle).await;
+        eventually(&format!("no attempts for {resource}"), is_idle).await;
         waiter.abort();
         waiter.await.expect_err("it was still waiting");
     }

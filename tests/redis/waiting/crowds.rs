@@ -84,5 +84,5 @@ async fn s17_waiters_that_give_up_at_any_time_leave_nothing() {
     let processes = join_all((0..4).map(|_| fleet.client())).await;
     let tasks = (0..12).map(|task| contend(processes[task % 4].clone(), resource.clone()));
     finished(JoinSet::from_iter(tasks).join_all()).await;
-    fleet.assert_no_keys(LIMIT).await;
+    fleet.assert_no_keys().await;
 }

@@ -101,7 +101,7 @@ async fn a_hung_minority_does_not_refuse_a_new_client() {
             let held = finished(call.clone().acquire(Wait::No)).await;
             assert!(held.is_ok(), "{kind:?}: {held:?}");
             drop(held);
-            inspect::assert_free(&fleet.urls()[1..], kind.key(&call.name), LIMIT).await;
+            inspect::assert_free(&fleet.urls()[1..], kind.key(&call.name)).await;
         }
     }
 }

@@ -75,11 +75,11 @@ async fn a_waiter_is_woken_by_deletion() {
     let fleet = Fleet::start(1).await;
     let master = &fleet[0];
     let redlock = fleet.client().await;
-    eventually("it is served without a poll", LIMIT, async || {
+    eventually("it is served without a poll", async || {
         master.run("SET a theirs EX 3600").await;
         let waiter = spawn(Plain.call(&redlock, "a"));
         let is_tracked = async || master.tracked_keys().await > 0;
-        eventually("the key is tracked", LIMIT, is_tracked).await;
+        eventually("the key is tracked", is_tracked).await;
         let reads = master.commandstats("pttl").await;
         master.run("DEL a").await;
         let held = waiter.await.unwrap();
@@ -162,7 +162,7 @@ async fn a_release_wakes_a_waiter_in_another_runtime() {
         drop(held);
         // The release is soon retried on other connections, so the waiter may be served already.
         let has_joined = async || fleet.queued(name).await == 1 || waiter.is_finished();
-        eventually("the waiter has joined", LIMIT, has_joined).await;
+        eventually("the waiter has joined", has_joined).await;
         drop(unblock);
         waiter.await.unwrap();
     }
@@ -214,7 +214,7 @@ async fn masters_that_wake_nobody_are_asked_from_time_to_time() {
     let before = fleet[0].commandstats("set").await;
     let waiter = spawn(call(Plain, &there));
     let asks_again = async || fleet[0].commandstats("set").await > before + 3;
-    eventually("it asks again", LIMIT, asks_again).await;
+    eventually("it asks again", asks_again).await;
     held.release().await.unwrap();
     waiter.await.unwrap();
 }
@@ -230,8 +230,7 @@ async fn one_master_that_wakes_is_enough() {
         let mut urls = Vec::from_iter(relays.iter().map(|url| mute(url)));
         urls[waking].clone_from(&relays[waking]);
         let there = without_backoff(urls).await;
-        let held = acquire(call(Plain, &here)).await;
-        fleet.until_held(&held.lease()).await;
+        let held = fleet.hold(here.lock("Plain").ttl(LONG_TTL)).await;
         let waiter = spawn(call(Plain, &there));
         until_queued(&fleet, Plain, 1).await;
 
@@ -240,6 +239,6 @@ async fn one_master_that_wakes_is_enough() {
         held.release().await.unwrap();
         proxy.release_held();
         drop(waiter.await.unwrap());
-        fleet.assert_no_keys(LIMIT).await;
+        fleet.assert_no_keys().await;
     }
 }

@@ -141,7 +141,7 @@ async fn p1_locks_survive_a_restart_that_leaves_connections_half_open() {
     let locks = acquire_staggered(&redlock, TTL / 10).await;
     proxy.half_open();
     // The proxy must let go of the server first, or it would pass on the end of the stream.
-    eventually("the proxy has disconnected", LIMIT, async || {
+    eventually("the proxy has disconnected", async || {
         fleet[0].ask::<String>("CLIENT LIST").await.lines().count() == 1
     })
     .await;

@@ -16,7 +16,7 @@ use crate::support::fleet::Fleet;
 use crate::support::inspect::ask;
 use crate::support::kind::Kind;
 use crate::support::shards::Shards;
-use crate::support::wait::{LIMIT, eventually, finished};
+use crate::support::wait::{eventually, finished};
 use crate::support::{self, client, machine, process};
 
 const STALL: Duration = Duration::from_millis(500);
@@ -54,7 +54,7 @@ async fn works_through(redlock: &Redlock, urls: &[String], mut stall: impl Async
     }));
     let progress = async || {
         let goal = cycles.get() + 50;
-        eventually("the workers go on", LIMIT, async || cycles.get() >= goal).await;
+        eventually("the workers go on", async || cycles.get() >= goal).await;
     };
     let (_, before) = tokio::join!(workers, async {
         progress().await;

@@ -2,7 +2,7 @@
 
 use crate::shell::{Host, Ran};
 use crate::support::fleet::Fleet;
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 
 const FAILING: &str = "--once-per 1d -- false";
 
@@ -149,7 +149,7 @@ async fn unlock_warns_of_a_master_that_may_keep_the_marker() {
     for (run, is_stopped) in [("a", false), ("b", true)] {
         let job = format!("redquorum run job --once {run} -- true");
         host.run(&job).await.gave(0, "");
-        eventually("all masters have the marker", LIMIT, async || {
+        eventually("all masters have the marker", async || {
             // A request that is skipped restores missing copies.
             host.run(&job).await.gave(75, "already run");
             let copies = fleet.get(format!("{{job}}:once:{run}:run")).await;

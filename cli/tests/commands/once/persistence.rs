@@ -8,7 +8,7 @@ use crate::shell::{APPEND_ONLY, Host};
 use crate::support::fleet::Fleet;
 use crate::support::process::is_running;
 use crate::support::server::Server;
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::eventually;
 
 const NOTHING: &[&str] = &[];
 const SNAPSHOTS: &[&str] = &["--save", "3600", "1"];
@@ -42,7 +42,7 @@ async fn runs(host: &Host, name: &str) -> bool {
 async fn run_on_all(host: &Host, servers: &[Server], name: &str) {
     assert!(runs(host, name).await);
     for server in servers {
-        eventually("the marker is stored", LIMIT, async || {
+        eventually("the marker is stored", async || {
             assert!(!runs(host, name).await);
             let marker = server.get(format!("{{job}}:once:{name}:run")).await;
             let info: String = server.ask("INFO persistence").await;
@@ -56,7 +56,7 @@ async fn run_on_all(host: &Host, servers: &[Server], name: &str) {
 async fn end(server: &Server, signal: Signal) {
     let pid = Pid::from_raw(server.pid() as i32).unwrap();
     kill_process(pid, signal).unwrap();
-    eventually("the server ends", LIMIT, async || !is_running(pid)).await;
+    eventually("the server ends", async || !is_running(pid)).await;
 }
 
 /// Compares the forecasts with `expected`, and with what happens when the servers restart in turn, and together.
@@ -139,10 +139,7 @@ async fn eviction_takes_markers_whatever_is_on_disk() {
                 .run(&format!("CONFIG SET maxmemory-policy {policy} maxmemory 1"))
                 .await;
             let is_gone = async || server.get("{job}:once:a:run").await.is_none();
-            eventually("it evicts", LIMIT, async || {
-                is_gone().await == (answer == "no")
-            })
-            .await;
+            eventually("it evicts", async || is_gone().await == (answer == "no")).await;
             server.run("CONFIG SET maxmemory 1gb").await;
         }
         assert_eq!(runs(&host, "a").await, answer == "no");
@@ -211,7 +208,7 @@ async fn a_replica_is_no_disk() {
         let host = Host::new(&[primary.url()]);
         let has_marker = async || replica.get("{job}:once:a:run").await.is_some();
         run_on_all(&host, std::slice::from_ref(&primary), "a").await;
-        eventually("the replica has the marker", LIMIT, has_marker).await;
+        eventually("the replica has the marker", has_marker).await;
         let forecast = &forecasts(&host).await["crash"];
         primary.restart().await;
         assert_eq!(runs(&host, "a").await, answer == "no");
