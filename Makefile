@@ -11,7 +11,7 @@ demo: ## Run the demo on five local masters
 	CARGO_INCREMENTAL=0 cargo $(UNOPTIMISED) run --locked -p redquorum-demo -- $(ARGS)
 
 test: ## Run the tests on local masters; ALL=1 adds the slow ones
-	@scripts/need redis-server cc openssl perl
+	@scripts/need redis-server cc openssl
 	@ALL=$(ALL) scripts/test
 
 test-root: ## Run the tests that need root on Linux, with sudo unless you are root
@@ -65,12 +65,12 @@ test-valkey: ## Run the tests that depend on the server's version on Valkey 9.1
 	SERVERS=valkey-server=9.1 scripts/test-servers
 
 lint: ## Check the format, and run clippy on everything
-	@scripts/need cc openssl
+	@scripts/need cc libssl
 	cargo fmt --all --check
 	cargo clippy --locked --workspace --all-targets --all-features -- -D warnings
 
 docs: ## Build the documentation; a warning is an error
-	@scripts/need cc openssl
+	@scripts/need cc libssl
 	RUSTDOCFLAGS="-D warnings" cargo doc --locked -p redquorum --no-deps --all-features
 
 features: ## Compile with each feature alone
@@ -105,9 +105,9 @@ bench-instructions: ## Count instructions and allocations of one acquire and rel
 
 bench-life: ## Measure contention, extension and loss detection (8 minutes)
 	@scripts/need redis-server cc
-	cargo bench -p redquorum-benches --bench contention
-	REDQUORUM_RACES=100000 cargo test -p redquorum --release --test timed -- \
-		leases:: deleted:: --include-ignored --nocapture --test-threads=1
+	cargo bench --locked -p redquorum-benches --bench contention
+	REDQUORUM_RACES=100000 cargo test --locked -p redquorum --release --test timed -- \
+		extension:: loss:: --nocapture --test-threads=1
 
 ci: ## Do what CI does
 	.ci/run

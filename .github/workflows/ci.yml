@@ -43,5 +43,5 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: {fetch-depth: 0}
-      - run: scripts/need redis-server cc openssl
+      - run: scripts/need redis-server cc openssl libssl
       - run: ${{ matrix.command }}
