@@ -11,11 +11,12 @@ use super::rng::random;
 pub struct Port(UdpSocket);
 
 impl Port {
-    /// Picks a port below those of cluster buses, which are 10 000 higher, and below those that the system gives to outgoing
-    /// connections. A client that keeps dialing one of those is sooner or later given it for its own end, and talks to itself.
+    /// Picks a port below those of cluster buses, which are 10 000 higher. Both stay below the
+    /// ports of outgoing connections, which begin at 32 768: no server can bind one of those for a
+    /// minute after its use, and a client that keeps dialling one ends up talking to itself.
     pub fn reserve() -> Self {
         loop {
-            let address = (Ipv4Addr::LOCALHOST, 20_000 + (random() % 10_000) as u16);
+            let address = (Ipv4Addr::LOCALHOST, 12_000 + (random() % 10_000) as u16);
             if let Ok(reservation) = UdpSocket::bind(address)
                 && TcpListener::bind(address).is_ok()
             {
