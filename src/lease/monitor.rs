@@ -131,19 +131,21 @@ async fn check(lease: &Arc<LeaseState>, masters: &Arc<Masters>, suspects: Master
         suspects.intersection(masters.with_tracking()),
     )
     .await;
-    if replies.refused().is_empty() && replies.timed_out().is_empty() {
+    let late = replies.timed_out();
+    if replies.refused().is_empty() && late.is_empty() {
         return;
     }
-    let replies = ask(lease, masters, MasterSet::first(masters.all.len())).await;
+    let replies = ask(lease, masters, masters.every().without(late)).await;
+    let late = late.union(replies.timed_out());
     let is_gone = |missing: MasterSet| {
         lease.with_record(|record, now| record.is_gone(&**masters, now, replies.started(), missing))
     };
     if is_gone(replies.refused()) {
         let report = replies.report();
         lease.lose_and_release(LossReason::Gone { report });
-    } else if is_gone(replies.refused().union(replies.timed_out())) {
+    } else if is_gone(replies.refused().union(late)) {
         // A master reports a change only once. If it hangs, it is skipped until it answers again.
-        lease.clone().suspect(replies.timed_out());
+        lease.clone().suspect(late);
     }
 }
 
