@@ -8,6 +8,7 @@ mod sample;
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use redis::{Client, TlsCertificates};
 use redquorum::Builder;
@@ -18,7 +19,7 @@ use support::fleet::Fleet;
 use support::port::free_port;
 use support::process;
 use support::server::Server;
-use support::wait::{LIMIT, finished};
+use support::wait::{LIMIT, LONG_TTL, finished};
 
 /// The server asks for no client certificate.
 const NO_CLIENTS: [&str; 2] = ["tls-auth-clients", "no"];
@@ -401,4 +402,25 @@ async fn p1_a_lock_is_extended_while_a_credentials_provider_blocks() {
     assert_extends(&lock).await;
     answer.send(redquorum::Credentials::from_url()).unwrap();
     finished(dialling).await.unwrap();
+}
+
+#[tokio::test]
+async fn p1_a_provider_that_blocks_for_one_master_is_still_asked_for_the_others() {
+    let mut fleet = Fleet::start(3).await;
+    let stuck = fleet[2].addr().port();
+    let builder = fleet.builder().credentials(move |server| {
+        if server.port == stuck {
+            std::thread::sleep(LONG_TTL);
+        }
+        let login = redquorum::Credentials::from_url().expires_in(Duration::ZERO);
+        std::future::ready(std::io::Result::Ok(login))
+    });
+    // Shortens the provider's time limit.
+    let redlock = client::cold(builder.connect_timeout(Duration::from_millis(100)));
+    client::until_health(&redlock, |states| {
+        states.to_string().contains("still blocked")
+    })
+    .await;
+    fleet[0].restart().await;
+    client::until_voting(&redlock, 2).await;
 }

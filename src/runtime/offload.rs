@@ -12,14 +12,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::runtime::mutex::lock;
 
-/// No thread is started while so many are still blocked after their callers gave up.
+/// A server gets no thread while so many of its own are still blocked after their callers gave up.
+/// With one limit for all, the retries for one server would cut off the others.
 const MAX_BLOCKED: usize = 16;
 
 pub(crate) struct Offload {
     /// Names the work in errors.
     subject: &'static str,
-    /// Each thread owns its token, which is cancelled if its caller gives up.
-    threads: Mutex<Vec<Weak<CancellationToken>>>,
+    /// Each thread's server, and the token that it owns, which is cancelled if its caller gives up.
+    threads: Mutex<Vec<(String, Weak<CancellationToken>)>>,
 }
 
 impl Offload {
@@ -34,10 +35,11 @@ impl Offload {
     /// so is `work`, as soon as it stops blocking.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
+        server: &str,
         runtime: Handle,
         work: impl Future<Output = T> + Send + 'static,
     ) -> io::Result<T> {
-        let given_up = self.admit()?;
+        let given_up = self.admit(server)?;
         let cancel_on_drop = CancellationToken::clone(&given_up).drop_guard();
         let (send, output) = oneshot::channel();
         thread::Builder::new()
@@ -54,15 +56,18 @@ impl Offload {
         output.map_err(|_| self.error("panicked"))
     }
 
-    fn admit(&self) -> io::Result<Arc<CancellationToken>> {
+    fn admit(&self, server: &str) -> io::Result<Arc<CancellationToken>> {
         let mut threads = lock(&self.threads);
-        threads.retain(|thread| thread.strong_count() > 0);
-        let running = threads.iter().filter_map(Weak::upgrade);
+        threads.retain(|(_, thread)| thread.strong_count() > 0);
+        let running = threads
+            .iter()
+            .filter(|(other, _)| other == server)
+            .filter_map(|(_, thread)| thread.upgrade());
         if running.filter(|token| token.is_cancelled()).count() >= MAX_BLOCKED {
             return Err(self.error("is still blocked from earlier attempts"));
         }
         let token = Arc::default();
-        threads.push(Arc::downgrade(&token));
+        threads.push((server.into(), Arc::downgrade(&token)));
         Ok(token)
     }
 
@@ -85,13 +90,13 @@ mod tests {
             work.await;
         };
         tokio::select! {
-            result = offload.run(Handle::current(), work) => panic!("it ended: {result:?}"),
+            result = offload.run("a", Handle::current(), work) => panic!("it ended: {result:?}"),
             Ok(()) = started => {}
         }
     }
 
     #[tokio::test]
-    async fn blocked_threads_are_limited_until_they_end() {
+    async fn blocked_threads_are_limited_for_each_server_until_they_end() {
         let offload = Offload::new("the work");
         let mut blockers = Vec::new();
         for _ in 0..MAX_BLOCKED {
@@ -99,9 +104,10 @@ mod tests {
             blockers.push(blocker);
             abandon(&offload, async move { blocked.recv() }).await;
         }
-        let next = || offload.run(Handle::current(), async {});
+        let next = || offload.run("a", Handle::current(), async {});
         let error = next().await.unwrap_err();
         assert!(error.to_string().starts_with("the work is still blocked"));
+        offload.run("b", Handle::current(), async {}).await.unwrap();
         blockers.pop();
         while next().await.is_err() {
             thread::yield_now();
@@ -119,7 +125,9 @@ mod tests {
     #[tokio::test]
     async fn a_panic_is_an_error() {
         let offload = Offload::new("the work");
-        let result: io::Result<()> = offload.run(Handle::current(), async { panic!() }).await;
+        let result: io::Result<()> = offload
+            .run("a", Handle::current(), async { panic!() })
+            .await;
         assert_eq!(result.unwrap_err().to_string(), "the work panicked");
     }
 }

@@ -18,8 +18,9 @@ impl Builder {
     /// [`Fault::Credentials`](crate::Fault::Credentials). The error's text is shown and logged, so keep secrets out of it.
     ///
     /// Calls may run concurrently, and may be cancelled. Each has a thread of its own, so one that
-    /// blocks delays no lock. Tasks that it spawns must not block: they run on the thread that
-    /// extends locks.
+    /// blocks delays no extension. While 16 calls for a server are blocked past their time limit,
+    /// further ones for that server fail. Tasks that it spawns must not block: they run on the
+    /// thread that extends locks.
     ///
     /// ```
     /// use std::time::Duration;

@@ -255,8 +255,9 @@ impl Logins {
     ) -> Result<Credentials, String> {
         // The caller's runtime may end during the call, and its timers would panic then.
         let runtime = background::runtime().unwrap_or_else(Handle::current);
+        let name = format!("{}:{}", server.host, server.port);
         let call = async move { provider(server).await };
-        let provided = self.provider_threads.run(runtime, call).await;
+        let provided = self.provider_threads.run(&name, runtime, call).await;
         provided.map_err(|error| error.to_string())?
     }
 }

@@ -35,7 +35,7 @@ pub(crate) struct Dialer {
     pub(crate) timeouts: Timeouts,
     logins: Logins,
     tls: Tls,
-    /// For each TLS connection, the redis crate reads the system's certificates synchronously.
+    /// A TLS dial may read the system's certificates, which the redis crate does synchronously.
     /// That must not hold up the thread that extends locks, nor a worker of the caller.
     tls_threads: Offload,
 }
@@ -181,7 +181,7 @@ impl Dialer {
 
     async fn connect(
         &self,
-        #[cfg_attr(not(feature = "testing"), expect(unused_variables))] endpoint: &Endpoint,
+        endpoint: &Endpoint,
         info: ConnectionInfo,
         ip: Option<Pinned>,
         protocol: ProtocolVersion,
@@ -213,7 +213,9 @@ impl Dialer {
         let is_tls = matches!(info.addr(), ConnectionAddr::TcpTls { .. });
         let opening = Connection::open(info, config);
         let connection = if is_tls {
-            self.tls_threads.run(Handle::current(), opening).await??
+            self.tls_threads
+                .run(&endpoint.name(), Handle::current(), opening)
+                .await??
         } else {
             opening.await?
         };
