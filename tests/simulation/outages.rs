@@ -239,6 +239,56 @@ fn p2_a_stall_of_all_masters_causes_no_error_and_costs_no_connection() {
     });
 }
 
+/// The first stall is long enough for a new connection to be tried, which is a little quicker.
+#[test]
+fn a_connection_that_answers_between_two_stalls_is_kept() {
+    for gap in 1..=20 {
+        play(async move |world| {
+            let redlock = connected(world).await;
+            let before = connections(world);
+            for connection in &before {
+                let slower = Flaw {
+                    delay: 2 * ROUND_TRIP,
+                    ..Flaw::default()
+                };
+                world.network().spoil(*connection, slower);
+            }
+            set_health(world, &[0, 1, 2], Health::Stalled);
+            let (lock, ()) = tokio::join!(redlock.lock("a").try_once(), async {
+                sleep(ms(600)).await;
+                set_health(world, &[0, 1, 2], Health::Up);
+                sleep(ms(gap)).await;
+                stall_all(world).await;
+            });
+            lock.unwrap().release().await.unwrap();
+            sleep(ms(500)).await;
+            assert_eq!(connections(world), before, "{gap} ms between the stalls");
+        });
+    }
+}
+
+#[test]
+fn a_connection_that_dies_as_a_stall_ends_is_replaced() {
+    for gap in 0..=5 {
+        play(async move |world| {
+            let redlock = connected(world).await;
+            let before = connections(world);
+            set_health(world, &[0, 1, 2], Health::Stalled);
+            time_to_fail(&redlock, 0).await;
+            set_health(world, &[0, 1, 2], Health::Up);
+            sleep(ms(gap)).await;
+            for connection in before {
+                let dead = Flaw {
+                    deaf: true,
+                    ..Flaw::default()
+                };
+                world.network().spoil(connection, dead);
+            }
+            assert!(redlock.lock("a").try_once().await.unwrap().is_valid());
+        });
+    }
+}
+
 #[test]
 fn p3_a_waiter_gets_a_lock_that_is_released_during_a_stall() {
     play(async |world| {

@@ -2,6 +2,7 @@
 //! connection is dead without a FIN or RST. So the old connection is replaced only if the server reacts to a new one.
 
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -66,12 +67,19 @@ pub(crate) async fn watch(link: &Link, session: &Arc<Session>) -> &'static str {
             session: session.clone(),
             since,
         });
+        let has_answered = AtomicBool::new(false);
+        let measured = session.measure(|| {
+            has_answered.store(true, Relaxed);
+            link.backlog.end_silence();
+        });
         tokio::select! {
             biased;
-            answer = session.measure(|| link.backlog.end_silence()) => if answer.is_err() {
+            answer = measured => if answer.is_err() {
                 return "the connection broke";
             },
-            () = until_dead(link, session) => return "the connection was silent, though a new one was not",
+            () = until_dead(link, session, &has_answered) => {
+                return "the connection was silent, though a new one was not";
+            }
             never = link.backlog.measure_silence() => never,
         }
         tracing::debug!(master = %link.route.address(), after = ?since.elapsed(), "it answers again");
@@ -82,7 +90,9 @@ pub(crate) async fn watch(link: &Link, session: &Arc<Session>) -> &'static str {
     }
 }
 
-async fn until_dead(link: &Link, session: &Session) {
+/// Waits until the server reacts to a new connection while the old one answers nothing. One reply
+/// clears the old connection, because the server may stall again before the next.
+async fn until_dead(link: &Link, session: &Session, has_answered: &AtomicBool) {
     while let Some(at) = session.silence.replace_at()
         && timeout_at(at, session.silence.reported.notified())
             .await
@@ -90,6 +100,7 @@ async fn until_dead(link: &Link, session: &Session) {
     {}
     loop {
         let began = Instant::now();
+        has_answered.store(false, Relaxed);
         if !reacts_to_new_connection(link, session).await {
             sleep(NEEDED_RECONNECT).await;
             continue;
@@ -99,7 +110,7 @@ async fn until_dead(link: &Link, session: &Session) {
         let usual = session.reply_timeout().min(began.elapsed());
         let grace = SHORT_TIMEOUT.max(usual) + link.backlog.allowance();
         sleep(grace).await;
-        if !link.backlog.is_moving(grace) {
+        if !has_answered.load(Relaxed) && !link.backlog.is_moving(grace) {
             return;
         }
     }
