@@ -91,7 +91,7 @@ pub(crate) async fn watch(link: &Link, session: &Arc<Session>) -> &'static str {
 }
 
 /// Waits until the server reacts to a new connection while the old one answers nothing. One reply
-/// clears the old connection, because the server may stall again before the next.
+/// is enough to keep the old connection, because the server may stall again before the next.
 async fn until_dead(link: &Link, session: &Session, has_answered: &AtomicBool) {
     while let Some(at) = session.silence.replace_at()
         && timeout_at(at, session.silence.reported.notified())
