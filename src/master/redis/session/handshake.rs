@@ -130,7 +130,7 @@ async fn start_session(
         batching: Default::default(),
         is_sharded: AtomicBool::new(is_sharded),
         has_lost_scripts: AtomicBool::new(false),
-        is_queue_denied: AtomicBool::new(false),
+        denied_queues: Default::default(),
         troubles: Mutex::default(),
         tag: link.route.tag(),
         confirmed: confirmed.map(Mutex::new),

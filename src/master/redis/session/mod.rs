@@ -2,6 +2,7 @@
 
 pub(super) mod batch;
 pub(super) mod capabilities;
+mod denied_queues;
 pub(super) mod encoding;
 pub(super) mod exchange;
 pub(super) mod handshake;
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 
 use self::batch::Batching;
 use self::capabilities::Capabilities;
+use self::denied_queues::DeniedQueues;
 use crate::core::{Moment, Term, Ttl};
 use crate::events::Topic;
 use crate::format::key;
@@ -50,8 +52,7 @@ pub(crate) struct Session {
     pub(crate) is_sharded: AtomicBool,
     /// The server has lost the scripts that are called by hash.
     pub(crate) has_lost_scripts: AtomicBool,
-    /// The ACL has refused a command inside a queue script, which the handshake can't foresee.
-    pub(crate) is_queue_denied: AtomicBool,
+    pub(crate) denied_queues: DeniedQueues,
     pub(crate) troubles: Mutex<Troubles>,
     /// The hash tag before all keys, in a cluster.
     pub(crate) tag: Option<Arc<str>>,
@@ -103,7 +104,7 @@ impl Session {
     }
 
     pub(crate) fn wakes(&self) -> bool {
-        self.capabilities.wakes && !self.is_queue_denied.load(Ordering::Relaxed)
+        self.capabilities.wakes && !self.denied_queues.has_all()
     }
 
     /// Measures the round trip. A slow one is measured again, because the server may have been stalled. Calls `answered` at the
@@ -248,11 +249,13 @@ impl Session {
 
     /// Adapts the command to this server: adds its generation, hash tag and margin, and drops the queue if that can't be used.
     pub(crate) fn bind_to_server(&self, command: &mut Arc<Command>) {
-        if matches!(command.action, Action::ReleaseAndWake(_)) && !self.wakes()
-            || matches!(command.action, Action::TakeShared(..))
-                && self.is_queue_denied.load(Ordering::Relaxed)
-            || self.is_sharded() && !key::shares_slot_with_helpers(&command.key)
-        {
+        let is_denied = || self.denied_queues.has(&command.key);
+        let lacks_queue = match command.action {
+            Action::ReleaseAndWake(_) => !self.capabilities.wakes || is_denied(),
+            Action::TakeShared(..) => is_denied(),
+            _ => false,
+        };
+        if lacks_queue || self.is_sharded() && !key::shares_slot_with_helpers(&command.key) {
             *command = command.without_queue();
         }
         let generation = self.status.generation.as_ref();
@@ -312,8 +315,10 @@ impl Session {
         if !may_be_queue {
             return None;
         }
-        if error.is_denial() {
-            self.is_queue_denied.store(true, Ordering::Relaxed);
+        if error == ServerError::DeniedKey {
+            self.denied_queues.add(&command.key);
+        } else if error == ServerError::DeniedCommand {
+            self.denied_queues.add_all();
             self.record.notices.log_no_wake_ups();
         }
         Some(command.without_queue())
