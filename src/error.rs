@@ -122,6 +122,23 @@ pub enum LockError {
         /// What each master said.
         report: RoundReport,
     },
+    /// A [job](crate::Once) did not start, because another client began to write the run's marker
+    /// and has not committed it. If that client has died or was cut off, the job may never have
+    /// run, and stays blocked until the marker expires or is [unlocked](crate::Redlock::unlock).
+    #[error(
+        "the job is blocked: {} left its marker {:?} half-written; check whether the job ran \
+         there, and remove the marker with `redquorum unlock`",
+        writer.as_deref().unwrap_or("a client").escape_debug(), String::from_utf8_lossy(marker)
+    )]
+    #[non_exhaustive]
+    HalfWritten {
+        /// The marker's name, for [`Redlock::find`](crate::Redlock::find).
+        marker: Vec<u8>,
+        /// That client's label, if owners have [labels](crate::Builder::owner).
+        writer: Option<String>,
+        /// What each master said.
+        report: RoundReport,
+    },
 }
 
 impl LockError {
@@ -152,6 +169,7 @@ impl LockError {
             Some(Self::NotALock { .. }) => "not_a_lock",
             Some(Self::Shutdown) => "shutdown",
             Some(Self::TicketGone { .. }) => "ticket_gone",
+            Some(Self::HalfWritten { .. }) => "half_written",
             Some(_) => "invalid",
         }
     }
@@ -204,6 +222,7 @@ impl LockError {
             | LockError::NoQuorum { report, .. }
             | LockError::NotALock { report, .. }
             | LockError::TicketGone { report, .. }
+            | LockError::HalfWritten { report, .. }
             | LockError::ValidityUsedUp { report, .. } => Some(report),
             LockError::WaitedTooLong { last, .. } => last.report(),
             LockError::Overloaded { .. }

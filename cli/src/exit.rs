@@ -87,7 +87,7 @@ impl Exit {
             Exit::Output(_) | Exit::Unconfirmed => 1,
             Exit::Config(_) | Exit::Usage(_) => 65,
             Exit::Lock(error) => match error.cause() {
-                LockError::Taken { .. } => TAKEN,
+                LockError::Taken { .. } | LockError::HalfWritten { .. } => TAKEN,
                 LockError::Invalid(_) | LockError::NotALock { .. } => 65,
                 _ => UNAVAILABLE,
             },

@@ -12,6 +12,7 @@ use crate::events;
 use crate::exit::{Exit, TAKEN};
 use crate::held::Held;
 use crate::job::{self, Ending, FENCING_TOKEN, Finished, Job, Limits, PERMIT};
+use crate::once::blocked::is_refusal;
 use crate::once::{OnceFlags, OnceJob};
 use crate::output::Output;
 use crate::settings::{Settings, duration, limit, time_limit};
@@ -105,7 +106,7 @@ impl Run {
             signal = signals.next_fatal() => Err(Exit::Signal(signal)),
         };
         let held = match (held, once) {
-            (Err(Exit::Lock(error)), Some(once)) if error.is_busy() => Err(tokio::select! {
+            (Err(Exit::Lock(error)), Some(once)) if is_refusal(&error) => Err(tokio::select! {
                 exit = once.explain(&redlock, error) => exit,
                 () = wanted.until_deadlocked() => Exit::Nested(self.name.clone()),
                 signal = signals.next_fatal() => Exit::Signal(signal),

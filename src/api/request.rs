@@ -247,7 +247,7 @@ impl<K: Kind> Request<K> {
     /// quarantine. So masters that restart without persistence after the release forget the hold.
     ///
     /// The release says that the lock is given up, as usual, and the masters keep it until the time is over. The first
-    /// waiter retries then.
+    /// waiter retries then. With [`once`](Request::once), only a run that starts has the hold.
     pub fn min_hold(mut self, least: Duration) -> Self {
         self.options.min_hold = least;
         self

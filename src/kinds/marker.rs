@@ -39,7 +39,7 @@ pub(crate) async fn decide(
     until_success: bool,
     limits: &WaitLimits,
 ) -> Result<Decision, LockError> {
-    let (masters, settings) = (job.masters(), &job.masters().settings);
+    let masters = job.masters();
     let limit = || limits.round_timeout(masters, marker.terms.ttl().as_duration());
     let attempt = || async {
         let is_committed = marker.is_committed(masters, limit(), limit_for_all(masters));
@@ -56,21 +56,51 @@ pub(crate) async fn decide(
         Err(error) if is_broken(&error) => Box::pin(attempt()).await,
         decided => decided,
     };
-    let Err(error) = decided else { return decided };
-    let (key, wants_label) = (slice::from_ref(&marker.key), settings.owner.is_some());
-    Err(
-        match Box::pin(explain(masters, key, wants_label, limit(), error)).await {
-            // A foreign value at a marker's key can't be another library's lock.
-            LockError::Taken {
-                resource, report, ..
-            } if report.met_foreign_value
-                && settings.quorum.is_blocked_by(report.count(Vote::No)) =>
-            {
-                LockError::NotALock { resource, report }
-            }
-            error => error,
-        },
-    )
+    match decided {
+        Err(error) => Err(Box::pin(explain_refusal(marker, masters, limit(), error)).await),
+        decided => decided,
+    }
+}
+
+/// Replaces `Taken` with what is at the marker's key. Nobody works under that key, so a caller
+/// must not take it for a busy lock, and skip the job.
+pub(crate) async fn explain_refusal(
+    marker: &Marker,
+    masters: &Masters,
+    limit: Duration,
+    error: LockError,
+) -> LockError {
+    let key = slice::from_ref(&marker.key);
+    let wants_label = masters.settings.owner.is_some();
+    let error = explain(masters, key, wants_label, limit, error).await;
+    let LockError::Taken {
+        resource,
+        holder,
+        needed,
+        elapsed,
+        report,
+    } = error
+    else {
+        return error;
+    };
+    let quorum = masters.settings.quorum;
+    if !report.met_foreign_value {
+        LockError::HalfWritten {
+            marker: marker.name.to_vec(),
+            writer: holder,
+            report,
+        }
+    } else if quorum.is_blocked_by(report.count(Vote::No)) {
+        // A foreign value at a marker's key can't be another library's lock.
+        LockError::NotALock { resource, report }
+    } else {
+        LockError::NoQuorum {
+            resource,
+            needed,
+            elapsed,
+            report,
+        }
+    }
 }
 
 /// A marker that is pending on a quorum. It is set with its full lifetime, so no other run can start even if the commit is lost.

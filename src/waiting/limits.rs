@@ -46,7 +46,8 @@ struct Refusals {
     outage: Outage,
     is_logged: bool,
     has_queued: bool,
-    /// The previous attempt's error, if it was `Taken`.
+    met_half_written: bool,
+    /// The previous attempt's error, if it was `Taken` or `HalfWritten`.
     taken: Option<Box<LockError>>,
 }
 
@@ -150,7 +151,9 @@ impl WaitLimits {
             .settings
             .observer
             .emit(Event::Refused(&refused));
-        refusals.taken = matches!(refused, LockError::Taken { .. }).then(|| refused.into());
+        let is_half_written = matches!(refused, LockError::HalfWritten { .. });
+        refusals.met_half_written |= is_half_written;
+        refusals.taken = (refused.is_busy() || is_half_written).then(|| refused.into());
         Ok(())
     }
 
@@ -264,13 +267,19 @@ impl WaitLimits {
         self.backoff.delay(failures, random::number())
     }
 
+    /// Whether a half-written marker has refused an attempt before the last.
+    pub(crate) fn met_half_written(&self) -> bool {
+        lock(&self.refusals).met_half_written
+    }
+
     pub(crate) fn attempts(&self) -> u32 {
         lock(&self.refusals).attempts
     }
 }
 
 impl Refusals {
-    /// Warns once per request that it waits for a quorum. Other refusals are only traced.
+    /// Warns once per request that it waits for a quorum, and once for a half-written marker.
+    /// Other refusals are only traced.
     fn log(&mut self, refused: &LockError) {
         if !self.is_logged && matches!(refused, LockError::NoQuorum { .. }) {
             self.is_logged = true;
@@ -281,6 +290,8 @@ impl Refusals {
                     tracing::warn!(quarantine = %Rounded(rest), "waiting for a quorum of masters, after a start or failover")
                 }
             }
+        } else if !self.met_half_written && matches!(refused, LockError::HalfWritten { .. }) {
+            tracing::warn!(%refused, "waiting for a marker to be committed or removed");
         } else {
             tracing::trace!(%refused, attempts = self.attempts, "trying again");
         }

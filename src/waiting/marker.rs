@@ -16,7 +16,7 @@ use crate::round::read::Reading;
 use crate::timing::{FIRST_MARKER_POLL, POLL_INTERVAL};
 
 /// Reads the marker without holding the lock. `true` proves a run; `false` proves nothing.
-pub(crate) async fn has_run(lock: &Target<'_>, marker: Marker, limits: &WaitLimits) -> bool {
+async fn has_run(lock: &Target<'_>, marker: Marker, limits: &WaitLimits) -> bool {
     let limit = limits.round_timeout(&lock.masters, lock.terms.ttl().as_duration());
     let is_committed = marker.is_committed(&lock.masters, limit, limit);
     matches!(Box::pin(is_committed).await, Ok(true))

@@ -41,7 +41,7 @@ impl Outage {
                     .get_or_insert(now.checked_sub(*elapsed).unwrap_or(now));
                 !is_transient && no_quorum_for >= self.left()
             }
-            LockError::Taken { .. } => {
+            LockError::Taken { .. } | LockError::HalfWritten { .. } => {
                 self.end();
                 false
             }

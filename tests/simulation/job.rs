@@ -106,7 +106,7 @@ impl Job {
         let result = match result {
             Err(Failure::Hold(HoldError::Lock(error)))
                 if world.setting.planted == Planted::RefusalMeansRan
-                    && matches!(error.cause(), LockError::Taken { resource, .. } if is_marker(resource.as_bytes())) =>
+                    && matches!(error.cause(), LockError::HalfWritten { .. }) =>
             {
                 Ok(Outcome::AlreadyRan)
             }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use redquorum::{Outcome, Redlock, Wait};
+use redquorum::{HoldError, LockError, Outcome, Redlock, Wait};
 use tokio::time::{sleep, timeout};
 
 use super::clock::{ms, now};
@@ -262,7 +262,8 @@ pub(crate) fn after_a_half_written_marker(planted: Planted) -> Result<(), String
         let redlock = client::redlock(&shared, 1);
         let request = job.request((&shared, &redlock, 1), ms(12_000).into(), async |_| Ok(()));
         match request.await {
-            Err(Failure::Hold(error)) if error.is_busy() => {}
+            Err(Failure::Hold(HoldError::Lock(error)))
+                if matches!(error.cause(), LockError::HalfWritten { .. }) => {}
             other => shared.breaks(format!("the job is not blocked: {other:?}")),
         }
     });

@@ -31,6 +31,11 @@ enum State {
     Free,
 }
 
+/// Whether another client's lock or marker has refused the request.
+pub fn is_refusal(error: &LockError) -> bool {
+    error.is_busy() || matches!(error.cause(), LockError::HalfWritten { .. })
+}
+
 impl OnceJob<'_> {
     /// Finds out why the lock or the marker was taken.
     pub async fn explain(&self, redlock: &Redlock, error: LockError) -> Exit {
@@ -44,7 +49,7 @@ impl OnceJob<'_> {
             } if resource == self.lock => self.running_on(holder),
             _ => None,
         };
-        let advice = loop {
+        let state = loop {
             let is_last = Instant::now() >= deadline;
             let state = match (self.state(redlock).await, &refuser) {
                 // The holder may be a waiter that a half-written marker refuses too.
@@ -57,14 +62,19 @@ impl OnceJob<'_> {
                     return Exit::Running(self.lock.to_owned(), self.scope(), owner);
                 }
                 _ if !is_last => sleep(POLL_INTERVAL).await,
-                Ok(state) => break self.obstacle(&state),
-                Err(error) => break Some(format!("can't tell by what: {error}")),
+                state => break state,
             }
         };
-        let advice = advice.map(|text| format!("; {text}")).unwrap_or_default();
-        let (lock, scope, error) = (self.lock, self.scope(), Exit::Lock(error));
+        let cause = match state.as_ref().map(|state| (state, self.obstacle(state))) {
+            // The library's error says the same, but can't give the whole command.
+            Ok((State::Pending(_), Some(obstacle))) => obstacle,
+            Ok((_, Some(obstacle))) => format!("{error}; {obstacle}"),
+            Ok((_, None)) => error.to_string(),
+            Err(unread) => format!("{error}; can't tell by what: {unread}"),
+        };
+        let (lock, scope) = (self.lock, self.scope());
         Exit::Blocked(format!(
-            "{lock:?} is blocked, and did not start {scope}: {error}{advice}"
+            "{lock:?} is blocked, and did not start {scope}: {cause}"
         ))
     }
 

@@ -124,7 +124,8 @@ impl<K: Kind> Once<K> {
     ///
     /// | error | when |
     /// |---|---|
-    /// | one that [`is_busy`](HoldError::is_busy) | another run has the lock, or a client stopped halfway through writing the marker. The section did not start |
+    /// | one that [`is_busy`](HoldError::is_busy) | another client has the lock. The section did not start |
+    /// | one whose cause is [`HalfWritten`](crate::LockError::HalfWritten) | a client stopped halfway through writing the marker. The section did not start |
     /// | any other [`HoldError::Lock`] | as for a [`Request`]. The section did not start |
     /// | [`HoldError::Lost`], [`HoldError::Shutdown`] | as for [`Request::hold`] |
     /// | [`HoldError::Unrecorded`] | with `until_success`: the section succeeded, but the job may run again |

@@ -1,12 +1,19 @@
 //! Decides whether a request runs its job.
 
+use std::time::Duration;
+
 use super::Once;
 use crate::api::kind::sealed::Held;
 use crate::kinds::marker::{self, Decision, Pending};
+use crate::lease::target::Target;
 use crate::round::marker::Marker;
-use crate::waiting::limits::Failure;
-use crate::waiting::marker::{has_run, until_run};
+use crate::waiting::limits::{Failure, WaitLimits};
+use crate::waiting::marker::until_run;
 use crate::{Kind, LockError};
+
+/// For how many periods one attempt decides. The first decision may wait for a hung master, and the
+/// second may begin just before its period ends. The third has a whole period.
+const DECISIONS: usize = 3;
 
 /// The right to run a job.
 pub(super) struct Start<G> {
@@ -14,15 +21,17 @@ pub(super) struct Start<G> {
     pending: Option<Pending>,
     guard: G,
     marker: Marker,
+    min_hold: Duration,
 }
 
 impl<G: Held> Start<G> {
     /// Commits any pending marker, and returns the job's lock and the marker. The caller must start the run without another `.await`.
     pub(super) async fn commit(mut self) -> Result<(G, Marker), LockError> {
+        let job = self.guard.first().state();
         if let Some(pending) = self.pending.take() {
-            let job = self.guard.first().state();
             pending.commit(&self.marker, job).await?;
         }
+        job.claim().keep_taken_for(self.min_hold);
         Ok((self.guard, self.marker))
     }
 }
@@ -45,25 +54,76 @@ impl<K: Kind> Once<K> {
                 acquired = K::acquire(request, limits) => acquired?,
                 () = until_run(lock, due.clone(), schedule.span(), limits) => return Ok(None),
             };
-            let (marker, job) = (due(), guard.first().state());
             // After a failure the lock is released, since another client may have better luck with the masters.
-            let decided = marker::decide(&marker, job, self.until_success, limits).await;
-            let Decision::Run(pending) = decided.map_err(Failure::Retry)? else {
-                return Ok(None);
-            };
-            // Retry if this process was paused: the lock may be lost, or the period so old that another run's marker has expired.
-            if job.loss().is_some() || marker.period_start.is_some() && due().name != marker.name {
-                return Err(Failure::Retry(lock.too_late(job)));
-            }
-            Ok(Some(Start {
-                pending,
-                guard,
-                marker,
-            }))
+            let decided = self.decide_under(guard, lock, due, limits).await;
+            decided.map_err(Failure::Retry)
         };
         match limits.retry(attempt).await {
-            Err(error) if error.is_busy() && has_run(lock, due(), limits).await => Ok(None),
-            result => result,
+            Err(error) => {
+                Box::pin(fail_unless_run(error, lock, due(), limits)).await?;
+                Ok(None)
+            }
+            decided => decided,
         }
     }
+
+    /// Decides while it holds the job's lock. `due` returns the marker that is due now.
+    async fn decide_under(
+        &self,
+        guard: K::Guard,
+        lock: &Target<'_>,
+        due: &impl Fn() -> Marker,
+        limits: &WaitLimits,
+    ) -> Result<Option<Start<K::Guard>>, LockError> {
+        let job = guard.first().state();
+        // Only a run that starts has the minimum hold.
+        job.claim().keep_taken_for(Duration::ZERO);
+        for _ in 0..DECISIONS {
+            let marker = due();
+            let decision = marker::decide(&marker, job, self.until_success, limits).await?;
+            let Decision::Run(pending) = decision else {
+                return Ok(None);
+            };
+            if job.loss().is_some() {
+                break;
+            }
+            // If another period is due by now, the marker of this one's run may have expired.
+            if marker.period_start.is_none() || due().name == marker.name {
+                let min_hold = self.request.options.min_hold;
+                return Ok(Some(Start {
+                    pending,
+                    guard,
+                    marker,
+                    min_hold,
+                }));
+            }
+        }
+        Err(lock.too_late(job))
+    }
+}
+
+/// Reads the marker once more for a request that others have refused. `Ok` proves a run.
+async fn fail_unless_run(
+    mut error: LockError,
+    lock: &Target<'_>,
+    marker: Marker,
+    limits: &WaitLimits,
+) -> Result<(), LockError> {
+    if !matches!(
+        error.cause(),
+        LockError::Taken { .. } | LockError::HalfWritten { .. }
+    ) {
+        return Err(error);
+    }
+    let masters = &lock.masters;
+    let limit = limits.round_timeout(masters, lock.terms.ttl().as_duration());
+    match marker.is_committed(masters, limit, limit).await {
+        Ok(true) => return Ok(()),
+        // The lock's holder is refused by the same marker.
+        Err(pending) if pending.is_busy() && error.is_busy() && limits.met_half_written() => {
+            *error.cause_mut() = marker::explain_refusal(&marker, masters, limit, pending).await;
+        }
+        _ => {}
+    }
+    Err(error)
 }

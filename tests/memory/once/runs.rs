@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::future::pending;
 use std::time::Duration;
 
+use futures::future::join_all;
 use redquorum::{HoldError, InvalidRequest, LockError, MemoryMaster, Once, Outcome, Redlock, Wait};
 use tokio::time::{sleep, timeout};
 
@@ -228,17 +229,81 @@ async fn a_waiter_leaves_when_its_own_marker_is_committed_whoever_polls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn s25_a_pending_marker_blocks_the_run_with_an_error() {
-    let masters = masters::<3>();
-    let _pending = redlock(&masters).lock(MARKER).auto_extend().await.unwrap();
-    for until_success in [false, true] {
-        let error = succeed(charge(&redlock(&masters), until_success))
-            .await
-            .unwrap_err();
-        assert!(
-            error.is_busy() && error.to_string().contains(MARKER),
-            "{error}"
-        );
+async fn s25_a_pending_marker_blocks_the_run_with_an_error_that_is_not_busy() {
+    let waits = [(1, Wait::No), (2, ms(500).into()), (8, ms(3_000).into())];
+    for (count, until_success) in [(1, false), (3, false), (3, true)] {
+        let masters = &masters::<3>()[..count];
+        masters.iter().for_each(|master| master.delay(ms(5)));
+        let _pending = redlock(masters).lock(MARKER).auto_extend().await.unwrap();
+        // Waiters also meet each other at the job's lock, which must not hide the marker.
+        for (clients, wait) in waits {
+            let request = |_| succeed(charge(&redlock(masters), until_success).wait(wait));
+            for result in join_all((0..clients).map(request)).await {
+                let error = result.unwrap_err();
+                assert!(!error.is_busy(), "{clients} clients: {error}");
+                for part in [MARKER, "half-written", "unlock"] {
+                    assert!(error.to_string().contains(part), "{error}");
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_period_that_ends_during_the_wait_for_a_hung_master_gives_way_to_the_next() {
+    for (period, until_success) in [(100, false), (700, false), (700, true)] {
+        for phase in (0..period).step_by(10) {
+            let masters = masters::<3>();
+            delay(&masters, &[5, 5, 5]);
+            masters[0].stall();
+            sleep(ms(phase)).await;
+            let mut job = redlock(&masters).lock(KEY).once_every(ms(period));
+            if until_success {
+                job = job.until_success();
+            }
+            assert!(runs(job.wait(Wait::No)).await);
+            sleep(ms(20)).await;
+            assert_eq!(masters[1].keys().len(), 1, "only the run's marker stays");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_gives_up_if_each_decision_outlasts_the_period() {
+    let masters = masters::<1>();
+    masters[0].delay(ms(150));
+    let job = redlock(&masters).lock(KEY).once_every(ms(100));
+    let result = timeout(ms(3_000), succeed(job.wait(Wait::No))).await;
+    assert!(!result.unwrap().unwrap_err().is_busy());
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_run_that_starts_has_its_minimum_hold() {
+    for min_hold in [ms(2_000), DAY] {
+        let masters = masters::<1>();
+        let redlock = redlock(&masters);
+        let job = |name| redlock.lock(KEY).min_hold(min_hold).once(name, DAY);
+        let is_free = async || {
+            sleep(ms(100)).await;
+            masters[0].get(KEY).is_none()
+        };
+
+        let pending = redlock.lock(MARKER).await.unwrap();
+        succeed(job("charge").wait(Wait::No)).await.unwrap_err();
+        assert!(is_free().await, "after a refusal");
+        drop(pending);
+
+        assert!(runs(charge(&redlock, false)).await);
+        assert!(!runs(job("charge")).await);
+        assert!(is_free().await, "after a skip");
+
+        masters[0].delay(ms(10));
+        let has_started = Cell::new(false);
+        for after in (5..).step_by(10).take_while(|_| !has_started.get()) {
+            let run = job("ship").run(async |_| Ok::<_, Error>(has_started.replace(true)));
+            timeout(ms(after), run).await.unwrap_err();
+            assert_eq!(is_free().await, !has_started.get(), "dropped at {after} ms");
+        }
     }
 }
 

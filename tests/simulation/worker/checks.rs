@@ -89,7 +89,9 @@ impl Worker {
         }
         match error {
             LockError::WaitedTooLong { .. } => self.world.saw("a wait was over"),
-            LockError::Taken { .. } => self.world.saw("a lock was refused"),
+            LockError::Taken { .. } | LockError::HalfWritten { .. } => {
+                self.world.saw("a lock was refused")
+            }
             LockError::NoQuorum { .. } => self.world.saw("there was no quorum"),
             LockError::ValidityUsedUp { .. } => self.world.saw("the validity was used up"),
             LockError::Shutdown => {}
