@@ -177,6 +177,9 @@ pub(crate) const CLUSTER_START: Duration = secs(2);
 /// A process that is first seen as a primary this soon after its start, and has never replicated, was not promoted.
 pub(crate) const LONGEST_START: Duration = secs(60);
 
+/// How often a client with `max_pause` asks a server that refuses writes, to begin the pause.
+pub(crate) const WRITABLE_POLL: Duration = ms(250);
+
 /// The TTL of a mark. A server whose mark has expired waits for one more quarantine.
 pub(crate) const MARK_LIFE: Duration = secs(365 * 24 * 60 * 60);
 

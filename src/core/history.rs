@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::switchover::Primary;
-use super::{Age, Identity, Moment, Quarantine, Takeover};
+use super::{Age, Identity, LimitedPause, Moment, Quarantine, Takeover, Ttl};
 
 /// How long a master's previous server may keep granting locks, for each way of replacing it. The default, zero, is for a master
 /// that can't fail over.
@@ -42,6 +42,7 @@ pub struct Term {
     takeover: Takeover,
     /// After a switchover, the age of the data, which stands in for `age` and `overlap` (S27).
     continued: Option<Age>,
+    pause: LimitedPause,
 }
 
 impl Term {
@@ -52,6 +53,7 @@ impl Term {
             overlap,
             takeover: Takeover::new(age, overlap, now),
             continued: None,
+            pause: LimitedPause::Over,
         }
     }
 
@@ -66,6 +68,22 @@ impl Term {
     /// The configured quarantine, plus this term's overlap.
     pub const fn quarantine(self, configured: Quarantine) -> Quarantine {
         configured.with_overlap(self.overlap())
+    }
+
+    /// Makes a limit on the quarantine wait for this pause too, and not for the term's age alone.
+    #[must_use]
+    pub const fn with_pause(self, pause: LimitedPause) -> Self {
+        Self { pause, ..self }
+    }
+
+    /// For how long the server still has no vote on a lock with this TTL.
+    pub fn votes_in(self, configured: Quarantine, ttl: Ttl, now: Moment) -> Duration {
+        let left_of = |quarantine| self.quarantine(quarantine).remaining(ttl, self.age(), now);
+        let Some(limit) = configured.max_pause() else {
+            return left_of(configured);
+        };
+        let limited = left_of(configured).max(self.pause.remaining(limit, now));
+        limited.min(left_of(configured.in_full()))
     }
 
     /// When it began. `None` without a quarantine, because nothing may be reclaimed then (S20).

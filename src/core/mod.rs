@@ -20,6 +20,7 @@
 //! | [`lead`] | which master decides ties for a key and has its queue |
 //! | [`Renewal`] | when a lease that is kept is extended |
 //! | [`Quarantine`], [`Age`] | for how long a master that came up has no vote |
+//! | [`LimitedPause`] | when a client with `max_pause` lets it vote before that |
 //! | [`History`], [`Term`], [`Identity`] | which server answers for a master, since when, and for how long its predecessor may go on |
 //! | [`Replication`], [`Switchover`] | whether a new primary has provably lost nothing, and continues the term of the old one |
 //! | [`Contact`] | whether a sentinel would have heard of a failover |
@@ -37,6 +38,7 @@ mod helper_key;
 mod history;
 mod lead;
 mod lease;
+mod limited_pause;
 mod master_set;
 mod quarantine;
 mod quorum;
@@ -44,6 +46,7 @@ mod quorum;
 pub mod record;
 mod renewal;
 mod round;
+mod server_clock;
 mod switchover;
 mod tally;
 mod ticket;
@@ -60,6 +63,7 @@ pub use history::{History, Overlaps, Sighting, Term};
 pub(crate) use lead::fnv1a;
 pub use lead::lead;
 pub use lease::{InvalidTerms, Lease, Terms};
+pub use limited_pause::LimitedPause;
 pub use master_set::MasterSet;
 pub use quarantine::{Age, Identity, Quarantine};
 pub use quorum::{InvalidQuorum, Quorum};

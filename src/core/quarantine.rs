@@ -99,8 +99,9 @@ impl Quarantine {
 
     /// Whether a holder that requested its lock at `asked` may treat other tokens on a quarantined server as stale (S24).
     ///
-    /// Each client counts the pause from when it finds the server, so with a limit, that server may have granted the lock to others
-    /// long before. That is impossible if the server came up after the request, and less than the limit has passed since.
+    /// With a limit, that server may have granted the lock to others, and release 0.1.4 does not
+    /// [record](super::LimitedPause) that. It is impossible if the server came up after the
+    /// request, and less than the limit has passed since.
     pub fn allows_removal(self, asked: Moment, now: Moment) -> bool {
         self.max_pause.is_none_or(|pause| now.since(asked) < pause)
     }
@@ -129,7 +130,8 @@ impl Quarantine {
 pub struct Identity {
     /// The id of its process, which changes with each restart.
     pub process: Option<Arc<str>>,
-    /// The id of its promotion, if the process was a replica before.
+    /// The id of its promotion, if the process was a replica before. For a server whose process id
+    /// may outlast a restart, any id that changes when it loses its data.
     pub promotion: Option<Arc<str>>,
     /// The id of its data, if they survive a restart in full.
     pub data: Option<Arc<str>>,

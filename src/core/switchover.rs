@@ -6,10 +6,12 @@
 //!
 //! Two more conditions remain. O must have been the master until just before, and N just after, or another primary may have granted locks in between.
 //! And keys expire by the time of day, so if N's clock is ahead, the short leases that this would endanger must have ended.
+//! A clock that was set meanwhile may have been ahead by any amount, and allows no proof.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::server_clock::ServerClock;
 use super::{Age, Drift, History, Identity, Moment, Term};
 
 /// The old primary must be seen to have stepped down this soon after it was last confirmed as the master.
@@ -66,6 +68,7 @@ pub(super) struct Primary {
     term: Term,
     found: Moment,
     confirmed: Option<Moment>,
+    clock: ServerClock,
     step_down: Option<StepDown>,
 }
 
@@ -79,6 +82,8 @@ struct StepDown {
     first_answered: Moment,
     /// The successor's clock is ahead by this much at most.
     lead: Option<Duration>,
+    /// Its clock since the step-down.
+    clock: ServerClock,
 }
 
 impl StepDown {
@@ -110,6 +115,7 @@ impl History {
                     term,
                     found: term.age().known,
                     confirmed: None,
+                    clock: ServerClock::default(),
                     step_down: None,
                 })
             }
@@ -146,14 +152,36 @@ impl History {
                         answered,
                         first_answered: answered,
                         lead: None,
+                        clock: ServerClock::default(),
                     })
                 }
             }
         }
     }
 
+    /// Records that the clock of a primary, or of one that has stepped down, showed `time` between
+    /// `asked` and `answered`. Without `asked`, that may be long ago.
+    pub fn record_time(
+        &mut self,
+        server: &Replication,
+        time: Option<Duration>,
+        asked: Option<Moment>,
+        answered: Moment,
+    ) {
+        let Some(time) = time else { return };
+        for primary in self.primary.iter_mut().chain(&mut self.previous) {
+            if primary.server.is_same_primary(server) {
+                primary.clock.record(time, asked, answered);
+            } else if let Some(down) = &mut primary.step_down
+                && down.server.is_same_primary(server)
+            {
+                down.clock.record(time, asked, answered);
+            }
+        }
+    }
+
     /// Takes the reply of the latest primary to a command sent at `asked`, to compare its clock with its predecessor's. Each
-    /// comparison gives an upper bound, so the lowest counts.
+    /// comparison gives an upper bound, so the lowest counts while [both are steady](Self::record_time).
     pub fn record_clock(&mut self, server: &Replication, asked: Moment) {
         let down = self
             .previous
@@ -169,7 +197,10 @@ impl History {
 
     /// Whether this server is the latest primary, and has lost nothing of the one before.
     pub fn switchover(&self, server: &Replication, drift: Drift, now: Moment) -> Switchover {
-        let Some(old) = self.predecessor(server) else {
+        let Some(old) = self
+            .predecessor(server)
+            .filter(|_| !self.has_clock_jumped())
+        else {
             return Switchover::Unknown;
         };
         let found = self.primary.as_ref().map_or(now, |new| new.found);
@@ -199,13 +230,16 @@ impl History {
     /// term.
     ///
     /// A client that knew an earlier primary accepts the proof only for that primary's successor, and caps `age` at what it knew of
-    /// that primary.
+    /// that primary. One that has seen either clock jump accepts none.
     pub fn continue_term(
         &mut self,
         server: &Replication,
         age: Duration,
         now: Moment,
     ) -> Option<Term> {
+        if self.has_clock_jumped() {
+            return None;
+        }
         let age = match self.previous {
             Some(_) => age.min(self.predecessor(server)?.term.age_beyond_overlap(now)?),
             None => age,
@@ -241,6 +275,16 @@ impl History {
     /// Whether this client has met another primary before the latest.
     pub fn has_previous_primary(&self) -> bool {
         self.previous.is_some()
+    }
+
+    fn has_clock_jumped(&self) -> bool {
+        let old = self
+            .previous
+            .as_ref()
+            .and_then(|old| old.step_down.as_ref());
+        let new = self.primary.as_ref();
+        old.is_some_and(|old| old.clock.has_jumped())
+            || new.is_some_and(|new| new.clock.has_jumped())
     }
 
     /// The primary before the latest, if `server` is the latest, and was promoted from among its replicas.

@@ -8,6 +8,9 @@ pub(super) const TICKET: &str = "-ticket";
 /// A longer string is no lock of any library.
 pub(crate) const LONGEST: usize = 256;
 
+/// The earliest time that a mark can hold, in 2001.
+pub(crate) const EARLIEST_MARK: Duration = Duration::from_secs(1_000_000_000);
+
 /// What a lock's value stands for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {

@@ -2,7 +2,8 @@
 //!
 //! Say a replica is promoted while A holds a lock. A releases it on the old primary, and B acquires it there. The new primary still
 //! has A's key. But while B's lease and grant last, nobody else holds the lock or has this master's vote. So a token that B reads there
-//! is dead for good, and B may release it.
+//! is dead for good, and B may release it. That does not hold once a client with `max_pause` has let
+//! the server vote.
 
 use std::slice;
 use std::sync::Arc;
@@ -65,6 +66,17 @@ impl LeaseState {
         let is_shared = matches!(contents[0], Content::Shared(_));
         if is_shared && own.is_shared() {
             return Removal::NothingStale;
+        }
+        // This must follow the read, because a successor's token is written after that record.
+        match timeout(
+            query.timeout,
+            masters.all[master].has_voted_early(query.timeout),
+        )
+        .await
+        {
+            Ok(Ok(false)) => {}
+            Ok(Ok(true)) => return Removal::NothingStale,
+            Ok(Err(_)) | Err(_) => return Removal::Pending,
         }
         // Only a token that was there before the lease and the grant ended is known to be stale.
         if !self.with_stale_keys(masters).contains(master) {

@@ -57,16 +57,12 @@ impl Eligibility {
 
     /// Why a master in this term has no vote on a lock with this TTL, if it has none yet.
     pub(crate) fn quarantined(&self, ttl: Ttl, term: Term, now: Moment) -> Option<Fault> {
-        let remaining = term
-            .quarantine(self.quarantine)
-            .remaining(ttl, term.age(), now);
-        Fault::quarantine(remaining)
+        Fault::quarantine(term.votes_in(self.quarantine, ttl, now))
     }
 
     /// For how long it would still have no vote without `max_pause`.
     pub(crate) fn full_quarantine(&self, ttl: Ttl, term: Term, now: Moment) -> Duration {
-        let quarantine = term.quarantine(self.quarantine.in_full());
-        quarantine.remaining(ttl, term.age(), now)
+        term.votes_in(self.quarantine.in_full(), ttl, now)
     }
 }
 

@@ -110,6 +110,9 @@ pub(crate) trait Master: Send + Sync {
     /// Reads the content of each key. Must be polled in a tokio runtime.
     fn read<'a>(&'a self, query: Query<'a>) -> Pending<'a, Vec<Content>>;
 
+    /// Whether a client with `max_pause` may have let the server vote in its quarantine (S24).
+    fn has_voted_early(&self, timeout: Duration) -> Pending<'_, bool>;
+
     /// One page of the keys under a prefix. The first has cursor 0. Must be polled in a tokio runtime.
     fn scan<'a>(&'a self, prefix: &'a [u8], cursor: u64) -> Pending<'a, Page>;
 

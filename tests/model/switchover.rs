@@ -34,6 +34,7 @@ enum Off {
     SameId,
     SamePreviousId,
     Clocks,
+    SteadyClock,
     RecentConfirmation,
     PromptSuccessor,
 }
@@ -57,6 +58,8 @@ struct Server {
     /// When the lock's key expires, by the clock of the server that has it.
     key_ends: u8,
     clock_lead: u8,
+    /// The lead that it had when clients found it.
+    first_lead: u8,
     /// When it became the master that clients find. That may be long after its promotion.
     found_at: Option<u8>,
 }
@@ -83,6 +86,8 @@ enum Action {
     Replicate(usize),
     Promote(usize),
     Find(usize),
+    /// Only once clients have found the server, because nothing shows an earlier correction.
+    CorrectClock(usize),
     /// The first primary becomes a replica of this server, and syncs.
     Follow(usize, Role),
     /// It restarts as a replica, with a snapshot from before any lock.
@@ -127,13 +132,18 @@ impl Off {
             state.confirmed_at,
         );
         let mut found = state.servers[number].found_at.expect("it is the master");
+        let mut first_reading = Some((found + state.servers[number].first_lead, at(found)));
         match self {
             Self::Nothing => {}
+            Self::SteadyClock => first_reading = None,
             Self::SameProcess => old.process = first.process.clone(),
             Self::ReadOnly => old.is_read_only = true,
             Self::SameId => old.id = new.id.clone(),
             Self::SamePreviousId => old.previous = new.previous.clone(),
-            Self::Clocks => new.time = Some(TICK * state.now.into()),
+            Self::Clocks => {
+                new.time = Some(TICK * state.now.into());
+                first_reading = None;
+            }
             Self::RecentConfirmation => confirmed = answered,
             Self::PromptSuccessor => found = found.min(answered),
         }
@@ -159,6 +169,10 @@ impl Off {
         let (term, _) = (enter(&first, at(0)), enter(&new, at(found)));
         history.record_confirmation(term, at(confirmed));
         history.record_step_down(&old, at(answered));
+        if let Some((time, read)) = first_reading {
+            history.record_time(&new, Some(TICK * time.into()), Some(read), read);
+        }
+        history.record_time(&new, new.time, Some(at(state.now)), at(state.now));
         history.record_clock(&new, at(state.now));
         match history.switchover(&new, Drift::default(), at(state.now)) {
             Switchover::Proved(age) => history.continue_term(&new, age, at(state.now)).is_some(),
@@ -194,6 +208,7 @@ impl Model for Off {
             let mut state = State::default();
             state.servers[OLD].role = Role::Primary;
             state.servers[1].clock_lead = lead;
+            state.servers[1].first_lead = lead;
             state
         };
         vec![with_lead(0), with_lead(1)]
@@ -208,6 +223,7 @@ impl Model for Off {
                 Replicate(number),
                 Promote(number),
                 Find(number),
+                CorrectClock(number),
             ]);
             actions.extend([Role::Replica, Role::WritableReplica].map(|role| Follow(number, role)));
         }
@@ -249,6 +265,14 @@ impl Model for Off {
             Action::Find(number) if is_primary(number) => {
                 state.servers[number].found_at.get_or_insert(state.now);
                 state.replaced_at.get_or_insert(state.now);
+            }
+            Action::CorrectClock(number) if state.servers[number].clock_lead > 0 => {
+                let server = &mut state.servers[number];
+                server.found_at?;
+                if server.key_ends <= state.now + server.clock_lead {
+                    server.key_ends = 0;
+                }
+                server.clock_lead = 0;
             }
             Action::Follow(number, role) if is_primary(number) && old.id != number => {
                 let new = state.servers[number];
@@ -306,6 +330,7 @@ fn s27_each_condition_of_the_proof_is_needed() {
         SameId,
         SamePreviousId,
         Clocks,
+        SteadyClock,
         RecentConfirmation,
         PromptSuccessor,
     ] {

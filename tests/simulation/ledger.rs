@@ -214,7 +214,7 @@ pub(crate) fn check_quarantine(world: &World, handle: &LeaseHandle, asked: Durat
     let quarantine = |master: &Master| (world.setting.longest_ttl() + master.overlap()) * 98 / 100;
     let quorum = world.quorum(|master| match master.lost_data_at.get() {
         Some(lost) if lost >= asked => true,
-        Some(lost) if now() < lost + quarantine(master) => false,
+        Some(lost) if now() + master.startup.get() < lost + quarantine(master) => false,
         _ => master.holds(&key, token, now(), now()),
     });
     if quorum.is_none() {

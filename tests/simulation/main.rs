@@ -27,6 +27,7 @@ mod planted;
 mod process;
 mod progress;
 mod rare;
+mod restarts;
 mod run;
 mod runs;
 mod runtimes;

@@ -41,10 +41,12 @@ impl Skew {
 
 pub(crate) struct Master {
     pub(crate) index: usize,
-    skew: Skew,
+    pub(crate) skew: Cell<Skew>,
     server: RefCell<Server>,
     /// When it last came up without some of its data.
     pub(crate) lost_data_at: Cell<Option<Duration>>,
+    /// How long that process had been running by then. Its quarantine counts from its start.
+    pub(crate) startup: Cell<Duration>,
     pub(crate) has_flushed_scripts: Cell<bool>,
     /// The promotions after which it has followed the new primary by a partial resync.
     pub(crate) switchovers: RefCell<Vec<Duration>>,
@@ -79,14 +81,19 @@ impl Master {
         );
         Self {
             index,
-            skew,
+            skew: Cell::new(skew),
             server: RefCell::new(server),
             lost_data_at: Cell::new(None),
+            startup: Cell::default(),
             has_flushed_scripts: Cell::new(false),
             promotions: RefCell::default(),
             switchovers: RefCell::default(),
             sessions: RefCell::default(),
         }
+    }
+
+    fn clock(&self, time: Duration) -> u64 {
+        self.skew.get().read(time)
     }
 
     pub(crate) fn tick(&self, world: &World) {
@@ -101,7 +108,7 @@ impl Master {
         if now().subsec_millis().is_multiple_of(CYCLE)
             && world.network().master(self.index) == Health::Up
         {
-            self.server.borrow_mut().expire(self.skew.read(now()));
+            self.server.borrow_mut().expire(self.clock(now()));
             self.notify(world);
         }
     }
@@ -130,7 +137,7 @@ impl Master {
             let call = Call {
                 cannot_compare_ttls: false,
                 client: session.id,
-                now: self.skew.read(now()),
+                now: self.clock(now()),
             };
             let mut server = self.server.borrow_mut();
             let mut replies = Vec::new();
@@ -214,7 +221,7 @@ impl Master {
 
     /// Has the next process answer.
     pub(crate) fn go_on(&self, world: &World, next: Next, kept: Kept) {
-        let time = self.skew.read(now());
+        let time = self.clock(now());
         let mut server = self.server.borrow_mut();
         server.go_on(next, run_id(self.index, now()), time);
         let started = self.lost_data_at.get().unwrap_or_default();
@@ -227,6 +234,7 @@ impl Master {
         }
         if kept != Kept::All {
             self.lost_data_at.set(Some(now()));
+            self.startup.take();
         }
         if next == Next::Promoted {
             self.promotions.borrow_mut().push(now());
@@ -246,11 +254,20 @@ impl Master {
         }
     }
 
+    /// Has a process answer that started this long ago, and could not be reached until now.
+    pub(crate) fn restart_slowly(&self, world: &World, kept: Kept, startup: Duration) {
+        self.go_on(world, Next::Restarted, kept);
+        self.server().started = self.clock(now() - startup);
+        if kept != Kept::All {
+            self.startup.set(startup);
+        }
+    }
+
     /// Sets a key that lives for an hour, as a client that has died may have.
     pub(crate) fn plant(&self, key: &str, token: &str) {
         let entry = Entry {
             value: Value::Text(token.into()),
-            expires: Some(self.skew.read(now()) + 3_600_000),
+            expires: Some(self.clock(now()) + 3_600_000),
         };
         self.server.borrow_mut().store.set(key.as_bytes(), entry);
     }
@@ -266,11 +283,11 @@ impl Master {
     /// Takes over the keys that another server had at that time. Their expiry is a time of day, so it goes by this clock now.
     pub(crate) fn copy_keys(&self, world: &World, from: &Master, then: Duration) {
         let mut keys = from.server.borrow().store.snapshot(then);
-        let time = from.skew.read(then);
+        let time = from.clock(then);
         keys.retain(|_, entry| entry.expires.is_none_or(|expires| expires >= time));
         self.server
             .borrow_mut()
-            .replace_keys(keys, self.skew.read(now()));
+            .replace_keys(keys, self.clock(now()));
         self.notify(world);
     }
 
@@ -330,7 +347,7 @@ impl Master {
                 None => test(&[]),
                 Some(entry) => [start, end]
                     .iter()
-                    .all(|time| test(&entry.tokens(self.skew.read(*time)))),
+                    .all(|time| test(&entry.tokens(self.clock(*time)))),
             })
     }
 
@@ -340,7 +357,7 @@ impl Master {
 
     /// The first token that a key has now.
     pub(crate) fn token(&self, key: &str) -> Option<String> {
-        let (server, time) = (self.server.borrow(), self.skew.read(now()));
+        let (server, time) = (self.server.borrow(), self.clock(now()));
         let tokens = server.store.get(key.as_bytes(), time)?.tokens(time);
         Some(String::from_utf8_lossy(tokens.first()?).into_owned())
     }
@@ -350,7 +367,7 @@ impl Master {
         let server = self.server.borrow();
         let mut history = server.store.history(key.as_bytes())?.during(from, now());
         history.find_map(|(start, _, entry)| {
-            let tokens = entry.as_ref()?.tokens(self.skew.read(start));
+            let tokens = entry.as_ref()?.tokens(self.clock(start));
             tokens.contains(&token.as_bytes()).then_some(start)
         })
     }
@@ -367,7 +384,7 @@ impl Master {
 
     /// The keys of locks that live, with their values.
     pub(crate) fn keys(&self) -> Vec<String> {
-        let now = self.skew.read(now());
+        let now = self.clock(now());
         let server = self.server.borrow();
         let living = server.store.living(now);
         let living = living.filter(|(key, _)| !is_helper_key(key) && !is_marker(key));
@@ -384,7 +401,7 @@ impl Master {
         let server = self.server.borrow();
         server
             .store
-            .living(self.skew.read(now()))
+            .living(self.clock(now()))
             .any(|(key, _)| key.ends_with(b":queue"))
     }
 }

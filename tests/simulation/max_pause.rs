@@ -3,6 +3,7 @@
 //! The ledger allows no second holder at all, so these runs have checks of their own:
 //!
 //! - A lock has a second holder only if the first could not reach the new server within the limit.
+//!   That counts from when the server first accepts writes, up to 6 s after its start.
 //! - A holder that could reach it keeps its lock, plain or auto-extended, unless it meets a former holder's key.
 //! - Fencing tokens rise, if the clocks differ by less than the limit.
 //! - New locks are granted soon after the limit, also to a process that starts during the pause, and also if the new server
@@ -22,7 +23,7 @@ use tokio::time::sleep;
 
 use super::clock::{ms, now};
 use super::liveness::{LATENCY, healthy};
-use super::master::Kept;
+use super::master::{Kept, Master};
 use super::nemesis::Kind;
 use super::network::Health;
 use super::run;
@@ -36,11 +37,36 @@ use crate::support::rng::Rng;
 /// The variable `SEEDS` sets another number.
 const SEEDS: u64 = 12;
 
-/// The first client may be paused, and the last one starts after the incident.
-const CLIENTS: usize = 4;
+/// The first client may be paused, and the last ones start after the incident has begun.
+const CLIENTS: usize = 5;
 
 /// The time that a client needs to notice the new server, connect and write there.
 const REACTION: Duration = ms(1300);
+
+/// What a new server does before it accepts writes.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Startup {
+    Unreachable,
+    Silent,
+    Loading,
+    AwaitsReplica,
+}
+
+impl Startup {
+    fn set(self, world: &World, master: &Master, is_on: bool) {
+        let health = |bad| if is_on { bad } else { Health::Up };
+        match self {
+            Self::Unreachable => world
+                .network()
+                .set_master(master.index, health(Health::Down)),
+            Self::Silent => world
+                .network()
+                .set_master(master.index, health(Health::Stalled)),
+            Self::Loading => master.server().is_loading = is_on,
+            Self::AwaitsReplica => master.server().options.needs_replica = is_on,
+        }
+    }
+}
 
 /// All times of a run, which the seed fixes in advance.
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +79,11 @@ struct Plan {
     begins: Duration,
     /// When the new servers start, or the replica is promoted.
     replaced: Duration,
+    startup: Startup,
+    /// When they accept writes.
+    ready: Duration,
+    /// When each client starts.
+    starts: [Duration; CLIENTS],
     /// The new server lacks the writes of this time. `None` if it has no keys at all.
     lag: Option<Duration>,
     /// When the old primary stops granting locks.
@@ -76,6 +107,16 @@ impl Plan {
             up_to(max_pause - REACTION),
             max_pause + up_to(ms(2000)),
         );
+        let ready = replaced + up_to(ms(6000)) * u32::from(!seed.is_multiple_of(5));
+        let mut starts = [ms(0); CLIENTS];
+        starts[CLIENTS - 2] = begins + up_to(ready + max_pause - begins);
+        starts[CLIENTS - 1] = ready + up_to(ms(50));
+        let startups = [
+            Startup::Unreachable,
+            Startup::Silent,
+            Startup::Loading,
+            Startup::AwaitsReplica,
+        ];
         let has_keys = is_failover || dice.chance(30);
         Self {
             seed,
@@ -84,19 +125,26 @@ impl Plan {
             is_failover,
             begins,
             replaced,
+            startup: if is_failover {
+                Startup::AwaitsReplica
+            } else {
+                startups[seed as usize / 2 % 4]
+            },
+            ready,
+            starts,
             lag: has_keys.then(|| ms(*dice.pick(&[50, 1000, 5000]))),
             demoted: replaced + demoted,
             resumed: match seed % 3 {
                 0 => begins,
-                1 => replaced + in_time,
-                _ => replaced + too_late,
+                1 => ready + in_time,
+                _ => ready + too_late,
             },
             is_unmonitored: false,
         }
     }
 
     fn is_late(&self, client: usize) -> bool {
-        client == 0 && self.resumed + REACTION > self.replaced + self.max_pause
+        client == 0 && self.resumed + REACTION > self.ready + self.max_pause
     }
 
     /// A release at this time reaches the old servers, and not the new ones.
@@ -110,7 +158,8 @@ impl Plan {
     /// By then a client that is not late has counted the whole pause.
     fn grants_again(&self) -> Duration {
         self.demoted
-            .max(self.resumed.min(self.replaced + self.max_pause))
+            .max(self.starts.into_iter().max().unwrap())
+            .max(self.resumed.min(self.ready + self.max_pause))
             + REACTION
             + self.max_pause
     }
@@ -147,6 +196,13 @@ impl Plan {
                 let kept = self.lag.map_or(Kept::Nothing, Kept::AllBut);
                 master.go_on(world, Next::Restarted, kept);
             }
+            self.start_up(world, master);
+        }
+    }
+
+    fn start_up(&self, world: &World, master: &Master) {
+        if now() == self.replaced || now() == self.ready {
+            self.startup.set(world, master, now() < self.ready);
         }
     }
 
@@ -169,6 +225,7 @@ impl Plan {
             );
             route(1);
         }
+        self.start_up(world, new);
         if now() == self.demoted {
             old.demote();
         }
@@ -208,12 +265,7 @@ impl Trial {
         while now() < plan.grants_again() {
             plan.apply(&trial.world);
             for client in 0..CLIENTS {
-                let starts = if client == CLIENTS - 1 {
-                    plan.replaced
-                } else {
-                    ms(0)
-                };
-                if now() == starts {
+                if now() == plan.starts[client] {
                     sim.start(client, trial.clone().client(client));
                 }
             }

@@ -94,7 +94,8 @@ pub(crate) struct Nemesis {
 
 #[derive(Clone, Copy, Debug)]
 enum End {
-    StartMaster(usize, Next, Kept),
+    /// A server that restarts has been running since this time.
+    StartMaster(usize, Duration, Next, Kept),
     ResumeMaster(usize),
     RepairPath(usize, usize),
     StartClient(usize),
@@ -390,8 +391,10 @@ impl Nemesis {
             (Next::Restarted, false, false) | (Next::Promoted, ..) => Kept::AllBut(tail),
         };
         self.memory_was_lost |= kept != Kept::All;
+        let thirds = (self.world.setting.seed + index as u64) % 3 + 1;
+        let started = now() + length * thirds as u32 / 3;
         self.ends
-            .push((now() + length, End::StartMaster(index, next, kept)));
+            .push((now() + length, End::StartMaster(index, started, next, kept)));
         let how = if silent { "vanishes" } else { "exits" };
         self.tell(format_args!("m{index} {how} for {length:?}"));
         self.world.saw(match next {
@@ -409,7 +412,12 @@ impl Nemesis {
     fn end(&mut self, end: End, sim: &mut Sim) {
         let world = &self.world;
         match end {
-            End::StartMaster(master, next, kept) => world.masters[master].go_on(world, next, kept),
+            End::StartMaster(master, started, Next::Restarted, kept) => {
+                world.masters[master].restart_slowly(world, kept, now().saturating_sub(started));
+            }
+            End::StartMaster(master, _, next, kept) => {
+                world.masters[master].go_on(world, next, kept)
+            }
             End::ResumeMaster(master) if world.network().master(master) == Health::Down => return,
             End::ResumeMaster(master) => world.network().set_master(master, Health::Up),
             End::RepairPath(client, master) => {

@@ -26,7 +26,9 @@ pub(crate) struct Server {
     pub(crate) run_id: String,
     pub(crate) replication: Replication,
     /// In milliseconds of its clock.
-    started: u64,
+    pub(crate) started: u64,
+    /// It answers, but refuses all commands that need its data.
+    pub(crate) is_loading: bool,
     /// What it tells its clients by itself.
     pub(crate) pushes: Vec<(i64, Vec<u8>)>,
     /// The clients that were killed by others.
@@ -46,6 +48,7 @@ pub(crate) struct Options {
     pub(crate) followed: bool,
     /// It has `min-replicas-to-write 1`.
     pub(crate) needs_replica: bool,
+    pub(crate) facade: Option<Facade>,
     /// A planted fault: it takes no notice of `NX`.
     pub(crate) ignores_nx: bool,
     /// A planted fault: the same, where the key is a set.
@@ -54,6 +57,13 @@ pub(crate) struct Options {
     pub(crate) disguised: bool,
     /// A planted fault: it confirms that a counter was raised, and leaves it.
     pub(crate) ignores_raises: bool,
+}
+
+/// A hosted service whose `INFO` has the same `run_id` and start after every restart.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Facade {
+    pub(crate) started: u64,
+    pub(crate) shows_replication: bool,
 }
 
 /// What there is at the address after a process has ended.
@@ -115,6 +125,7 @@ impl Server {
             replication: Replication::new(run_id.clone()),
             run_id,
             started: now,
+            is_loading: false,
             pushes: Vec::new(),
             killed: Vec::new(),
         }
@@ -191,6 +202,9 @@ impl Server {
     }
 
     fn of_client(&mut self, call: Call, name: &str, args: &[Vec<u8>], words: &[Vec<u8>]) -> Reply {
+        if self.is_loading && !["CLIENT", "CONFIG", "HELLO", "INFO", "SUBSCRIBE"].contains(&name) {
+            return Reply::error("LOADING Redis is loading the dataset in memory");
+        }
         match (name, args) {
             ("EVAL", [source, count, rest @ ..]) => {
                 let source = text(source);
@@ -382,16 +396,21 @@ impl Server {
     }
 
     fn info(&self, now: u64) -> String {
-        let run_id = &self.run_id;
+        let (run_id, started) = match &self.options.facade {
+            // The first two digits name the master.
+            Some(facade) => (&self.run_id[..2], facade.started),
+            None => (&*self.run_id, self.started),
+        };
         format!(
             "# Server\r\nredis_version:7.0.15\r\nrun_id:{run_id}\r\n\
              server_time_usec:{}\r\nuptime_in_seconds:{}\r\n\r\n\
              # Memory\r\nmaxmemory_policy:noeviction\r\n\r\n\
-             # Persistence\r\naof_enabled:{}\r\n\r\n\
+             # Persistence\r\nloading:{}\r\naof_enabled:{}\r\n\r\n\
              # Replication\r\n{}",
             (now - self.replication.hidden_lead) * 1000,
             // Both are whole seconds of its clock.
-            now / 1000 - self.started / 1000,
+            now / 1000 - started / 1000,
+            u8::from(self.is_loading),
             u8::from(self.options.durable),
             self.replication_info(),
         )

@@ -263,6 +263,7 @@ impl Setting {
             no_kill: self.no_kill,
             followed: self.faults.contains(&Kind::Promote) || self.group.is_some(),
             needs_replica: self.group.as_ref().is_some_and(|plan| plan.needs_replica),
+            facade: None,
             ignores_nx: self.planted == Planted::NoNx,
             overwrites_sets: self.planted == Planted::NoSharedNx,
             disguised: self.planted == Planted::Disguise,

@@ -43,6 +43,18 @@ impl Imitation {
         ..Self::REDIS
     };
 
+    /// Such a database with the `INFO` of Redis Cloud 6, whose uptime can count from 1970.
+    pub const REDIS_CLOUD: Self = Self {
+        without: &[
+            "uptime_in_seconds",
+            "master_replid",
+            "master_replid2",
+            "repl_backlog_active",
+        ],
+        replaced: &[("redis_build_id", "uptime_in_seconds:1700000000")],
+        ..Self::SHARDED
+    };
+
     pub const fn without(fields: &'static [&'static str]) -> Self {
         Self {
             without: fields,

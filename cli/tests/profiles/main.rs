@@ -81,6 +81,7 @@ profiles! {
     no_config: Profile::NO_CONFIG;
     an_evicting_cache: Profile::CACHE;
     a_sharded_service: Profile::SHARDED;
+    a_false_uptime: Profile::REDIS_CLOUD;
     a_distant_server: Profile::DISTANT;
     an_acl_on_the_prefix: Profile::PREFIX_ACL;
     an_acl_on_a_prefix_with_a_hash_tag: Profile::TAGGED_PREFIX_ACL;

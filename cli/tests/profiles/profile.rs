@@ -50,6 +50,13 @@ impl Profile {
         "shards behind one address",
         Rented::Behind(Imitation::SHARDED),
     );
+    pub const REDIS_CLOUD: Self = Self {
+        remedy: "without failover",
+        ..Self::working(
+            "the same, with a false uptime and no replication ids",
+            Rented::Behind(Imitation::REDIS_CLOUD),
+        )
+    };
     pub const DISTANT: Self = Self::working("a round trip of 250 ms", Rented::Distant);
     pub const PREFIX_ACL: Self = Self {
         name: "an ACL with `~app:*`, and the prefix `app:lock:`",

@@ -38,17 +38,26 @@ impl Builder {
     /// Limits the time for which a master grants no locks after a restart or a failover, **at the risk of a second holder**. By
     /// default there is no limit, and the [quarantine](Self::restart_quarantine) and the overlap take 10 to 35 s.
     ///
-    /// With a limit, the new server votes at the latest this long after the client has found it. Holders use that time to reclaim
-    /// their locks, so this client monitors every lock, plain guards included. A holder that reaches the new server within the limit
-    /// of its start or promotion remains the only one, provided that the old primary has stopped granting locks by then. A holder that is paused
-    /// or cut off for longer can share its lock with another, although its guard is valid. It learns of that only if the other
-    /// still holds the lock when it is back.
+    /// With a limit, the new server votes this long after the client has found that it accepts
+    /// writes. A new process counts from when the first such client found that. Holders use the
+    /// time to reclaim their locks, so this client monitors every lock, plain guards included.
+    ///
+    /// A holder that reaches the new server within the limit of its first write remains the only
+    /// one, provided that the old primary has stopped granting locks by then. A holder that is
+    /// paused or cut off for longer can share its lock with another, although its guard is valid.
+    /// It learns of that only if the other still holds the lock when it is back, and gives way.
+    ///
+    /// **Don't use it behind a proxy that follows Sentinel.** After a plain `SENTINEL FAILOVER`,
+    /// the proxy leads to both primaries for 10 s or more, and a healthy holder's lock gets a
+    /// second holder. Use [`sentinel`](Self::sentinel) instead.
     ///
     /// Use it for locks that only save work, or whose writes are [fenced](crate::Request::fenced). Allow a few seconds: a holder
     /// needs up to 0.5 s to reconnect, 1 to 2 s to notice a failover, and over 5 s if its connection died without a reset.
     ///
     /// - Set it in all clients of a lock. A client without it keeps the full pause, but its locks are at the same risk, and it does
-    ///   not monitor its plain guards.
+    ///   not monitor its plain guards. If it is late, it may end its successor's lock instead of
+    ///   giving way: beside release 0.1.4, after two restarts within one lease, or if the ACL
+    ///   forbids some keys under the prefix.
     /// - Fencing tokens keep their order through a restart if the servers' clocks differ by less than the limit.
     /// - The quarantine no longer covers a short minimum hold, or the marker of a run, that a master has forgotten.
     /// - A lock that is older than the limit is lost if the new server has a former holder's key, from a snapshot for example.

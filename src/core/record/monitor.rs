@@ -13,6 +13,9 @@ pub const REPAIR_PAUSE: Duration = Duration::from_millis(10);
 /// A quarter of the default TTL.
 const LONGEST_REPAIR_PAUSE: Duration = Duration::from_millis(2_500);
 
+/// With `max_pause`, a reclaim is urgent, and its pause doubles only this often: to 160 ms.
+const URGENT_REPEATS: u32 = 4;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct RepairBackoff {
     repeats: u32,
@@ -39,6 +42,9 @@ impl LockRecord {
         let scheduled = self.select(|_, row| row.wants_repair || row.was_tried);
         if changed.union(scheduled).is_empty() {
             return;
+        }
+        if view.quarantine().max_pause().is_some() && !self.reclaimable(view, now).is_empty() {
+            self.repairs.repeats = self.repairs.repeats.min(URGENT_REPEATS);
         }
         let repairable = self.repairable(view, now);
         for (master, row) in self.rows.iter_mut().enumerate() {

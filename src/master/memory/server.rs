@@ -38,6 +38,8 @@ pub(super) struct Memory {
     pub(super) resumed: Instant,
     /// When it last restarted after a kill.
     pub(super) came_up: Option<Instant>,
+    /// The lowest `max_pause` of its clients.
+    pub(super) shortest_pause: Duration,
     pub(super) killed: bool,
     /// Since when it has been known to leave commands unanswered.
     pub(super) silent: Option<Instant>,
@@ -121,6 +123,7 @@ impl Memory {
             reach: Reach::Healthy,
             resumed: now,
             came_up: None,
+            shortest_pause: Duration::MAX,
             killed: false,
             silent: None,
             delay: Duration::ZERO,

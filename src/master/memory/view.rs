@@ -33,6 +33,10 @@ impl MemoryMasterView {
     pub(super) fn new(master: MemoryMaster, eligibility: Eligibility, caller: Caller) -> Self {
         let listener = Arc::from(caller.listener);
         master.memory().clients.connect(Arc::downgrade(&listener));
+        if let Some(pause) = eligibility.quarantine.max_pause() {
+            let mut memory = master.memory();
+            memory.shortest_pause = memory.shortest_pause.min(pause);
+        }
         Self {
             master,
             eligibility,
@@ -199,6 +203,11 @@ impl Master for MemoryMasterView {
                 .await
                 .map_err(|_| Fault::TimedOut { after })
         })
+    }
+
+    fn has_voted_early(&self, _: Duration) -> Pending<'_, bool> {
+        let pause = self.master.memory().shortest_pause;
+        std::future::ready(Ok(self.master.up_for() >= Some(pause))).boxed()
     }
 
     fn scan<'a>(&'a self, prefix: &'a [u8], _: u64) -> Pending<'a, Page> {

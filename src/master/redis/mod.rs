@@ -146,6 +146,10 @@ impl Master for RedisMaster {
         Box::pin(query::read::read(&self.link, query))
     }
 
+    fn has_voted_early(&self, timeout: Duration) -> Pending<'_, bool> {
+        Box::pin(query::read::has_voted_early(&self.link, timeout))
+    }
+
     fn scan<'a>(&'a self, prefix: &'a [u8], cursor: u64) -> Pending<'a, Page> {
         Box::pin(query::read::scan(&self.link, prefix, cursor))
     }

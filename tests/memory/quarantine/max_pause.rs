@@ -94,6 +94,17 @@ async fn s24_a_holder_that_comes_too_late_loses_to_the_new_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn s24_a_holder_without_the_limit_gives_way_too() {
+    let masters = masters::<3>();
+    let redlock = builder(&masters).build().unwrap();
+    let late = redlock.lock(KEY).await.unwrap();
+    restart(&masters);
+    let newer = limited(&masters).lock(KEY).await.unwrap();
+    late.extend(QUARANTINE).await.unwrap_err();
+    assert_eq!(having(&masters, newer.token()), 3);
+}
+
+#[tokio::test(start_paused = true)]
 async fn s24_a_recent_holder_removes_the_key_of_its_predecessor() {
     let masters = masters::<1>();
     let redlock = limited(&masters);

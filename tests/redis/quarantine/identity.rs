@@ -1,5 +1,8 @@
 //! Servers whose `INFO` says less than that of Redis 7, or nothing just now (S13, S16).
 
+use futures::future::join_all;
+use redquorum::{Incident, Survives};
+
 use super::*;
 use crate::health::until_warned;
 use crate::support::client::connect;
@@ -38,6 +41,33 @@ async fn s13_behind_sentinel_the_uptime_of_a_server_that_hides_promotions_does_n
     let builder = Redlock::builder().sentinel(format!("redis://{GROUP}"), [sentinel.url()]);
     let state = verdict(&cold(builder)).await;
     assert!(state.age.unwrap() <= began.elapsed(), "{state:?}");
+}
+
+#[tokio::test]
+async fn s13_a_false_uptime_does_not_count() {
+    let mut server = Server::start().await;
+    let url = imitated(&server, Imitation::REDIS_CLOUD).await;
+    let began = Instant::now();
+    assert_pauses(&cold(short_quarantine([&url])), began).await;
+    server.run("DEL next").await;
+    server.run("SAVE").await;
+    server.restart().await;
+    let restarted = Instant::now();
+    let redlock = cold(short_quarantine([&url]));
+    assert_pauses(&redlock, restarted).await;
+    let forecast = redlock.masters().await.forecast(Incident::Restart);
+    assert_eq!(forecast.survives, Survives::Unknown, "{}", forecast.detail);
+}
+
+#[tokio::test]
+async fn s13_a_limited_pause_ends_whatever_the_acl_withholds() {
+    let check = async |rules| {
+        let server = Server::start().await;
+        let url = limited_user(&server, rules).await;
+        let began = Instant::now();
+        assert_pauses(&cold(long_quarantine([url]).max_pause(SHORT)), began).await;
+    };
+    join_all(["", "-info -time", "-pttl", "resetkeys ~next"].map(check)).await;
 }
 
 #[tokio::test]

@@ -282,6 +282,28 @@ fn s27_a_clock_that_is_ahead_would_expire_keys_early() {
     });
 }
 
+/// The key has expired on the new primary by the time the clocks agree. A rival that is paused
+/// meanwhile never sees them differ.
+#[test]
+fn s27_a_clock_that_is_corrected_may_have_expired_keys_before() {
+    let lead = ms(30_000);
+    for (corrected, is_rival_paused) in [(NEW, false), (NEW, true), (OLD, false)] {
+        let mut scene = Scene::new(lead);
+        scene.begin(BEFORE).unwrap();
+        if is_rival_paused {
+            scene.world.network().set_client(1, Health::Stalled);
+        }
+        scene.promote(NEW, now());
+        scene.follow(OLD, NEW);
+        scene.route(&[0, 1], NEW);
+        scene.run_until(FAILOVER + ms(2_000)).unwrap();
+        let right = scene.server(OLD + NEW - corrected).skew.get();
+        scene.server(corrected).skew.set(right);
+        scene.world.network().set_client(1, Health::Up);
+        assert_eq!(scene.finish(), Ok(()), "{corrected}, {is_rival_paused}");
+    }
+}
+
 /// The rival is away while a third server is the primary. If the old primary goes on confirming itself, nothing shows that.
 #[test]
 fn s27_a_client_that_was_away_proves_nothing() {

@@ -86,6 +86,13 @@ impl Server {
     }
 
     pub(super) fn replication_info(&self) -> String {
+        if self
+            .options
+            .facade
+            .is_some_and(|facade| !facade.shows_replication)
+        {
+            return "role:master\r\nconnected_slaves:0\r\n".into();
+        }
         let state = &self.replication;
         let Replication { id, replicas, .. } = state;
         let role = if state.is_replica { "slave" } else { "master" };

@@ -57,8 +57,9 @@ pub(crate) async fn watch(link: &Link, session: &Session, old: &mut Option<OldPr
             .as_ref()
             .filter(|_| link.record.can_prove(&session.status))
         {
+            let asked = link.record.eligibility.clock.now();
             let info = old.ask(link, &mut to_old).await;
-            is_replica = info.is_some_and(|info| link.record.record_step_down(&info));
+            is_replica = info.is_some_and(|info| link.record.record_step_down(&info, asked));
         }
         let time_left = SWITCHOVER_WAIT.saturating_sub(began.elapsed());
         let is_near = match timeout(link.internal_timeout(), poll_proof(link, session)).await {

@@ -28,6 +28,7 @@ pub(crate) async fn run(link: &Link, session: &Session, login: Login) -> &'stati
         biased;
         cause = check_server(link, session) => cause,
         cause = watch_for_failover(link, session) => cause,
+        cause = end_limited_pause(link, session) => cause,
         never = renew_login(link, session, login) => never,
     }
 }
@@ -148,6 +149,25 @@ async fn watch_for_failover(link: &Link, session: &Session) -> &'static str {
             Err(fault) => tracing::debug!(master = %link.route.address(), %fault, "not confirmed"),
         }
     }
+}
+
+async fn end_limited_pause(link: &Link, session: &Session) -> &'static str {
+    let pause = &session.status.pause;
+    let eligibility = &link.record.eligibility;
+    while let Some(due_in) = pause.due_in(eligibility) {
+        sleep(due_in).await;
+        let before = pause.state();
+        match pause.advance(&session.connection, eligibility).await {
+            Err(error) if ServerError::of(&error).is_none() => return BROKEN,
+            Err(error) => {
+                tracing::debug!(master = %link.route.address(), %error, "a mark was refused")
+            }
+            // Holders can reclaim their locks now, or count the server's vote.
+            Ok(()) if pause.state() != before => link.caller.listener.on_all_changed(),
+            Ok(()) => {}
+        }
+    }
+    pending().await
 }
 
 async fn renew_login(link: &Link, session: &Session, mut login: Login) -> ! {

@@ -146,6 +146,12 @@ pub(crate) async fn scan(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page
     Ok(Page { keys, cursor })
 }
 
+pub(crate) async fn has_voted_early(link: &Link, limit: Duration) -> Result<bool, Fault> {
+    let session = session(link, limit).await?;
+    let reply = session.status.pause.read_end(&session.connection);
+    Ok(receive::<Value>(&session, limit, reply).await? != Value::Nil)
+}
+
 async fn session(link: &Link, limit: Duration) -> Result<Arc<Session>, Fault> {
     let session = link.ready(limit).await?;
     session.status.disqualified.clone().map_or(Ok(session), Err)

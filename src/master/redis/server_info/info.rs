@@ -26,11 +26,15 @@ const GARNET: &str = "Garnet's scripts are not atomic by default, so a lock can 
 /// The `maxmemory_policy` of Dragonfly as a cache.
 const CACHE_MODE: &str = "eviction";
 
+/// A longer uptime counts from 1970, or from a clock that was not yet set.
+const LONGEST_UPTIME: Duration = Duration::from_secs(20 * 365 * 24 * 60 * 60);
+
 /// The parsed reply to `INFO`. An ACL may forbid the command, and proxies have other fields.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Info {
     pub(crate) run_id: Option<Arc<str>>,
     pub(super) replid: Option<Arc<str>>,
+    /// `None` if it may not be that of the process which has the data.
     pub(super) uptime: Option<Duration>,
     /// The server's time, since 1970.
     pub(super) time: Option<Duration>,
@@ -150,12 +154,22 @@ impl Info {
         }
     }
 
+    /// Whether only a mark can show since when it has been a master with this data.
+    pub(super) fn is_dated_by_mark(&self) -> bool {
+        self.is_promoted || self.uptime.is_none() && self.generation().is_some()
+    }
+
     pub(super) fn identity(&self, mark: Option<Duration>) -> Identity {
-        let data = mark.filter(|_| !self.is_promoted);
+        let mark = mark.map(|since| since.as_micros().to_string().into());
+        let (promotion, data) = match &self.replid {
+            Some(id) if self.is_promoted => (Some(id.clone()), None),
+            _ if self.is_dated_by_mark() => (mark, None),
+            _ => (None, mark),
+        };
         Identity {
             process: self.process(),
-            promotion: self.replid.clone().filter(|_| self.is_promoted),
-            data: data.map(|since| since.as_micros().to_string().into()),
+            promotion,
+            data,
         }
     }
 
@@ -181,10 +195,14 @@ impl Info {
                 .filter(|id| id.bytes().any(|digit| digit != b'0'))
         };
         let mode = fields.get("redis_mode").or(fields.get("server_mode"));
+        // Every Redis has a replication id. Without one, a proxy has made up the reply.
+        let uptime = number("uptime_in_seconds")
+            .map(Duration::from_secs)
+            .filter(|uptime| *uptime < LONGEST_UPTIME && fields.contains_key("master_replid"));
         Self {
             run_id: id("run_id").map(|id| (*id).into()),
             replid: id("master_replid").map(|id| (*id).into()),
-            uptime: number("uptime_in_seconds").map(Duration::from_secs),
+            uptime,
             time: number("server_time_usec").map(Duration::from_micros),
             is_loading: fields.get("loading") == Some(&"1"),
             is_replica: matches!(fields.get("role"), Some(&"slave" | &"replica")),
@@ -236,7 +254,6 @@ mod tests {
     fn info_is_read_as_far_as_it_goes() {
         let master = Info {
             run_id: Some("b1".into()),
-            uptime: Some(Duration::from_secs(70)),
             hides_promotions: true,
             never_evicts: true,
             ..Info::default()
@@ -245,6 +262,7 @@ mod tests {
         assert_eq!(read, master);
         let with_replid = Info {
             replid: Some("c2".into()),
+            uptime: Some(Duration::from_secs(70)),
             time: Some(Duration::from_micros(1_797_525_715_549_357)),
             is_alone: true,
             hides_promotions: false,
@@ -315,8 +333,9 @@ mod tests {
 
         #[test]
         fn s13_only_a_whole_number_is_an_uptime(text in "-?[0-9]{0,21}[.se]?[0-9]?") {
-            let uptime = Info::parse(&format!("uptime_in_seconds:{text}\r\n")).uptime;
-            prop_assert_eq!(uptime, text.parse().ok().map(Duration::from_secs));
+            let info = Info::parse(&format!("master_replid:1\r\nuptime_in_seconds:{text}\r\n"));
+            let number = text.parse().ok().map(Duration::from_secs);
+            prop_assert_eq!(info.uptime, number.filter(|uptime| *uptime < LONGEST_UPTIME));
         }
 
         #[test]

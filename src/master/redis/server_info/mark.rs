@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ::redis::{RedisResult, Value, cmd};
+use ::redis::{Cmd, RedisResult, Value, cmd};
 
 use crate::format::{key, value};
 use crate::master::redis::route::Connection;
@@ -34,12 +34,17 @@ pub(super) async fn leave(
     time: Duration,
 ) -> RedisResult<Option<Duration>> {
     let key = key::mark(prefix, name);
-    let mut set = cmd("SET");
-    set.arg(&key).arg(time.as_micros() as u64).arg("NX");
-    set.arg("PX").arg(MARK_LIFE.as_millis() as u64);
+    let set = set(&key, time);
     let (_, found) =
         tokio::try_join!(biased; connection.ask_optional(set), read(connection, &key))?;
     Ok(found)
+}
+
+pub(super) fn set(key: &[u8], time: Duration) -> Cmd {
+    let mut set = cmd("SET");
+    set.arg(key).arg(time.as_micros() as u64).arg("NX");
+    set.arg("PX").arg(MARK_LIFE.as_millis() as u64);
+    set
 }
 
 /// Deletes the mark, but no other data (S21).
@@ -51,7 +56,7 @@ pub(super) async fn remove(connection: &Connection, prefix: &[u8], name: &str) -
     Ok(())
 }
 
-async fn read(connection: &Connection, key: &[u8]) -> RedisResult<Option<Duration>> {
+pub(super) async fn read(connection: &Connection, key: &[u8]) -> RedisResult<Option<Duration>> {
     Ok(
         match connection.ask_optional(cmd("GET").arg(key).take()).await? {
             Some(Value::BulkString(text)) => value::mark_time(&text),

@@ -2,6 +2,7 @@
 
 mod info;
 mod mark;
+mod pause;
 mod switchover;
 
 use std::collections::HashMap;
@@ -12,6 +13,7 @@ use std::time::Duration;
 use ::redis::{ErrorKind, RedisResult, ServerErrorKind, Value, cmd, from_redis_value};
 
 pub(crate) use self::info::Info;
+use self::pause::Pause;
 use crate::core::{History, Moment, Overlaps, Quarantine, Replication, Sighting, Term};
 use crate::master::redis::link::notices::Notices;
 use crate::master::redis::route::{Connection, Route};
@@ -29,7 +31,6 @@ pub(crate) struct ServerRecord {
 }
 
 /// What one connection found.
-#[derive(Clone)]
 pub(crate) struct ServerStatus {
     /// The id of the server's process. It changes at every restart.
     pub(crate) run_id: Option<Arc<str>>,
@@ -42,7 +43,10 @@ pub(crate) struct ServerStatus {
     /// `None` if it can't fail over.
     pub(crate) overlaps: Option<Overlaps>,
     pub(crate) is_cluster_node: bool,
-    /// It was promoted, but has not stored the mark that spares later processes the quarantine.
+    pub(crate) pause: Pause,
+    /// The mark of a server that shows a restart only by losing it.
+    restart_mark: Option<Duration>,
+    /// It has not stored the mark that spares later processes the quarantine.
     pub(crate) lacks_mark: bool,
     /// Why it has no vote, however old it is.
     pub(crate) disqualified: Option<Fault>,
@@ -84,11 +88,12 @@ impl ServerRecord {
     }
 
     /// Decides from when the server at `place` has a vote. Fails while the server is loading, because its data may be incomplete,
-    /// and for a primary that was just replaced.
+    /// and for a primary that was just replaced. `info` was requested at `asked`.
     pub(crate) async fn admit(
         &self,
         connection: &Connection,
         mut info: Info,
+        asked: Moment,
         place: &str,
     ) -> RedisResult<ServerStatus> {
         if info.is_loading {
@@ -98,14 +103,19 @@ impl ServerRecord {
         // Where failovers are expected, a server that can't rule out a promotion is treated as promoted.
         info.is_promoted |= info.hides_promotions && self.overlaps(&info).is_some();
         let server = info.replication();
-        let (mark, proof) = tokio::try_join!(
+        let pause = Pause::of(&info, &self.eligibility);
+        let (mark, proof, ()) = tokio::try_join!(
             biased;
             self.mark(connection, &mut info),
             self.read_proof(connection, &server),
+            pause.advance(connection, &self.eligibility),
         )?;
         let warnings = info.warnings_by_topic();
         // The time is read after the answers, so the server is at least as old as they say.
-        let mut status = self.enter(info, mark, place, self.eligibility.clock.now())?;
+        let mut status = self.enter(info, mark, pause, place, self.eligibility.clock.now())?;
+        // The mark shows the server's clock as the first client saw it.
+        self.record_time(&server, mark, None);
+        self.record_time(&server, server.time, Some(asked));
         if let Some(term) = proof.and_then(|since| self.continue_term(&server, since)) {
             status.term = term;
         }
@@ -121,13 +131,18 @@ impl ServerRecord {
         connection: &Connection,
         status: &ServerStatus,
     ) -> RedisResult<bool> {
+        if let Some((since, name)) = status.restart_mark.zip(status.generation.as_ref())
+            && mark::find(connection, &self.eligibility.key_prefix, name).await? != Some(since)
+        {
+            return Ok(false);
+        }
         let info = Info::ask(connection).await?;
         let is_same =
             |found| Some(found) == status.generation && self.overlaps(&info) == status.overlaps;
         Ok(info.generation().is_none_or(is_same))
     }
 
-    /// Retries storing the mark on a promoted server. Returns whether it has the mark now.
+    /// Retries storing the mark that dates the server. Returns whether it has the mark now.
     pub(crate) async fn retry_mark(&self, connection: &Connection) -> RedisResult<bool> {
         let mut info = Info {
             is_promoted: true,
@@ -153,7 +168,7 @@ impl ServerRecord {
         info: &mut Info,
     ) -> RedisResult<Option<Duration>> {
         let appends = info.persistence == Persistence::AppendOnly;
-        let needs_mark = !info.is_replica && (info.is_promoted || appends);
+        let needs_mark = !info.is_replica && (info.is_dated_by_mark() || appends);
         if !needs_mark || self.eligibility.quarantine == Quarantine::OFF {
             return Ok(None);
         }
@@ -168,7 +183,7 @@ impl ServerRecord {
             // Its replicas have the mark too, and may become masters by a restart.
             mark::remove(connection, prefix, mark::DATA).await?;
         }
-        if info.is_promoted {
+        if info.is_dated_by_mark() {
             return mark::leave(connection, prefix, &generation, time).await;
         }
         if info.is_alone && syncs_always(connection).await? {
@@ -182,6 +197,7 @@ impl ServerRecord {
         &self,
         info: Info,
         mark: Option<Duration>,
+        pause: Pause,
         place: &str,
         answered: Moment,
     ) -> RedisResult<ServerStatus> {
@@ -228,7 +244,9 @@ impl ServerRecord {
             replication: info.replication(),
             overlaps,
             is_cluster_node: info.is_cluster_node,
-            lacks_mark: info.is_promoted
+            pause,
+            restart_mark: mark.filter(|_| info.uptime.is_none()),
+            lacks_mark: info.is_dated_by_mark()
                 && mark.is_none()
                 && self.eligibility.quarantine != Quarantine::OFF,
             generation: info.generation(),
@@ -330,7 +348,8 @@ mod tests {
         let record = record();
         answers.map(|(answered, info, mark)| {
             let answered = Moment::from_origin(secs(answered));
-            let status = record.enter(info, mark.map(secs), "a", answered);
+            let pause = Pause::of(&info, &record.eligibility);
+            let status = record.enter(info, mark.map(secs), pause, "a", answered);
             status.unwrap().term.age().at(answered).as_secs()
         })
     }

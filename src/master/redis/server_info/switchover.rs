@@ -16,11 +16,29 @@ impl ServerRecord {
         lock(&self.history).record_confirmation(term, at);
     }
 
-    /// Records a former primary's fresh reply. Returns whether it is a replica.
-    pub(crate) fn record_step_down(&self, info: &Info) -> bool {
-        let now = self.eligibility.clock.now();
-        lock(&self.history).record_step_down(&info.replication(), now);
+    /// Records a former primary's reply to a request at `asked`. Returns whether it is a replica.
+    pub(crate) fn record_step_down(&self, info: &Info, asked: Moment) -> bool {
+        let server = info.replication();
+        lock(&self.history).record_step_down(&server, self.eligibility.clock.now());
+        self.record_time(&server, server.time, Some(asked));
         info.is_replica
+    }
+
+    /// Records a reading of the server's clock that has just arrived.
+    pub(super) fn record_time(
+        &self,
+        server: &Replication,
+        time: Option<Duration>,
+        asked: Option<Moment>,
+    ) {
+        lock(&self.history).record_time(server, time, asked, self.eligibility.clock.now());
+    }
+
+    async fn ask_primary(&self, connection: &Connection) -> RedisResult<Replication> {
+        let asked = self.eligibility.clock.now();
+        let server = Info::ask(connection).await?.replication();
+        self.record_time(&server, server.time, Some(asked));
+        Ok(server)
     }
 
     /// Whether this client knows enough of the previous primary to have a chance of the proof.
@@ -46,7 +64,7 @@ impl ServerRecord {
             return Ok(Switchover::Unknown);
         }
         let asked = self.eligibility.clock.now();
-        let server = Info::ask(connection).await?.replication();
+        let server = self.ask_primary(connection).await?;
         lock(&self.history).record_clock(&server, asked);
         let switchover = self.judge(&server, asked);
         if let (Switchover::Proved(age), Some(id), Some(time)) =
@@ -68,7 +86,7 @@ impl ServerRecord {
             return Ok(None);
         };
         Ok(self
-            .continue_term(&Info::ask(connection).await?.replication(), since)
+            .continue_term(&self.ask_primary(connection).await?, since)
             .filter(|term| term.is_same(status.term)))
     }
 

@@ -93,6 +93,7 @@ async fn start_session(
     confirmed: Option<Moment>,
 ) -> RedisResult<Session> {
     let began = Instant::now();
+    let asked = link.record.eligibility.clock.now();
     let prefix = &link.record.eligibility.key_prefix;
     let introduction = async {
         tokio::try_join!(
@@ -109,7 +110,7 @@ async fn start_session(
     let admission = async {
         tokio::try_join!(
             ping(&connection),
-            link.record.admit(&connection, info, &place),
+            link.record.admit(&connection, info, asked, &place),
             kill(&connection, run_id.as_ref(), lost.as_ref()),
         )
     };

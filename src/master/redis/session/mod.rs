@@ -145,7 +145,11 @@ impl Session {
     }
 
     pub(crate) fn term(&self) -> Term {
-        *self.continued.get().unwrap_or(&self.status.term)
+        let term = *self.continued.get().unwrap_or(&self.status.term);
+        match self.record.eligibility.quarantine.max_pause() {
+            Some(_) => term.with_pause(self.status.pause.state()),
+            None => term,
+        }
     }
 
     pub(crate) fn is_demoted(&self) -> bool {

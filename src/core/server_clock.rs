@@ -1,0 +1,112 @@
+//! Notices that a server's clock was set, by comparing it with the client's (S27).
+//!
+//! Say a new primary's clock is 30 s ahead, and is corrected 2 s after its promotion. It agrees
+//! with the old primary's from then on, but the keys that expired in those 2 s are gone.
+
+use std::time::Duration;
+
+use super::Moment;
+
+/// Clocks that nobody sets differ in rate by at most one part in this many.
+const RATE_PARTS: u32 = 100;
+
+/// The error of a single reading.
+const PRECISION: Duration = Duration::from_millis(2);
+
+/// The readings of one server's clock so far.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ServerClock {
+    bounds: Option<Bounds>,
+    has_jumped: bool,
+}
+
+/// The earliest and the latest time that the clock can show at one moment.
+#[derive(Clone, Copy, Debug)]
+struct Bounds {
+    at: Moment,
+    earliest: Duration,
+    latest: Duration,
+}
+
+impl Bounds {
+    fn advanced_to(self, at: Moment) -> Self {
+        let elapsed = at.since(self.at);
+        let drift = elapsed / RATE_PARTS;
+        Self {
+            at,
+            earliest: self.earliest.saturating_add(elapsed - drift),
+            latest: self.latest.saturating_add(elapsed.saturating_add(drift)),
+        }
+    }
+}
+
+impl ServerClock {
+    /// The clock showed `time` between `asked` and `answered`. Without `asked`, that may be long ago.
+    pub(super) fn record(&mut self, time: Duration, asked: Option<Moment>, answered: Moment) {
+        let exact = |at| Bounds {
+            at,
+            earliest: time,
+            latest: time,
+        };
+        let at = self.bounds.map_or(answered, |known| known.at.max(answered));
+        let mut earliest = exact(answered).advanced_to(at).earliest;
+        let mut latest = asked.map_or(Duration::MAX, |asked| exact(asked).advanced_to(at).latest);
+        if let Some(known) = self.bounds.map(|known| known.advanced_to(at)) {
+            earliest = earliest.max(known.earliest);
+            latest = latest.min(known.latest);
+        }
+        self.has_jumped |= earliest.saturating_sub(latest) > PRECISION;
+        self.bounds = Some(Bounds {
+            at,
+            earliest,
+            latest,
+        });
+    }
+
+    /// Whether no steady clock could have given all readings.
+    pub(super) fn has_jumped(&self) -> bool {
+        self.has_jumped
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each reading is when it was asked for, what it shows, and when it arrived, in milliseconds.
+    fn jumps(readings: impl IntoIterator<Item = [u64; 3]>) -> bool {
+        let mut clock = ServerClock::default();
+        for reading in readings {
+            let [asked, time, answered] = reading.map(Duration::from_millis);
+            clock.record(
+                time,
+                Some(Moment::from_origin(asked)),
+                Moment::from_origin(answered),
+            );
+        }
+        clock.has_jumped()
+    }
+
+    #[test]
+    fn s27_slow_or_reordered_replies_are_no_jump() {
+        assert!(!jumps([
+            [0, 5900, 900],
+            [1000, 6000, 1900],
+            [2000, 7000, 2000]
+        ]));
+        assert!(!jumps([[2000, 7000, 2000], [0, 5000, 1]]));
+    }
+
+    #[test]
+    fn s27_a_step_in_either_direction_is_not_forgotten() {
+        for time in [5046, 5054] {
+            assert!(jumps([[0, 5000, 0], [50, time, 50], [9000, 14_000, 9000]]));
+        }
+    }
+
+    #[test]
+    fn s27_a_gradual_correction_counts_if_it_exceeds_the_drift() {
+        let at_rate = |percent| jumps((0..20).map(|n| [100 * n, percent * n, 100 * n]));
+        assert_eq!([98, 99, 101, 102].map(at_rate), [true, false, false, true]);
+    }
+}
