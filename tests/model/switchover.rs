@@ -279,7 +279,8 @@ impl Model for Off {
                 let is_partial =
                     matches!(new.previous, Some((id, end)) if id == old.id && old.offset <= end);
                 // A writable replica that has lost its keys is unsafe with any quarantine.
-                if role == Role::WritableReplica && (!is_partial || old.has_restarted) {
+                let loses_keys = !is_partial || old.has_restarted || new.key_ends < old.key_ends;
+                if role == Role::WritableReplica && loses_keys {
                     return None;
                 }
                 state.servers[OLD] = Server {

@@ -113,7 +113,10 @@ impl Startup {
     async fn keeps_holders_alone(self, seconds: u32) {
         let mut server = self.server(seconds).await;
         let proxy = Proxy::in_front_of(server.addr()).await;
-        let target = Target::masters(vec![proxy.url()]).with("max-pause = '3s'");
+        let target = Target::masters(vec![proxy.url()]);
+        // A ticket needs the full quarantine.
+        until_new_clients_vote(&target).await;
+        let target = target.with("max-pause = '3s'");
         let holder = target.client().await;
         let kinds = Vec::from_iter(Kind::ALL.into_iter().filter(|kind| kind.has_guard()));
         let mut held = Vec::new();
