@@ -120,6 +120,25 @@ async fn whichever_permission_is_missing_status_names_all_that_fails() {
     }
 }
 
+/// Needs Redis 7.
+#[tokio::test]
+async fn status_notices_a_selector_that_leaves_out_the_counters() {
+    let rules = "+@all -@write ~* &* (+@write ~lock:*)";
+    let site = Site::start(Rented::Acl(rules), "lock:").await;
+    let failed = BTreeSet::from_iter(site.failures().await.into_keys());
+    assert_eq!(failed, Profile::PREFIX_ACL.failing());
+    let status = site.status().await;
+    assert_eq!(status.predicts(), failed, "{status:#?}");
+    let advice = &status.complaints[0];
+    let selector = &advice[advice.find('(').unwrap()..=advice.find(')').unwrap()];
+    site.server
+        .run(&format!("ACL SETUSER app {selector}"))
+        .await;
+    let failures = site.failures().await;
+    assert!(failures.is_empty(), "after {advice}: {failures:#?}");
+    assert_eq!(site.status().await.complaints, [""; 0]);
+}
+
 #[tokio::test]
 async fn all_features_work_on_what_is_known_of_dragonfly_and_garnet_with_a_warning() {
     use support::imitation::Imitation;

@@ -1,12 +1,13 @@
 //! Servers that take no scripts, but have commands of their own that compare and delete.
 
-use redquorum::{ExtendError, LockError, Redlock};
+use redquorum::{ExtendError, LockError, Redlock, Wait};
 
 use crate::health::SECOND;
 use crate::support;
-use crate::support::client::{cold, patient};
+use crate::support::client::{cold, connect, patient, until_all_vote};
+use crate::support::kind::Kind;
 use crate::support::server::Server;
-use crate::support::wait::LONG_TTL;
+use crate::support::wait::{LONG_TTL, finished};
 
 /// A server with a user who may do this.
 async fn server_allowing(commands: &str) -> (Server, Redlock) {
@@ -63,4 +64,48 @@ async fn a_server_on_which_no_lock_could_be_released_has_no_vote() {
         "{refused}"
     );
     assert!(server.keys().await.is_empty());
+}
+
+#[tokio::test]
+#[ignore = "needs Valkey 9.1: scripts/test-servers"]
+async fn without_lua_what_needs_scripts_fails_at_once_and_names_the_cause() {
+    let server = Server::start_with(&["--enable-module-command", "yes"]).await;
+    let builder = support::builder().masters([server.url()]);
+    let running = connect(builder.clone()).await;
+    let held = running.lock("held").ttl(LONG_TTL).await.unwrap();
+    server.run("MODULE UNLOAD lua").await;
+    for redlock in [&running, &cold(builder)] {
+        let states = redlock.masters().await.to_string();
+        assert!(
+            states.contains("Lua") && !states.contains("+eval"),
+            "{states}"
+        );
+        for kind in Kind::ALL {
+            let name = support::masters::unique("a");
+            let result = finished(kind.call(redlock, &name).acquire(Wait::Forever)).await;
+            if matches!(kind, Kind::Fenced | Kind::Shared | Kind::Election) {
+                let error = result.unwrap_err();
+                assert!(error.is_permanent(), "{kind:?}: {error}");
+                assert!(error.to_string().contains("Lua"), "{kind:?}: {error}");
+            } else {
+                result.unwrap().release().await.unwrap();
+            }
+        }
+        let error = redlock.list("").await.unwrap_err();
+        assert!(error.to_string().contains("Lua"), "{error}");
+    }
+    until_all_vote(&running).await;
+    held.extend(LONG_TTL).await.unwrap();
+}
+
+#[tokio::test]
+async fn no_permission_is_advised_for_scripts_that_were_renamed() {
+    let renamed = ["EVAL", "EVALSHA", "SCRIPT"].map(|name| ["--rename-command", name, ""]);
+    let server = Server::start_with(renamed.as_flattened()).await;
+    let redlock = cold(patient(support::builder().masters([server.url()])));
+    let states = redlock.masters().await.to_string();
+    assert!(
+        states.contains("renaming") && !states.contains("+eval"),
+        "{states}"
+    );
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ::redis::{cmd, from_redis_value};
+use ::redis::{Value, cmd, from_redis_value};
 
 use crate::format::key;
 use crate::master::redis::session::Session;
@@ -14,11 +14,11 @@ use crate::master::redis::wire::server_error::ServerError;
 
 /// A warning for each feature that fails, with the ACL rules that it lacks.
 pub(super) async fn check(session: &Session) -> Vec<Arc<str>> {
-    let (calls, keys) = match session.capabilities.takes_scripts {
+    let (calls, keys) = match session.capabilities.takes_scripts() {
         true => tokio::join!(missing_calls(session), missing_keys(session)),
         false => Default::default(),
     };
-    let rules = |needed: Calls| match session.capabilities.takes_scripts {
+    let rules = |needed: Calls| match session.capabilities.takes_scripts() {
         true => permissions::rules(needed.iter().filter(|call| calls.contains_key(*call))),
         false => format!("+eval +evalsha {}", permissions::rules(needed)),
     };
@@ -38,10 +38,15 @@ pub(super) async fn check(session: &Session) -> Vec<Arc<str>> {
         true => ", or undo their renaming",
         false => "",
     };
+    let refusal = session.capabilities.script_refusal;
+    let remedy = |rules: &str| match refusal.and_then(permissions::remedy_for_scripts) {
+        Some(remedy) => remedy.to_owned(),
+        None => format!("allow {rules}{renaming}"),
+    };
     let features = fenced.into_iter().chain(others);
     features
         .filter(|(_, rules)| !rules.trim().is_empty())
-        .map(|(failure, rules)| format!("{failure} here: allow {}{renaming}", rules.trim()).into())
+        .map(|(failure, rules)| format!("{failure} here: {}", remedy(rules.trim())).into())
         .collect()
 }
 
@@ -71,6 +76,13 @@ async fn missing_keys(session: &Session) -> Option<String> {
         .connection
         .ask(probe::access(&permissions::sample_keys(prefix, tag)))
         .await;
-    (ServerError::of_answer(&answer) == Some(ServerError::DeniedKey))
-        .then(|| permissions::helper_keys(prefix, tag))
+    let keys = permissions::helper_keys(prefix, tag);
+    if ServerError::of_answer(&answer) == Some(ServerError::DeniedKey) {
+        return Some(keys);
+    }
+    // A selector of its own works whichever of the user's selectors has these commands.
+    matches!(answer, Ok(Value::Int(0))).then(|| {
+        let commands = permissions::rules(permissions::COUNTERS);
+        format!("the selector ({commands} {keys}) for their counters")
+    })
 }

@@ -9,7 +9,7 @@ use super::{features, setup};
 use crate::core::Ttl;
 use crate::master::redis::link::Link;
 use crate::master::redis::session::Session;
-use crate::master::redis::session::capabilities::allows_eval;
+use crate::master::redis::session::capabilities::eval_refusal;
 use crate::master::redis::wire::permissions;
 use crate::master::redis::wire::probe;
 use crate::master::redis::wire::protocol;
@@ -138,7 +138,7 @@ async fn check_session(link: &Link, session: &Session, ttl: Ttl) -> MasterState 
 
 /// Fails if the server would grant a lock, but not extend or release it. Other refusals show in [`probe_writes`].
 async fn probe_upkeep(session: &Session) -> Result<(), Fault> {
-    if !session.capabilities.takes_scripts {
+    if !session.capabilities.takes_scripts() {
         return Ok(());
     }
     let (connection, prefix) = (&session.connection, &session.record.eligibility.key_prefix);
@@ -149,12 +149,12 @@ async fn probe_upkeep(session: &Session) -> Result<(), Fault> {
         }
     };
     let (eval, script, by_hash) = tokio::join!(
-        allows_eval(connection),
+        eval_refusal(connection),
         connection.ask(probe::upkeep(prefix)),
         by_hash
     );
     let remedy = match (eval, ServerError::of_answer(&script), by_hash) {
-        (Ok(false), ..) => "allow +eval",
+        (Ok(Some(error)), ..) => permissions::remedy_for_scripts(error).unwrap_or("allow +eval"),
         (_, Some(ServerError::DeniedCommand), _) => "allow +get, +pexpire and +del",
         (_, Some(ServerError::DeniedKey), _) => WRITE_ONLY,
         (.., Some(ServerError::DeniedCommand)) => "allow +evalsha",

@@ -6,6 +6,7 @@ use crate::format::token::ProcessName;
 use crate::master::Fault;
 use crate::master::redis::route::Connection;
 use crate::master::redis::wire::comparing::Comparing;
+use crate::master::redis::wire::permissions::remedy_for_scripts;
 use crate::master::redis::wire::protocol;
 use crate::master::redis::wire::server_error::ServerError;
 
@@ -13,7 +14,8 @@ use crate::master::redis::wire::server_error::ServerError;
 pub(crate) struct Capabilities {
     /// Its command to delete a lock without a script.
     pub(crate) comparing: Option<Comparing>,
-    pub(crate) takes_scripts: bool,
+    /// Why it runs no scripts, if so.
+    pub(crate) script_refusal: Option<ServerError>,
     /// Scripts are loaded and can be called by hash. Otherwise they are always sent in full.
     pub(crate) knows_scripts: bool,
     /// It reports changes of the keys that were checked.
@@ -40,28 +42,43 @@ impl Capabilities {
             protocol::load(connection),
             Comparing::find(connection, prefix),
         )?;
-        let takes_scripts = knows_scripts || allows_eval(connection).await?;
+        let script_refusal = if knows_scripts {
+            None
+        } else {
+            eval_refusal(connection).await?
+        };
         Ok(Self {
             comparing,
-            takes_scripts,
+            script_refusal,
             knows_scripts,
             tracks: tracking.is_some() && caching.is_some(),
-            wakes: subscribed && takes_scripts,
+            wakes: subscribed && script_refusal.is_none(),
         })
+    }
+
+    pub(crate) fn takes_scripts(self) -> bool {
+        self.script_refusal.is_none()
     }
 
     /// The fault of a server that has no way to release a lock.
     pub(crate) fn fault(self) -> Option<Fault> {
-        let cause = "NOPERM it allows neither EVAL nor DELIFEQ nor DELEX, so that locks can't be released (allow +eval +evalsha)";
-        (!self.takes_scripts && self.comparing.is_none()).then(|| Fault::Rejected {
-            cause: cause.into(),
-        })
+        let error = self.script_refusal.filter(|_| self.comparing.is_none())?;
+        // The code makes the fault permanent.
+        let cause =
+            "NOPERM it allows neither EVAL nor DELIFEQ nor DELEX, so that locks can't be released";
+        let remedy = remedy_for_scripts(error).unwrap_or("allow +eval +evalsha");
+        Some(Fault::rejected(cause, Some(remedy.to_owned())))
     }
 }
 
-pub(crate) async fn allows_eval(connection: &Connection) -> RedisResult<bool> {
+/// Why the server refuses `EVAL`, if it does.
+pub(crate) async fn eval_refusal(connection: &Connection) -> RedisResult<Option<ServerError>> {
     let script = cmd("EVAL").arg("return 1").arg(0).take();
-    Ok(connection.ask_optional(script).await?.is_some())
+    let answer = connection.ask(script).await;
+    match ServerError::of_answer(&answer) {
+        Some(error) if !error.affects_all_commands() => Ok(Some(error)),
+        _ => answer.map(|_| None),
+    }
 }
 
 /// Subscribes to this process's wake-up channel. Returns whether that worked, which takes RESP3.

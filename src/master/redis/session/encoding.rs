@@ -45,7 +45,7 @@ impl Form {
     /// Encodes one command.
     pub(super) fn cmd(self, command: &Command) -> Cow<'_, Cmd> {
         // Without a script, a release takes Valkey 9 0.6 µs and not 4.2.
-        let is_wanted = !self.capabilities.takes_scripts || command.action == Action::Release;
+        let is_wanted = !self.capabilities.takes_scripts() || command.action == Action::Release;
         let comparing = self.capabilities.comparing.filter(|_| is_wanted);
         match comparing.and_then(|comparing| comparing.without_script(command)) {
             Some(own) => Cow::Owned(own),
@@ -62,7 +62,9 @@ impl Form {
     pub(super) fn is_tracked(self, command: &Command) -> bool {
         let wants_tracking = match command.action {
             Action::Check => true,
-            Action::Extend { .. } => self.capabilities.takes_scripts && !command.token.is_shared(),
+            Action::Extend { .. } => {
+                self.capabilities.takes_scripts() && !command.token.is_shared()
+            }
             _ => false,
         };
         self.capabilities.tracks && wants_tracking
@@ -129,7 +131,7 @@ mod tests {
     const FORM: Form = Form {
         capabilities: Capabilities {
             comparing: None,
-            takes_scripts: true,
+            script_refusal: None,
             knows_scripts: true,
             tracks: true,
             wakes: true,

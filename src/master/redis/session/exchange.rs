@@ -27,7 +27,7 @@ impl Session {
 
     /// Sends commands in their cheapest form. Returns those that must be [sent again](Self::send_again).
     pub(crate) fn send_first(&self, commands: Vec<Queued>) -> impl Future<Output = Vec<Queued>> {
-        let batches = match self.capabilities.takes_scripts && !self.is_sharded() {
+        let batches = match self.capabilities.takes_scripts() && !self.is_sharded() {
             true => self.batching.allowed(),
             false => Batches::NONE,
         };

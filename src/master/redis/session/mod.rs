@@ -215,7 +215,8 @@ impl Session {
         if action.uses_counter() && self.status.generation.is_none() {
             return Some(Fault::NoGeneration);
         }
-        if !self.capabilities.takes_scripts && matches!(action, Action::Extend { fixed: None, .. })
+        if !self.capabilities.takes_scripts()
+            && matches!(action, Action::Extend { fixed: None, .. })
         {
             return Some(Fault::Rejected {
                 cause: "without scripts, it can't extend a lock to more than its first TTL".into(),
@@ -245,6 +246,9 @@ impl Session {
             self.is_demoted.store(true, Ordering::Relaxed);
             self.mark_broken();
         } else if error == ServerError::NoAuth {
+            self.mark_broken();
+        } else if error == ServerError::NoLua && self.capabilities.takes_scripts() {
+            // The next connection extends and releases locks without scripts.
             self.mark_broken();
         } else if let Some(fault) = refusal::unusable(cause) {
             lock(&self.troubles).writes = Some(fault);

@@ -14,6 +14,14 @@ pub(crate) const FENCED_LOCKS: Calls = &[
     "TIME",
 ];
 
+/// What a fenced lock calls on its counter.
+pub(crate) const COUNTERS: Calls = &[
+    "DEL KEY",
+    "HGETALL KEY",
+    "HINCRBY KEY field none",
+    "PEXPIRE KEY 1",
+];
+
 pub(crate) const READ_LOCKS: Calls = &[
     "EXISTS KEY",
     "PEXPIREAT KEY 1",
@@ -31,6 +39,19 @@ pub(crate) const LISTING: Calls = &["PTTL KEY", "SCAN 0 COUNT 1", "TIME", "ZRANG
 
 /// What all locks need.
 const LOCKS: &str = "+set +get +del +pexpire +eval +evalsha";
+
+const NO_LUA: &str = "start the server with Lua scripting, which is unloaded or turned off";
+
+/// The remedy for a server that refuses `EVAL` with this error, if no permission would help.
+pub(crate) fn remedy_for_scripts(error: ServerError) -> Option<&'static str> {
+    match error {
+        ServerError::NoLua => Some(NO_LUA),
+        ServerError::UnknownCommand => {
+            Some("undo the renaming of EVAL, or use a server with scripts")
+        }
+        _ => None,
+    }
+}
 
 /// The rules that allow these commands, as in `+exists +time`.
 pub(crate) fn rules<'a>(calls: impl IntoIterator<Item = &'a &'a str>) -> String {
@@ -82,6 +103,7 @@ pub(crate) fn remedy(error: ServerError, command: &Command, prefix: &[u8]) -> Op
                 false => format!("allow {locks}"),
             }
         }
+        ServerError::NoLua => NO_LUA.into(),
         ServerError::CrossSlot => "on a sharded server, use no stray } in this lock's name".into(),
         _ if !error.is_permanent() || error == ServerError::Database => return None,
         _ if is_fenced => format!("fenced locks need {} {LOCKS}", rules(FENCED_LOCKS)),
@@ -98,6 +120,7 @@ pub(crate) fn remedy_for_reading(
 ) -> Option<String> {
     match error {
         ServerError::DeniedKey => Some(format!("allow {}", lock_keys(prefix, tag))),
+        ServerError::NoLua => Some(NO_LUA.into()),
         ServerError::DeniedCommand | ServerError::UnknownCommand => {
             Some(format!("listing locks needs {} +get +eval", rules(LISTING)))
         }

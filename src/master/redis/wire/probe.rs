@@ -2,6 +2,7 @@
 
 use ::redis::{Cmd, cmd};
 
+use super::permissions::COUNTERS;
 use super::script::RELEASE;
 use crate::format::key;
 
@@ -38,10 +39,13 @@ pub(crate) fn release_by_hash(prefix: &[u8]) -> Cmd {
         .take()
 }
 
-/// Refused if the ACL forbids a script with both of these keys, or reading the second.
+/// Refused if the ACL forbids a script with a lock and its counter, or reading the counter. The
+/// reply is 0 if it forbids updating the counter.
 pub(crate) fn access(keys: &[Vec<u8>; 2]) -> Cmd {
-    let script = "return redis.call('GET', KEYS[2])";
-    cmd("EVAL").arg((script, 2, &keys[0], &keys[1])).take()
+    let script = include_str!("../../scripts/counter_access.lua");
+    cmd("EVAL")
+        .arg((script, 2, &keys[0], &keys[1], COUNTERS))
+        .take()
 }
 
 /// Refused by a sharded server, unless the prefix has a hash tag.

@@ -27,6 +27,8 @@ pub(crate) enum ServerError {
     Misconf,
     Moved,
     NoAuth,
+    /// It knows `EVAL`, but its Lua engine is unloaded or turned off.
+    NoLua,
     NoReplicas,
     NoScript,
     OutOfMemory,
@@ -76,6 +78,12 @@ const PREFIXES: &[(&str, ServerError)] = &[
     (
         "This instance has cluster support disabled",
         ServerError::UnknownCommand,
+    ),
+    // Valkey 9.1, and Garnet.
+    ("Could not find scripting engine", ServerError::NoLua),
+    (
+        "This instance has Lua scripting support disabled",
+        ServerError::NoLua,
     ),
     ("unknown command", ServerError::UnknownCommand),
     ("Unknown command", ServerError::UnknownCommand),
@@ -145,7 +153,7 @@ impl ServerError {
         self.is_denial()
             || matches!(
                 self,
-                Self::UnknownCommand | Self::CrossSlot | Self::Database
+                Self::UnknownCommand | Self::NoLua | Self::CrossSlot | Self::Database
             )
     }
 
@@ -225,6 +233,7 @@ mod tests {
                 DeniedCommand,
             ),
             ("ERR unknown command 'SCAN'", UnknownCommand),
+            ("ERR Could not find scripting engine 'lua'", NoLua),
             ("", Other),
         ] {
             assert_eq!(ServerError::of_text(text), error, "{text}");
