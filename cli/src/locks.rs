@@ -188,12 +188,7 @@ impl Unlock {
             }
         }
         let line = match removed {
-            0 if locks.is_empty() => match redlock.inspect(name).await {
-                Inspection::Free => format!("nobody has {name:?}"),
-                _ => format!(
-                    "removed nothing: no redquorum lock {name:?} was found, but no quorum says that it is free"
-                ),
-            },
+            0 if locks.is_empty() => describe_missing(redlock, name).await?,
             0 => format!("removed nothing: {name:?} was released or changed hands meanwhile"),
             1 => format!("removed 1 holder of {name:?}"),
             _ => format!("removed {removed} holders of {name:?}"),
@@ -230,16 +225,6 @@ impl Unlock {
 
     async fn find(&self, redlock: &Redlock, name: &str) -> Result<Vec<LockInfo>, Exit> {
         let mut locks = redlock.find(name).await?;
-        if locks.is_empty()
-            && matches!(
-                redlock.inspect(name).await,
-                Inspection::Held(_) | Inspection::NotALock
-            )
-        {
-            return Err(Exit::Usage(format!(
-                "the key {name:?} exists but is not a redquorum lock; nothing was removed"
-            )));
-        }
         if let Some(wanted) = self.holder.as_ref().filter(|_| !locks.is_empty()) {
             for lock in &mut locks {
                 lock.holders
@@ -277,6 +262,22 @@ impl Unlock {
             true => Ok(()),
             false => Err(Exit::Unconfirmed),
         }
+    }
+}
+
+/// Says why `unlock` has found nothing to remove. A key that is not this library's is an error.
+async fn describe_missing(redlock: &Redlock, name: &str) -> Result<String, Exit> {
+    match redlock.inspect(name).await {
+        Inspection::Free => Ok(format!("nobody has {name:?}")),
+        Inspection::Held(holders) if !holders.iter().any(Holder::is_foreign) => Ok(format!(
+            "removed nothing: {name:?} was free, and has been taken meanwhile"
+        )),
+        Inspection::Held(_) | Inspection::NotALock => Err(Exit::Usage(format!(
+            "the key {name:?} exists but is not a redquorum lock; nothing was removed"
+        ))),
+        _ => Ok(format!(
+            "removed nothing: no redquorum lock {name:?} was found, but no quorum says that it is free"
+        )),
     }
 }
 

@@ -1,7 +1,10 @@
 //! Keys that hold an application's data or another library's lock.
 
+use tokio::io::{self, AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
 use crate::shell::Host;
-use crate::support::{fleet::Fleet, inspect};
+use crate::support::{fleet::Fleet, inspect, resp, wait::LONG_TTL};
 
 async fn store(fleet: &Fleet, command: &[&str]) {
     for url in fleet.urls() {
@@ -101,4 +104,47 @@ async fn a_waiter_names_the_data_that_keeps_it_from_a_quorum() {
     let _waiter = host.start("redquorum run a --owner myself -- true 2>err");
     host.wait_for("err", "another library").await;
     assert!(!host.read("err").contains("myself"));
+}
+
+/// Relays one connection, and sets `job` to `token` before the second request that names it.
+async fn lock_between_reads(listener: TcpListener, fleet: &Fleet, token: &str) -> io::Result<()> {
+    let (mut requests, mut to_client) = listener.accept().await?.0.into_split();
+    let (mut replies, mut to_master) = TcpStream::connect(fleet[0].addr()).await?.into_split();
+    tokio::spawn(async move { io::copy(&mut replies, &mut to_client).await });
+    let mut buffer = Vec::new();
+    let mut was_read = false;
+    while requests.read_buf(&mut buffer).await? > 0 {
+        while let Some(request) = resp::take_frame(&mut buffer) {
+            if resp::words(&request).contains(&&b"job"[..]) {
+                if was_read {
+                    store(fleet, &["SETEX", "job", "600", token]).await;
+                }
+                was_read = true;
+            }
+            to_master.write_all(&request).await?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_lock_that_is_taken_while_the_command_looks_is_not_foreign() {
+    let fleet = Fleet::start(1).await;
+    let other = fleet
+        .client()
+        .await
+        .lock("other")
+        .ttl(LONG_TTL)
+        .await
+        .unwrap();
+    for (command, answer) in [("unlock -y", "meanwhile"), ("who", other.token())] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let host = Host::new(&[format!("redis://{}", listener.local_addr().unwrap())]);
+        let line = format!("redquorum {command} job");
+        let relay = lock_between_reads(listener, &fleet, other.token());
+        // The command may reset the connection when it exits.
+        let (ran, _) = tokio::join!(host.run(&line), relay);
+        ran.gave(0, answer);
+        assert_eq!(fleet[0].ask::<usize>("DEL job").await, 1);
+    }
 }
