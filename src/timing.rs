@@ -20,6 +20,9 @@ pub(crate) const SHORT_TIMEOUT: Duration = ms(50);
 /// The longest that a round waits for a master that its verdict needs.
 pub(crate) const LONGEST_TIMEOUT: Duration = secs(1);
 
+/// Longer timeouts are cut to this century, so that their sums and multiples can't overflow.
+pub(crate) const FOR_EVER: Duration = secs(100 * 365 * 24 * 60 * 60);
+
 /// How long a round waits for a master that its verdict needs.
 pub(crate) fn verdict_timeout(ttl: Duration) -> Duration {
     (ttl / 10).clamp(SHORT_TIMEOUT, LONGEST_TIMEOUT)

@@ -132,6 +132,7 @@ pub struct Cluster {
     #[serde(deserialize_with = "value::urls")]
     pub nodes: Vec<String>,
     /// The number of voter slots; the same in all clients.
+    #[serde(deserialize_with = "value::required_count")]
     pub masters: usize,
 }
 

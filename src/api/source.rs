@@ -24,6 +24,14 @@ impl Source {
         }
     }
 
+    fn route_mut(&mut self) -> Option<&mut Route> {
+        match self {
+            Source::Redis(route) => Some(route),
+            #[cfg(feature = "testing")]
+            Source::Memory(_) => None,
+        }
+    }
+
     pub(super) fn uses_tls(&self) -> bool {
         matches!(self, Source::Redis(route) if route.uses_tls())
     }
@@ -81,6 +89,25 @@ pub(super) fn check_distinct(sources: &[Source]) -> Result<(), ConfigError> {
         if !seen.insert(source.address()) {
             let address = source.address().clone();
             return Err(ConfigError::DuplicateMaster { address });
+        }
+    }
+    Ok(())
+}
+
+/// Gives Sentinel groups with the same name different addresses. If they share a sentinel, they are
+/// one group. Any other duplicate shows when it connects, and has one vote (S14).
+pub(super) fn name_apart(sources: &mut [Source]) -> Result<(), ConfigError> {
+    let addresses = Vec::from_iter(sources.iter().map(|source| source.address().clone()));
+    let mut seen = HashSet::new();
+    for route in sources.iter_mut().filter_map(Source::route_mut) {
+        let address = route.address().clone();
+        for sentinel in route.sentinels() {
+            if !seen.insert((address.clone(), sentinel)) {
+                return Err(ConfigError::DuplicateMaster { address });
+            }
+        }
+        if addresses.iter().filter(|other| **other == address).count() > 1 {
+            route.name_after_sentinel();
         }
     }
     Ok(())

@@ -17,7 +17,7 @@ use crate::master::{Action, Command};
 use crate::round::read::Reading;
 use crate::round::replies::Replies;
 use crate::round::{self, AnyQuorum};
-use crate::timing::DEFAULT_TTL;
+use crate::timing::{DEFAULT_TTL, PAGE_TIMEOUT};
 
 /// The marker of one run.
 pub(crate) struct Marker {
@@ -117,7 +117,9 @@ fn restore_missing(mut reads: Replies, read: Arc<Command>) {
         reading.until(has_copy).await;
         if let Some(copy) = committed_copy(&reading, 0) {
             // The new copy must expire first, or the masters would pass the marker back and forth for ever.
-            let delays = 2 * reads.now().since(began) + masters.short_timeout();
+            // A very long master timeout would leave nothing of its life.
+            let write = masters.short_timeout().min(PAGE_TIMEOUT);
+            let delays = 2 * reads.now().since(began) + write;
             let life = copy.remaining.saturating_sub(delays);
             restore(&masters, reads.agreed(), &read.key, &copy.token, life);
         }

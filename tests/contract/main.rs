@@ -6,6 +6,7 @@
 mod busy;
 mod cancellation;
 mod distance;
+mod extremes;
 mod max_outage;
 mod outage;
 mod waiters;

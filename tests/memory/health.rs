@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redquorum::{Incident, Survives};
+use redquorum::{Incident, MemoryMaster, Survives};
 use tokio::time::sleep;
 
 use crate::setup::*;
@@ -47,4 +47,23 @@ async fn what_max_pause_gives_up_is_stated() {
             .to_string()
             .contains("max_pause")
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_master_that_grants_no_lock_has_no_vote() {
+    let faults: [fn(&MemoryMaster); 3] = [
+        |master| master.reject(true),
+        MemoryMaster::stall,
+        MemoryMaster::cut_off,
+    ];
+    for fail in faults {
+        let masters = masters::<1>();
+        let redlock = redlock(&masters);
+        fail(&masters[0]);
+        let states = redlock.masters().await;
+        assert!(!states.has_quorum(), "{states}");
+        redlock.lock(KEY).try_once().await.unwrap_err();
+        heal(&masters).await;
+        assert!(redlock.masters().await.has_quorum());
+    }
 }

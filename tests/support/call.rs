@@ -26,7 +26,13 @@ pub struct Call {
     pub run: String,
     /// The minimum hold of `MinHold`.
     pub min_hold: Duration,
+    /// The minimum hold of the other kinds.
+    pub any_min_hold: Duration,
     pub max_outage: Option<Duration>,
+    pub heartbeat: Option<Duration>,
+    /// The period of a job, or for how long its run is remembered.
+    pub span: Option<Duration>,
+    pub skew: Option<Duration>,
     pub(crate) ticket: Option<Ticket>,
     size: usize,
     ttl: Option<Duration>,
@@ -41,7 +47,11 @@ impl Call {
             name: name.to_owned(),
             run: "run".to_owned(),
             min_hold: DAY,
+            any_min_hold: Duration::ZERO,
             max_outage: None,
+            heartbeat: None,
+            span: None,
+            skew: None,
             ticket: None,
             size: 1,
             ttl: None,
@@ -110,7 +120,10 @@ impl Call {
     }
 
     fn configure<K: redquorum::Kind>(&self, request: Request<K>, wait: Wait) -> Request<K> {
-        let mut request = request.wait(wait);
+        let mut request = request.wait(wait).min_hold(self.any_min_hold);
+        if let Some(timeout) = self.heartbeat {
+            request = request.heartbeat(timeout);
+        }
         if let Some(ttl) = self.ttl {
             request = request.ttl(ttl);
         }
@@ -140,7 +153,7 @@ impl Call {
             }
             Kind::MinHold => Held::One(request.min_hold(self.min_hold).await?),
             #[allow(deprecated)]
-            Kind::OncePer => match request.once_per(PERIOD).await? {
+            Kind::OncePer => match request.once_per(self.span.unwrap_or(PERIOD)).await? {
                 Some(run) => Held::One(run.guard),
                 None => return Ok(None),
             },
@@ -155,6 +168,9 @@ impl Call {
                 let mut election = redlock.election(name);
                 if let Some(ttl) = self.ttl {
                     election = election.ttl(ttl);
+                }
+                if let Some(timeout) = self.heartbeat {
+                    election = election.heartbeat(timeout);
                 }
                 Held::Leader(election.campaign().await?)
             }
@@ -188,15 +204,19 @@ impl Call {
     fn run_section(self, wait: Wait, section: Section) -> Boxed<Result<bool, HoldError>> {
         let request = self.configure(self.redlock.lock(&self.name), wait);
         Box::pin(async move {
-            let once = match self.kind {
+            let remember_for = self.span.unwrap_or(DAY);
+            let mut once = match self.kind {
                 Kind::Run => return request.run(section).await.map(|()| true),
                 Kind::RunSpawned => return request.run_spawned(section).await.map(|()| true),
                 Kind::Blocking => return run_in_thread(request, section).await.map(|()| true),
-                Kind::Once | Kind::OnceSpawned => request.once(&self.run, DAY),
-                Kind::OnceUntilSuccess => request.once(&self.run, DAY).until_success(),
-                Kind::OnceEvery => request.once_every(PERIOD),
+                Kind::Once | Kind::OnceSpawned => request.once(&self.run, remember_for),
+                Kind::OnceUntilSuccess => request.once(&self.run, remember_for).until_success(),
+                Kind::OnceEvery => request.once_every(self.span.unwrap_or(PERIOD)),
                 other => unreachable!("{other:?} has no section"),
             };
+            if let Some(skew) = self.skew {
+                once = once.skew(skew);
+            }
             let job = |run: RunHandle| section(LeaseHandle::clone(&run));
             let outcome = match self.kind {
                 Kind::OnceSpawned => once.run_spawned(job).await?,

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use super::{Builder, ConfigError};
 use crate::api::redlock::Redlock;
-use crate::api::source::{Source, check_distinct, clock_for};
+use crate::api::source::{Source, check_distinct, clock_for, name_apart};
 use crate::core::{Drift, Quorum, Ttl};
 use crate::error::as_text;
 use crate::master::{Eligibility, Network, Timeouts};
 use crate::settings::LongestOverlap;
-use crate::timing::{DEFAULT_TTL, LEAST_TIMEOUT};
+use crate::timing::{DEFAULT_TTL, FOR_EVER, LEAST_TIMEOUT};
 
 /// The maximum length of an owner label in bytes. The label is sent with each command.
 const LONGEST_OWNER: usize = 64;
@@ -25,11 +25,13 @@ impl Builder {
     pub fn build(self) -> Result<Redlock, ConfigError> {
         let mut settings = self.settings;
         settings.drift = Drift::new(self.drift_factor, self.drift_floor)?;
+        settings.master_timeout = settings.master_timeout.map(|time| time.min(FOR_EVER));
         settings.retry.backoff()?;
         check_timeout("master", settings.short_timeout())?;
         check_timeout("connect", self.connect_timeout)?;
         check_owner(settings.owner.as_deref())?;
-        let sources = self.sources.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let mut sources = self.sources.into_iter().collect::<Result<Vec<_>, _>>()?;
+        name_apart(&mut sources)?;
         check_distinct(&sources)?;
         settings.quorum = match self.quorum {
             Some(needed) => Quorum::new(sources.len(), needed)?,
@@ -60,7 +62,7 @@ impl Builder {
         let timeouts = Timeouts {
             command: settings.short_timeout(),
             verdict: settings.verdict_timeout(DEFAULT_TTL),
-            connect: self.connect_timeout,
+            connect: self.connect_timeout.min(FOR_EVER),
         };
         let mut network = Network::new(timeouts, self.credentials, self.tls).map_err(|error| {
             ConfigError::File {

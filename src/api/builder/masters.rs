@@ -25,6 +25,8 @@ impl Builder {
     /// group in the place of the host, `redis://user:password@mymaster`. List all sentinels if you can. One is enough:
     /// the client learns the others from it, and ignores it while it is cut off from them.
     ///
+    /// Independent groups may have the same name. Reports then add a sentinel's address to it.
+    ///
     /// After a failover, the new primary has no vote for the [quarantine](Self::restart_quarantine) and ten seconds
     /// more, unless it has provably lost nothing. So a group alone grants no locks for that time. Held locks [survive it](Self::survive_failover).
     ///

@@ -48,6 +48,10 @@ pub(super) fn count<'de, D: Deserializer<'de>, T: Deserialize<'de> + FromStr>(
     })
 }
 
+pub(super) fn required_count<'de, D: Deserializer<'de>>(from: D) -> Result<usize, D::Error> {
+    count(from)?.ok_or_else(|| D::Error::custom("expected a number"))
+}
+
 pub(super) fn fraction<'de, D: Deserializer<'de>>(from: D) -> Result<Option<f64>, D::Error> {
     given(from, "expected a number such as 0.01", |text| {
         text.parse().ok()

@@ -22,6 +22,7 @@ use self::view::MemoryMasterView;
 use super::read::Content;
 use super::{Action, Caller, Command, Eligibility, Fault, Reply};
 use crate::runtime::mutex::lock;
+use crate::timing::FOR_EVER;
 
 /// A master in the memory of this process, whose keys expire by tokio's clock,
 /// so that a test with paused time is exact and takes no time. It can be made
@@ -141,7 +142,7 @@ impl MemoryMaster {
 
     /// Delays each command and each answer by this much.
     pub fn delay(&self, each_way: Duration) {
-        self.memory().delay = each_way;
+        self.memory().delay = each_way.min(FOR_EVER);
     }
 
     /// Loses the next commands on their way: they are not executed, and not
@@ -210,7 +211,7 @@ impl MemoryMaster {
     fn set_entry(&self, key: &[u8], value: Value, ttl: Option<Duration>) {
         let entry = Entry {
             value,
-            expires: ttl.map(|ttl| Instant::now() + ttl),
+            expires: ttl.map(|ttl| Instant::now() + ttl.min(FOR_EVER)),
         };
         let mut memory = self.memory();
         memory.keys.insert(key.to_vec(), entry);

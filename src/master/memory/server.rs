@@ -155,11 +155,15 @@ impl Memory {
         }
     }
 
+    pub(super) fn rejection(&self) -> Option<Fault> {
+        self.rejects.then(|| Fault::Rejected {
+            cause: "ERR it rejects everything".into(),
+        })
+    }
+
     fn reply(&mut self, client: &Client, command: &Command, now: Instant) -> Reply {
-        if self.rejects {
-            return Err(Fault::Rejected {
-                cause: "ERR it rejects everything".into(),
-            });
+        if let Some(fault) = self.rejection() {
+            return Err(fault);
         }
         let answer = if self.clients.is_behind_writer(client, command, now) {
             self.executed += 1;

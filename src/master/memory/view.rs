@@ -19,7 +19,7 @@ use crate::master::{
     Caller, Command, Eligibility, Fault, Listener, Master, MasterState, Need, Persistence, ReplyTo,
     Setup, UnconfirmedRelease,
 };
-use crate::timing::PAGE_TIMEOUT;
+use crate::timing::{LONGEST_TIMEOUT, PAGE_TIMEOUT};
 
 pub(crate) struct MemoryMasterView {
     master: MemoryMaster,
@@ -165,25 +165,33 @@ impl Master for MemoryMasterView {
     }
 
     fn state(&self, ttl: Ttl) -> Pin<Box<dyn Future<Output = MasterState> + Send + '_>> {
-        let address = self.address().clone();
-        let state = match self.master.fault() {
-            Some(fault) => MasterState::unconnected(address, fault),
-            None => MasterState {
-                connected: true,
-                fault: self
-                    .eligibility
-                    .quarantined(ttl, self.term(), self.eligibility.clock.now()),
-                setup: Some(Setup {
+        Box::pin(async move {
+            let address = self.address().clone();
+            if let Some(fault) = self.master.fault() {
+                return MasterState::unconnected(address, fault);
+            }
+            let mut state = MasterState::new(address);
+            state.connected = true;
+            state.age = self.master.up_for();
+            let is_stalled = self.master.memory().reach == Reach::Stalled;
+            let after = LONGEST_TIMEOUT;
+            if is_stalled && timeout(after, self.master.read(&[])).await.is_err() {
+                state.fault = Some(Fault::TimedOut { after });
+                return state;
+            }
+            state.latency = Some(self.master.round_trip());
+            state.fault = self.master.memory().rejection();
+            if state.fault.is_none() {
+                let now = self.eligibility.clock.now();
+                state.fault = self.eligibility.quarantined(ttl, self.term(), now);
+                state.setup = Some(Setup {
                     evicts: Some(false),
                     persistence: Persistence::NoLastSnapshot,
                     ..Setup::default()
-                }),
-                age: self.master.up_for(),
-                latency: Some(self.master.round_trip()),
-                ..MasterState::new(address)
-            },
-        };
-        std::future::ready(state).boxed()
+                });
+            }
+            state
+        })
     }
 
     fn read<'a>(&'a self, query: Query<'a>) -> Pending<'a, Vec<Content>> {

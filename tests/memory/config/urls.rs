@@ -146,3 +146,14 @@ fn a_list_of_sockets_with_one_slash_is_several_masters() {
     let builder = redquorum::Redlock::builder().masters(["unix:/a,redis+unix:/b,unix:///c"]);
     assert_eq!(builder.build().unwrap().addresses().count(), 3);
 }
+
+#[test]
+fn the_masters_of_a_cluster_are_counted_by_a_number_or_a_string() {
+    let voters = |masters: &str| {
+        let json = format!(r#"{{"cluster": {{"nodes": "redis://a", "masters": {masters}}}}}"#);
+        let config: Config = serde_json::from_str(&json).ok()?;
+        Some(config.cluster?.masters)
+    };
+    assert_eq!(["3", r#""3""#].map(voters), [Some(3); 2]);
+    assert_eq!(["-1", "null", r#""""#, r#""x""#].map(voters), [None; 4]);
+}

@@ -1,15 +1,17 @@
 //! One server has one vote, under however many names, and a replica has none
 //! (S14).
 
+use std::collections::HashSet;
 use std::time::Instant;
 
-use redquorum::{ExtendError, Fault, LockError, Redlock, ReleaseError};
+use redquorum::{ConfigError, ExtendError, Fault, LockError, Redlock, ReleaseError};
 
 use crate::health::state;
 use crate::quarantine::{assert_promoted, follow, grow_up, long_quarantine};
 use crate::support;
 use crate::support::client::{cold, connect, until_health};
 use crate::support::fleet::Fleet;
+use crate::support::sentinels::{GROUP, watching};
 use crate::support::wait::{LIMIT, LONG_TTL};
 
 /// A client of five masters, of which the last is the first under another name.
@@ -103,6 +105,39 @@ async fn s14_a_master_that_becomes_a_replica_is_known_as_one_at_its_first_refusa
     }
     until_health(&redlock, |states| {
         states.masters()[0].fault == Some(Fault::Replica)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn s14_groups_with_one_name_have_a_vote_for_each_primary() {
+    let fleet = Fleet::start(3).await;
+    let mut sentinels = Vec::new();
+    for primary in [0, 1, 2, 0] {
+        sentinels.push(watching(fleet[primary].addr().port(), &[]).await);
+    }
+    let groups = |lists: [&[usize]; 3]| {
+        lists.iter().fold(support::builder(), |builder, list| {
+            let urls = list.iter().map(|number| sentinels[*number].url());
+            builder.sentinel(format!("redis://{GROUP}"), urls)
+        })
+    };
+
+    let independent = connect(groups([&[0], &[1], &[2]])).await;
+    assert_eq!(independent.addresses().collect::<HashSet<_>>().len(), 3);
+    let lock = fleet.hold(independent.lock("a")).await;
+    lock.release().await.unwrap();
+
+    let shared_sentinel = groups([&[0, 3], &[1], &[3]]).build();
+    assert!(matches!(
+        shared_sentinel,
+        Err(ConfigError::DuplicateMaster { .. })
+    ));
+
+    let shared_primary = cold(groups([&[0], &[1], &[3]]));
+    until_health(&shared_primary, |states| {
+        assert!(states.voting() <= 2, "{states}");
+        states.voting() == 2 && states.masters().iter().all(|master| master.connected)
     })
     .await;
 }

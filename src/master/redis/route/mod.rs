@@ -55,14 +55,9 @@ pub(crate) struct Route {
 impl Route {
     pub(crate) fn new(client: Client) -> Self {
         let info = client.get_connection_info();
-        let address = match info.addr() {
-            // Paths are case-sensitive.
-            path @ ConnectionAddr::Unix(_) => path.to_string(),
-            host => host.to_string().to_ascii_lowercase(),
-        };
         Self {
             endpoint: Box::new(Endpoint::new(info.clone())),
-            address: address.into(),
+            address: normalised(info.addr()).into(),
             group: None,
             slot: None,
         }
@@ -122,6 +117,22 @@ impl Route {
         &self.address
     }
 
+    /// The addresses of the listed sentinels, if it has any.
+    pub(crate) fn sentinels(&self) -> BTreeSet<String> {
+        let sentinels = self.endpoints().filter(|endpoint| endpoint.is_sentinel);
+        sentinels
+            .map(|sentinel| normalised(sentinel.info.addr()))
+            .collect()
+    }
+
+    /// Adds a sentinel to the display name, to tell this group from others with its name.
+    pub(crate) fn name_after_sentinel(&mut self) {
+        if let Some(sentinel) = self.sentinels().first() {
+            let (name, _) = self.endpoint.address();
+            self.address = format!("{name} (sentinel {sentinel})").into();
+        }
+    }
+
     pub(crate) fn slot(&self) -> Option<usize> {
         self.slot.as_ref().map(|(slot, _)| *slot)
     }
@@ -164,6 +175,14 @@ impl Route {
     #[cfg(feature = "testing")]
     pub(crate) fn is_simulated(&self) -> bool {
         self.endpoint.connector.is_some()
+    }
+}
+
+fn normalised(address: &ConnectionAddr) -> String {
+    match address {
+        // Paths are case-sensitive.
+        path @ ConnectionAddr::Unix(_) => path.to_string(),
+        host => host.to_string().to_ascii_lowercase(),
     }
 }
 
