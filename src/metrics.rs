@@ -10,6 +10,7 @@ use metrics::{
 };
 
 use crate::runtime::mutex::lock;
+use crate::runtime::per_process::PerProcess;
 
 const REQUESTS: &str = "redquorum_requests_total";
 const WAIT: &str = "redquorum_wait_seconds";
@@ -76,12 +77,10 @@ pub(crate) fn not_connected(master: &Arc<str>) {
 }
 
 fn count_connections(master: &Arc<str>, change: isize) {
-    // Keyed by process id, because a forked child has none of its parent's connections.
-    static COUNTS: Mutex<BTreeMap<(u32, Arc<str>), isize>> = Mutex::new(BTreeMap::new());
+    // A forked child has none of its parent's connections.
+    static COUNTS: PerProcess<Mutex<BTreeMap<Arc<str>, isize>>> = PerProcess::new();
     let mut counts = lock(&COUNTS);
-    let count = counts
-        .entry((std::process::id(), master.clone()))
-        .or_default();
+    let count = counts.entry(master.clone()).or_default();
     *count += change;
     gauge!(CONNECTED, "master" => master.to_string()).set(u8::from(*count > 0));
 }

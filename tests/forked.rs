@@ -10,11 +10,14 @@ use std::io::{PipeWriter, Read, Write, pipe};
 use std::os::unix::net::UnixStream;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::exit;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc;
+use std::thread;
 
 use fork::{Fork, fork, waitpid};
 use futures::FutureExt;
 use libtest_mimic::{Arguments, Trial};
-use redquorum::{Guard, LockError, Redlock};
+use redquorum::{Guard, LockError, Redlock, blocking};
 use redquorum_test_support as support;
 use support::fleet::Fleet;
 use support::wait::{LIMIT, LONG_TTL, finished};
@@ -30,6 +33,10 @@ fn main() {
         Trial::test("s04_forked_workers_share_no_token", || {
             workers_share_no_token("single-threaded", single_threaded);
             workers_share_no_token("multi-threaded", multi_threaded);
+            Ok(())
+        }),
+        Trial::test("a_worker_waits_for_no_thread_of_its_parent", || {
+            workers_are_forked_beside_a_busy_thread();
             Ok(())
         }),
         // Last, because it starts the library's thread in this process.
@@ -105,6 +112,40 @@ fn a_worker_drops_its_copies() {
     let token = Some(lock.token().as_bytes());
     let held = values.iter().filter(|value| value.as_deref() == token);
     assert_eq!(held.count(), 3, "{values:?}");
+}
+
+/// The thread spends much of its time under the library's mutexes, which a fork copies as locked.
+fn workers_are_forked_beside_a_busy_thread() {
+    let fleet = single_threaded().block_on(Fleet::start(1));
+    let redlock = fleet.cold_client();
+    let is_done = AtomicBool::new(false);
+    let work = || {
+        thread::spawn(|| {
+            thread::sleep(LIMIT);
+            exit(2);
+        });
+        let lock = blocking::block_on(redlock.lock("a").into_future()).unwrap();
+        blocking::block_on(lock.release()).unwrap();
+    };
+    let failure = thread::scope(|scope| {
+        let (start, started) = mpsc::channel();
+        let (redlock, is_done) = (&redlock, &is_done);
+        scope.spawn(move || {
+            // A thread that is just starting holds locks of the standard library.
+            blocking::block_on(async { tokio::spawn(async {}).await.unwrap() });
+            start.send(()).unwrap();
+            while !is_done.load(Ordering::Relaxed) {
+                blocking::block_on(redlock.settled());
+                assert!(redlock.shutting_down().now_or_never().is_none());
+            }
+        });
+        started.recv().unwrap();
+        let mut statuses = (0..50).map(|_| waitpid(in_a_fork(work)).unwrap());
+        let failure = statuses.find(|status| *status != 0);
+        is_done.store(true, Ordering::Relaxed);
+        failure
+    });
+    assert_eq!(failure, None, "a worker hung or failed");
 }
 
 /// Runs this in a child process, which ends with it; gives the child's number.

@@ -45,7 +45,7 @@ pub struct Released {
 
 impl Guard {
     pub(crate) fn new(lease: Arc<LeaseState>) -> Self {
-        let _active = lease.claim().coordinator.activity.users.token();
+        let _active = lease.claim().coordinator.activity().users.token();
         Self { lease, _active }
     }
 

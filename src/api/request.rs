@@ -279,7 +279,7 @@ impl<K: Kind> Request<K> {
         #[cfg(feature = "metrics")]
         let began = std::time::Instant::now();
         // The token outlives the acquisition, so that a shutdown also waits for the releases of an attempt that it cancels.
-        let activity = &self.coordinator.activity;
+        let activity = self.coordinator.activity();
         let _active = activity.users.token();
         let ending = match K::HANDLES_DRAIN {
             true => &activity.stopping,

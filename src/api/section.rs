@@ -58,7 +58,7 @@ where
     S: Future,
 {
     let lease = LeaseHandle::of_all(guards);
-    let activity = &guards[0].state().claim().coordinator.activity;
+    let activity = guards[0].state().claim().coordinator.activity();
     let ended = {
         let mut section = pin!(section(lease.clone()));
         tokio::select! {

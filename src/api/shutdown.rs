@@ -61,7 +61,7 @@ impl Redlock {
     ///
     /// It never takes a lock from a guard, whose owner may be in the middle of a write. Such owners can watch
     /// [`shutting_down`](Self::shutting_down). In a forked child, the guards and requests that the parent had at
-    /// the fork count until the child drops them.
+    /// the fork don't count.
     ///
     /// # Errors
     ///
@@ -75,8 +75,8 @@ impl Redlock {
     ///
     /// The shutdown begins at the first poll, and can't be undone.
     pub async fn shutdown(&self, limit: Duration) -> Result<(), ShutdownError> {
-        let activity = &self.coordinator.activity;
-        self.close();
+        let activity = self.coordinator.activity();
+        activity.close();
         activity.stopping.cancel();
         timeout(limit, self.released())
             .await
@@ -110,9 +110,9 @@ impl Redlock {
     ///
     /// Step 1 happens at the first poll, and can't be undone. If the future is dropped before step 3, the sections go on.
     pub async fn drain(&self, limit: Duration) -> Result<(), ShutdownError> {
-        let activity = &self.coordinator.activity;
+        let activity = self.coordinator.activity();
         let stopped_before = activity.stopped.load(Ordering::SeqCst);
-        self.close();
+        activity.close();
         let drained = async {
             let grace = limit - drain_reserve(limit);
             if timeout(grace, activity.users.wait()).await.is_err() {
@@ -133,15 +133,9 @@ impl Redlock {
         })
     }
 
-    /// Refuses all requests from now on.
-    fn close(&self) {
-        self.coordinator.activity.closing.cancel();
-        self.coordinator.activity.users.close();
-    }
-
     /// Waits until no guard or request is left, and a quorum has confirmed each release.
     async fn released(&self) {
-        self.coordinator.activity.users.wait().await;
+        self.coordinator.activity().users.wait().await;
         self.settled().await;
         self.coordinator.background().unconfirmed.closed().await;
     }
@@ -153,6 +147,6 @@ impl Redlock {
     ///
     /// Dropping the future changes nothing.
     pub async fn shutting_down(&self) {
-        self.coordinator.activity.closing.cancelled().await;
+        self.coordinator.activity().closing.cancelled().await;
     }
 }

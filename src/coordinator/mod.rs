@@ -7,9 +7,8 @@ mod throttle;
 mod view;
 pub(crate) mod watches;
 
-use std::mem;
 use std::process;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -27,6 +26,7 @@ use crate::runtime::background;
 use crate::runtime::clock::Clock;
 use crate::runtime::gate::Gate;
 use crate::runtime::mutex::lock;
+use crate::runtime::per_process::{Inherited, PerProcess};
 use crate::runtime::recent::Recent;
 use crate::runtime::scheduler::{Driver, Scheduler};
 #[cfg(feature = "testing")]
@@ -39,15 +39,15 @@ pub(crate) struct Coordinator {
     clock: Clock,
     /// The masters' addresses, and what connects to them.
     sources: Vec<(Arc<str>, Opener)>,
-    process: Mutex<Process>,
-    pub(crate) activity: Activity,
+    process: PerProcess<Mutex<Process>>,
+    activity: PerProcess<Activity>,
     /// When the latest quarantine ends that has left a request without a quorum.
-    pub(crate) pause_ends: Mutex<Option<tokio::time::Instant>>,
+    pub(crate) pause_ends: Inherited<Option<tokio::time::Instant>>,
 }
 
 /// Per-process state. A forked child starts with a new one.
+#[derive(Default)]
 struct Process {
-    id: u32,
     queue: Arc<LocalQueue>,
     background: Arc<Background>,
     /// One set of connections for each runtime, because acquiring and releasing are fastest in the caller's runtime.
@@ -94,9 +94,9 @@ impl Coordinator {
             settings: Arc::new(settings),
             clock,
             sources,
-            activity: Activity::default(),
-            pause_ends: Mutex::default(),
-            process: Mutex::new(Process::begin()),
+            activity: PerProcess::new(),
+            pause_ends: Inherited::default(),
+            process: PerProcess::new(),
         }
     }
 
@@ -127,7 +127,7 @@ impl Coordinator {
 
     /// The masters, over connections of this runtime.
     fn masters_over(&self, runtime: &Handle) -> Arc<Masters> {
-        let mut process = self.process();
+        let mut process = lock(&self.process);
         let mut runtimes = process.runtimes.iter();
         if let Some(masters) = runtimes.find(|masters| masters.runtime.id() == runtime.id()) {
             return masters.clone();
@@ -208,21 +208,16 @@ impl Coordinator {
             scheduler: Arc::new(Scheduler::new(self.clock)),
             gate: Arc::default(),
             known_locks: Recent::default(),
-            process: process.id,
+            process: process::id(),
         }
     }
 
-    fn process(&self) -> MutexGuard<'_, Process> {
-        let mut process = lock(&self.process);
-        if process.id != process::id() {
-            // Leak the parent's state: its threads may have been changing it at the fork.
-            mem::forget(mem::replace(&mut *process, Process::begin()));
-        }
-        process
+    pub(crate) fn activity(&self) -> &Activity {
+        self.activity.get_or_init(Activity::new)
     }
 
     pub(crate) fn background(&self) -> Arc<Background> {
-        self.process().background.clone()
+        lock(&self.process).background.clone()
     }
 
     /// The wall-clock time since the Unix epoch.
@@ -235,17 +230,6 @@ impl Coordinator {
         match &*self.settings.key_prefix {
             [] => resource.clone(),
             prefix => [prefix, resource].concat().into(),
-        }
-    }
-}
-
-impl Process {
-    fn begin() -> Self {
-        Self {
-            id: process::id(),
-            queue: Arc::default(),
-            background: Arc::default(),
-            runtimes: Vec::new(),
         }
     }
 }

@@ -86,7 +86,7 @@ impl Election {
         F: FnMut(LeaseHandle) -> S,
         S: Future<Output = ()>,
     {
-        let closing = &self.redlock.coordinator.activity.closing;
+        let closing = &self.redlock.coordinator.activity().closing;
         while !closing.is_cancelled() {
             let step = &mut step;
             let term = self.lead(|lease| async move {

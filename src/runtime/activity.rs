@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicUsize;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Shared by all clones of one `Redlock`.
+/// Shared by all clones of one `Redlock` in one process.
 #[derive(Default)]
 pub(crate) struct Activity {
     /// Each pending request and each guard holds a token of this tracker, which costs a pointer and an atomic count.
@@ -16,4 +16,22 @@ pub(crate) struct Activity {
     pub(crate) stopping: CancellationToken,
     /// How many sections `stopping` has dropped.
     pub(crate) stopped: AtomicUsize,
+}
+
+impl Activity {
+    /// A forked child counts only its own requests and guards, but inherits a shutdown.
+    pub(crate) fn new(parent: Option<&Self>) -> Self {
+        let activity = Self::default();
+        // Unlike a token, the tracker is read without a mutex.
+        if parent.is_some_and(|parent| parent.users.is_closed()) {
+            activity.close();
+        }
+        activity
+    }
+
+    /// From now on, no lock is granted.
+    pub(crate) fn close(&self) {
+        self.closing.cancel();
+        self.users.close();
+    }
 }

@@ -8,33 +8,29 @@ use std::thread;
 use tokio::runtime::{Builder, Handle};
 
 use crate::runtime::mutex::lock;
+use crate::runtime::per_process::PerProcess;
 
-/// A runtime, and the id of the process that started it. A forked child has none of its parent's threads.
-type Started = Mutex<Option<(u32, Handle)>>;
+/// A forked child has none of its parent's threads, and starts its own.
+type Started = PerProcess<Mutex<Option<Handle>>>;
 
 /// The runtime of the library's thread, started on first use. `None` if the runtime or the thread can't be created.
 pub(crate) fn runtime() -> Option<Handle> {
-    static STARTED: Started = Mutex::new(None);
+    static STARTED: Started = PerProcess::new();
     get_or_start(&STARTED, "redquorum")
 }
 
 /// A second runtime, for the timers and tasks of programs that have none. Their tasks may block, and must not delay extensions.
 pub(crate) fn guest_runtime() -> Option<Handle> {
-    static STARTED: Started = Mutex::new(None);
+    static STARTED: Started = PerProcess::new();
     get_or_start(&STARTED, "redquorum-guest")
 }
 
 fn get_or_start(started: &Started, name: &str) -> Option<Handle> {
     let mut started = lock(started);
-    let process = std::process::id();
-    match &*started {
-        Some((of, runtime)) if *of == process => Some(runtime.clone()),
-        _ => {
-            let runtime = start(name)?;
-            *started = Some((process, runtime.clone()));
-            Some(runtime)
-        }
+    if started.is_none() {
+        *started = start(name);
     }
+    started.clone()
 }
 
 /// The limit on concurrent DNS lookups. If the name server is down, each lookup blocks a thread beyond its caller's timeout.

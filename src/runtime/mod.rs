@@ -7,6 +7,7 @@ pub(crate) mod gate;
 pub(crate) mod mutex;
 pub(crate) mod offload;
 pub(crate) mod passes;
+pub(crate) mod per_process;
 pub(crate) mod random;
 pub(crate) mod recent;
 pub(crate) mod scheduler;

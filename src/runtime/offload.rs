@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use crate::runtime::mutex::lock;
+use crate::runtime::per_process::PerProcess;
 
 /// A server gets no thread while so many of its own are still blocked after their callers gave up.
 /// With one limit for all, the retries for one server would cut off the others.
@@ -19,15 +20,17 @@ const MAX_BLOCKED: usize = 16;
 pub(crate) struct Offload {
     /// Names the work in errors.
     subject: &'static str,
-    /// Each thread's server, and the token that it owns, which is cancelled if its caller gives up.
-    threads: Mutex<Vec<(String, Weak<CancellationToken>)>>,
+    threads: PerProcess<Mutex<Vec<Thread>>>,
 }
+
+/// A thread's server, and the token that it owns, which is cancelled if its caller gives up.
+type Thread = (String, Weak<CancellationToken>);
 
 impl Offload {
     pub(crate) fn new(subject: &'static str) -> Self {
         Self {
             subject,
-            threads: Mutex::default(),
+            threads: PerProcess::new(),
         }
     }
 

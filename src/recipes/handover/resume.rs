@@ -68,7 +68,7 @@ impl Kind for Resume {
         };
         // A swap spends the ticket, so a drain lets it finish.
         let drained = async {
-            request.coordinator.activity.closing.cancelled().await;
+            request.coordinator.activity().closing.cancelled().await;
             let _ = resumer.is_swapping.subscribe().wait_for(|is| !is).await;
         };
         tokio::select! {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -17,6 +17,7 @@ use crate::master::redis::wire::words::sanitize;
 use crate::runtime::background;
 use crate::runtime::mutex::lock;
 use crate::runtime::offload::Offload;
+use crate::runtime::per_process::Inherited;
 use crate::timing::{LOGIN_MAX_RETRY, LOGIN_MIN_REFRESH, LOGIN_REFRESH, LOGIN_REFRESH_FILE};
 
 /// A login for one server, returned by the provider of [`Builder::credentials`](crate::Builder::credentials).
@@ -171,9 +172,9 @@ pub(super) struct Logins {
     file: Option<Reloadable<Credentials>>,
     sentinel_file: Option<Reloadable<Credentials>>,
     limit: Duration,
-    fetched: Mutex<HashMap<CredentialsRequest, Login>>,
+    fetched: Inherited<HashMap<CredentialsRequest, Login>>,
     /// Separate from `fetched`, because during a rotation the source may be ahead of the server.
-    accepted: Mutex<HashMap<CredentialsRequest, Login>>,
+    accepted: Inherited<HashMap<CredentialsRequest, Login>>,
 }
 
 impl Logins {
@@ -185,8 +186,8 @@ impl Logins {
             file: sources.password_file.map(open).transpose()?,
             sentinel_file: sources.sentinel_password_file.map(open).transpose()?,
             limit,
-            fetched: Mutex::default(),
-            accepted: Mutex::default(),
+            fetched: Inherited::default(),
+            accepted: Inherited::default(),
         })
     }
 

@@ -4,11 +4,12 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::{process, thread};
+use std::thread;
 
 use tokio::sync::watch;
 
 use crate::runtime::mutex::lock;
+use crate::runtime::per_process::{Inherited, PerProcess};
 
 /// Several times a full CA bundle.
 const MAX_SIZE: u64 = 4 << 20;
@@ -54,9 +55,10 @@ type Reading<T> = watch::Receiver<Option<Result<T, String>>>;
 /// A value from files that may be replaced, become unreadable or hang.
 pub(super) struct Reloadable<T> {
     load: Arc<dyn Fn() -> Result<T, FileError> + Send + Sync>,
-    last_good: Mutex<T>,
-    /// The latest read, and the process that began it: a forked child does not have its thread.
-    reading: Mutex<Option<(u32, Reading<T>)>>,
+    first: T,
+    reloaded: Inherited<Option<T>>,
+    /// The latest read. A forked child does not have its parent's thread.
+    reading: PerProcess<Mutex<Option<Reading<T>>>>,
 }
 
 impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
@@ -65,14 +67,15 @@ impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
         load: impl Fn() -> Result<T, FileError> + Send + Sync + 'static,
     ) -> Result<Self, FileError> {
         Ok(Self {
-            last_good: Mutex::new(load()?),
+            first: load()?,
+            reloaded: Inherited::default(),
             load: Arc::new(load),
-            reading: Mutex::default(),
+            reading: PerProcess::new(),
         })
     }
 
     pub(super) fn last_good(&self) -> T {
-        lock(&self.last_good).clone()
+        lock(&self.reloaded).as_ref().unwrap_or(&self.first).clone()
     }
 
     pub(super) async fn reload(&self) -> Result<T, String> {
@@ -83,7 +86,7 @@ impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
             .ok()
             .and_then(|read| read.clone());
         let value = read.ok_or("a panic ended the read")??;
-        *lock(&self.last_good) = value.clone();
+        *lock(&self.reloaded) = Some(value.clone());
         Ok(value)
     }
 
@@ -91,8 +94,7 @@ impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
     /// needs, and keep the runtime from shutting down.
     fn begin_or_join(&self) -> std::io::Result<Reading<T>> {
         let mut latest = lock(&self.reading);
-        if let Some((process, reading)) = &*latest
-            && *process == process::id()
+        if let Some(reading) = &*latest
             && reading.borrow().is_none()
             && reading.has_changed().is_ok()
         {
@@ -105,7 +107,7 @@ impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
         thread::Builder::new()
             .name("redquorum-file".into())
             .spawn(move || done.send_replace(Some(load().map_err(describe))))?;
-        *latest = Some((process::id(), reading.clone()));
+        *latest = Some(reading.clone());
         Ok(reading)
     }
 }

@@ -6,7 +6,6 @@ mod slots;
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::{mem, process};
 
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, Stream};
@@ -20,6 +19,7 @@ use crate::master::Fault;
 use crate::master::redis::wire::probe;
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
+use crate::runtime::per_process::PerProcess;
 
 /// The most nodes to remember besides the seeds. A lookup connects to each, and hundreds of TLS handshakes would stall the thread
 /// that extends locks.
@@ -54,11 +54,11 @@ pub(crate) struct Discovery {
     dialer: Arc<Dialer>,
     clock: Clock,
     query: Query,
-    known: Mutex<Known>,
+    /// A forked child has none of its parent's tasks, and must not wake them.
+    known: PerProcess<Mutex<Known>>,
 }
 
 struct Known {
-    process: u32,
     /// The seeds, then the nodes that were learned from them.
     nodes: Vec<Node>,
     /// The ids of the cluster's nodes, or of the group's sentinels.
@@ -69,7 +69,6 @@ struct Known {
 impl Known {
     fn new(group: &Group) -> Self {
         Self {
-            process: process::id(),
             nodes: group.seeds.iter().cloned().map(Node::new).collect(),
             ids: HashSet::new(),
             decision: None,
@@ -91,7 +90,7 @@ impl Discovery {
             },
         };
         Self {
-            known: Mutex::new(Known::new(&group)),
+            known: PerProcess::new(),
             group,
             dialer,
             clock,
@@ -126,12 +125,8 @@ impl Discovery {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        let mut known = lock(&self.known);
-        if known.process != process::id() {
-            // A forked child has none of its parent's tasks, and must not wake them.
-            mem::forget(mem::replace(&mut *known, Known::new(&self.group)));
-        }
-        known
+        let seeds = |_: Option<&_>| Mutex::new(Known::new(&self.group));
+        lock(self.known.get_or_init(seeds))
     }
 }
 

@@ -1,0 +1,107 @@
+//! State that a forked child does not share with its parent.
+//!
+//! A child has none of its parent's threads. A mutex that one of them held at the fork stays locked
+//! for ever, so the child must find its own state without waiting for any.
+
+use std::ops::Deref;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::{Mutex, OnceLock};
+use std::{mem, process};
+
+/// One value for each process. Each fork that uses it adds a link to the chain.
+pub(crate) struct PerProcess<T> {
+    /// The id of the process that may use `value`; 0 before the first use.
+    owner: AtomicU32,
+    value: OnceLock<T>,
+    child: OnceLock<Box<Self>>,
+}
+
+impl<T> PerProcess<T> {
+    pub(crate) const fn new() -> Self {
+        Self {
+            owner: AtomicU32::new(0),
+            value: OnceLock::new(),
+            child: OnceLock::new(),
+        }
+    }
+
+    /// This process's value. `init` gets the parent's, if there is one, and must not wait for it.
+    pub(crate) fn get_or_init(&self, init: impl FnOnce(Option<&T>) -> T) -> &T {
+        let mut link = self;
+        let mut parent = None;
+        // Only the last link counts, because a process may get the id of a dead ancestor.
+        while link.child.get().is_some() || !link.claim() {
+            parent = link.value.get();
+            link = link.child.get_or_init(Box::default);
+        }
+        link.value.get_or_init(|| init(parent))
+    }
+
+    /// Takes this link if it is unused, and returns whether it is this process's.
+    fn claim(&self) -> bool {
+        let process = process::id();
+        // All threads that race here store the same id.
+        if self.owner.load(Relaxed) == 0 {
+            self.owner.store(process, Relaxed);
+        }
+        self.owner.load(Relaxed) == process
+    }
+}
+
+impl<T> Default for PerProcess<T> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+/// A child starts with the default.
+impl<T: Default> Deref for PerProcess<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        self.get_or_init(|_| T::default())
+    }
+}
+
+impl<T> Drop for PerProcess<T> {
+    fn drop(&mut self) {
+        // Leak a parent's value: its threads may have been changing it at the fork.
+        if self.child.get().is_some() || !self.claim() {
+            mem::forget(self.value.take());
+        }
+    }
+}
+
+/// A mutex whose content a child takes over. If it was locked at the fork, the child starts with
+/// the default, as a new process does.
+#[derive(Default)]
+pub(crate) struct Inherited<T>(PerProcess<Mutex<T>>);
+
+impl<T: Default> Deref for Inherited<T> {
+    type Target = Mutex<T>;
+
+    fn deref(&self) -> &Mutex<T> {
+        self.0
+            .get_or_init(|parent| match parent.map(Mutex::try_lock) {
+                Some(Ok(mut content)) => Mutex::new(mem::take(&mut *content)),
+                _ => Mutex::default(),
+            })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::mutex::lock;
+
+    #[test]
+    fn a_child_inherits_what_was_not_locked() {
+        for (is_locked, inherited) in [(false, 7), (true, 0)] {
+            let number = Inherited::<u32>::default();
+            *lock(&number) = 7;
+            let _parents_thread = is_locked.then(|| lock(&number));
+            number.0.owner.store(process::id() + 1, Relaxed);
+            assert_eq!(*number.try_lock().unwrap(), inherited);
+        }
+    }
+}
