@@ -2,7 +2,7 @@
 //! of masters.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Action, Answer, Fault, Reply};
@@ -11,6 +11,7 @@ use crate::events::Observer;
 use crate::format::swap::Swap;
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
+use crate::runtime::per_process::Inherited;
 use crate::settings::LongestOverlap;
 
 /// How one coordinator decides which of its masters have a vote.
@@ -68,7 +69,7 @@ impl Eligibility {
 
 /// Which master has the vote of which server, by the server's `run_id` (S14).
 #[derive(Default)]
-pub(crate) struct Voters(Mutex<HashMap<Arc<str>, Voter>>);
+pub(crate) struct Voters(Inherited<HashMap<Arc<str>, Voter>>);
 
 struct Voter {
     master: usize,

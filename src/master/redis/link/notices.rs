@@ -6,12 +6,13 @@ use std::sync::{Arc, Mutex};
 use crate::events::{Event, Observer, Topic};
 use crate::master::Fault;
 use crate::runtime::mutex::lock;
+use crate::runtime::per_process::{Inherited, PerProcess};
 
 pub(crate) struct Notices {
     master: Arc<str>,
     observer: Observer,
-    topics: Mutex<HashSet<Topic>>,
-    vote: Mutex<Vote>,
+    topics: Inherited<HashSet<Topic>>,
+    vote: PerProcess<Mutex<Vote>>,
 }
 
 #[derive(Default)]
@@ -26,8 +27,8 @@ impl Notices {
         Self {
             master,
             observer,
-            topics: Mutex::default(),
-            vote: Mutex::default(),
+            topics: Inherited::default(),
+            vote: PerProcess::new(),
         }
     }
 
