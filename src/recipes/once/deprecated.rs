@@ -34,7 +34,8 @@ impl Request<Fenced> {
 /// # Errors
 ///
 /// As for a [`Request`]. The cause [`LockError::Taken`] means that an earlier run still holds the lock or, if the
-/// request does not wait, that another client is just starting this one.
+/// request does not wait, that another client is just starting this one. If a client stopped
+/// halfway through that, the cause is [`LockError::HalfWritten`].
 ///
 /// # Cancel safety
 ///

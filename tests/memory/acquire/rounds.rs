@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use crate::setup::*;
-use redquorum::{Builder, ExtendError, LockError, MemoryMaster, ReleaseError, Vote};
+use redquorum::{Builder, ExtendError, Fault, LockError, MemoryMaster, ReleaseError, Vote};
 use tokio::time::{Instant, sleep};
 
 #[tokio::test(start_paused = true)]
@@ -87,11 +87,13 @@ async fn a_round_that_takes_longer_than_its_validity_accuses_no_master() {
     }
     let early = redlock.lock("short").ttl(ms(20)).try_once().await;
     assert!(early.is_err());
-    assert_eq!(
-        redlock.masters().await.voting(),
-        3,
-        "they had 18 ms to answer, not 50"
-    );
+    // They had 18 ms to answer, not 50. So none counts as silent, and a health check asks them.
+    for master in redlock.masters().await.masters() {
+        assert!(
+            matches!(master.fault, Some(Fault::TimedOut { .. })),
+            "{master:?}"
+        );
+    }
 }
 
 /// Three masters of which two never grant the lock, and decide after [`ROUND`].
