@@ -53,6 +53,8 @@ pub struct RoundReport {
     pub(crate) attempt: u64,
     /// Why a lock was not held at its release. It is here because `ReleaseError::NotHeld` can't get another field.
     pub(crate) lease_end: Option<LeaseEnd>,
+    /// A master that refuses all writes. In quarantine it is not asked, so its entry lacks that.
+    pub(crate) write_refusal: Option<Box<(Arc<str>, Fault)>>,
 }
 
 /// What ended a lease before its release.
@@ -72,6 +74,7 @@ impl RoundReport {
             is_outdated: false,
             attempt: 0,
             lease_end: None,
+            write_refusal: None,
         }
     }
 

@@ -15,6 +15,7 @@ pub async fn show(redlock: &Redlock, output: Output) -> Result<u8, Exit> {
         "masters": states.masters().iter().map(master_json).collect::<Value>(),
         "needed": states.needed(),
         "quorum": states.has_quorum(),
+        "runbook": states.runbook(),
         "survives": forecasts_json(Incident::ALL, |incident| states.forecast(incident)),
         "tolerance": states.tolerance(),
         "warnings": states.warnings(),

@@ -47,7 +47,13 @@ pub(super) fn held_by(holder: Option<&str>, report: &RoundReport) -> String {
 
 pub(super) fn no_quorum(report: &RoundReport, needed: usize) -> String {
     let (soonest, masters) = (report.no_quorum_for(needed), report.masters().len());
-    if !soonest.is_zero() {
+    if !soonest.is_zero()
+        && let Some((master, refusal)) = report.write_refusal.as_deref()
+    {
+        format!(
+            "{refusal} [{master}]; the masters are also in quarantine after a start or failover"
+        )
+    } else if !soonest.is_zero() {
         let soonest = Rounded(soonest);
         format!(
             "the masters are in quarantine for another {soonest} after a start or failover; use a longer wait"

@@ -60,6 +60,10 @@ pub(crate) struct Setup {
     /// `None` if it can't fail over.
     pub(crate) overlaps: Option<Overlaps>,
     pub(crate) hides_promotions: bool,
+    /// It shows no uptime, or one that the client does not trust.
+    pub(crate) hides_uptime: bool,
+    /// Sentinels of the primary's version can make a switchover by themselves.
+    pub(crate) has_coordinated_failover: bool,
     pub(crate) replicas: u64,
     /// `min-replicas-to-write` is set.
     pub(crate) needs_replicas: bool,
@@ -144,6 +148,20 @@ impl Policy {
         format!("new locks then pause for up to {pause:?}{advice}{risk}")
     }
 
+    /// The warning for a fixed address with replicas, if `max_pause` shortens its pause.
+    pub(super) fn proxy_warning(self, master: &MasterState) -> Option<String> {
+        let overlaps = master.setup.as_ref()?.overlaps?;
+        let is_limited = self.quarantine.max_pause() == Some(self.pause(overlaps.planned));
+        (is_limited && master.server.is_none()).then(|| {
+            format!(
+                "{}: with `max_pause`, locks get two holders if the address still leads to the old \
+                 primary after a failover, as a proxy does after SENTINEL FAILOVER: configure its \
+                 sentinels, or remove `max_pause`",
+                master.address
+            )
+        })
+    }
+
     /// What `max_pause` gives up, if it is set.
     pub(super) fn warning(self) -> Option<String> {
         let pause = self.quarantine.max_pause()?;
@@ -182,6 +200,19 @@ impl MasterStates {
     }
 
     fn restart(&self) -> (Survives, String) {
+        match (
+            self.noticed_restart(),
+            self.find(|setup| setup.hides_uptime),
+        ) {
+            ((Survives::Yes, _), Some(master)) => (
+                Survives::Unknown,
+                format!("{master} shows no reliable uptime, so a restart may go unnoticed"),
+            ),
+            (forecast, _) => forecast,
+        }
+    }
+
+    fn noticed_restart(&self) -> (Survives, String) {
         if self.policy.quarantine == Quarantine::OFF {
             return (Survives::No, NO_QUARANTINE.into());
         }

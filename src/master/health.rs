@@ -1,6 +1,6 @@
 //! The current state of the masters, for health pages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -185,7 +185,34 @@ impl MasterStates {
             }
         }
         warnings.extend(self.policy.warning());
+        for master in &self.masters {
+            warnings.extend(self.policy.proxy_warning(master));
+        }
         warnings
+    }
+
+    /// The headings of the [runbook](crate::guide::runbook) whose procedures fit these masters, such
+    /// as `Redis Sentinel`. There are several if the masters differ, and none for a master that does
+    /// not work or hides whether it has replicas.
+    pub fn runbook(&self) -> Vec<&'static str> {
+        let headings = self
+            .masters
+            .iter()
+            .filter_map(|master| self.procedure(master));
+        headings.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    fn procedure(&self, master: &MasterState) -> Option<&'static str> {
+        let setup = master.setup.as_ref()?;
+        Some(match master.server {
+            Some(_) if setup.cluster.is_some() => "Cluster",
+            Some(_) if setup.has_coordinated_failover => "Valkey Sentinel",
+            Some(_) => "Redis Sentinel",
+            None if setup.overlaps.is_some() => "One address with replicas",
+            None if setup.hides_promotions => return None,
+            None if self.masters.len() > 1 => "Independent masters",
+            None => "A single server",
+        })
     }
 
     fn by_server(&self) -> BTreeMap<&str, Vec<&MasterState>> {
@@ -226,6 +253,9 @@ impl fmt::Display for MasterStates {
         writeln!(f, "markers of runs survive:")?;
         for incident in MarkerIncident::ALL {
             write_forecast(f, incident, self.marker_forecast(*incident))?;
+        }
+        for heading in self.runbook() {
+            writeln!(f, "runbook: for maintenance, follow \"{heading}\"")?;
         }
         for warning in self.warnings() {
             writeln!(f, "warning: {warning}")?;

@@ -63,6 +63,11 @@ pub(crate) trait Master: Send + Sync {
     /// Whether it would be asked for a lock with the default TTL.
     fn can_vote(&self) -> bool;
 
+    /// Why its server refuses all writes, as far as is known without asking.
+    fn write_refusal(&self) -> Option<Fault> {
+        None
+    }
+
     /// Queues a release without awaiting its reply, even if the master is [silent](Fault::Silent). Does nothing if it is unreachable.
     fn send_unawaited(&self, release: &Arc<Command>);
 

@@ -38,7 +38,7 @@ impl Replies {
                 resource,
                 needed,
                 elapsed,
-                report,
+                report: self.with_write_refusal(report),
             },
             Refusal::TooLate => LockError::ValidityUsedUp {
                 resource,
@@ -48,6 +48,20 @@ impl Replies {
                 report,
             },
         }
+    }
+
+    /// Names a master that refuses writes, if there will be no quorum after the quarantine either.
+    fn with_write_refusal(&self, mut report: RoundReport) -> RoundReport {
+        let masters = self.masters();
+        let refusals: Vec<_> = masters
+            .all
+            .iter()
+            .filter_map(|master| Some((master.address().clone(), master.write_refusal()?)))
+            .collect();
+        if masters.settings.quorum.is_blocked_by(refusals.len()) {
+            report.write_refusal = refusals.into_iter().next().map(Box::new);
+        }
+        report
     }
 }
 

@@ -77,6 +77,10 @@ impl Master for RedisMaster {
         }
     }
 
+    fn write_refusal(&self) -> Option<Fault> {
+        self.link.session().ok()?.write_refusal()
+    }
+
     fn send_unawaited(&self, release: &Arc<Command>) {
         self.link.send_unawaited(release);
     }

@@ -357,6 +357,7 @@ async fn the_state_of_the_masters_says_who_votes() {
             "  restart           no       m1 saves nothing at a shutdown: set `appendonly yes` on all masters",
             "  crash             no       m1 has no append-only file: set `appendonly yes` on all masters",
             "  memory pressure   yes      a full server evicts nothing; only 2 of 3 masters are known to keep them, so those must answer",
+            "runbook: for maintenance, follow \"Independent masters\"",
             "1 of 3 masters vote, 2 needed",
         ],
         "{shown}"

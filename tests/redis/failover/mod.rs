@@ -1,5 +1,6 @@
-//! Sentinel and Cluster.
+//! Sentinel, Cluster, and an address that moves.
 
+mod address;
 mod cluster;
 mod discovery;
 mod peers;

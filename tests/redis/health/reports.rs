@@ -25,7 +25,7 @@ async fn the_state_of_the_masters_is_known_from_the_start() {
     assert_eq!(dead.latency, None);
     assert!(dead.last_error.as_ref().unwrap().contains("refused"));
     assert_eq!((states.voting(), states.needed()), (2, 2));
-    assert_eq!(states.to_string().lines().count(), 14, "{states}");
+    assert_eq!(states.to_string().lines().count(), 15, "{states}");
 }
 
 #[tokio::test]

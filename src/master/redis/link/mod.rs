@@ -1,5 +1,6 @@
 //! The link to one master, across reconnections: the state of the current connection, and the commands queued for it.
 
+pub(super) mod address;
 pub(super) mod backlog;
 pub(super) mod notices;
 pub(super) mod silence;

@@ -5,7 +5,7 @@ use std::future::pending;
 use tokio::time::{sleep, timeout};
 
 use crate::events::Topic;
-use crate::master::redis::link::Link;
+use crate::master::redis::link::{Link, address};
 use crate::master::redis::query::health;
 use crate::master::redis::route::Login;
 use crate::master::redis::session::Session;
@@ -29,6 +29,7 @@ pub(crate) async fn run(link: &Link, session: &Session, login: Login) -> &'stati
         cause = check_server(link, session) => cause,
         cause = watch_for_failover(link, session) => cause,
         cause = end_limited_pause(link, session) => cause,
+        cause = address::watch(link, session) => cause,
         never = renew_login(link, session, login) => never,
     }
 }
@@ -85,20 +86,16 @@ async fn check_server(link: &Link, session: &Session) -> &'static str {
 /// Sends a write that only the master accepts, and returns whether the server has the replicas that it needs. The error says why
 /// the connection must be replaced.
 async fn probe_ownership(link: &Link, session: &Session) -> Result<bool, &'static str> {
-    let probed = session
-        .connection
-        .ask(probe::ownership(&link.record.eligibility.key_prefix));
-    let answer = match link.route.slot() {
+    let prefix = &link.record.eligibility.key_prefix;
+    let limit = link.internal_timeout();
+    let answer = if link.route.slot().is_some() {
         // No waiting for a silent cluster node: only the other nodes know whether it was replaced.
-        Some(_) => timeout(link.internal_timeout(), probed)
-            .await
-            .map_err(|_| SILENT)?,
-        None => {
-            session
-                .silence
-                .await_reply(link.internal_timeout(), probed)
-                .await
-        }
+        let probed = session.connection.ask(probe::ownership(prefix));
+        timeout(limit, probed).await.map_err(|_| SILENT)?
+    } else {
+        // A full server refuses this but no extension, so holders learn to check the address.
+        let probed = session.connection.ask(probe::write(prefix, 0));
+        session.silence.await_reply(limit, probed).await
     };
     let Err(error) = answer else { return Ok(true) };
     let refusal = ServerError::of(&error).ok_or(BROKEN)?;

@@ -55,6 +55,8 @@ pub(crate) struct Info {
     pub(super) is_alone: bool,
     /// It has no `master_replid2`, by which a promotion would show.
     pub(super) hides_promotions: bool,
+    /// It is Valkey 9 or later, whose sentinels know `SENTINEL FAILOVER … COORDINATED`.
+    pub(super) has_coordinated_failover: bool,
     pub(super) is_garnet: bool,
     pub(super) is_sentinel: bool,
     pub(super) is_cluster_node: bool,
@@ -127,6 +129,8 @@ impl Info {
         let evicts = self.eviction.is_some();
         Setup {
             hides_promotions: self.hides_promotions,
+            hides_uptime: self.uptime.is_none(),
+            has_coordinated_failover: self.has_coordinated_failover,
             replicas: self.replicas,
             needs_replicas: self.needs_replicas,
             evicts: (evicts || self.never_evicts).then_some(evicts),
@@ -213,6 +217,10 @@ impl Info {
             is_promoted: id("master_replid2").is_some(),
             hides_promotions: id("master_replid").is_none()
                 || !fields.contains_key("master_replid2"),
+            has_coordinated_failover: fields
+                .get("valkey_version")
+                .and_then(|version| version.split('.').next()?.parse::<u32>().ok())
+                .is_some_and(|major| major >= 9),
             is_garnet: fields.contains_key("garnet_version"),
             is_sentinel: mode == Some(&"sentinel"),
             is_cluster_node: mode == Some(&"cluster"),

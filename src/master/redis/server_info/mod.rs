@@ -15,6 +15,7 @@ use ::redis::{ErrorKind, RedisResult, ServerErrorKind, Value, cmd, from_redis_va
 pub(crate) use self::info::Info;
 use self::pause::Pause;
 use crate::core::{History, Moment, Overlaps, Quarantine, Replication, Sighting, Term};
+use crate::master::redis::link::address::AddressChecks;
 use crate::master::redis::link::notices::Notices;
 use crate::master::redis::route::{Connection, Route};
 use crate::master::{Eligibility, Fault, Persistence};
@@ -25,6 +26,7 @@ use crate::timing::{CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS, SENTINEL_OVERLAPS};
 pub(crate) struct ServerRecord {
     pub(crate) eligibility: Eligibility,
     pub(crate) notices: Notices,
+    pub(crate) address_checks: AddressChecks,
     master: usize,
     route: Route,
     history: Mutex<History>,
@@ -56,6 +58,7 @@ impl ServerRecord {
     pub(crate) fn new(eligibility: Eligibility, master: usize, route: Route) -> Self {
         let record = Self {
             notices: Notices::new(route.address().clone(), eligibility.observer),
+            address_checks: AddressChecks::default(),
             eligibility,
             master,
             route,

@@ -17,9 +17,9 @@ use crate::events::Topic;
 use crate::master::redis::link::Link;
 use crate::master::redis::route::{Connection, Discovery, Endpoint, Login, Pushes};
 use crate::master::redis::server_info::Info;
-use crate::master::redis::session::{Session, ping};
+use crate::master::redis::session::{Session, Troubles, ping};
 use crate::master::redis::wire::probe;
-use crate::master::redis::wire::protocol::allowed;
+use crate::master::redis::wire::protocol::{allowed, describe};
 use crate::master::redis::wire::refusal;
 use crate::master::redis::wire::server_error::ServerError;
 use crate::master::{ConnectionId, Fault};
@@ -100,10 +100,10 @@ async fn start_session(
             connection.ask_optional(cmd("CLIENT").arg("ID").take()),
             Info::ask(&connection),
             Capabilities::negotiate(&connection, prefix, link.caller.process),
-            check_slots(link, &connection),
+            first_write(link, &connection),
         )
     };
-    let (client_id, info, capabilities, is_sharded) = link.dialer.step(introduction).await?;
+    let (client_id, info, capabilities, probed) = link.dialer.step(introduction).await?;
     let first_trip = began.elapsed();
 
     let (run_id, lost, place) = (info.run_id.clone(), link.last_connection(), endpoint.name());
@@ -129,10 +129,13 @@ async fn start_session(
         endpoint: endpoint.clone(),
         capabilities,
         batching: Default::default(),
-        is_sharded: AtomicBool::new(is_sharded),
+        is_sharded: AtomicBool::new(probed.is_sharded),
         has_lost_scripts: AtomicBool::new(false),
         denied_queues: Default::default(),
-        troubles: Mutex::default(),
+        troubles: Mutex::new(Troubles {
+            writes: probed.refusal,
+            ..Troubles::default()
+        }),
         tag: link.route.tag(),
         confirmed: confirmed.map(Mutex::new),
         server: fnv1a(run_id.as_ref().unwrap_or(link.route.address()).as_bytes()),
@@ -150,19 +153,30 @@ async fn start_session(
     })
 }
 
-/// Returns whether the server refuses the keys of different locks in one command. Fails if a stale slot map has led to the
-/// wrong node, before that is recorded as the master.
-async fn check_slots(link: &Link, connection: &Connection) -> RedisResult<bool> {
+/// What the first write on a connection shows.
+struct FirstWrite {
+    /// The server refuses the keys of different locks in one command.
+    is_sharded: bool,
+    /// Why it refuses all writes. In quarantine, no request would find that out.
+    refusal: Option<Fault>,
+}
+
+/// Fails if a stale slot map has led to the wrong node, before that is recorded as the master.
+async fn first_write(link: &Link, connection: &Connection) -> RedisResult<FirstWrite> {
     let answer = connection
         .ask(probe::two_slots(&link.record.eligibility.key_prefix))
         .await;
-    match ServerError::of_answer(&answer) {
-        Some(error) if link.route.slot().is_some() && error.is_not_master() => {
-            answer.map(|_| false)
-        }
-        Some(ServerError::CrossSlot) => Ok(true),
-        _ => allowed(answer).map(|_| false),
+    let error = ServerError::of_answer(&answer);
+    let cause = answer.as_ref().err().map(describe);
+    if link.route.slot().is_some() && error.is_some_and(ServerError::is_not_master) {
+        answer?;
+    } else {
+        allowed(answer)?;
     }
+    Ok(FirstWrite {
+        is_sharded: error == Some(ServerError::CrossSlot),
+        refusal: cause.and_then(|cause| refusal::unusable(&cause)),
+    })
 }
 
 /// Kills another connection at the server, so that none of its commands is applied later (S7). Client ids start over at a restart,

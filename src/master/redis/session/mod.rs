@@ -22,6 +22,7 @@ use self::denied_queues::DeniedQueues;
 use crate::core::{Moment, Term, Ttl};
 use crate::events::Topic;
 use crate::format::key;
+use crate::master::redis::link::address;
 use crate::master::redis::link::silence::Silence;
 use crate::master::redis::route::{Connection, Endpoint};
 use crate::master::redis::server_info::{ServerRecord, ServerStatus};
@@ -172,6 +173,8 @@ impl Session {
 
     pub(crate) fn continue_term(&self, term: Term) {
         self.continued.get_or_init(|| term);
+        // It has stored the proof, so it has the replicas that it may have lacked at first.
+        lock(&self.troubles).writes = None;
     }
 
     /// Records that the server is still the master.
@@ -228,8 +231,12 @@ impl Session {
 
     /// Why the server would not grant a free lock with this TTL, as far as is known without asking.
     pub(crate) fn vote_fault(&self, ttl: Ttl, now: Moment) -> Option<Fault> {
-        let refused = lock(&self.troubles).writes.clone();
-        self.action_fault(Action::Take(ttl), now).or(refused)
+        self.action_fault(Action::Take(ttl), now)
+            .or_else(|| self.write_refusal())
+    }
+
+    pub(crate) fn write_refusal(&self) -> Option<Fault> {
+        lock(&self.troubles).writes.clone()
     }
 
     /// [`vote_fault`](Self::vote_fault) for the default TTL. Any shorter TTL has the same quarantine.
@@ -239,6 +246,7 @@ impl Session {
 
     /// Acts on an error that is about the server rather than one command.
     pub(crate) fn note_refusal(&self, error: ServerError, cause: &str) {
+        address::note_refusal(self, error);
         if let Some(target) = refusal::moved_to(cause) {
             self.record.redirected(self.status.term, target);
         }
