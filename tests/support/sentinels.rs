@@ -1,4 +1,4 @@
-//! A primary with two replicas, and three sentinels that promote one of them when the primary fails.
+//! A primary with replicas, and three sentinels that promote one of them when the primary fails.
 
 use redis::cmd;
 
@@ -33,25 +33,15 @@ impl Group {
         group
     }
 
-    /// The servers get these arguments, and the sentinels keep their defaults.
+    /// A primary and two replicas get these arguments, and the sentinels keep their defaults.
     pub async fn start_with(settings: &[&str]) -> Self {
-        Self::start_as(&Program::redis(), settings).await
+        Self::start_as(&Program::redis(), 2, settings).await
     }
 
-    /// The same with another program, for servers and sentinels.
-    pub async fn start_as(program: &Program, settings: &[&str]) -> Self {
-        let primary = Server::start_as(program, settings).await;
-        let port = primary.addr().port().to_string();
-        let mut servers = vec![primary];
-        for _ in 0..2 {
-            let replica = ["--replicaof", "127.0.0.1", &port];
-            servers.push(Server::start_as(program, &[settings, &replica].concat()).await);
-        }
-        let mut group = Self {
-            servers,
-            sentinels: Vec::new(),
-        };
-        group.until_replicated().await;
+    /// The same with so many replicas, and another program for servers and sentinels.
+    pub async fn start_as(program: &Program, replicas: usize, settings: &[&str]) -> Self {
+        let mut group = Self::without_sentinels(program, replicas, settings).await;
+        let port = group.servers[0].addr().port();
         for _ in 0..3 {
             let sentinel = Server::start_as(program, &["--sentinel"]).await;
             let mut monitor = cmd("SENTINEL");
@@ -59,12 +49,29 @@ impl Group {
                 .arg("MONITOR")
                 .arg(GROUP)
                 .arg("127.0.0.1")
-                .arg(&port)
+                .arg(port)
                 .arg(2);
             inspect::ask::<()>(&sentinel.url(), &monitor).await;
             group.sentinels.push(sentinel);
         }
         group.until_known().await;
+        group
+    }
+
+    /// Starts only the primary and its replicas.
+    pub async fn without_sentinels(program: &Program, replicas: usize, settings: &[&str]) -> Self {
+        let primary = Server::start_as(program, settings).await;
+        let port = primary.addr().port().to_string();
+        let mut servers = vec![primary];
+        for _ in 0..replicas {
+            let replica = ["--replicaof", "127.0.0.1", &port];
+            servers.push(Server::start_as(program, &[settings, &replica].concat()).await);
+        }
+        let group = Self {
+            servers,
+            sentinels: Vec::new(),
+        };
+        group.until_replicated().await;
         group
     }
 
@@ -103,7 +110,7 @@ impl Group {
         self.primary().await
     }
 
-    /// Waits until the primary has its two replicas.
+    /// Waits until the primary has all its replicas.
     pub async fn until_replicated(&self) {
         eventually("the replicas are there", async || {
             let mut good = 0;
@@ -111,18 +118,19 @@ impl Group {
                 let info = answer::<String>(server, cmd("INFO").arg("replication")).await;
                 good = good.max(info.unwrap_or_default().matches("state=online").count());
             }
-            good == 2
+            good == self.servers.len() - 1
         })
         .await;
     }
 
     /// Waits until the sentinels know one another and the replicas.
     pub async fn until_known(&self) {
+        let counts = format!("slaves={},sentinels=3", self.servers.len() - 1);
         eventually("the sentinels know all", async || {
             for sentinel in &self.sentinels {
                 let status = inspect::info(&sentinel.url(), "sentinel", "master0").await;
                 let status = status.unwrap_or_default();
-                if !status.contains("status=ok") || !status.contains("slaves=2,sentinels=3") {
+                if !status.contains("status=ok") || !status.contains(&counts) {
                     return false;
                 }
             }

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use super::inspect;
 use super::port::Port;
 use super::program::Program;
-use super::wait::LIMIT;
+use super::wait::{LIMIT, eventually};
 
 /// The arguments under which a server loses nothing when it is killed, so that it needs no
 /// quarantine after a restart.
@@ -119,6 +119,13 @@ impl Server {
     /// Kills the process (`SIGKILL`), stopped or not, and waits for its end.
     pub fn kill(&mut self) {
         self.process = None;
+    }
+
+    /// Ends the process as a service manager does (`SIGTERM`), and waits for its end.
+    pub async fn shut_down(&mut self) {
+        let mut process = self.process.take().expect("the server runs");
+        kill_process(Pid::from_child(&process.child), Signal::TERM).expect("the process lives");
+        eventually("the server has ended", async || process.has_ended()).await;
     }
 
     /// Starts the server again on its port, after killing it if it runs, and waits until it

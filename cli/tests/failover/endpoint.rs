@@ -62,6 +62,22 @@ async fn long_s22_default_locks_survive_a_failover_that_the_endpoint_follows_lat
         .assert_unnoticed();
 }
 
+/// A full server still extends locks, so only their own probes tell the holders to move.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: make test-long"]
+async fn long_s22_default_locks_follow_the_endpoint_away_from_a_full_primary() {
+    let (primary, replica, endpoint) = replicated().await;
+    let failover = async {
+        primary.run("CONFIG SET maxmemory 1").await;
+        replica.run("REPLICAOF NO ONE").await;
+        endpoint.lead_to(replica.addr());
+    };
+    Trial::on(&Target::masters(vec![endpoint.url()]))
+        .run(Incident::PlannedFailover, failover)
+        .await
+        .assert_unnoticed();
+}
+
 /// The lock changes hands on the old primary after the promotion, so the new one has the first holder's key. By then a third request
 /// has used up more of its wait than the pause leaves over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -93,14 +109,14 @@ async fn s24_a_lock_that_changes_hands_during_a_failover_is_kept_and_waited_for(
 }
 
 /// haproxy, which sends new connections to each server that says `role:master`.
-struct Haproxy {
-    url: String,
+pub struct Haproxy {
+    pub url: String,
     _process: Child,
     _config: NamedTempFile,
 }
 
 impl Haproxy {
-    fn start(servers: &[Server]) -> Self {
+    pub fn start(servers: &[Server]) -> Self {
         let address = format!("127.0.0.1:{}", free_port());
         let mut text = format!(
             "listen redis\n mode tcp\n bind {address}\n timeout connect 1s\n timeout client 10m\n timeout server 10m\n \

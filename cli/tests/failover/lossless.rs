@@ -1,4 +1,4 @@
-//! With default settings, a switchover that lost nothing is no outage.
+//! A switchover that lost nothing is no outage. `runbook` has the usual ones.
 
 use std::time::Duration;
 
@@ -6,9 +6,6 @@ use tokio::time::sleep;
 
 use crate::endpoint::replicated;
 use crate::maintenance::{Maintenance, Report};
-use crate::support::program::Program;
-use crate::support::sentinels::Group;
-use crate::support::shards::{DEFAULTS, Shards};
 use crate::target::Target;
 use crate::{SECOND, switchover};
 
@@ -22,50 +19,6 @@ async fn there_and_back(apart: Duration) -> Report {
     Maintenance::on(&Target::masters(vec![endpoint.url()]))
         .run(failovers)
         .await
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn s27_a_failover_behind_one_address_skips_the_pause() {
-    let (primary, replica, endpoint) = replicated().await;
-    let report = Maintenance::on(&Target::masters(vec![endpoint.url()]))
-        .run(switchover::behind(&endpoint, &primary, &replica))
-        .await;
-    report.assert_pause_skipped();
-    report.assert_none_lost();
-    report.assert_none_repeated();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-long"]
-async fn long_s27_a_failover_behind_one_address_is_no_outage() {
-    let (primary, replica, endpoint) = replicated().await;
-    Maintenance::on(&Target::masters(vec![endpoint.url()]))
-        .beside_release()
-        .run(switchover::behind(&endpoint, &primary, &replica))
-        .await
-        .assert_no_outage();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-long"]
-async fn long_s27_a_failover_of_all_shards_is_no_outage() {
-    let shards = Shards::start_with(3, 1, DEFAULTS).await;
-    Maintenance::on(&Target::cluster(shards.urls()))
-        .beside_release()
-        .run(switchover::all_shards(&shards))
-        .await
-        .assert_no_outage();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "long: make test-long"]
-async fn long_s27_a_coordinated_sentinel_failover_is_no_outage() {
-    let group = Group::start_as(&Program::valkey(), &[]).await;
-    Maintenance::on(&Target::sentinel(group.sentinel_urls()))
-        .beside_release()
-        .run(switchover::coordinated(&group))
-        .await
-        .assert_no_outage();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

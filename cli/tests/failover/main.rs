@@ -13,6 +13,7 @@ mod lossless;
 mod lossy;
 mod maintenance;
 mod max_pause;
+mod runbook;
 mod sentinel;
 mod switchover;
 mod target;

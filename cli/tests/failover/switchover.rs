@@ -7,9 +7,7 @@ use crate::SECOND;
 use crate::endpoint::until_replication;
 use crate::support::inspect;
 use crate::support::proxy::Proxy;
-use crate::support::sentinels::{GROUP, Group};
 use crate::support::server::Server;
-use crate::support::shards::Shards;
 use crate::support::wait::eventually;
 
 /// `FAILOVER`. Open connections stay on the old primary.
@@ -60,21 +58,4 @@ async fn follow(endpoint: &Proxy, new: &Server) {
     until_replication(new, "role", "master").await;
     sleep(SECOND / 2).await;
     endpoint.lead_to(new.addr());
-}
-
-/// `CLUSTER FAILOVER` of three shards, a second apart.
-pub async fn all_shards(shards: &Shards) {
-    for primary in &shards.nodes[..3] {
-        let replica = shards.replica_of(primary).await;
-        replica.run("CLUSTER FAILOVER").await;
-        until_replication(replica, "role", "master").await;
-        sleep(SECOND).await;
-    }
-}
-
-/// Valkey's sentinel makes the primary run `FAILOVER`.
-pub async fn coordinated(group: &Group) {
-    let failover = format!("SENTINEL FAILOVER {GROUP} COORDINATED");
-    group.sentinels[2].run(&failover).await;
-    group.until_promoted(0).await;
 }

@@ -1,0 +1,263 @@
+//! `examples/sentinel-switchover.sh`: logins, unhealthy groups, signals, and many runs in a row.
+
+use std::fs;
+use std::time::Instant;
+
+use futures::future::join_all;
+use redis::cmd;
+use tempfile::NamedTempFile;
+use tokio::process::Command;
+use tokio::time::sleep;
+
+use super::{ROOT, advised_group};
+use crate::SECOND;
+use crate::maintenance::Maintenance;
+use crate::support::program::Program;
+use crate::support::rng::random_share;
+use crate::support::sentinels::{GROUP, Group, answer};
+use crate::support::server::Server;
+use crate::support::wait::{eventually, finished};
+use crate::target::Target;
+
+/// Starts the script with `spy/redis-cli` first on its path.
+const LAUNCH: &str = r#"SCRIPT=$$ PATH=$PWD/cli/tests/failover/runbook/spy:$PATH \
+    exec examples/sentinel-switchover.sh "$@""#;
+
+#[derive(Debug)]
+struct Run {
+    status: Option<i32>,
+    errors: String,
+    /// The arguments of each call of `redis-cli`.
+    calls: String,
+}
+
+impl Run {
+    #[track_caller]
+    fn assert_done(&self) {
+        assert_eq!(self.status, Some(0), "{}", self.errors);
+    }
+
+    #[track_caller]
+    fn assert_refused(&self, cause: &str) {
+        assert_eq!(self.status, Some(1), "{}", self.errors);
+        assert!(self.errors.contains(cause), "{}", self.errors);
+        assert!(!self.calls.contains("FAILOVER"), "{}", self.calls);
+    }
+}
+
+async fn run(group: &Group, environment: &[(&str, &str)]) -> Run {
+    let calls = NamedTempFile::new().unwrap();
+    let sentinel = group.sentinels[0].addr().to_string();
+    let mut script = Command::new("bash");
+    script
+        .args(["-c", LAUNCH, "launch", &sentinel, GROUP])
+        .current_dir(ROOT)
+        .env("CALLS", calls.path())
+        .envs(environment.iter().copied())
+        .process_group(0)
+        .kill_on_drop(true);
+    let output = finished(script.output()).await.unwrap();
+    Run {
+        status: output.status.code(),
+        errors: String::from_utf8(output.stderr).unwrap(),
+        calls: fs::read_to_string(calls).unwrap(),
+    }
+}
+
+/// Just before the pause, the primary takes a write that a replica applies so much later.
+async fn run_with_lag(group: &Group, millis: u32) -> Run {
+    let primary = group.primary().await;
+    let port = |index: usize| group.servers[index % group.servers.len()].addr().port();
+    let action = format!(
+        "redis-cli -p {} CLIENT PAUSE {millis} WRITE; redis-cli -p {} INCR last-writes",
+        port(primary + 1),
+        port(primary),
+    );
+    run(group, &[("STEP", "CLIENT PAUSE"), ("ACTION", &action)]).await
+}
+
+async fn assert_ping_period_restored(server: &Server) {
+    let (_, period): (String, u32) = server.ask("CONFIG GET repl-ping-replica-period").await;
+    assert_eq!(period, 10);
+}
+
+async fn until_writable(group: &Group) {
+    eventually("the primary accepts a write", async || {
+        let primary = &group.servers[group.primary().await];
+        answer::<u64>(primary, cmd("INCR").arg("writes"))
+            .await
+            .is_some()
+    })
+    .await;
+}
+
+/// The sentinels know of a replica or a peer a moment before they are connected to it.
+async fn until_connected(group: &Group) {
+    for list in ["REPLICAS", "SENTINELS"] {
+        let query = format!("SENTINEL {list} {GROUP}");
+        eventually("the sentinel is connected to all", async || {
+            let entries: Vec<Vec<String>> = group.sentinels[0].ask(&query).await;
+            !entries.concat().concat().contains("disconnected")
+        })
+        .await;
+    }
+}
+
+async fn healthy_group() -> Group {
+    let group = advised_group(&Program::redis(), 2).await;
+    until_connected(&group).await;
+    group
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_passwords_come_from_the_environment_and_are_in_no_argument() {
+    let group = healthy_group().await;
+    for server in &group.servers {
+        server
+            .run("ACL SETUSER admin on >secret1 ~* &* +@all")
+            .await;
+        server.run("CONFIG SET masteruser admin").await;
+        server.run("CONFIG SET masterauth secret1").await;
+    }
+    group.set("auth-user admin auth-pass secret1").await;
+    for sentinel in &group.sentinels {
+        sentinel
+            .run("SENTINEL CONFIG SET sentinel-pass secret2")
+            .await;
+    }
+    until_connected(&group).await;
+    for server in group.servers.iter().chain(&group.sentinels) {
+        server.run("ACL SETUSER default >secret2").await;
+    }
+    let logins = [
+        ("SENTINEL_PASSWORD", "secret2"),
+        ("REDIS_USER", "admin"),
+        ("REDIS_PASSWORD", "secret1"),
+    ];
+    run(&group, &logins[..1]).await.assert_refused("NOAUTH");
+    run(&group, &logins[1..]).await.assert_refused("NOAUTH");
+    let run = run(&group, &logins).await;
+    run.assert_done();
+    assert!(run.calls.contains("--user admin REPLICAOF"), "{run:?}");
+    assert!(!format!("{run:?}").contains("secret"), "{run:?}");
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_an_unhealthy_group_is_refused() {
+    async fn refuses(harm: impl AsyncFnOnce(&mut Group)) {
+        let mut group = healthy_group().await;
+        harm(&mut group).await;
+        let run = run(&group, &[]).await;
+        run.assert_refused("nothing was changed");
+        assert!(!run.calls.contains("PAUSE"), "{run:?}");
+    }
+    let failover = format!("SENTINEL FAILOVER {GROUP}");
+    tokio::join!(
+        refuses(async |group| group.servers[0].stop()),
+        refuses(async |group| group.servers[1].stop()),
+        refuses(async |group| group.servers[1].kill()),
+        refuses(async |group| group.servers[1].run("REPLICAOF NO ONE").await),
+        refuses(async |group| group.sentinels[1].kill()),
+        refuses(async |group| group.set("quorum 4").await),
+        refuses(async |group| group.sentinels[0].run(&failover).await),
+    );
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_the_pause_is_undone_if_the_failover_cannot_start() {
+    let lagging = healthy_group().await;
+    let refused = run_with_lag(&lagging, 10_000).await;
+    refused.assert_refused("lags");
+
+    let unwilling = Group::start_with(&["--replica-priority", "0"]).await;
+    until_connected(&unwilling).await;
+    let failed = run(&unwilling, &[]).await;
+    assert_eq!(failed.status, Some(2), "{failed:?}");
+    assert!(failed.errors.contains("NOGOODSLAVE"), "{failed:?}");
+
+    for (group, run) in [(lagging, refused), (unwilling, failed)] {
+        assert!(run.calls.contains("CLIENT UNPAUSE"), "{run:?}");
+        assert_ping_period_restored(&group.servers[0]).await;
+        until_writable(&group).await;
+        assert_eq!(group.primary().await, 0);
+    }
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_a_write_that_is_lost_all_the_same_is_reported() {
+    let group = Group::start_as(&Program::redis(), 1, &[]).await;
+    until_connected(&group).await;
+    let old = format!("redis-cli -p {}", group.servers[0].addr().port());
+    let action = format!("{old} CLIENT UNPAUSE; {old} INCR lost");
+    let run = run(&group, &[("STEP", "REPLICAOF"), ("ACTION", &action)]).await;
+    assert_eq!(run.status, Some(2), "{}", run.errors);
+    assert!(run.errors.contains("full sync"), "{}", run.errors);
+}
+
+async fn interrupt(group: &Group, signal: &str, step: &str) {
+    let action = format!("kill -s {signal} -- -$SCRIPT");
+    let run = run(group, &[("STEP", step), ("ACTION", &action)]).await;
+    let ended = Instant::now();
+    until_writable(group).await;
+    let took = ended.elapsed();
+    println!("{signal} at {step}: a write succeeded after {took:.2?}");
+    assert!(took < 10 * SECOND, "{signal} at {step}");
+    if signal == "KILL" {
+        assert_eq!(run.status, None, "{signal} at {step}: {}", run.errors);
+    } else if step == "CKQUORUM" {
+        run.assert_refused("interrupted");
+    } else {
+        run.assert_done();
+        assert_ping_period_restored(&group.servers[0]).await;
+    }
+    if run.calls.contains("FAILOVER") {
+        group.until_promoted(0).await;
+    }
+    group.until_replicated().await;
+    until_writable(group).await;
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_writes_go_on_after_a_signal_at_any_step() {
+    let steps = [
+        "CKQUORUM",
+        "CONFIG SET",
+        "CLIENT PAUSE",
+        "FAILOVER",
+        "REPLICAOF",
+        "CLIENT UNPAUSE",
+        "CLIENT KILL",
+    ];
+    for signal in ["INT", "TERM", "KILL"] {
+        join_all(steps.map(async |step| interrupt(&healthy_group().await, signal, step).await))
+            .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: make test-long"]
+async fn long_s27_thirty_switchovers_at_random_moments_are_no_outage() {
+    const RUNS: u32 = 30;
+    join_all([0, 300].map(async |lag| {
+        let group = healthy_group().await;
+        let switchovers = async {
+            for _ in 0..RUNS {
+                // With the end of the script, this makes the 5 s that the runbook asks for.
+                sleep(SECOND.mul_f64(2.5 + 2.0 * random_share())).await;
+                run_with_lag(&group, lag).await.assert_done();
+            }
+        };
+        let target = Target::sentinel(group.sentinel_urls());
+        let report = Maintenance::on(&target).run(switchovers).await;
+        println!("that was {RUNS} switchovers with a lag of {lag} ms");
+        report.assert_no_outage();
+        let primary = &group.servers[group.primary().await];
+        assert_eq!(primary.ask::<u32>("GET last-writes").await, RUNS);
+    }))
+    .await;
+}

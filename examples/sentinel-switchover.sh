@@ -1,0 +1,122 @@
+#!/usr/bin/env bash
+# Hands the role of a Redis Sentinel group's primary to a replica, without losing a write.
+#
+#     sentinel-switchover.sh SENTINEL_HOST:PORT GROUP [options of redis-cli, such as --tls]
+#
+# The logins come from REDIS_USER and REDIS_PASSWORD, and SENTINEL_USER and SENTINEL_PASSWORD.
+# It needs bash 5, timeout, and Redis 6.2 or later. See "Redis Sentinel" in docs/runbook.md.
+#
+# Exit status: 0 done, 1 refused, 2 the failover was requested and the group needs a look.
+set -uo pipefail
+
+sentinel=${1:?usage: $0 SENTINEL_HOST:PORT GROUP [options of redis-cli]}
+group=${2:?the name of the group is missing}
+options=("${@:3}")
+
+# call USER PASSWORD HOST:PORT COMMAND...
+call() (
+    unset REDISCLI_AUTH
+    [[ -z $2 ]] || export REDISCLI_AUTH=$2
+    exec timeout 2 redis-cli -e --raw -h "${3%:*}" -p "${3##*:}" ${1:+--user "$1"} \
+        "${options[@]}" "${@:4}" </dev/null
+)
+server() { call "${REDIS_USER-}" "${REDIS_PASSWORD-}" "$@"; }
+tell() { server "$@" >/dev/null; }
+info() { server "$1" INFO replication | sed -n "s/^$2:\([[:print:]]*\).*/\1/p"; }
+ask() { call "${SENTINEL_USER-}" "${SENTINEL_PASSWORD-}" "$sentinel" SENTINEL "$1" "$group"; }
+field() { awk -v name="$1" 'NR % 2 { key = $0; next } key == name'; }
+primary() { ask GET-MASTER-ADDR-BY-NAME | paste -sd: -; }
+replicas() { ask REPLICAS | field name | tr -d '[]'; }
+
+# fail STATUS MESSAGE
+fail() {
+    echo "$group: $2" >&2
+    exit "$1"
+}
+
+# within MILLISECONDS COMMAND...: repeats the command until it succeeds.
+within() {
+    local end=$((${EPOCHREALTIME/[.,]/} + $1 * 1000))
+    until "${@:2}"; do
+        ((${EPOCHREALTIME/[.,]/} < end)) || return 1
+        sleep 0.02
+    done
+}
+
+is_healthy() (
+    ask CKQUORUM >/dev/null || fail 1 "$sentinel does not confirm a quorum of sentinels"
+    for list in MASTER REPLICAS SENTINELS; do
+        flags=$(ask $list | field flags) || fail 1 "$sentinel does not answer"
+        [[ $flags != *,* ]] || fail 1 "SENTINEL $list shows ${flags//$'\n'/ }"
+    done
+    [[ $(info "$1" role) == master ]] || fail 1 "$1 does not answer as the primary"
+    count=0
+    for replica in $(replicas); do
+        [[ $(info "$replica" master_link_status) == up ]] || fail 1 "$replica does not replicate"
+        count=$((count + 1))
+    done
+    [[ $count != 0 && $(info "$1" connected_slaves) == "$count" ]] ||
+        fail 1 "$1 has no replica, or others than the sentinel lists"
+)
+
+# The sentinel may promote any of the replicas, so all need the last write.
+have_caught_up() {
+    for replica in $candidates; do
+        [[ $(info "$replica" master_repl_offset) == "$offset" ]] || return 1
+    done
+}
+
+find_promoted() {
+    for new in $candidates; do
+        [[ $(info "$new" role) != master ]] || return 0
+    done
+    return 1
+}
+
+is_announced() { [[ $(primary) == "$new" ]]; }
+
+resume() {
+    tell "$old" CLIENT UNPAUSE
+    tell "$old" CONFIG SET repl-ping-replica-period "$ping_period"
+}
+
+trap 'fail 1 "interrupted: nothing was changed"' HUP INT TERM
+old=$(primary) || fail 1 "$sentinel does not answer: check its address and SENTINEL_PASSWORD"
+is_healthy "$old" || fail 1 "nothing was changed: repair the group first"
+candidates=$(replicas) || fail 1 "$sentinel does not answer"
+ping_period=$(server "$old" CONFIG GET repl-ping-replica-period | tail -n 1) ||
+    fail 1 "$old refuses CONFIG GET: use an administrator's login"
+
+# A switchover that stops halfway can lose writes, so signals are ignored from here on. After a
+# SIGKILL, the pause ends by itself, and the sentinel completes a failover that it has begun.
+trap '' HUP INT TERM
+trap resume EXIT
+# A ping to the replicas goes out despite the pause, and would look like a lost write.
+tell "$old" CONFIG SET repl-ping-replica-period 1000000 || fail 1 "$old refuses CONFIG SET"
+tell "$old" CLIENT PAUSE 3000 WRITE || fail 1 "$old can't pause its writes"
+offset=$(info "$old" master_repl_offset) || fail 1 "$old does not answer"
+# The pause blocks the sentinels too. After down-after-milliseconds they would act by themselves.
+within 500 have_caught_up || fail 1 "$replica lags by over 0.5 s: try again with less load"
+
+ask FAILOVER >/dev/null || fail 2 "$sentinel did not confirm the failover: see its log"
+within 10000 find_promoted 2>/dev/null ||
+    fail 2 "no replica was promoted: see the log of $sentinel"
+tell "$old" REPLICAOF "${new%:*}" "${new##*:}" || fail 2 "$old is left to the sentinels to demote"
+resume
+trap - EXIT
+# The sentinel moves one replica a second, which is too slow for min-replicas-to-write.
+for replica in $candidates; do
+    [[ $replica == "$new" ]] || tell "$replica" REPLICAOF "${new%:*}" "${new##*:}"
+done
+
+# Do what the sentinel does to a primary that it demotes, so that other clients look it up again.
+within 10000 is_announced || fail 2 "$sentinel does not name $new: see its log"
+tell "$old" CLIENT KILL TYPE normal
+tell "$old" CLIENT KILL TYPE pubsub
+tell "$old" CONFIG REWRITE || echo "$group: configure $old as a replica before it restarts" >&2
+trap 'fail 2 "interrupted: $new is the primary, but was not checked"' HUP INT TERM
+
+within 30000 is_healthy "$new" 2>/dev/null || is_healthy "$new" || exit 2
+[[ $(info "$old" second_repl_offset) == "$(info "$new" second_repl_offset)" ]] ||
+    fail 2 "$new is the primary, but $old needed a full sync: its last writes may be lost"
+echo "$group: $new has replaced $old, and has all its writes"
