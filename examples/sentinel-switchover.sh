@@ -27,6 +27,7 @@ ask() { call "${SENTINEL_USER-}" "${SENTINEL_PASSWORD-}" "$sentinel" SENTINEL "$
 field() { awk -v name="$1" 'NR % 2 { key = $0; next } key == name'; }
 primary() { ask GET-MASTER-ADDR-BY-NAME | paste -sd: -; }
 replicas() { ask REPLICAS | field name | tr -d '[]'; }
+millis() { echo $((${EPOCHREALTIME/[.,]/} / 1000)); }
 
 # fail STATUS MESSAGE
 fail() {
@@ -36,9 +37,9 @@ fail() {
 
 # within MILLISECONDS COMMAND...: repeats the command until it succeeds.
 within() {
-    local end=$((${EPOCHREALTIME/[.,]/} + $1 * 1000))
+    local end=$(($(millis) + $1))
     until "${@:2}"; do
-        ((${EPOCHREALTIME/[.,]/} < end)) || return 1
+        (($(millis) < end)) || return 1
         sleep 0.02
     done
 }
@@ -81,6 +82,7 @@ resume() {
 }
 
 trap 'fail 1 "interrupted: nothing was changed"' HUP INT TERM
+((BASH_VERSINFO[0] >= 5)) || fail 1 "this script needs bash 5"
 old=$(primary) || fail 1 "$sentinel does not answer: check its address and SENTINEL_PASSWORD"
 is_healthy "$old" || fail 1 "nothing was changed: repair the group first"
 candidates=$(replicas) || fail 1 "$sentinel does not answer"
@@ -93,10 +95,13 @@ trap '' HUP INT TERM
 trap resume EXIT
 # A ping to the replicas goes out despite the pause, and would look like a lost write.
 tell "$old" CONFIG SET repl-ping-replica-period 1000000 || fail 1 "$old refuses CONFIG SET"
+paused=$(millis)
 tell "$old" CLIENT PAUSE 3000 WRITE || fail 1 "$old can't pause its writes"
 offset=$(info "$old" master_repl_offset) || fail 1 "$old does not answer"
 # The pause blocks the sentinels too. After down-after-milliseconds they would act by themselves.
 within 500 have_caught_up || fail 1 "$replica lags by over 0.5 s: try again with less load"
+(($(millis) - paused < 1000)) ||
+    fail 1 "commands are too slow to finish within the pause: use an idle host near the servers"
 
 ask FAILOVER >/dev/null || fail 2 "$sentinel did not confirm the failover: see its log"
 within 10000 find_promoted 2>/dev/null ||

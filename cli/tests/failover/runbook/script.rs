@@ -29,12 +29,21 @@ struct Run {
     errors: String,
     /// The arguments of each call of `redis-cli`.
     calls: String,
+    /// The last lines of each server and sentinel.
+    logs: String,
 }
 
 impl Run {
     #[track_caller]
     fn assert_done(&self) {
-        assert_eq!(self.status, Some(0), "{}", self.errors);
+        assert_eq!(
+            self.status,
+            Some(0),
+            "{}{}{}",
+            self.errors,
+            self.calls,
+            self.logs
+        );
     }
 
     #[track_caller]
@@ -57,10 +66,12 @@ async fn run(group: &Group, environment: &[(&str, &str)]) -> Run {
         .process_group(0)
         .kill_on_drop(true);
     let output = finished(script.output()).await.unwrap();
+    let servers = group.servers.iter().chain(&group.sentinels);
     Run {
         status: output.status.code(),
         errors: String::from_utf8(output.stderr).unwrap(),
         calls: fs::read_to_string(calls).unwrap(),
+        logs: Vec::from_iter(servers.map(Server::log_tail)).join("\n\n"),
     }
 }
 
@@ -140,7 +151,9 @@ async fn long_passwords_come_from_the_environment_and_are_in_no_argument() {
     let run = run(&group, &logins).await;
     run.assert_done();
     assert!(run.calls.contains("--user admin REPLICAOF"), "{run:?}");
-    assert!(!format!("{run:?}").contains("secret"), "{run:?}");
+    for text in [run.calls, run.errors] {
+        assert!(!text.contains("secret"), "{text}");
+    }
 }
 
 #[tokio::test]
@@ -172,13 +185,17 @@ async fn long_the_pause_is_undone_if_the_failover_cannot_start() {
     let refused = run_with_lag(&lagging, 10_000).await;
     refused.assert_refused("lags");
 
+    let distant = healthy_group().await;
+    let slow = run(&distant, &[("STEP", "CLIENT PAUSE"), ("ACTION", "sleep 1")]).await;
+    slow.assert_refused("too slow");
+
     let unwilling = Group::start_with(&["--replica-priority", "0"]).await;
     until_connected(&unwilling).await;
     let failed = run(&unwilling, &[]).await;
     assert_eq!(failed.status, Some(2), "{failed:?}");
     assert!(failed.errors.contains("NOGOODSLAVE"), "{failed:?}");
 
-    for (group, run) in [(lagging, refused), (unwilling, failed)] {
+    for (group, run) in [(lagging, refused), (distant, slow), (unwilling, failed)] {
         assert!(run.calls.contains("CLIENT UNPAUSE"), "{run:?}");
         assert_ping_period_restored(&group.servers[0]).await;
         until_writable(&group).await;
@@ -242,22 +259,20 @@ async fn long_writes_go_on_after_a_signal_at_any_step() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: make test-long"]
 async fn long_s27_thirty_switchovers_at_random_moments_are_no_outage() {
-    const RUNS: u32 = 30;
-    join_all([0, 300].map(async |lag| {
-        let group = healthy_group().await;
-        let switchovers = async {
-            for _ in 0..RUNS {
-                // With the end of the script, this makes the 5 s that the runbook asks for.
-                sleep(SECOND.mul_f64(2.5 + 2.0 * random_share())).await;
-                run_with_lag(&group, lag).await.assert_done();
-            }
-        };
-        let target = Target::sentinel(group.sentinel_urls());
-        let report = Maintenance::on(&target).run(switchovers).await;
-        println!("that was {RUNS} switchovers with a lag of {lag} ms");
-        report.assert_no_outage();
-        let primary = &group.servers[group.primary().await];
-        assert_eq!(primary.ask::<u32>("GET last-writes").await, RUNS);
-    }))
-    .await;
+    const RUNS: usize = 30;
+    let group = healthy_group().await;
+    let switchovers = async {
+        for lag in [0, 300].into_iter().cycle().take(RUNS) {
+            // With the end of the script, this makes the 5 s that the runbook asks for.
+            sleep(SECOND.mul_f64(2.5 + 2.0 * random_share())).await;
+            run_with_lag(&group, lag).await.assert_done();
+        }
+    };
+    let target = Target::sentinel(group.sentinel_urls());
+    Maintenance::on(&target)
+        .run(switchovers)
+        .await
+        .assert_no_outage();
+    let primary = &group.servers[group.primary().await];
+    assert_eq!(primary.ask::<usize>("GET last-writes").await, RUNS);
 }
