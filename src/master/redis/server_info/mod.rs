@@ -7,7 +7,7 @@ mod switchover;
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ::redis::{ErrorKind, RedisResult, ServerErrorKind, Value, cmd, from_redis_value};
@@ -20,6 +20,7 @@ use crate::master::redis::link::notices::Notices;
 use crate::master::redis::route::{Connection, Route};
 use crate::master::{Eligibility, Fault, Persistence};
 use crate::runtime::mutex::lock;
+use crate::runtime::per_process::Inherited;
 use crate::timing::{CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS, SENTINEL_OVERLAPS};
 
 /// What is known of the servers behind one master, over all connections to it.
@@ -29,7 +30,7 @@ pub(crate) struct ServerRecord {
     pub(crate) address_checks: AddressChecks,
     master: usize,
     route: Route,
-    history: Mutex<History>,
+    history: Inherited<History>,
 }
 
 /// What one connection found.
@@ -62,7 +63,7 @@ impl ServerRecord {
             eligibility,
             master,
             route,
-            history: Mutex::default(),
+            history: Inherited::default(),
         };
         record.lengthen_default_wait(record.overlaps(&Info::default()));
         record
