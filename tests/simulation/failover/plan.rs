@@ -17,6 +17,9 @@ pub(super) const NEVER: Duration = Duration::from_secs(1 << 32);
 /// What a promotion behind Sentinel adds to the quarantine (S13).
 const SENTINEL_OVERLAP: Duration = ms(10_000);
 
+/// From one write that a client sends to probe a primary until the next: a second and a round trip.
+const PROBE_PERIOD: Duration = ms(1100);
+
 /// Seeds take these in turn, so that a few seeds have them all. Without a route, the seed picks one.
 const SCENARIOS: [(Option<Route>, Kind); 8] = [
     (Some(Route::Sentinel), Kind::Forced),
@@ -186,7 +189,7 @@ impl Plan {
         let last = self.last();
         // Behind an endpoint, a client stays with the old primary until that refuses it.
         let left = match self.route {
-            Route::Endpoint if self.needs_replica && !last.is_balanced => {
+            Route::Endpoint if self.shows_abandonment() && !last.is_balanced => {
                 last.abandoned.min(last.demoted)
             }
             Route::Endpoint => last.demoted,
@@ -197,6 +200,16 @@ impl Plan {
         let starts = self.clients.iter().map(|client| client.starts);
         let met = starts.fold(self.found(last).max(back), Duration::max);
         met + self.overlap() + DEFAULT_TTL + ms(4000)
+    }
+
+    /// Whether clients can tell that the replicas have left the last old primary. One that they
+    /// never saw accept a write looks like a new primary that waits for its first replica.
+    fn shows_abandonment(&self) -> bool {
+        let was_seen_writable = match &*self.failovers {
+            [first, last] => first.followed + PROBE_PERIOD < last.abandoned,
+            _ => true,
+        };
+        self.needs_replica && was_seen_writable
     }
 
     pub(super) fn last(&self) -> &Failover {

@@ -4,12 +4,13 @@ use tokio::sync::oneshot::Receiver;
 use tokio::time::sleep;
 
 use super::FIRST_SEED;
-use super::plan::{Kind, Plan, Route};
+use super::plan::{Failover, Kind, Plan, Route};
 use crate::campaign::Campaign;
 use crate::clock::{ms, now};
 use crate::network::Set;
 use crate::scene::Scene;
 use crate::setting::{Planted, Setting};
+use crate::world::World;
 
 fn run_first(count: usize, is_wanted: fn(&Plan) -> bool) {
     let has_plan = |seed: &u64| {
@@ -56,6 +57,43 @@ fn p1_a_new_primary_is_replaced_at_once() {
         }
         _ => false,
     });
+}
+
+/// The first new primary has a replica only between two probes. Its clients take it for one that
+/// still waits for its first replica, so they stay, and their last quarantine begins late.
+#[test]
+fn clients_recover_from_a_primary_that_they_never_saw_accept_writes() {
+    let is_wanted = |plan: &Plan| {
+        let is_forced =
+            |failover: &Failover| failover.kind == Kind::Forced && !failover.is_balanced;
+        let is_twice = plan.failovers.len() == 2 && plan.failovers.iter().all(is_forced);
+        is_twice && plan.route == Route::Endpoint && plan.needs_replica
+    };
+    let mut setting = (FIRST_SEED..)
+        .map(|seed| Setting::of_failover(seed, Planted::Nothing))
+        .find(|setting| setting.group.as_ref().is_some_and(is_wanted))
+        .unwrap();
+    let plan = setting.group.as_mut().unwrap();
+    plan.client_fault = None;
+    for client in &mut plan.clients {
+        client.starts = ms(0);
+    }
+    let times = [(1_000, 6_000, 6_000), (6_001, 6_500, 16_900)];
+    for (failover, (begins, followed, demoted)) in plan.failovers.iter_mut().zip(times) {
+        *failover = Failover {
+            begins: ms(begins),
+            replicated: ms(begins),
+            promoted: ms(begins),
+            routed: ms(begins),
+            abandoned: ms(begins + 1),
+            followed: ms(followed),
+            demoted: ms(demoted),
+            resynced: ms(demoted),
+            ..failover.clone()
+        };
+    }
+    setting.chaos = plan.ends();
+    assert_eq!(super::run(&World::new(setting, false)), Ok(()));
 }
 
 const STALE: &str = "0123456789ab0123456789ab81238567890123456789";
