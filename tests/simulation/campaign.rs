@@ -1,6 +1,7 @@
 //! Runs of many seeds.
 
 use std::fmt::Write;
+use std::panic::catch_unwind;
 use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
@@ -57,13 +58,22 @@ impl Campaign {
 
     fn take_on(&mut self, seed: u64) {
         let began = busy();
-        let outcome = run::run(seed, Planted::Nothing, false);
+        let outcome = catch_unwind(|| run::run(seed, Planted::Nothing, false));
+        let outcome = outcome.unwrap_or_else(|_| Outcome {
+            seed,
+            broken: Some("the simulation panicked".to_owned()),
+            sightings: Sightings::default(),
+            simulated: Duration::ZERO,
+            log: Vec::new(),
+        });
         self.worked += busy() - began;
         self.runs += 1;
         self.failovers += u64::from(failover::has_seed(seed));
         self.simulated += outcome.simulated;
         self.sightings.add(&outcome.sightings);
-        if outcome.broken.is_some() {
+        if let Some(broken) = &outcome.broken {
+            // A long campaign may be stopped before its report.
+            println!("failed: seed {seed}: {broken}");
             self.broken.push(outcome);
         }
     }

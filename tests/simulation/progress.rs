@@ -1,14 +1,19 @@
 //! The progress rules P1 to P4, checked during the faults.
 //!
 //! A rule applies while a quorum works. The library's opinion on that does not count: [`View`] reads it from the network's record.
+//! Each check passes what would be a failure to [`unexcused`], and names every [`Exemption`].
 
+mod exemption;
 pub(crate) mod holding;
 pub(crate) mod outage;
 pub(crate) mod results;
+mod verdict;
 pub(crate) mod waiting;
 
 use std::time::Duration;
 
+pub(crate) use self::exemption::Exemption;
+pub(crate) use self::verdict::{Exemptions, Tally, unexcused};
 use super::clock::{ms, now};
 use super::master::Master;
 use super::network::{HANDSHAKE_TRIPS, Health, Set, Status};
@@ -41,30 +46,42 @@ pub(crate) struct View<'a> {
 struct Span {
     worst: Status,
     stalled: Duration,
-    /// From its start to the end of its last stall.
-    unsteady: Duration,
+    /// The longest that stalls can delay one reply.
+    longest_stall: Duration,
     broke: bool,
+    connect_timed_out: bool,
 }
 
 impl Span {
     /// The time that the client is allowed for connecting.
-    fn connecting(&self) -> Duration {
-        match self.worst {
-            Status {
-                is_connected: true, ..
-            } => Duration::ZERO,
-            Status {
-                is_half_open: true,
-                round_trip,
-                ..
-            } => REDIAL + (PROBE_TRIPS + HANDSHAKE_TRIPS) * round_trip,
-            Status {
-                breaks: 0,
-                round_trip,
-                ..
-            } => HANDSHAKE_TRIPS * round_trip,
-            Status { round_trip, .. } => REDIAL + (HANDSHAKE_TRIPS + 1) * round_trip,
+    fn connecting(&self, exempt: &Exemptions) -> Duration {
+        let status = self.worst;
+        if status.is_connected {
+            return Duration::ZERO;
         }
+        let before_handshake = if exempt.excuse(Exemption::DeadConnection, status.is_half_open) {
+            REDIAL + PROBE_TRIPS * status.round_trip
+        } else if exempt.excuse(Exemption::Reconnecting, status.breaks > 0) {
+            REDIAL + status.round_trip
+        } else {
+            Duration::ZERO
+        };
+        before_handshake + exempt.allow(Exemption::Connecting, HANDSHAKE_TRIPS * status.round_trip)
+    }
+
+    /// Whether the master is down, or a connection to it breaks.
+    fn fails(&self, exempt: &Exemptions) -> bool {
+        exempt.excuse(Exemption::Down, self.worst.health == Health::Down)
+            || exempt.excuse(Exemption::Break, self.broke)
+            || exempt.excuse(Exemption::ConnectTimeout, self.connect_timed_out)
+    }
+
+    fn votes(&self, exempt: &Exemptions) -> bool {
+        !exempt.excuse(Exemption::NoVote, !self.worst.votes)
+    }
+
+    fn round_trips(&self, count: u32, exempt: &Exemptions) -> Duration {
+        exempt.allow(Exemption::RoundTrips, count * self.worst.round_trip)
     }
 }
 
@@ -82,7 +99,10 @@ impl View<'_> {
         let network = self.world.network();
         let history = network.history(self.client, self.set, master.index);
         let (mut worst, mut stalled, mut broke) = (*history.at(from), Duration::ZERO, false);
-        let mut unsteady = Duration::ZERO;
+        let mut stall_ended = from;
+        let mut stall = Duration::ZERO;
+        let mut longest_stall = Duration::ZERO;
+        let mut connect_timed_out = false;
         for (start, end, status) in history.during(from, to) {
             worst.health = worst.health.max(status.health);
             worst.round_trip = worst.round_trip.max(status.round_trip);
@@ -90,8 +110,14 @@ impl View<'_> {
             worst.votes &= status.votes;
             broke |= status.breaks != worst.breaks;
             if status.health == Health::Stalled {
+                if start > stall_ended + worst.round_trip {
+                    // Every reply that the last stall delayed has arrived.
+                    stall = Duration::ZERO;
+                }
+                stall += end - start;
+                longest_stall = longest_stall.max(stall);
                 stalled += end - start;
-                unsteady = end - from;
+                stall_ended = end;
             }
         }
         if !worst.is_connected {
@@ -101,13 +127,14 @@ impl View<'_> {
                 .during(from.saturating_sub(connect_timeout), to)
                 .filter(|(.., status)| status.health == Health::Stalled);
             let stalled: Duration = stalls.map(|(start, end, _)| end - start).sum();
-            broke |= stalled + 2 * worst.round_trip >= connect_timeout;
+            connect_timed_out = stalled + 2 * worst.round_trip >= connect_timeout;
         }
         Span {
             worst,
             stalled,
-            unsteady,
+            longest_stall,
             broke,
+            connect_timed_out,
         }
     }
 
@@ -118,42 +145,54 @@ impl View<'_> {
         from: Duration,
         trips: u32,
         extra: Duration,
+        exempt: &Exemptions,
     ) -> bool {
-        let span = self.span(master, from, from + self.timeout());
-        let Status {
-            health,
-            round_trip,
-            is_half_open,
-            votes,
-            ..
-        } = span.worst;
-        // A master that has just been silent or unreachable is asked only when the others are late.
+        let to = from + self.timeout();
+        let span = self.span(master, from, to);
+        if span.fails(exempt) || !span.votes(exempt) {
+            return false;
+        }
+        let skipped = self.skipped(master, from, span.worst.round_trip, exempt);
+        let stalled = self.span(master, from + skipped, to).stalled;
+        let unnoticed = self.until_second_connection() * u32::from(span.worst.is_half_open);
+        let needed = skipped
+            + exempt.allow(Exemption::Stall, stalled)
+            + exempt.allow(Exemption::DeadConnectionNoticedLate, unnoticed)
+            + span.connecting(exempt)
+            + span.round_trips(trips, exempt)
+            + extra
+            + exempt.allow(Exemption::Rounding, ROUNDING);
+        needed <= self.timeout() && !exempt.excuse(Exemption::HalfTtl, needed > self.ttl / 2)
+    }
+
+    /// How long a round waits on a silent connection before it tries another, beyond the 50 ms
+    /// that are part of connecting.
+    fn until_second_connection(self) -> Duration {
+        let master_timeout = self.world.setting.master_timeout;
+        master_timeout.unwrap_or(self.timeout() / 2)
+    }
+
+    /// How long a round may go without a master that has just been silent or unreachable. It is
+    /// asked only when the others are late.
+    fn skipped(
+        self,
+        master: &Master,
+        from: Duration,
+        round_trip: Duration,
+        exempt: &Exemptions,
+    ) -> Duration {
         let before = self
             .span(master, from.saturating_sub(self.timeout()), from)
             .worst;
-        let was_skipped = before.health == Health::Stalled
-            || before.round_trip > round_trip
-            || self.has_slowed_down(master, from)
-            || before.breaks > 0 && !before.is_connected;
-        let short = self
-            .world
-            .setting
-            .master_timeout
-            .unwrap_or(ms(50).max(2 * round_trip + ms(10)));
-        let skipped = u32::from(was_skipped) * short.min(self.timeout() / 2);
-        // Each round needs the whole quorum, so the stalls of its masters must not alternate.
-        let stalled = if trips > 1 {
-            span.unsteady
-        } else {
-            skipped
-                + self
-                    .span(master, from + skipped, from + self.timeout())
-                    .stalled
-        };
-        let needed =
-            stalled.max(skipped) + span.connecting() + trips * round_trip + extra + ROUNDING;
-        let is_sound = health != Health::Down && !span.broke && !is_half_open;
-        votes && is_sound && needed <= self.timeout().min(self.ttl / 2)
+        let was_silent = before.health == Health::Stalled
+            || before.breaks > 0 && !before.is_connected
+            || before.round_trip > round_trip.max(ms(50));
+        let is_skipped = exempt.excuse(Exemption::JustSilent, was_silent)
+            || exempt.excuse(Exemption::SlowedDown, self.has_slowed_down(master, from));
+        if !is_skipped {
+            return Duration::ZERO;
+        }
+        ms(50).max(2 * round_trip).min(self.timeout() / 2)
     }
 
     /// Whether a fault delays replies beyond the short timeout. The master is then silent until the client has measured it again.
@@ -164,16 +203,23 @@ impl View<'_> {
     }
 
     /// The master's status, if it answers within the timeout all that time, on new connections at least.
-    fn answers(self, master: &Master, from: Duration, to: Duration) -> Option<Span> {
+    fn answers(
+        self,
+        master: &Master,
+        from: Duration,
+        to: Duration,
+        exempt: &Exemptions,
+    ) -> Option<Span> {
         let span = self.span(master, from, to);
-        let slowest = span.stalled + span.worst.round_trip + ROUNDING;
-        let is_fast = slowest <= self.timeout();
-        (span.worst.health != Health::Down && !span.broke && is_fast).then_some(span)
+        let slowest = exempt.allow(Exemption::Stall, span.longest_stall)
+            + span.round_trips(1, exempt)
+            + exempt.allow(Exemption::Rounding, ROUNDING);
+        (!span.fails(exempt) && slowest <= self.timeout()).then_some(span)
     }
 
     /// Whether the master answers without a stall all that time, and no connection to it fails.
     pub(crate) fn is_steady(self, master: &Master, from: Duration, to: Duration) -> bool {
-        self.answers(master, from, to)
+        self.answers(master, from, to, &Exemptions::all())
             .is_some_and(|span| !span.worst.is_half_open && span.stalled.is_zero())
     }
 
@@ -195,8 +241,9 @@ impl View<'_> {
         let started = self.world.network().started_at[self.client];
         let before = from.saturating_sub(limit + LONGEST_REDIAL).max(started);
         let (span, latest) = (self.span(master, before, to), self.span(master, from, to));
-        let needed = span.stalled + latest.connecting() + span.worst.round_trip + ROUNDING;
-        let is_sound = span.worst.health != Health::Down && !span.worst.is_half_open && !span.broke;
+        let exempt = &Exemptions::all();
+        let needed = span.stalled + latest.connecting(exempt) + span.worst.round_trip + ROUNDING;
+        let is_sound = !span.fails(exempt) && !span.worst.is_half_open;
         is_sound && needed <= limit
     }
 

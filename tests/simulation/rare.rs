@@ -128,6 +128,39 @@ fn p3_a_detach_in_quarantine_does_not_spin() {
     assert!(scene.lines(&["SET r0"]).len() > 20, "it repeats its repair");
 }
 
+/// The outage begins in one second, and its releases are repeated in the next.
+#[test]
+fn p3_missed_releases_count_for_an_outage_that_covers_no_whole_second() {
+    let mut scene = Scene::new(Setting {
+        has_two_sets: true,
+        ..setting(1)
+    });
+    scene.start(0, async |redlock| {
+        let requests = (0..70).map(|_| redlock.lock("r0").shared().into_future());
+        let shares = try_join_all(requests).await.unwrap();
+        sleep(ms(1_100) - now()).await;
+        for share in shares {
+            drop(share);
+            sleep(ms(2)).await;
+        }
+        sleep(ms(2_600) - now()).await;
+        for _ in 0..20 {
+            redlock.lock("r0").await.unwrap().release().await.unwrap();
+        }
+    });
+    scene.run_until(550);
+    scene.world.network().set_master(0, Health::Stalled);
+    scene.run_until(2_000);
+    scene.world.network().set_master(0, Health::Up);
+    scene.run_until(3_000);
+    assert!(
+        !scene
+            .lines(&["would fail without MissedReleases"])
+            .is_empty()
+    );
+    assert_eq!(scene.world.masters[0].keys(), [""; 0]);
+}
+
 /// The server can't compare TTLs, which the client learns only from this refusal.
 #[test]
 fn s12_a_batch_of_extensions_that_is_refused_after_the_release_leaves_no_key() {

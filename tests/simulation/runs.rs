@@ -23,6 +23,7 @@ use super::clock::{TICK, ms, now, wall_time};
 use super::job::{Job, Marker, Schedule, is_marker};
 use super::master::Master;
 use super::network::{Packet, Set};
+use super::progress::{Exemption, unexcused};
 use super::world::World;
 
 /// Counted in seeds, like the progress rules.
@@ -367,15 +368,24 @@ pub(crate) fn skipped(world: &World, client: usize, job: &Job, asked: Duration) 
     world.saw("a run was skipped");
     let (view, mut runs) = (world.view(client, job.lock.ttl), world.runs.borrow_mut());
     let markers = job.markers(client, asked);
-    let counts = |marker: &&Marker| {
+    let mut done = Vec::new();
+    let mut has_run = false;
+    for marker in &markers {
         runs.of(&marker.name);
         let is_starting = runs.was_starting(&runs.by_marker[&marker.name]);
         let history = runs.of(&marker.name);
         history.was_skipped_early |= is_starting;
-        history.has_succeeded || (history.has_started || is_starting) && !job.until_success
-    };
-    let done: Vec<_> = markers.iter().filter(counts).collect();
-    let Some(Marker { name, .. }) = done.first() else {
+        let counts = history.has_succeeded || history.has_started && !job.until_success;
+        has_run |= counts;
+        if counts || is_starting && !job.until_success {
+            done.push(marker);
+        }
+    }
+    let untrue = unexcused(world, "P4", |exempt| {
+        let is_true = has_run || exempt.excuse(Exemption::RunAboutToStart, !done.is_empty());
+        (!is_true).then_some(())
+    });
+    if untrue.is_some() {
         let (name, mode) = (
             &markers[0].name,
             if job.until_success {
@@ -387,7 +397,8 @@ pub(crate) fn skipped(world: &World, client: usize, job: &Job, asked: Duration) 
         return world.breaks(format!(
             "S25: c{client} skipped {name}, but no run has {mode}"
         ));
-    };
+    }
+    let name = &done[0].name;
     view.applied(TRUE_SKIP, Duration::ZERO, now());
     let lacks =
         |master: &Master, name| master.always(name, asked, now(), |tokens| !is_committed(tokens));

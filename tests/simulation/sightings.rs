@@ -3,41 +3,47 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::progress::Tally;
+
 #[derive(Default, Clone)]
-pub(crate) struct Sightings(BTreeMap<&'static str, u64>);
+pub(crate) struct Sightings {
+    events: BTreeMap<&'static str, u64>,
+    pub(crate) excuses: Tally,
+}
 
 impl Sightings {
     pub(crate) fn saw(&mut self, what: &'static str) {
-        *self.0.entry(what).or_default() += 1;
+        *self.events.entry(what).or_default() += 1;
     }
 
     /// For what is counted in seeds.
     pub(crate) fn saw_once(&mut self, what: &'static str) {
-        self.0.insert(what, 1);
+        self.events.insert(what, 1);
     }
 
     pub(crate) fn count(&self, what: &str) -> u64 {
-        self.0.get(what).copied().unwrap_or_default()
+        self.events.get(what).copied().unwrap_or_default()
     }
 
     pub(crate) fn add(&mut self, others: &Sightings) {
-        for (what, count) in &others.0 {
-            *self.0.entry(what).or_default() += count;
+        self.excuses.add(&others.excuses);
+        for (what, count) in &others.events {
+            *self.events.entry(what).or_default() += count;
         }
     }
 
     /// Those of these that were never seen.
     pub(crate) fn missing(&self, wanted: &[&'static str]) -> Vec<&'static str> {
-        let seen = |what: &&&str| !self.0.contains_key(**what);
+        let seen = |what: &&&str| !self.events.contains_key(**what);
         wanted.iter().filter(seen).copied().collect()
     }
 }
 
 impl fmt::Display for Sightings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (what, count) in &self.0 {
+        for (what, count) in &self.events {
             writeln!(f, "{count:>9}  {what}")?;
         }
-        Ok(())
+        self.excuses.fmt(f)
     }
 }

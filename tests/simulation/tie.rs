@@ -16,6 +16,7 @@ use super::liveness::{LATENCY, healthy};
 use super::master::Master;
 use super::nemesis::Event;
 use super::network::{Health, Set};
+use super::progress::{Exemption, Exemptions, unexcused};
 use super::setting::{DEFAULT_TTL, Planted, Setting};
 use super::sim::Sim;
 use super::wish::{Kind, Wish};
@@ -41,6 +42,7 @@ pub(crate) struct Tie {
 struct Attempt {
     client: usize,
     began: Duration,
+    ended: Option<Duration>,
     outcome: Outcome,
 }
 
@@ -113,6 +115,7 @@ impl Tie {
         self.attempts.borrow_mut().push(Attempt {
             client,
             began: now(),
+            ended: None,
             outcome: Outcome::Pending,
         });
         let hold = async |lease: LeaseHandle| {
@@ -150,72 +153,98 @@ impl Tie {
         let (client, resource) = (attempt.client, &self.wish.resource);
         world.tell(format_args!("c{client} tried {resource}: {outcome:?}"));
         attempt.outcome = outcome;
+        attempt.ended = Some(now());
         let (tie, timeout) = (self.clone(), world.setting.timeout(self.wish.ttl));
-        world.at(now() + 2 * timeout, move |world| tie.judge(world));
+        world.at(now() + 2 * timeout, move |world| tie.judge(world, index));
     }
 
-    fn judge(&self, world: &World) {
+    /// Judges the tie if the attempt with this index was the last to end.
+    fn judge(&self, world: &World, index: usize) {
         let attempts = self.attempts.borrow();
-        let any = |outcome| attempts.iter().any(|attempt| attempt.outcome == outcome);
+        if (0..attempts.len()).max_by_key(|other| attempts[*other].ended) != Some(index) {
+            return;
+        }
+        let ended = attempts[index].ended.expect("it has ended");
         let Wish {
             resource,
             kind,
             ttl,
             ..
         } = &self.wish;
-        let (timeout, last) = (world.setting.timeout(*ttl), &attempts[attempts.len() - 1]);
-        if any(Outcome::Pending) || now() < last.began + 2 * timeout {
-            return;
-        }
-        // A job's marker is read, and acquired unless only success counts.
-        let marker_trips = self
-            .job
-            .as_ref()
-            .map_or(0, |job| 2 - u32::from(job.until_success));
-        let trips = kind.trips() + marker_trips;
-        let (trips, extra) = match attempts.len() {
-            1 if trips == 1 || timeout <= *ttl / 3 => (trips, Duration::ZERO),
-            // An explicit timeout is also how long a tie or a second round waits for a silent master, and that is charged to the lease.
-            _ if timeout > *ttl / 3 => return,
-            _ => (trips + TIE_TRIPS, TIE_BREAK),
-        };
-        // A master that fails between two rounds costs a timeout, and then the request starts again. With an explicit timeout, a
-        // silent master costs a tie as much.
-        let is_slow_tie = attempts.len() > 1 && world.setting.master_timeout.is_some();
-        let timeouts = 1 + u32::from(kind.trips() + marker_trips > 1 || is_slow_tie);
-        // A job also waits for masters beyond the quorum, and must keep its lock meanwhile.
-        let lasted = (now() - 2 * timeout).saturating_sub(last.began);
-        let waited = lasted.min(world.setting.marker_timeout()) * u32::from(self.job.is_some());
-        let timeouts = timeouts + waited.div_duration_f32(timeout) as u32;
-        let serves_all = |master: &Master| {
-            attempts.iter().all(|attempt| {
-                let view = world.view(attempt.client, *ttl);
-                (0..timeouts).all(|passed| {
-                    // A script that was flushed is sent again.
-                    let resent = *kind != Kind::Alone && master.has_flushed_scripts.get();
-                    let trips = trips + u32::from(resent);
-                    let from = attempt.began + passed * timeout;
-                    // A job that waits that long needs extensions, over the library's connections.
-                    let is_kept = waited < *ttl / 3
-                        || view
-                            .over(Set::Library)
-                            .serves(master, from, 1, Duration::ZERO);
-                    view.serves(master, from, trips, extra) && is_kept
-                })
-            })
-        };
-        if let Some(quorum) = world.quorum(serves_all) {
-            world
-                .view(last.client, *ttl)
-                .applied("P2", last.began, last.began + timeout);
-            if self.job.is_some() {
-                world.saw("P2 applied to a job");
-            }
-            if !any(Outcome::Won) {
+        let find_quorum = |exempt: &Exemptions| self.working_quorum(world, ended, exempt);
+        if attempts
+            .iter()
+            .all(|attempt| attempt.outcome != Outcome::Won)
+        {
+            if let Some(quorum) = unexcused(world, "P2", find_quorum) {
                 let count = attempts.len();
                 world.breaks(format!("P2: none of {count} got {resource} ({kind:?}), though masters {quorum:?} worked: {attempts:?}"));
             }
+        } else if find_quorum(&Exemptions::all()).is_some() {
+            let last = &attempts[attempts.len() - 1];
+            let view = world.view(last.client, *ttl);
+            view.applied("P2", last.began, last.began + view.timeout());
+            if self.job.is_some() {
+                world.saw("P2 applied to a job");
+            }
         }
+    }
+
+    /// A job's marker is read, and acquired unless only success counts.
+    fn rounds(&self) -> u32 {
+        let job = self.job.as_ref();
+        self.wish.kind.trips() + job.map_or(0, |job| 2 - u32::from(job.until_success))
+    }
+
+    /// The condition of P2: one quorum that worked for all attempts.
+    fn working_quorum(
+        &self,
+        world: &World,
+        ended: Duration,
+        exempt: &Exemptions,
+    ) -> Option<Vec<usize>> {
+        let attempts = self.attempts.borrow();
+        let Wish { kind, ttl, .. } = self.wish;
+        let timeout = world.setting.timeout(ttl);
+        let is_tie = attempts.len() > 1;
+        let has_rounds = self.rounds() > 1;
+        let is_unfinished = attempts.iter().any(|attempt| attempt.ended.is_none());
+        // The wait for a silent master is charged to the lease.
+        let is_short = (is_tie || has_rounds) && timeout > ttl / 3;
+        if exempt.excuse(Exemption::RequestEnded, is_unfinished)
+            || exempt.excuse(Exemption::ShortTtl, is_short)
+        {
+            return None;
+        }
+        let (trips, extra) = if exempt.excuse(Exemption::Tie, is_tie) {
+            (self.rounds() + TIE_TRIPS, TIE_BREAK)
+        } else {
+            (self.rounds(), Duration::ZERO)
+        };
+        // A master that fails between two rounds costs a timeout, and then the request starts
+        // again. With an explicit timeout, a silent master costs a tie as much.
+        let is_slow_tie = is_tie && world.setting.master_timeout.is_some();
+        let may_restart = exempt.excuse(Exemption::SeveralRounds, has_rounds)
+            || exempt.excuse(Exemption::TieWithMasterTimeout, is_slow_tie);
+        // A job also waits for masters beyond the quorum, and must keep its lock meanwhile.
+        let lasted = ended.saturating_sub(attempts[attempts.len() - 1].began);
+        let waited = lasted.min(world.setting.marker_timeout()) * u32::from(self.job.is_some());
+        let waited = exempt.allow(Exemption::WaitForOthers, waited);
+        let timeouts = 1 + u32::from(may_restart) + waited.div_duration_f32(timeout) as u32;
+        let serves = |master: &Master, attempt: &Attempt| {
+            let view = world.view(attempt.client, ttl);
+            let is_resent = kind != Kind::Alone && master.has_flushed_scripts.get();
+            let trips = trips + u32::from(exempt.excuse(Exemption::ScriptFlush, is_resent));
+            (0..timeouts).all(|passed| {
+                let from = attempt.began + passed * timeout;
+                // A job that waits that long needs extensions, over the library's connections.
+                let library = view.over(Set::Library);
+                let is_kept =
+                    waited < ttl / 3 || library.serves(master, from, 1, Duration::ZERO, exempt);
+                is_kept && view.serves(master, from, trips, extra, exempt)
+            })
+        };
+        world.quorum(|master| attempts.iter().all(|attempt| serves(master, attempt)))
     }
 }
 

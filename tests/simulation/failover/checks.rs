@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use redquorum::{LeaseHandle, LockError, LossReason};
 
-use super::plan::{Failover, Kind, NEVER, Plan, Route, Side};
+use super::plan::{Failover, Kind, NEVER, Plan, Route};
 use crate::clock::{ms, now};
 use crate::ledger::Lease;
+use crate::progress::{Exemption, Exemptions, unexcused};
 use crate::setting::DEFAULT_TTL;
 use crate::world::World;
 
@@ -16,9 +17,6 @@ const P2: &str = "P2 in a failover";
 
 /// After an unplanned failover, the time that a holder needs to find the new primary, connect and extend there.
 const REACTION: Duration = ms(3000);
-
-/// From a command's execution until its holder has drawn the consequences.
-const REPLY: Duration = ms(200);
 
 /// S13: a lock that was requested at `asked` was granted by a primary after its quarantine, and before its successor's overlap ended.
 pub(super) fn granted(world: &World, handle: &LeaseHandle, asked: Duration) {
@@ -69,8 +67,10 @@ fn switchover_ends(world: &World, failover: &Failover) -> Option<Duration> {
 /// P1: an auto-extended lock is kept.
 pub(crate) fn lost(world: &World, lease: &Lease, reason: &LossReason) {
     let plan = Plan::of_world(world);
-    let is_protected = latest(plan).is_none_or(|failover| is_protected(plan, failover, lease));
-    if !is_protected || plan.has_fault(lease.client) {
+    let failure = unexcused(world, P1, |exempt| {
+        is_protected(plan, lease, exempt).then_some(())
+    });
+    if failure.is_none() {
         return world.saw("a lock was lost in a failover");
     }
     let Lease {
@@ -112,20 +112,38 @@ pub(super) fn kept(
 /// P2: a request for a free lock, with the default wait, outlasts the pause of one planned failover.
 pub(super) fn answered(world: &World, client: usize, asked: Duration, error: Option<&LockError>) {
     let plan = Plan::of_world(world);
-    // A second failover starts the pause again.
-    let is_only = plan.failovers.get(1).is_none_or(|next| now() < next.begins);
-    let first = &plan.failovers[0];
-    let applies = now() < first.begins || plan.is_orderly(first) && is_only;
-    if !applies || plan.has_fault(client) {
-        return;
-    }
-    match error {
-        Some(error) => world.breaks(format!(
+    let applies = |exempt: &Exemptions| must_be_served(plan, client, asked, exempt);
+    if let Some(error) = unexcused(world, P2, |exempt| error.filter(|_| applies(exempt))) {
+        world.breaks(format!(
             "P2: c{client} asked for a free lock at {asked:?}, and a planned failover made it fail: {error}"
-        )),
-        None if now() > asked + DEFAULT_TTL => world.sightings.borrow_mut().saw_once(P2),
-        None => {}
+        ));
+    } else if now() > asked + DEFAULT_TTL && applies(&Exemptions::all()) {
+        world.sightings.borrow_mut().saw_once(P2);
     }
+}
+
+/// The condition of P2.
+fn must_be_served(plan: &Plan, client: usize, asked: Duration, exempt: &Exemptions) -> bool {
+    if exempt.excuse(Exemption::ClientFault, has_fault_since(plan, client, asked)) {
+        return false;
+    }
+    let Some(failover) = latest(plan) else {
+        return true;
+    };
+    let is_unplanned = matches!(failover.kind, Kind::Crash | Kind::CutOff);
+    // A second failover starts the pause again.
+    let is_second = plan.failovers[0].begins < failover.begins;
+    !exempt.excuse(Exemption::UnplannedFailover, is_unplanned)
+        && !exempt.excuse(Exemption::SecondFailover, is_second)
+        && !exempt.excuse(
+            Exemption::AddressLeadsToBoth,
+            failover.is_balanced && plan.needs_replica,
+        )
+}
+
+fn has_fault_since(plan: &Plan, client: usize, since: Duration) -> bool {
+    plan.client_fault
+        .is_some_and(|fault| fault.client == client && fault.begins <= now() && since < fault.ends)
 }
 
 fn latest(plan: &Plan) -> Option<&Failover> {
@@ -135,21 +153,27 @@ fn latest(plan: &Plan) -> Option<&Failover> {
 }
 
 /// The condition of P1: the failover is orderly, or the holder can find and write to the new primary in time.
-fn is_protected(plan: &Plan, failover: &Failover, lease: &Lease) -> bool {
-    if follows_too_soon(plan, failover) {
+fn is_protected(plan: &Plan, lease: &Lease, exempt: &Exemptions) -> bool {
+    let last_chance = lease.until.saturating_sub(REACTION);
+    let has_fault = has_fault_since(plan, lease.client, last_chance);
+    if exempt.excuse(Exemption::ClientFault, has_fault) {
         return false;
     }
-    let mut ready = plan.found(failover);
-    if plan.needs_replica {
-        ready = ready.max(failover.followed);
+    let Some(failover) = latest(plan) else {
+        return true;
+    };
+    if exempt.excuse(Exemption::SecondFailover, follows_too_soon(plan, failover)) {
+        return false;
     }
-    let is_cut = failover.kind == Kind::CutOff;
-    if is_cut && plan.route == Route::Endpoint && plan.clients[lease.client].side == Side::Both {
-        // Nothing tells this client to leave before the old primary refuses writes.
-        ready = ready.max(failover.abandoned);
+    if plan.is_orderly(failover) && !has_fault_since(plan, lease.client, lease.start()) {
+        return true;
     }
-    let can_reach = !is_cut || plan.can_recover(lease.client);
-    plan.is_orderly(failover) || can_reach && ready + REACTION <= lease.until
+    let is_cut_off = failover.kind == Kind::CutOff && !plan.can_recover(lease.client);
+    let is_hidden = plan.found(failover) > last_chance;
+    let refuses_writes = plan.needs_replica && failover.followed > last_chance;
+    !exempt.excuse(Exemption::PrimaryOutOfReach, is_cut_off)
+        && !exempt.excuse(Exemption::PrimaryFoundLate, is_hidden)
+        && !exempt.excuse(Exemption::PrimaryWritableLate, refuses_writes)
 }
 
 /// While a new primary refuses writes, keys use up their margin. They get it back at the next extension, unless another failover
@@ -157,7 +181,7 @@ fn is_protected(plan: &Plan, failover: &Failover, lease: &Lease) -> bool {
 fn follows_too_soon(plan: &Plan, failover: &Failover) -> bool {
     let first = &plan.failovers[0];
     let has_refused = plan.needs_replica && first.promoted < first.followed;
-    let renewed = first.followed + DEFAULT_TTL / 3 + REPLY;
+    let renewed = first.followed.max(plan.found(first)) + DEFAULT_TTL / 3;
     let may_be_missed = failover.new == first.old
         || plan.route == Route::Endpoint && failover.begins < first.routed + ms(500);
     (has_refused || may_be_missed) && first.begins < failover.begins && failover.begins < renewed

@@ -1,11 +1,12 @@
 //! P1: an auto-extended lock is kept while a quorum works.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use redquorum::LossReason;
 
-use super::{ROUNDING, View};
-use crate::clock::{ms, now};
+use super::{Exemption, Exemptions, ROUNDING, View, unexcused};
+use crate::clock::{TICK, ms, now};
 use crate::failover;
 use crate::ledger::Lease;
 use crate::master::Master;
@@ -15,6 +16,9 @@ use crate::world::World;
 /// A loss is reported this much before the deadline, and no extension starts then.
 const LAST_MOMENT: Duration = ms(20);
 
+/// From when to when which masters worked.
+type Chance = (Duration, Duration, Vec<usize>);
+
 /// This lease has been followed by another.
 pub(crate) fn extended(world: &World, lease: Lease) {
     if world.setting.group.is_some() {
@@ -23,7 +27,7 @@ pub(crate) fn extended(world: &World, lease: Lease) {
     world.at(lease.until, move |world| {
         let view = world.view(lease.client, lease.ttl).over(Set::Library);
         if !view.is_counted("P1")
-            && let Some((from, to, _)) = chance_to_extend(view, &lease)
+            && let Some((from, to, _)) = chance_to_extend(view, &lease, &Exemptions::all())
         {
             view.applied("P1", from, to);
         }
@@ -35,20 +39,39 @@ pub(crate) fn lost(world: &World, lease: &Lease, reason: &LossReason) {
         return failover::checks::lost(world, lease, reason);
     }
     let view = world.view(lease.client, lease.ttl).over(Set::Library);
-    let chance = match reason {
-        LossReason::Expired => chance_to_extend(view, lease),
+    match reason {
+        LossReason::Released => {}
         LossReason::Gone { .. } => {
-            let from = now().saturating_sub(2 * view.timeout()).max(lease.start());
-            let works = |master: &Master| {
-                view.answers(master, from, now())
-                    .is_some_and(|span| span.worst.votes)
-                    && is_available(master, lease, from, now())
-            };
-            world.quorum(works).map(|quorum| (from, now(), quorum))
+            judge(world, lease, reason, |exempt| {
+                quorum_at_loss(view, lease, exempt)
+            });
+            // The holder has given up early, and may have had its chance later.
+            let lease = lease.clone();
+            let reason = reason.clone();
+            world.at(lease.until, move |world| {
+                let view = world.view(lease.client, lease.ttl).over(Set::Library);
+                judge(world, &lease, &reason, |exempt| {
+                    chance_to_extend(view, &lease, exempt)
+                });
+            });
         }
-        _ => None,
-    };
-    if let Some((from, to, quorum)) = chance {
+        _ => judge(world, lease, reason, |exempt| {
+            let has_stopped = matches!(reason, LossReason::MaxHold | LossReason::MissedHeartbeat);
+            if exempt.excuse(Exemption::ExtensionsStopped, has_stopped) {
+                return None;
+            }
+            chance_to_extend(view, lease, exempt)
+        }),
+    }
+}
+
+fn judge(
+    world: &World,
+    lease: &Lease,
+    reason: &LossReason,
+    find: impl Fn(&Exemptions) -> Option<Chance>,
+) {
+    if let Some((from, to, quorum)) = unexcused(world, "P1", find) {
         let Lease {
             client, key, token, ..
         } = lease;
@@ -58,38 +81,82 @@ pub(crate) fn lost(world: &World, lease: &Lease, reason: &LossReason) {
     }
 }
 
+/// A quorum that worked during the rounds that found the lock gone.
+fn quorum_at_loss(view: View<'_>, lease: &Lease, exempt: &Exemptions) -> Option<Chance> {
+    let to = now();
+    let from = to.saturating_sub(2 * view.timeout()).max(lease.start());
+    let quorum = view.world.quorum(|master| {
+        let Some(span) = view.answers(master, from, to, exempt) else {
+            return false;
+        };
+        let is_taken = !is_available(master, lease, from, to);
+        (span.votes(exempt) || keeps_vote(view, master, lease, to, exempt))
+            && !exempt.excuse(Exemption::OtherValue, is_taken)
+    })?;
+    Some((from, to, quorum))
+}
+
 /// A time after the extension was due in which one quorum worked for long enough: for a round that is under way to time out, for
 /// the pause before the next, and for that round. Finding and replacing a lost connection takes another timeout and a handshake.
-fn chance_to_extend(view: View<'_>, lease: &Lease) -> Option<(Duration, Duration, Vec<usize>)> {
-    let period = (lease.ttl / 3).max(ms(112));
+fn chance_to_extend(view: View<'_>, lease: &Lease, exempt: &Exemptions) -> Option<Chance> {
+    let length = lease.until - lease.start();
+    let period = (lease.ttl / 3).max(ms(112)).min(length * 4 / 7);
     let due = lease.since.max(lease.start() + period);
-    let end = lease.until.saturating_sub(LAST_MOMENT);
-    let least = view.timeout() + lease.ttl / 6;
-    let times = || (0..=16).map(|step| due + end.saturating_sub(due) * step / 16);
-    let spans = times().flat_map(|from| times().map(move |to| (from, to)));
-    spans
-        .filter(|(from, to)| *from + least <= *to)
-        .find_map(|(from, to)| {
-            let quorum = view.world.quorum(|master| {
-                let Some(span) = view.answers(master, from, to) else {
-                    return false;
-                };
-                let mut needed = least + span.stalled + span.worst.round_trip;
-                if !span.worst.is_connected {
-                    needed += view.timeout() + span.connecting();
-                }
-                from + needed <= to
-                    && (span.worst.votes || keeps_vote(view, master, lease, to))
-                    && is_available(master, lease, from, to)
-            })?;
-            Some((from, to, quorum))
-        })
+    let end = lease
+        .until
+        .saturating_sub(exempt.allow(Exemption::LastMoment, LAST_MOMENT));
+    let least = exempt.allow(Exemption::BriefQuorum, view.timeout() + lease.ttl / 6);
+    let works = |master: &Master, from, to| {
+        let Some(span) = view.answers(master, from, to, exempt) else {
+            return false;
+        };
+        let mut needed = least + span.round_trips(1, exempt);
+        if !span.worst.is_connected {
+            needed += exempt.allow(Exemption::TimeoutBeforeConnecting, view.timeout());
+            needed += span.connecting(exempt);
+        }
+        from + needed <= to
+            && (span.votes(exempt) || keeps_vote(view, master, lease, to, exempt))
+            && !exempt.excuse(
+                Exemption::OtherValue,
+                !is_available(master, lease, from, to),
+            )
+    };
+    let times = boundaries(view, due, end.max(due));
+    let mut spans = times
+        .iter()
+        .flat_map(|from| times.range(*from + least..).map(|to| (*from, *to)));
+    spans.find_map(|(from, to)| {
+        let quorum = view.world.quorum(|master| works(master, from, to))?;
+        Some((from, to, quorum))
+    })
+}
+
+/// The times at which a chance may begin or end: around each change of a master's status, and at
+/// even steps for the keys and for parts of stalls.
+fn boundaries(view: View<'_>, from: Duration, to: Duration) -> BTreeSet<Duration> {
+    let mut times = BTreeSet::from_iter((0..=16).map(|step| from + (to - from) * step / 16));
+    let network = view.world.network();
+    for master in &view.world.masters {
+        let history = network.history(view.client, view.set, master.index);
+        for (changed, ..) in history.during(from, to).skip(1) {
+            times.extend([from.max(changed - TICK), changed]);
+        }
+    }
+    times
 }
 
 /// A master that granted this lease keeps its vote in quarantine (S20). A promotion ends that: with an explicit TTL, the key on
 /// the old primary does not outlast the overlap (S22).
-fn keeps_vote(view: View<'_>, master: &Master, lease: &Lease, until: Duration) -> bool {
-    has_granted(view, master, lease) && !master.was_promoted(lease.start(), until)
+fn keeps_vote(
+    view: View<'_>,
+    master: &Master,
+    lease: &Lease,
+    until: Duration,
+    exempt: &Exemptions,
+) -> bool {
+    let was_promoted = master.was_promoted(lease.start(), until);
+    has_granted(view, master, lease) && !exempt.excuse(Exemption::Promoted, was_promoted)
 }
 
 fn has_granted(view: View<'_>, master: &Master, lease: &Lease) -> bool {
@@ -106,11 +173,9 @@ fn has_granted(view: View<'_>, master: &Master, lease: &Lease) -> bool {
     let (from, round_trip) = (lease.start(), 2 * view.world.setting.latency.1);
     let to = from + round_trip + ROUNDING;
     let before = from.saturating_sub(round_trip + ROUNDING);
-    view.answers(master, before, to).is_some_and(|span| {
-        span.worst.votes
-            && span.worst.is_connected
-            && span.stalled + span.worst.round_trip == round_trip
-    }) && is_available(master, lease, from, to)
+    view.answers(master, before, to, &Exemptions::all())
+        .is_some_and(|span| span.worst.votes && span.worst.is_connected)
+        && is_available(master, lease, from, to)
         && master.holds(&lease.key, &lease.token, to, to)
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::View;
+use super::{Exemption, View, unexcused};
 use crate::clock::now;
 
 /// A lock that its holder gave up.
@@ -47,11 +47,18 @@ pub(crate) fn unanswered_after(
     let timeouts = (ended - began).div_duration_f32(view.timeout()) as u32;
     view.world.at(ended + view.timeout(), move |world| {
         let view = world.view(client, ttl).over(set);
-        let serves = |master: &_| {
-            (0..=timeouts)
-                .all(|passed| view.serves(master, began + passed * view.timeout(), trips, grace))
-        };
-        if let Some(quorum) = world.quorum(serves) {
+        let quorum = unexcused(world, "P4", |exempt| {
+            let timeouts =
+                timeouts * u32::from(exempt.excuse(Exemption::WaitForOthers, timeouts > 0));
+            let grace = exempt.allow(Exemption::WaitForOthers, grace);
+            world.quorum(|master| {
+                let mut starts = (0..=timeouts).map(|passed| began + passed * view.timeout());
+                let is_dead = view.span(master, began, ended).worst.is_half_open;
+                !exempt.excuse(Exemption::LostReply, is_dead)
+                    && starts.all(|from| view.serves(master, from, trips, grace, exempt))
+            })
+        });
+        if let Some(quorum) = quorum {
             world.breaks(format!(
                 "{failure}; but masters {quorum:?} worked for c{client} from {began:?}"
             ));

@@ -1,10 +1,11 @@
 //! P3: a waiter gets its turn, and sends a bounded number of commands.
 
-use std::cell::Cell;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use super::{Exemption, Exemptions, unexcused};
 use crate::clock::{ms, now};
 use crate::master::Master;
 use crate::network::{Health, Packet};
@@ -16,7 +17,7 @@ use crate::world::World;
 const LONGEST_IDLE: Duration = ms(2000);
 
 /// How many requests may be served before a waiter, of those that came [`LONGEST_IDLE`] or more after it.
-const MOST_OVERTAKEN: u32 = 20;
+const MOST_OVERTAKEN: usize = 20;
 
 /// What a client may send to one master about one resource in a second, and in addition for each request or grant of it.
 const COMMANDS: u32 = 100;
@@ -35,16 +36,27 @@ pub(crate) struct Waiters {
 #[derive(Default)]
 struct Traffic {
     changes: u32,
-    /// By client and master, and for the extensions of a permit by its key.
-    commands: BTreeMap<(usize, usize, Vec<u8>), u32>,
+    /// By client and master.
+    commands: BTreeMap<(usize, usize), Commands>,
 }
+
+/// The extensions of each permit by its key, and all other commands under `None`.
+type Commands = BTreeMap<Option<Vec<u8>>, u32>;
 
 /// A request that waits until this is dropped.
 pub(crate) struct Waiter {
     client: usize,
     wish: Wish,
     since: Duration,
-    overtaken: Cell<u32>,
+    /// The requests that came much later, and were served first.
+    overtakers: RefCell<Vec<Overtaker>>,
+}
+
+struct Overtaker {
+    client: usize,
+    ttl: Duration,
+    since: Duration,
+    served: Duration,
 }
 
 impl Waiters {
@@ -53,7 +65,7 @@ impl Waiters {
             client,
             wish: wish.clone(),
             since: now(),
-            overtaken: Cell::new(0),
+            overtakers: RefCell::default(),
         });
         self.all.retain(|waiter| waiter.strong_count() > 0);
         self.all.push(Rc::downgrade(&waiter));
@@ -70,30 +82,16 @@ impl Waiters {
         let view = world.view(served.client, served.wish.ttl);
         if now() > served.since + ms(200)
             && world
-                .quorum(|master| served.can_use(world, master, served.since))
+                .quorum(|master| {
+                    served.can_use(world, master, served.since, now(), &Exemptions::all())
+                })
                 .is_some()
         {
             view.applied("P3", served.since, now());
         }
         for waiter in self.all.iter().filter_map(Weak::upgrade) {
-            let from = served.since.saturating_sub(LONGEST_IDLE);
-            let works = |master: &Master| waiter.can_use(world, master, from);
-            // The queue is on one master, so the waiter must reach each that the other does.
-            let is_fair = |master| {
-                works(master)
-                    || !view.span(master, from, now()).worst.votes
-                    || view.span(master, from, now()).stalled == now() - from
-            };
-            if waiter.since < from
-                && waiter.keys() == served.keys()
-                && world.setting.has_queues()
-                && world.quorum(works).is_some()
-                && world.masters.iter().all(is_fair)
-            {
-                waiter.overtaken.update(|count| count + 1);
-                if waiter.overtaken.get() > MOST_OVERTAKEN {
-                    waiter.breaks(world, "later requests keep overtaking it");
-                }
+            if waiter.since + LONGEST_IDLE < served.since && waiter.keys() == served.keys() {
+                waiter.overtaken_by(world, served);
             }
         }
     }
@@ -107,24 +105,29 @@ impl Waiters {
         key: &[u8],
         is_extension: bool,
     ) {
-        let permit = Vec::from(if is_extension && key.starts_with(b"{r") {
-            key
-        } else {
-            &[]
-        });
+        let permit = (is_extension && key.starts_with(b"{r")).then(|| key.to_vec());
         let key = key.strip_prefix(b"{").unwrap_or(key);
         let is_of = |resource: &&str| key.starts_with(resource.as_bytes());
         let Some(resource) = CONTENDED.into_iter().find(is_of) else {
             return;
         };
         let (client, traffic) = (packet.client, self.traffic(packet.sent, resource));
-        let count = traffic
-            .commands
-            .entry((client, master, permit))
-            .or_default();
-        *count += 1;
+        let commands = traffic.commands.entry((client, master)).or_default();
+        *commands.entry(permit.clone()).or_default() += 1;
+        let total: u32 = commands.values().sum();
         let most = COMMANDS + COMMANDS_PER_CHANGE * traffic.changes;
-        if *count > most && *count > most + COMMANDS * seconds_of_outage(world, master, packet) {
+        if total <= most {
+            return;
+        }
+        let excess = unexcused(world, "P3, commands", |exempt| {
+            let is_split = exempt.excuse(Exemption::PermitExtensions, commands.len() > 1);
+            let count = if is_split { commands[&permit] } else { total };
+            let missed = (COMMANDS * outage_before(world, master, packet)).as_secs() as u32;
+            let is_allowed =
+                count <= most || exempt.excuse(Exemption::MissedReleases, count <= most + missed);
+            (!is_allowed).then_some(count)
+        });
+        if let Some(count) = excess {
             world.breaks(format!(
                 "P3: c{client} sent m{master} {count} commands about {resource} within a second"
             ));
@@ -144,15 +147,18 @@ impl Waiters {
             let Some(from) = now().checked_sub(idle).filter(|from| *from >= waiter.since) else {
                 continue;
             };
-            let is_free = |master: &Master| {
-                waiter
-                    .keys()
-                    .iter()
-                    .all(|key| master.always(key, from, now(), |tokens| tokens.is_empty()))
+            let keys = waiter.keys();
+            let is_free = |master: &Master, key: &str| {
+                master.always(key, from, now(), |tokens| tokens.is_empty())
             };
-            if let Some(quorum) =
-                world.quorum(|master| waiter.can_use(world, master, from) && is_free(master))
-            {
+            let quorum = unexcused(world, "P3, free lock", |exempt| {
+                keys.iter().find_map(|key| {
+                    world.quorum(|master| {
+                        is_free(master, key) && waiter.can_use(world, master, from, now(), exempt)
+                    })
+                })
+            });
+            if let Some(quorum) = quorum {
                 waiter.breaks(
                     world,
                     &format!("it has been free on masters {quorum:?} since {from:?}"),
@@ -162,26 +168,72 @@ impl Waiters {
     }
 }
 
-/// How many seconds in a row began without the master, before that of this packet. Their releases are sent when it returns (S6).
-fn seconds_of_outage(world: &World, master: usize, packet: &Packet) -> u32 {
+/// For how long the master was away in the seconds right before that of this packet. The releases
+/// of that time are sent when it returns (S6).
+fn outage_before(world: &World, master: usize, packet: &Packet) -> Duration {
     let network = world.network();
     let history = network.history(packet.client, packet.set, master);
-    let was_away = |second: &u64| {
-        let status = history.at(Duration::from_secs(*second));
-        status.health != Health::Up || !status.is_connected
+    let time_away = |second: u64| -> Duration {
+        history
+            .during(Duration::from_secs(second), Duration::from_secs(second + 1))
+            .filter(|(.., status)| status.health != Health::Up || !status.is_connected)
+            .map(|(start, end, _)| end - start)
+            .sum()
     };
-    (1..packet.sent.as_secs())
-        .rev()
-        .take_while(was_away)
-        .count() as u32
+    let earlier = (0..packet.sent.as_secs()).rev().map(time_away);
+    earlier.take_while(|time| !time.is_zero()).sum()
 }
 
 impl Waiter {
-    fn can_use(&self, world: &World, master: &Master, from: Duration) -> bool {
-        let span = world
-            .view(self.client, self.wish.ttl)
-            .answers(master, from, now());
-        span.is_some_and(|span| span.worst.votes && span.connecting() <= LONGEST_IDLE / 2)
+    fn can_use(
+        &self,
+        world: &World,
+        master: &Master,
+        from: Duration,
+        to: Duration,
+        exempt: &Exemptions,
+    ) -> bool {
+        let view = world.view(self.client, self.wish.ttl);
+        view.answers(master, from, to, exempt)
+            .is_some_and(|span| span.votes(exempt) && span.connecting(exempt) <= LONGEST_IDLE / 2)
+    }
+
+    fn overtaken_by(&self, world: &World, other: &Waiter) {
+        let mut overtakers = self.overtakers.borrow_mut();
+        overtakers.push(Overtaker {
+            client: other.client,
+            ttl: other.wish.ttl,
+            since: other.since,
+            served: now(),
+        });
+        if overtakers.len() <= MOST_OVERTAKEN {
+            return;
+        }
+        let one_too_many = unexcused(world, "P3, order", |exempt| {
+            let is_unfair = |other: &&Overtaker| self.was_ahead_of(world, other, exempt);
+            overtakers.iter().filter(is_unfair).nth(MOST_OVERTAKEN)
+        });
+        if one_too_many.is_some() {
+            self.breaks(world, "later requests keep overtaking it");
+        }
+    }
+
+    /// Whether this waiter could have had its place in the queue before the other came.
+    fn was_ahead_of(&self, world: &World, other: &Overtaker, exempt: &Exemptions) -> bool {
+        let from = other.since - LONGEST_IDLE;
+        let to = other.served;
+        let works = |master: &Master| self.can_use(world, master, from, to, exempt);
+        // The queue is on one master, so the waiter must reach each that the other does.
+        let is_out_of_reach = |master| {
+            let span = world.view(other.client, other.ttl).span(master, from, to);
+            !works(master) && span.worst.votes && span.stalled < to - from
+        };
+        !exempt.excuse(Exemption::NoQueues, !world.setting.has_queues())
+            && world.quorum(works).is_some()
+            && !exempt.excuse(
+                Exemption::QueueOutOfReach,
+                world.masters.iter().any(is_out_of_reach),
+            )
     }
 
     fn keys(&self) -> Vec<String> {
