@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use futures::FutureExt;
 use futures::future::{join, maybe_done};
 use redquorum::Redlock;
+use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use crate::holder::Holder;
@@ -25,6 +26,10 @@ const RELEASE: &str = "544a5b4";
 
 /// The quarantine and the overlap of one address with replicas.
 pub const FULL_PAUSE: Duration = Duration::from_secs(25);
+
+/// The traffic of two maintenances would compete for the CPU, and lengthen their pauses. So they
+/// overlap only while they wait: for the first quarantine, and for the last keys to expire.
+static TRAFFIC: Mutex<()> = Mutex::const_new(());
 
 pub struct Maintenance<'a> {
     target: &'a Target,
@@ -67,6 +72,7 @@ impl<'a> Maintenance<'a> {
     /// Panics if a lock has two holders, if a fencing token does not rise, or if a contender doesn't get all locks in the end.
     pub async fn run(self, event: impl Future<Output = ()>) -> Report {
         until_new_clients_vote(self.target).await;
+        let traffic = TRAFFIC.lock().await;
         let service = self.target.client().await;
         let rival = self.target.client().await;
         let holder = Holder::start(self.target).await;
@@ -104,6 +110,7 @@ impl<'a> Maintenance<'a> {
         report.lost.extend(holder.lost());
         report.print();
         Rc::into_inner(holder).unwrap().end().await;
+        drop(traffic);
         let served = timeout(RECOVERY, contention).await;
         served.expect("each contender gets all locks in the end");
         report
