@@ -9,7 +9,7 @@ use super::page::Procedure;
 use super::{ADVISED, advised_group, advised_with};
 use crate::SECOND;
 use crate::endpoint::{Haproxy, until_replication};
-use crate::maintenance::Maintenance;
+use crate::maintenance::{Maintenance, Report};
 use crate::support::program::Program;
 use crate::support::proxy::Proxy;
 use crate::support::sentinels::{GROUP, Group};
@@ -120,15 +120,15 @@ async fn s27_one_address_with_replicas_skips_the_pause() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: make test-long"]
 async fn long_s27_one_address_with_replicas() {
-    join_all(REPLICAS.map(async |replicas| {
+    let reports = join_all(REPLICAS.map(async |replicas| {
         let site = OneAddress::start(replicas).await;
         Maintenance::on(&site.target)
             .beside_release()
             .run(site.switch_over())
             .await
-            .assert_no_outage();
     }))
     .await;
+    reports.iter().for_each(Report::assert_no_outage);
 }
 
 async fn switch_over(group: &Group, procedure: Procedure) {
@@ -141,20 +141,17 @@ async fn switch_over(group: &Group, procedure: Procedure) {
 }
 
 async fn behind_sentinel(heading: &str, program: Program) {
-    join_all(REPLICAS.map(async |replicas| {
+    let reports = join_all(REPLICAS.map(async |replicas| {
         let group = advised_group(&program, replicas).await;
         let target = Target::sentinel(group.sentinel_urls());
         let event = async {
             let procedure = Procedure::named_by_status(heading, &target).await;
             switch_over(&group, procedure).await;
         };
-        Maintenance::on(&target)
-            .beside_release()
-            .run(event)
-            .await
-            .assert_no_outage();
+        Maintenance::on(&target).beside_release().run(event).await
     }))
     .await;
+    reports.iter().for_each(Report::assert_no_outage);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -195,7 +192,7 @@ async fn long_s27_cluster() {
     // Creating a cluster blocks the thread, so both exist before the traffic starts.
     let clusters = REPLICAS.map(|replicas| Shards::start_with(3, replicas, &settings));
     let clusters = join_all(clusters).await;
-    join_all(clusters.iter().map(async |shards| {
+    let reports = join_all(clusters.iter().map(async |shards| {
         let target = Target::cluster(shards.urls());
         let event = async {
             let primaries = shards.nodes[..3].iter();
@@ -206,11 +203,8 @@ async fn long_s27_cluster() {
                 until_replication(old, "role", "slave").await;
             }
         };
-        Maintenance::on(&target)
-            .beside_release()
-            .run(event)
-            .await
-            .assert_no_outage();
+        Maintenance::on(&target).beside_release().run(event).await
     }))
     .await;
+    reports.iter().for_each(Report::assert_no_outage);
 }
