@@ -78,12 +78,18 @@ impl Term {
 
     /// For how long the server still has no vote on a lock with this TTL.
     pub fn votes_in(self, configured: Quarantine, ttl: Ttl, now: Moment) -> Duration {
-        let left_of = |quarantine| self.quarantine(quarantine).remaining(ttl, self.age(), now);
+        let full = self
+            .quarantine(configured.in_full())
+            .remaining(ttl, self.age(), now);
         let Some(limit) = configured.max_pause() else {
-            return left_of(configured);
+            return full;
         };
-        let limited = left_of(configured).max(self.pause.remaining(limit, now));
-        limited.min(left_of(configured.in_full()))
+        // The data that a switchover has handed over may count as younger than the term.
+        let age = self.age.at(now).max(self.age().at(now));
+        let limited = limit
+            .saturating_sub(age)
+            .max(self.pause.remaining(limit, now));
+        limited.min(full)
     }
 
     /// When it began. `None` without a quarantine, because nothing may be reclaimed then (S20).
@@ -316,6 +322,18 @@ mod tests {
         for (id, parent) in [("b", "a"), ("sibling", "a"), ("child", "b")] {
             assert!(!is_superseded(id, parent, 101), "{id}");
         }
+    }
+
+    #[test]
+    fn s27_a_proof_does_not_lengthen_a_limited_pause() {
+        let limit = Duration::from_secs(3);
+        let quarantine = Quarantine::of(10 * limit).with_max_pause(Some(limit));
+        let (term, _) = enter(&mut History::default(), 0, "a", true);
+        let term = term.continued(Age::since(at(2)));
+        assert_eq!(
+            term.votes_in(quarantine, Ttl::new(limit).unwrap(), at(3)),
+            Duration::ZERO
+        );
     }
 
     #[test]

@@ -17,6 +17,8 @@ const ALMOST_OVER: Duration = Duration::from_millis(10);
 pub enum LimitedPause {
     /// The server is not known to accept writes.
     NotBegun,
+    /// The client may not store the records of the pause, so the full quarantine applies.
+    Forbidden,
     /// The server has accepted writes for this long.
     Running(Age),
     /// The limit has passed, and the server has the record of that.
@@ -28,6 +30,7 @@ impl LimitedPause {
     pub fn ends_in(self, limit: Duration, now: Moment) -> Duration {
         match self {
             Self::NotBegun => limit,
+            Self::Forbidden => Duration::MAX,
             Self::Running(writable) => limit.saturating_sub(writable.at(now)),
             Self::Over => Duration::ZERO,
         }

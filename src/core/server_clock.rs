@@ -17,7 +17,8 @@ const PRECISION: Duration = Duration::from_millis(2);
 #[derive(Clone, Debug, Default)]
 pub(super) struct ServerClock {
     bounds: Option<Bounds>,
-    has_jumped: bool,
+    /// When a reading last contradicted those before it.
+    jumped: Option<Moment>,
 }
 
 /// The earliest and the latest time that the clock can show at one moment.
@@ -52,10 +53,16 @@ impl ServerClock {
         let mut earliest = exact(answered).advanced_to(at).earliest;
         let mut latest = asked.map_or(Duration::MAX, |asked| exact(asked).advanced_to(at).latest);
         if let Some(known) = self.bounds.map(|known| known.advanced_to(at)) {
-            earliest = earliest.max(known.earliest);
-            latest = latest.min(known.latest);
+            let gap = earliest
+                .max(known.earliest)
+                .saturating_sub(latest.min(known.latest));
+            if gap > PRECISION {
+                self.jumped = Some(at);
+            } else {
+                earliest = earliest.max(known.earliest);
+                latest = latest.min(known.latest);
+            }
         }
-        self.has_jumped |= earliest.saturating_sub(latest) > PRECISION;
         self.bounds = Some(Bounds {
             at,
             earliest,
@@ -65,7 +72,13 @@ impl ServerClock {
 
     /// Whether no steady clock could have given all readings.
     pub(super) fn has_jumped(&self) -> bool {
-        self.has_jumped
+        self.jumped.is_some()
+    }
+
+    /// A copy that has forgotten any jump from more than `age` ago.
+    pub(super) fn recent(&self, age: Duration, now: Moment) -> Self {
+        let jumped = self.jumped.filter(|jumped| now.since(*jumped) <= age);
+        Self { jumped, ..*self }
     }
 }
 

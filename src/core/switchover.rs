@@ -82,7 +82,7 @@ struct StepDown {
     first_answered: Moment,
     /// The successor's clock is ahead by this much at most.
     lead: Option<Duration>,
-    /// Its clock since the step-down.
+    /// Its clock, from just before the step-down.
     clock: ServerClock,
 }
 
@@ -152,7 +152,7 @@ impl History {
                         answered,
                         first_answered: answered,
                         lead: None,
-                        clock: ServerClock::default(),
+                        clock: primary.clock.recent(STEP_DOWN_WITHIN, answered),
                     })
                 }
             }

@@ -144,3 +144,44 @@ fn s13_a_new_client_waits_only_for_the_rest_of_a_limited_pause() {
         [50, 50, 60]
     );
 }
+
+#[test]
+fn s13_a_limited_pause_starts_again_if_the_server_refuses_writes_at_its_end() {
+    let mut scene = Scene::new(setting(1));
+    scene.run_until(0);
+    restart_all(&scene.world);
+    let world = scene.world.clone();
+    let mut granted = scene.start(0, async move |_| {
+        let redlock = with_max_pause(&world, 0, ms(3_000));
+        let _guard = redlock.lock("a").await.unwrap();
+        (now() - BEGIN).as_secs()
+    });
+    for (time, refuses) in [(100, true), (4_000, false)] {
+        scene.run_until(time);
+        scene.world.masters[0].server().options.needs_replica = refuses;
+    }
+    scene.run_until(7_500);
+    assert_eq!(granted.try_recv(), Ok(7));
+}
+
+#[test]
+fn s13_with_a_false_uptime_a_new_run_id_outdates_the_mark_in_a_snapshot() {
+    let mut scene = Scene::new(setting(1));
+    let world = scene.world.clone();
+    let master = &world.masters[0];
+    let falsify = || {
+        master.server().started = 0;
+        master.server().replication.id = "constant".into();
+    };
+    falsify();
+    scene.start(0, async |_| {});
+    scene.run_until(11_500);
+    master.kill(&world, false);
+    master.go_on(&world, Next::Restarted, Kept::AllBut(ms(1_000)));
+    falsify();
+    let mut granted = scene.start(1, async |redlock| {
+        redlock.lock("a").try_once().await.is_ok()
+    });
+    scene.run_until(12_000);
+    assert_eq!(granted.try_recv(), Ok(false));
+}

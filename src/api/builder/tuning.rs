@@ -42,9 +42,9 @@ impl Builder {
     /// writes. A new process counts from when the first such client found that. Holders use the
     /// time to reclaim their locks, so this client monitors every lock, plain guards included.
     ///
-    /// A holder that reaches the new server within the limit of its first write remains the only
-    /// one, provided that the old primary has stopped granting locks by then. A holder that is
-    /// paused or cut off for longer can share its lock with another, although its guard is valid.
+    /// A holder that can write to the new server within the limit of its first write remains the
+    /// only one, provided that the old primary has stopped granting locks by then. A holder that is
+    /// paused, cut off or refused for longer can share its lock, although its guard is valid.
     /// It learns of that only if the other still holds the lock when it is back, and gives way.
     ///
     /// **Don't use it behind a proxy that follows Sentinel.** After a plain `SENTINEL FAILOVER`,
@@ -56,8 +56,9 @@ impl Builder {
     ///
     /// - Set it in all clients of a lock. A client without it keeps the full pause, but its locks are at the same risk, and it does
     ///   not monitor its plain guards. If it is late, it may end its successor's lock instead of
-    ///   giving way: beside release 0.1.4, after two restarts within one lease, or if the ACL
+    ///   giving way: beside release 0.1.4, after two restarts within one lease, or if its ACL
     ///   forbids some keys under the prefix.
+    /// - With such an ACL, the limit has no effect, and the client warns of that.
     /// - Fencing tokens keep their order through a restart if the servers' clocks differ by less than the limit.
     /// - The quarantine no longer covers a short minimum hold, or the marker of a run, that a master has forgotten.
     /// - A lock that is older than the limit is lost if the new server has a former holder's key, from a snapshot for example.

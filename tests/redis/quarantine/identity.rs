@@ -55,19 +55,38 @@ async fn s13_a_false_uptime_does_not_count() {
     let restarted = Instant::now();
     let redlock = cold(short_quarantine([&url]));
     assert_pauses(&redlock, restarted).await;
+    let redlock = cold(Redlock::builder().masters([url]));
+    verdict(&redlock).await;
     let forecast = redlock.masters().await.forecast(Incident::Restart);
     assert_eq!(forecast.survives, Survives::Unknown, "{}", forecast.detail);
 }
 
 #[tokio::test]
-async fn s13_a_limited_pause_ends_whatever_the_acl_withholds() {
+async fn s13_a_limited_pause_needs_no_optional_command() {
     let check = async |rules| {
         let server = Server::start().await;
         let url = limited_user(&server, rules).await;
         let began = Instant::now();
         assert_pauses(&cold(long_quarantine([url]).max_pause(SHORT)), began).await;
     };
-    join_all(["", "-info -time", "-pttl", "resetkeys ~next"].map(check)).await;
+    join_all(["", "-info -time", "-pttl"].map(check)).await;
+}
+
+/// Nothing else shows that holders can write.
+#[tokio::test]
+async fn s13_the_pause_is_not_limited_while_the_acl_forbids_its_marks() {
+    let server = Server::start().await;
+    let url = limited_user(&server, "resetkeys ~next").await;
+    let redlock = cold(long_quarantine([url]).max_pause(SHORT));
+    let error = redlock.lock("next").await.unwrap_err();
+    assert!(
+        is_quarantined(error.report().unwrap().first_fault()),
+        "{error}"
+    );
+    let allowed = Instant::now();
+    server.run("ACL SETUSER limited ~*").await;
+    until_health(&redlock, |states| states.voting() == 1).await;
+    assert!(allowed.elapsed() >= SHORT);
 }
 
 #[tokio::test]

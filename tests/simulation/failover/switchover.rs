@@ -287,7 +287,12 @@ fn s27_a_clock_that_is_ahead_would_expire_keys_early() {
 #[test]
 fn s27_a_clock_that_is_corrected_may_have_expired_keys_before() {
     let lead = ms(30_000);
-    for (corrected, is_rival_paused) in [(NEW, false), (NEW, true), (OLD, false)] {
+    for (corrected, after, is_rival_paused) in [
+        (NEW, 2_000, false),
+        (NEW, 2_000, true),
+        (OLD, 2_000, false),
+        (OLD, 0, false),
+    ] {
         let mut scene = Scene::new(lead);
         scene.begin(BEFORE).unwrap();
         if is_rival_paused {
@@ -296,11 +301,15 @@ fn s27_a_clock_that_is_corrected_may_have_expired_keys_before() {
         scene.promote(NEW, now());
         scene.follow(OLD, NEW);
         scene.route(&[0, 1], NEW);
-        scene.run_until(FAILOVER + ms(2_000)).unwrap();
+        scene.run_until(FAILOVER + ms(after)).unwrap();
         let right = scene.server(OLD + NEW - corrected).skew.get();
         scene.server(corrected).skew.set(right);
         scene.world.network().set_client(1, Health::Up);
-        assert_eq!(scene.finish(), Ok(()), "{corrected}, {is_rival_paused}");
+        assert_eq!(
+            scene.finish(),
+            Ok(()),
+            "{corrected}, {after}, {is_rival_paused}"
+        );
     }
 }
 

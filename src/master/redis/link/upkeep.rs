@@ -4,6 +4,7 @@ use std::future::pending;
 
 use tokio::time::{sleep, timeout};
 
+use crate::core::LimitedPause;
 use crate::events::Topic;
 use crate::master::redis::link::{Link, address};
 use crate::master::redis::query::health;
@@ -21,6 +22,9 @@ const MARK_RETRIES: u32 = 12;
 
 pub(crate) const SILENT: &str = "it was silent for too long";
 const BROKEN: &str = "the connection broke";
+
+const FORBIDS_MARKS: &str = "its ACL forbids the keys that `max_pause` needs, so it has the full \
+    quarantine: allow +set on all keys under the key prefix";
 
 /// Runs until the connection must be replaced, and returns the reason.
 pub(crate) async fn run(link: &Link, session: &Session, login: Login) -> &'static str {
@@ -152,16 +156,21 @@ async fn end_limited_pause(link: &Link, session: &Session) -> &'static str {
     let pause = &session.status.pause;
     let eligibility = &link.record.eligibility;
     while let Some(due_in) = pause.due_in(eligibility) {
-        sleep(due_in).await;
         let before = pause.state();
-        match pause.advance(&session.connection, eligibility).await {
-            Err(error) if ServerError::of(&error).is_none() => return BROKEN,
-            Err(error) => {
-                tracing::debug!(master = %link.route.address(), %error, "a mark was refused")
-            }
-            // Holders can reclaim their locks now, or count the server's vote.
-            Ok(()) if pause.state() != before => link.caller.listener.on_all_changed(),
-            Ok(()) => {}
+        if before == LimitedPause::Forbidden {
+            link.record.notices.warn(Topic::Permissions, FORBIDS_MARKS);
+        }
+        sleep(due_in).await;
+        if pause
+            .advance(&session.connection, eligibility)
+            .await
+            .is_err()
+        {
+            return BROKEN;
+        }
+        if pause.state() != before {
+            // Holders may be able to reclaim their locks now, or to count the server's vote.
+            link.caller.listener.on_all_changed();
         }
     }
     pending().await

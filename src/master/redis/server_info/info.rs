@@ -163,6 +163,14 @@ impl Info {
         self.is_promoted || self.uptime.is_none() && self.generation().is_some()
     }
 
+    /// The name of that mark. Where the uptime is false, either id may outlast a restart.
+    pub(super) fn mark_name(&self) -> Option<Arc<str>> {
+        match (&self.run_id, &self.replid, self.uptime) {
+            (Some(run_id), Some(replid), None) => Some(format!("{run_id}-{replid}").into()),
+            _ => self.generation(),
+        }
+    }
+
     pub(super) fn identity(&self, mark: Option<Duration>) -> Identity {
         let mark = mark.map(|since| since.as_micros().to_string().into());
         let (promotion, data) = match &self.replid {

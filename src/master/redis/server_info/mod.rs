@@ -112,7 +112,7 @@ impl ServerRecord {
             biased;
             self.mark(connection, &mut info),
             self.read_proof(connection, &server),
-            pause.advance(connection, &self.eligibility),
+            pause.join(connection, &self.eligibility),
         )?;
         let warnings = info.warnings_by_topic();
         // The time is read after the answers, so the server is at least as old as they say.
@@ -135,12 +135,14 @@ impl ServerRecord {
         connection: &Connection,
         status: &ServerStatus,
     ) -> RedisResult<bool> {
-        if let Some((since, name)) = status.restart_mark.zip(status.generation.as_ref())
-            && mark::find(connection, &self.eligibility.key_prefix, name).await? != Some(since)
+        let asked = self.eligibility.clock.now();
+        let info = Info::ask(connection).await?;
+        self.record_time(&info.replication(), info.time, Some(asked));
+        if let Some((since, name)) = status.restart_mark.zip(info.mark_name())
+            && mark::find(connection, &self.eligibility.key_prefix, &name).await? != Some(since)
         {
             return Ok(false);
         }
-        let info = Info::ask(connection).await?;
         let is_same =
             |found| Some(found) == status.generation && self.overlaps(&info) == status.overlaps;
         Ok(info.generation().is_none_or(is_same))
@@ -179,7 +181,7 @@ impl ServerRecord {
         if info.time.is_none() {
             info.time = time(connection).await?;
         }
-        let (Some(time), Some(generation)) = (info.time, info.generation()) else {
+        let (Some(time), Some(name)) = (info.time, info.mark_name()) else {
             return Ok(None);
         };
         let prefix = &self.eligibility.key_prefix;
@@ -188,7 +190,7 @@ impl ServerRecord {
             mark::remove(connection, prefix, mark::DATA).await?;
         }
         if info.is_dated_by_mark() {
-            return mark::leave(connection, prefix, &generation, time).await;
+            return mark::leave(connection, prefix, &name, time).await;
         }
         if info.is_alone && syncs_always(connection).await? {
             let start = time.saturating_sub(info.uptime.unwrap_or_default());

@@ -10,10 +10,9 @@ use crate::core::{Age, LimitedPause};
 use crate::format::{key, value};
 use crate::master::Eligibility;
 use crate::master::redis::route::Connection;
-use crate::master::redis::wire::protocol::allowed;
 use crate::master::redis::wire::server_error::ServerError;
 use crate::runtime::mutex::lock;
-use crate::timing::{MARK_LIFE, WRITABLE_POLL};
+use crate::timing::{MARK_LIFE, SERVER_CHECK, WRITABLE_POLL};
 
 /// The limited pause of the server on one connection.
 pub(crate) struct Pause {
@@ -44,70 +43,88 @@ impl Pause {
         *lock(&self.state)
     }
 
+    /// Begins the pause on a new connection, or joins the one that another client has begun.
+    pub(super) async fn join(
+        &self,
+        connection: &Connection,
+        eligibility: &Eligibility,
+    ) -> RedisResult<()> {
+        if eligibility.quarantine.max_pause().is_none() {
+            return Ok(());
+        }
+        let (refusal, age, end_mark) = tokio::try_join!(
+            biased;
+            self.store(connection, &self.began),
+            age(connection, &self.began),
+            mark::read(connection, &self.ended),
+        )?;
+        let running = LimitedPause::Running(Age::known(age, eligibility.clock.now()));
+        *lock(&self.state) = refusal.unwrap_or(running);
+        match end_mark {
+            _ if self.due_in(eligibility) != Some(Duration::ZERO) => {}
+            Some(_) => *lock(&self.state) = LimitedPause::Over,
+            None => self.advance(connection, eligibility).await?,
+        }
+        Ok(())
+    }
+
     /// When to [advance](Self::advance) next. `None` if the pause is over, or has no limit.
     pub(crate) fn due_in(&self, eligibility: &Eligibility) -> Option<Duration> {
         let limit = eligibility.quarantine.max_pause()?;
-        let left = match self.state() {
-            LimitedPause::Over => return None,
-            LimitedPause::NotBegun => Duration::ZERO,
-            running => running.ends_in(limit, eligibility.clock.now()),
-        };
-        // What is due and not done was refused.
-        Some(if left.is_zero() { WRITABLE_POLL } else { left })
+        match self.state() {
+            LimitedPause::NotBegun => Some(WRITABLE_POLL),
+            LimitedPause::Forbidden => Some(SERVER_CHECK),
+            running @ LimitedPause::Running(_) => {
+                Some(running.ends_in(limit, eligibility.clock.now()))
+            }
+            LimitedPause::Over => None,
+        }
     }
 
-    /// Stores the marks that are due, if the server accepts them.
+    /// Stores the mark that is due. If the server refuses it, the pause starts over with the next
+    /// write that it accepts, because it may have refused holders too.
     pub(crate) async fn advance(
         &self,
         connection: &Connection,
         eligibility: &Eligibility,
     ) -> RedisResult<()> {
-        let Some(limit) = eligibility.quarantine.max_pause() else {
-            return Ok(());
-        };
-        let mut has_end_mark = false;
-        if self.state() == LimitedPause::NotBegun {
-            let (is_writable, age, end_mark) = tokio::try_join!(
-                biased;
-                self.store(connection, &self.began),
-                age(connection, &self.began),
-                mark::read(connection, &self.ended),
-            )?;
-            if is_writable {
-                let writable = Age::known(age, eligibility.clock.now());
-                *lock(&self.state) = LimitedPause::Running(writable);
+        let next = match self.state() {
+            LimitedPause::NotBegun | LimitedPause::Forbidden => {
+                let refusal = self.store(connection, &self.began).await?;
+                refusal.unwrap_or(LimitedPause::Running(Age::since(eligibility.clock.now())))
             }
-            has_end_mark = end_mark.is_some();
-        }
-        let is_due = self
-            .state()
-            .ends_in(limit, eligibility.clock.now())
-            .is_zero();
-        if is_due && (has_end_mark || self.store(connection, &self.ended).await?) {
-            *lock(&self.state) = LimitedPause::Over;
-        }
+            _ if self.due_in(eligibility) == Some(Duration::ZERO) => {
+                let refusal = self.store(connection, &self.ended).await?;
+                refusal.unwrap_or(LimitedPause::Over)
+            }
+            unchanged => unchanged,
+        };
+        *lock(&self.state) = next;
         Ok(())
     }
 
     /// The mark of the end, by whichever client. Nil if there is none, or the ACL forbids marks.
     pub(crate) async fn read_end(&self, connection: &Connection) -> RedisResult<Value> {
         let answer = connection.ask(cmd("GET").arg(&self.ended).take()).await;
-        if is_forbidden(&answer) {
-            return Ok(Value::Nil);
+        match ServerError::of_answer(&answer) {
+            Some(ServerError::DeniedKey) => Ok(Value::Nil),
+            _ => answer,
         }
-        answer
     }
 
-    /// Returns false if the server refuses writes for now. Where the ACL forbids marks, each
-    /// connection counts the pause by itself.
-    async fn store(&self, connection: &Connection, key: &[u8]) -> RedisResult<bool> {
+    /// If the server refuses the mark, returns the state that follows from that.
+    async fn store(
+        &self,
+        connection: &Connection,
+        key: &[u8],
+    ) -> RedisResult<Option<LimitedPause>> {
         let answer = connection.ask(mark::set(key, self.time)).await;
-        Ok(is_forbidden(&answer) || allowed(answer)?.is_some())
+        match ServerError::of_answer(&answer) {
+            Some(error) if error.is_permanent() => Ok(Some(LimitedPause::Forbidden)),
+            Some(_) => Ok(Some(LimitedPause::NotBegun)),
+            None => answer.map(|_| None),
+        }
     }
-}
-
-fn is_forbidden(answer: &RedisResult<Value>) -> bool {
-    ServerError::of_answer(answer).is_some_and(ServerError::is_permanent)
 }
 
 /// How long ago the server stored this mark, or zero if it does not say. The mark's value would be
