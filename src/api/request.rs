@@ -15,7 +15,7 @@ use crate::api::guard::Guard;
 use crate::api::kind::{Fenceable, Kind, Plain, Shared};
 use crate::api::permit::OneOf;
 use crate::coordinator::Coordinator;
-use crate::core::{Terms, Ttl, is_helper_key};
+use crate::core::{Refusal, Terms, Ttl, is_helper_key};
 use crate::error::{InvalidRequest, LockError, as_text};
 use crate::lease::target::Target;
 use crate::settings::{InvalidTime, Retry, SurviveFailover, Wait};
@@ -370,7 +370,6 @@ impl<K> Request<K> {
             try_join_all(lengthened).await.map_err(Failure::Retry)?;
         }
         for lease in guards.iter().map(Guard::state) {
-            lease.claim().keep_taken_for(min_hold);
             match self.options.auto_extend {
                 true => lease.extend_automatically(
                     terms()?,
@@ -379,6 +378,16 @@ impl<K> Request<K> {
                 ),
                 false => lease.monitor_if_long(ttl.max(min_hold)),
             }
+            // A monitor ends a lease at once if it was granted just before its deadline (S2).
+            if lease.remaining().is_zero() {
+                let claim = lease.claim();
+                let report = claim.report();
+                let error = claim.refused(Refusal::TooLate, report, lease.resource(), terms()?);
+                return Err(Failure::Retry(error));
+            }
+        }
+        for guard in guards {
+            guard.state().claim().keep_taken_for(min_hold);
         }
         Ok(())
     }

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::{join_all, try_join_all};
-use redquorum::HoldError;
+use redquorum::{HoldError, Outcome};
 use tokio::time::{sleep, timeout};
 
 use super::clock::{ms, now};
 use super::master::{Kept, Master};
-use super::network::{Flaw, Health};
+use super::network::{Flaw, Health, Set};
 use super::scene::{BEGIN, Scene, setting};
 use super::server::Next;
 use super::setting::{DEFAULT_TTL, Setting};
@@ -180,4 +180,64 @@ fn s12_a_batch_of_extensions_that_is_refused_after_the_release_leaves_no_key() {
     let released = scene.lines(&["3 r0 r1 r2", "release -> $3 111"]);
     assert!(refused[0] < released[0]);
     assert_eq!(scene.world.masters[0].keys(), [""; 0]);
+}
+
+fn patient_scene() -> Scene {
+    Scene::new(Setting {
+        master_timeout: Some(ms(500)),
+        has_two_sets: true,
+        ..setting(1)
+    })
+}
+
+/// A monitored lease ends 5 ms before its deadline, and the grant arrives within that time.
+#[test]
+fn s02_a_lock_that_is_lost_as_it_is_granted_is_acquired_again() {
+    let mut scene = patient_scene();
+    let mut is_valid = scene.start(0, async |redlock| {
+        let request = redlock.lock("r0").ttl(ms(150)).auto_extend();
+        request.await.unwrap().is_valid()
+    });
+    scene.run_until(0);
+    scene.world.network().set_master(0, Health::Stalled);
+    scene.run_until(143);
+    scene.world.network().set_master(0, Health::Up);
+    scene.run_until(1_000);
+    assert_eq!(is_valid.try_recv(), Ok(true));
+    assert_eq!(scene.lines(&["SET r0", "+OK"]).len(), 2);
+}
+
+/// The commit takes more than half of the lease, which is extended over the other connection.
+#[test]
+fn s25_a_run_waits_for_its_commit_while_its_lock_is_extended() {
+    let mut scene = patient_scene();
+    let world = scene.world.clone();
+    let marker = move || world.masters[0].token("{job}:once:n:run");
+    let marker_at_start = marker.clone();
+    let mut outcome = scene.start(0, async move |redlock| {
+        let job = redlock.lock("job").ttl(ms(300)).once("n", ms(60_000));
+        let section = async |_| Ok::<_, HoldError>(marker_at_start().unwrap());
+        job.run(section).await.unwrap()
+    });
+    let is_pending = |millis| {
+        scene.run_until(millis);
+        marker().is_some()
+    };
+    assert!((0..20).any(is_pending));
+    let slow = Flaw {
+        delay: ms(200),
+        ..Flaw::default()
+    };
+    for connection in scene.world.masters[0].connections() {
+        let mut network = scene.world.network();
+        if network.set_of(connection) == Set::Caller {
+            network.spoil(connection, slow);
+        }
+    }
+    scene.run_until(2_000);
+    let outcome = outcome.try_recv().unwrap();
+    assert!(
+        matches!(&outcome, Outcome::Ran(value) if value.ends_with("-kept")),
+        "{outcome:?}"
+    );
 }
