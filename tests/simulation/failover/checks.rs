@@ -135,10 +135,6 @@ fn must_be_served(plan: &Plan, client: usize, asked: Duration, exempt: &Exemptio
     let is_second = plan.failovers[0].begins < failover.begins;
     !exempt.excuse(Exemption::UnplannedFailover, is_unplanned)
         && !exempt.excuse(Exemption::SecondFailover, is_second)
-        && !exempt.excuse(
-            Exemption::AddressLeadsToBoth,
-            failover.is_balanced && plan.needs_replica,
-        )
 }
 
 fn has_fault_since(plan: &Plan, client: usize, since: Duration) -> bool {

@@ -105,8 +105,6 @@ exemptions! {
     SecondFailover,
     /// A request waits only through a planned failover.
     UnplannedFailover,
-    /// The address has not followed: it also leads to the old primary, which refuses writes.
-    AddressLeadsToBoth,
 
     // Not in the manual: here the library falls short of P2.
     /// A request tries a second connection only after T/2, and with `master_timeout` after T. So a
