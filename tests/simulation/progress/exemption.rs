@@ -77,10 +77,6 @@ exemptions! {
     RequestEnded,
 
     // P3
-    /// The order needs servers that keep queues.
-    NoQueues,
-    /// The order needs masters that all reach.
-    QueueOutOfReach,
     /// The extensions of each permit count separately.
     PermitExtensions,
     /// The releases that a master missed count for the time of its outage.

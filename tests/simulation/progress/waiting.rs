@@ -53,8 +53,6 @@ pub(crate) struct Waiter {
 }
 
 struct Overtaker {
-    client: usize,
-    ttl: Duration,
     since: Duration,
     served: Duration,
 }
@@ -201,8 +199,6 @@ impl Waiter {
     fn overtaken_by(&self, world: &World, other: &Waiter) {
         let mut overtakers = self.overtakers.borrow_mut();
         overtakers.push(Overtaker {
-            client: other.client,
-            ttl: other.wish.ttl,
             since: other.since,
             served: now(),
         });
@@ -223,17 +219,7 @@ impl Waiter {
         let from = other.since - LONGEST_IDLE;
         let to = other.served;
         let works = |master: &Master| self.can_use(world, master, from, to, exempt);
-        // The queue is on one master, so the waiter must reach each that the other does.
-        let is_out_of_reach = |master| {
-            let span = world.view(other.client, other.ttl).span(master, from, to);
-            !works(master) && span.worst.votes && span.stalled < to - from
-        };
-        !exempt.excuse(Exemption::NoQueues, !world.setting.has_queues())
-            && world.quorum(works).is_some()
-            && !exempt.excuse(
-                Exemption::QueueOutOfReach,
-                world.masters.iter().any(is_out_of_reach),
-            )
+        world.quorum(works).is_some()
     }
 
     fn keys(&self) -> Vec<String> {
