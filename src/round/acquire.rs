@@ -171,6 +171,15 @@ async fn fence(
     let mut raises = claim.raise(round.token(), life);
     let limit = round_timeout(claim.takes(), terms, wait);
     let verdict = run(&mut round, &mut raises, limit, &mut Replies::vote).await;
+    if verdict.outcome() == Err(Refusal::Taken) {
+        // The masters that already had the token were counted without their replies. The report
+        // must show them, or the request takes a split vote for another holder (P2).
+        let counted = round.tally().yes();
+        let left = limit.saturating_sub(raises.elapsed());
+        raises
+            .await_replies(left, |master| counted.contains(master))
+            .await;
+    }
     verdict
         .outcome()
         .map_err(|refusal| (refusal, raises.report()))

@@ -153,7 +153,9 @@ async fn s16_a_master_that_came_back_with_an_older_counter_is_not_raised() {
     masters[2].delay(ms(5));
     // It is killed when it has granted the lock, and before the other has.
     let behind = masters[2].clone();
-    let request = redlock(&masters).lock(KEY).fenced().try_once();
+    // The wait ends during the first attempt. `try_once` would repeat that after its split vote.
+    let request = redlock(&masters).lock(KEY).fenced().wait(ms(1));
+    let request = request.into_future();
     let restart = async move {
         tokio::time::sleep(ms(15)).await;
         behind.save();
