@@ -255,8 +255,9 @@ impl Run {
         }
         let request = Request { job, marker, asked };
         if !request.job.until_success {
-            // The marker was acquired with the job's TTL.
-            request.count(world, asked.max(now().saturating_sub(request.job.lock.ttl)));
+            // If its commit is late, the marker's life counts from its acquisition.
+            let written = decided.min(now().saturating_sub(request.job.lock.ttl));
+            request.count(world, asked.max(written));
         }
         Self {
             world: world.clone(),

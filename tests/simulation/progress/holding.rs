@@ -116,6 +116,7 @@ fn chance_to_extend(view: View<'_>, lease: &Lease, exempt: &Exemptions) -> Optio
             needed += span.connecting(exempt);
         }
         from + needed <= to
+            && !exempt.excuse(Exemption::Stall, has_not_resumed(view, master, to))
             && (span.votes(exempt) || keeps_vote(view, master, lease, to, exempt))
             && !exempt.excuse(
                 Exemption::OtherValue,
@@ -130,6 +131,12 @@ fn chance_to_extend(view: View<'_>, lease: &Lease, exempt: &Exemptions) -> Optio
         let quorum = view.world.quorum(|master| works(master, from, to))?;
         Some((from, to, quorum))
     })
+}
+
+/// Whether a stall has lasted since this time. The commands that it holds have got no answer,
+/// however little of it falls into a chance.
+fn has_not_resumed(view: View<'_>, master: &Master, since: Duration) -> bool {
+    since < now() && view.span(master, since, now()).stalled == now() - since
 }
 
 /// The times at which a chance may begin or end: around each change of a master's status, and at
