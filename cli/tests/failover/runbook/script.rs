@@ -251,8 +251,11 @@ async fn long_writes_go_on_after_a_signal_at_any_step() {
         "CLIENT KILL",
     ];
     for signal in ["INT", "TERM", "KILL"] {
-        join_all(steps.map(async |step| interrupt(&healthy_group().await, signal, step).await))
-            .await;
+        let groups = join_all(steps.map(|_| healthy_group())).await;
+        // One at a time, because the script refuses to work on a host that is short of CPU.
+        for (group, step) in groups.into_iter().zip(steps) {
+            interrupt(&group, signal, step).await;
+        }
     }
 }
 
