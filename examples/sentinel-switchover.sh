@@ -9,8 +9,12 @@
 # Exit status: 0 done, 1 refused, 2 the failover was requested and the group needs a look.
 set -uo pipefail
 
-sentinel=${1:?usage: $0 SENTINEL_HOST:PORT GROUP [options of redis-cli]}
-group=${2:?the name of the group is missing}
+if (($# < 2)); then
+    echo "usage: $0 SENTINEL_HOST:PORT GROUP [options of redis-cli]" >&2
+    exit 1
+fi
+sentinel=$1
+group=$2
 options=("${@:3}")
 
 # call USER PASSWORD HOST:PORT COMMAND...
@@ -23,10 +27,13 @@ call() (
 server() { call "${REDIS_USER-}" "${REDIS_PASSWORD-}" "$@"; }
 tell() { server "$@" >/dev/null; }
 info() { server "$1" INFO replication | sed -n "s/^$2:\([[:print:]]*\).*/\1/p"; }
-ask() { call "${SENTINEL_USER-}" "${SENTINEL_PASSWORD-}" "$sentinel" SENTINEL "$1" "$group"; }
-field() { awk -v name="$1" 'NR % 2 { key = $0; next } key == name'; }
+setting() { server "$1" CONFIG GET "$2" | tail -n 1; }
+watcher() { call "${SENTINEL_USER-}" "${SENTINEL_PASSWORD-}" "$@"; }
+ask() { watcher "$sentinel" SENTINEL "$1" "$group"; }
+field() { awk -v name="$1" 'NR % 2 { key = $0; next } key ~ "^(" name ")$"'; }
 primary() { ask GET-MASTER-ADDR-BY-NAME | paste -sd: -; }
 replicas() { ask REPLICAS | field name | tr -d '[]'; }
+peers() { ask SENTINELS | field 'ip|port' | paste -d: - -; }
 millis() { echo $((${EPOCHREALTIME/[.,]/} / 1000)); }
 
 # fail STATUS MESSAGE
@@ -50,10 +57,17 @@ is_healthy() (
         flags=$(ask $list | field flags) || fail 1 "$sentinel does not answer"
         [[ $flags != *,* ]] || fail 1 "SENTINEL $list shows ${flags//$'\n'/ }"
     done
+    # The flags come late, and a sentinel in TILT mode would fail over long after the pause.
+    for peer in "$sentinel" $(peers); do
+        [[ $(watcher "$peer" INFO sentinel) == *sentinel_tilt:0* ]] ||
+            fail 1 "the sentinel $peer hangs, or is in TILT mode"
+    done
     [[ $(info "$1" role) == master ]] || fail 1 "$1 does not answer as the primary"
     count=0
     for replica in $(replicas); do
         [[ $(info "$replica" master_link_status) == up ]] || fail 1 "$replica does not replicate"
+        [[ -z $(setting "$replica" masterauth) || -n $(setting "$1" masterauth) ]] ||
+            fail 1 "$1 has no masterauth, so it could not become a replica"
         count=$((count + 1))
     done
     [[ $count != 0 && $(info "$1" connected_slaves) == "$count" ]] ||
@@ -83,10 +97,14 @@ resume() {
 
 trap 'fail 1 "interrupted: nothing was changed"' HUP INT TERM
 ((BASH_VERSINFO[0] >= 5)) || fail 1 "this script needs bash 5"
-old=$(primary) || fail 1 "$sentinel does not answer: check its address and SENTINEL_PASSWORD"
-is_healthy "$old" || fail 1 "nothing was changed: repair the group first"
+old=$(primary) || fail 1 "can't ask $sentinel: check the arguments and SENTINEL_PASSWORD"
+[[ -n $old ]] || fail 1 "$sentinel knows no such group"
+is_healthy "$old" || fail 1 "nothing was changed: check the logins, and repair the group"
 candidates=$(replicas) || fail 1 "$sentinel does not answer"
-ping_period=$(server "$old" CONFIG GET repl-ping-replica-period | tail -n 1) ||
+# A second script would end the pause of the first.
+[[ $(server "$old" SET "sentinel-switchover:$old" 1 NX PX 5000) == OK ]] ||
+    fail 1 "nothing was changed: $old refuses writes, or another switchover began within 5 s"
+ping_period=$(setting "$old" repl-ping-replica-period) ||
     fail 1 "$old refuses CONFIG GET: use an administrator's login"
 
 # A switchover that stops halfway can lose writes, so signals are ignored from here on. After a
@@ -103,9 +121,12 @@ within 500 have_caught_up || fail 1 "$replica lags by over 0.5 s: try again with
 (($(millis) - paused < 1000)) ||
     fail 1 "commands are too slow to finish within the pause: use an idle host near the servers"
 
-ask FAILOVER >/dev/null || fail 2 "$sentinel did not confirm the failover: see its log"
+if ! reply=$(ask FAILOVER 2>&1); then
+    [[ ! $reply =~ NOGOOD|NOPERM|INPROG ]] || fail 1 "nothing was changed: $reply"
+    fail 2 "$sentinel did not confirm the failover: see its log. $reply"
+fi
 within 10000 find_promoted 2>/dev/null ||
-    fail 2 "no replica was promoted: see the log of $sentinel"
+    fail 2 "no replica was promoted yet, and a late failover can lose writes: see the sentinel's log"
 tell "$old" REPLICAOF "${new%:*}" "${new##*:}" || fail 2 "$old is left to the sentinels to demote"
 resume
 trap - EXIT
@@ -121,7 +142,8 @@ tell "$old" CLIENT KILL TYPE pubsub
 tell "$old" CONFIG REWRITE || echo "$group: configure $old as a replica before it restarts" >&2
 trap 'fail 2 "interrupted: $new is the primary, but was not checked"' HUP INT TERM
 
-within 30000 is_healthy "$new" 2>/dev/null || is_healthy "$new" || exit 2
+(within 30000 is_healthy "$new" 2>/dev/null) || is_healthy "$new" ||
+    fail 2 "$new is the primary, but the group needs repair"
 [[ $(info "$old" second_repl_offset) == "$(info "$new" second_repl_offset)" ]] ||
     fail 2 "$new is the primary, but $old needed a full sync: its last writes may be lost"
 echo "$group: $new has replaced $old, and has all its writes"

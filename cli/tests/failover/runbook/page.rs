@@ -10,6 +10,7 @@ use tokio::time::timeout;
 
 use super::ROOT;
 use crate::RECOVERY;
+use crate::support::wait::finished;
 use crate::target::Target;
 
 const PAGE: &str = include_str!("../../../../docs/runbook.md");
@@ -60,6 +61,13 @@ impl Procedure {
     pub async fn run(self) {
         self.run_with(async |_| panic!("it needs an operator"))
             .await;
+    }
+
+    /// Returns the errors of a procedure that must stop before it needs the operator.
+    pub async fn refusal(mut self) -> String {
+        let output = finished(self.shell.output()).await.unwrap();
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
     }
 
     /// `operator` restarts the given server, or moves the address to it.

@@ -91,24 +91,27 @@ impl OneAddress {
     }
 
     async fn switch_over(&self) {
-        let servers = &self.group.servers;
         // Some processes start before the address has followed.
         let move_address = async |new| {
             sleep(SECOND / 2).await;
             self.address.lead_to(new);
         };
+        self.procedure().await.run_with(move_address).await;
+        until_replication(&self.group.servers[0], "role", "slave").await;
+    }
+
+    async fn procedure(&self) -> Procedure {
+        let servers = &self.group.servers;
         Procedure::named_by_status("One address with replicas", &self.target)
             .await
             .with("old", servers[0].addr())
             .with("new", servers[1].addr())
             .with("others", addresses(&servers[2..]))
-            .run_with(move_address)
-            .await;
-        until_replication(&servers[0], "role", "slave").await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the command timeout")]
 async fn s27_one_address_with_replicas_skips_the_pause() {
     let site = OneAddress::start(3).await;
     let report = Maintenance::on(&site.target).run(site.switch_over()).await;
@@ -129,6 +132,19 @@ async fn long_s27_one_address_with_replicas() {
     }))
     .await;
     reports.iter().for_each(Report::assert_no_outage);
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_one_address_keeps_its_primary_while_a_replica_is_away() {
+    for harm in [Server::stop, Server::kill] {
+        let mut site = OneAddress::start(3).await;
+        let procedure = site.procedure().await;
+        harm(&mut site.group.servers[2]);
+        let errors = procedure.refusal().await;
+        assert!(errors.contains("does not replicate"), "{errors}");
+        until_replication(&site.group.servers[0], "role", "master").await;
+    }
 }
 
 async fn switch_over(group: &Group, procedure: Procedure) {

@@ -178,6 +178,49 @@ async fn long_an_unhealthy_group_is_refused() {
     );
 }
 
+/// With their default settings, the sentinels flag none of this.
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_a_group_that_only_looks_healthy_is_refused() {
+    async fn refuses(cause: &str, harm: impl AsyncFnOnce(&mut Group)) {
+        let mut group = Group::start_with(&[]).await;
+        until_connected(&group).await;
+        harm(&mut group).await;
+        run(&group, &[]).await.assert_refused(cause);
+    }
+    let tilt = async |group: &mut Group| {
+        let sentinel = &mut group.sentinels[0];
+        sentinel.stop();
+        sleep(3 * SECOND).await;
+        sentinel.cont();
+        eventually("it is in TILT mode", async || {
+            sentinel
+                .ask::<String>("INFO")
+                .await
+                .contains("sentinel_tilt:1")
+        })
+        .await;
+    };
+    tokio::join!(
+        refuses("TILT", tilt),
+        refuses("hangs", async |group| group.sentinels[1].stop()),
+        refuses("masterauth", async |group| {
+            group.servers[1].run("CONFIG SET masterauth secret").await;
+        }),
+    );
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_of_two_scripts_at_once_one_changes_nothing() {
+    let group = healthy_group().await;
+    let mut runs = join_all([run(&group, &[]), run(&group, &[])]).await;
+    runs.sort_by_key(|run| run.status);
+    runs[0].assert_done();
+    runs[1].assert_refused("nothing was changed");
+    assert!(!runs[1].calls.contains("PAUSE"), "{}", runs[1].calls);
+}
+
 #[tokio::test]
 #[ignore = "long: make test-long"]
 async fn long_the_pause_is_undone_if_the_failover_cannot_start() {
@@ -192,7 +235,7 @@ async fn long_the_pause_is_undone_if_the_failover_cannot_start() {
     let unwilling = Group::start_with(&["--replica-priority", "0"]).await;
     until_connected(&unwilling).await;
     let failed = run(&unwilling, &[]).await;
-    assert_eq!(failed.status, Some(2), "{failed:?}");
+    assert_eq!(failed.status, Some(1), "{failed:?}");
     assert!(failed.errors.contains("NOGOODSLAVE"), "{failed:?}");
 
     for (group, run) in [(lagging, refused), (distant, slow), (unwilling, failed)] {
