@@ -21,7 +21,7 @@ test-long: ## Run the long tests of the library and the command line, one at a t
 	scripts/build-released
 	@scripts/need redis-server haproxy jq
 	scripts/install-server valkey-server=9.1
-	cargo test --locked --tests --no-fail-fast -- long_ --ignored --nocapture --test-threads=1
+	cargo test --locked --no-fail-fast -- long_ --ignored --nocapture --test-threads=1
 
 check-install: ## Install the last commit from a git URL and from its packages, and take locks; QUICK=1 for debug builds
 	QUICK=$(QUICK) scripts/check-install
