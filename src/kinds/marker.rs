@@ -1,6 +1,5 @@
 //! Decides whether a job runs, and writes the marker that prevents a repeat. Only the holder of the job's lock does this (S25).
 
-use std::pin::pin;
 use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
@@ -142,7 +141,7 @@ impl Pending {
         let undo = Undo::new(&claim, &key, Token::stored(&value, false));
         let mut commit = claim.release();
         // The commit goes on in the background where it is not confirmed by then.
-        let _ = timeout(limit, while_lease_allows(job, commit.confirm())).await;
+        let _ = timeout(limit, job.unless_ended(commit.confirm())).await;
         if job.loss().is_some() {
             let claim = job.claim();
             return Err(claim.refused(
@@ -175,19 +174,6 @@ impl Pending {
         let hook = move |masters: &_, master| copy_to(masters, MasterSet::only(master));
         job.on_repair(hook);
         Ok(())
-    }
-}
-
-/// Waits for half of the lease at most, which leaves the rest to the run. If the lease was
-/// extended meanwhile, it does so again.
-async fn while_lease_allows(job: &LeaseState, confirmation: impl Future) {
-    let mut confirmation = pin!(confirmation);
-    loop {
-        let deadline = job.lease().deadline();
-        let waited = timeout(job.remaining() / 2, &mut confirmation).await;
-        if waited.is_ok() || job.lease().deadline() <= deadline {
-            return;
-        }
     }
 }
 

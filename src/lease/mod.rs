@@ -212,7 +212,7 @@ impl LeaseState {
     }
 
     /// Runs `work`, and drops it when the lease has ended. That cancels its commands that are queued or were refused (S12).
-    async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
             () = self.until(|| self.state().loss.as_ref().map(drop)) => None,

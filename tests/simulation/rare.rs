@@ -207,7 +207,8 @@ fn s02_a_lock_that_is_lost_as_it_is_granted_is_acquired_again() {
     assert_eq!(scene.lines(&["SET r0", "+OK"]).len(), 2);
 }
 
-/// The commit takes more than half of the lease, which is extended over the other connection.
+/// The commit takes more than half of the lease. An extension over the other connection ends
+/// only after that half.
 #[test]
 fn s25_a_run_waits_for_its_commit_while_its_lock_is_extended() {
     let mut scene = patient_scene();
@@ -224,15 +225,19 @@ fn s25_a_run_waits_for_its_commit_while_its_lock_is_extended() {
         marker().is_some()
     };
     assert!((0..20).any(is_pending));
-    let slow = Flaw {
-        delay: ms(200),
-        ..Flaw::default()
-    };
     for connection in scene.world.masters[0].connections() {
         let mut network = scene.world.network();
-        if network.set_of(connection) == Set::Caller {
-            network.spoil(connection, slow);
-        }
+        let delay = match network.set_of(connection) {
+            Set::Caller => ms(200),
+            Set::Library => ms(35),
+        };
+        network.spoil(
+            connection,
+            Flaw {
+                delay,
+                ..Flaw::default()
+            },
+        );
     }
     scene.run_until(2_000);
     let outcome = outcome.try_recv().unwrap();
