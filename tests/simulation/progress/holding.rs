@@ -180,8 +180,9 @@ fn has_granted(view: View<'_>, master: &Master, lease: &Lease) -> bool {
     let (from, round_trip) = (lease.start(), 2 * view.world.setting.latency.1);
     let to = from + round_trip + ROUNDING;
     let before = from.saturating_sub(round_trip + ROUNDING);
+    // A stalled master has the key of an earlier lease.
     view.answers(master, before, to, &Exemptions::all())
-        .is_some_and(|span| span.worst.votes && span.worst.is_connected)
+        .is_some_and(|span| span.worst.votes && span.worst.is_connected && span.stalled.is_zero())
         && is_available(master, lease, from, to)
         && master.holds(&lease.key, &lease.token, to, to)
 }
