@@ -90,14 +90,22 @@ impl Undecided {
 
 /// Returns whether a quorum missed the attempt only because its connections broke, or were being opened for the first time.
 /// Waits for those first connections; each of their steps is limited by the connect timeout.
+/// A master that missed a split vote counts too if it answers now, since the tie-break left it out.
 async fn may_vote_now(
     masters: &Masters,
     report: &RoundReport,
     needed: usize,
     began: Instant,
 ) -> bool {
+    let latencies = report.masters().iter().map(|master| master.latency);
+    let last_round_ended = latencies.max().flatten();
     let voters = |counts_connecting: bool| {
         let may_vote = |master: usize| match report.masters()[master].fault {
+            Some(Fault::TimedOut { after })
+                if Some(after) < last_round_ended && masters.all[master].can_vote() =>
+            {
+                true
+            }
             Some(Fault::TimedOut { .. }) => match masters.all[master].first_connected() {
                 Some(at) => at > began,
                 None => counts_connecting && masters.all[master].is_connecting(),

@@ -269,3 +269,28 @@ fn p2_a_fenced_attempt_is_repeated_if_its_token_reaches_no_quorum() {
     assert!(!scene.lines(&["to m0", "{r0}:fence", "-> :0"]).is_empty());
     assert_eq!(result.try_recv().unwrap(), Ok(()));
 }
+
+/// One master grants the lock, one refuses it and then hangs, and the third misses that split vote.
+/// If the first decides ties, the attempt goes on with the hung master alone.
+#[test]
+fn p2_an_attempt_is_repeated_if_its_tie_break_has_left_out_a_working_master() {
+    for (late, hung) in [(0, 1), (1, 2), (2, 0)] {
+        let mut scene = Scene::new(setting(3));
+        scene.world.masters[hung].plant("r0", "leftover");
+        let mut result = scene.start(0, async |redlock| {
+            sleep(ms(10)).await;
+            let attempt = redlock.lock("r0").try_once().await;
+            attempt.map(drop).map_err(|error| error.to_string())
+        });
+        for (time, master, health) in [
+            (0, late, Health::Stalled),
+            (30, hung, Health::Stalled),
+            (100, late, Health::Up),
+        ] {
+            scene.run_until(time);
+            scene.world.network().set_master(master, health);
+        }
+        scene.run_until(2_000);
+        assert_eq!(result.try_recv().unwrap(), Ok(()), "m{hung} hangs");
+    }
+}
