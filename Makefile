@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-root test-long check-install interop tls model mutants simulate chaos test-compose test-servers test-valkey lint docs features msrv licences platforms bench bench-regression bench-core bench-instructions bench-life ci
+.PHONY: help demo test test-root test-long build-hosts test-hosts check-install interop tls model mutants simulate chaos test-compose test-servers test-valkey lint docs features msrv licences platforms bench bench-regression bench-core bench-instructions bench-life ci
 
 UNOPTIMISED = --config .cargo/unoptimised.toml
 
@@ -22,6 +22,13 @@ test-long: ## Run the long tests of the library and the command line, one at a t
 	@scripts/need redis-server haproxy jq
 	scripts/install-server valkey-server=9.1
 	cargo test --locked --no-fail-fast -- long_ --ignored --nocapture --test-threads=1
+
+build-hosts: ## Build the host applications against the packaged crate; LATEST=1 resolves their dependencies anew
+	LATEST=$(LATEST) scripts/build-hosts $(HOSTS)
+
+test-hosts: build-hosts ## Build the host applications, and run them on local masters; HOSTS=tls picks one
+	@scripts/need redis-server openssl
+	scripts/test-matching --test examples -- --ignored $(or $(HOSTS:%=hosts::%),hosts::)
 
 check-install: ## Install the last commit from a git URL and from its packages, and take locks; QUICK=1 for debug builds
 	QUICK=$(QUICK) scripts/check-install

@@ -4,6 +4,7 @@
 #![cfg(feature = "testing")]
 
 mod checkout;
+mod hosts;
 mod job;
 mod leader;
 mod manual;

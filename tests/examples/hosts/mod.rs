@@ -1,0 +1,16 @@
+//! The applications of `tests/hosts`, which have their own dependencies. `make test-hosts` builds
+//! them against the packaged crate, and runs these tests.
+
+use std::path::Path;
+use std::process::Command;
+
+/// A program that `scripts/build-hosts` has built.
+pub(crate) fn host(name: &str) -> Command {
+    let programs = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/hosts/bin");
+    let path = programs.join(name);
+    assert!(path.exists(), "first run `scripts/build-hosts`");
+    let mut command = Command::new(path);
+    // Its HTTP calls go to the test's own servers.
+    command.env("NO_PROXY", "127.0.0.1");
+    command
+}
