@@ -1,6 +1,6 @@
 # A Redis Cluster of three shards, each with a replica.
 #
-#     docker compose -f docker-compose.cluster.yml up -d
+#     scripts/compose -f docker-compose.cluster.yml up -d
 #     Redlock::builder().cluster(["redis://127.0.0.1:7301"], 3)
 #
 # All of them are on the host's own network, because the nodes give clients the addresses by which

@@ -1,6 +1,6 @@
 # One Redis with two replicas, and three sentinels that promote a replica if the primary fails.
 #
-#     docker compose -f docker-compose.sentinel.yml up -d
+#     scripts/compose -f docker-compose.sentinel.yml up -d
 #     Redlock::builder().sentinel("redis://mymaster", ["redis://127.0.0.1:26201", …])
 #
 # All of them are on the host's own network, because the sentinels give clients the address by which

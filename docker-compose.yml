@@ -1,6 +1,6 @@
 # Five independent Redis masters, without replication and without anything on disk.
 #
-#     docker compose up -d        (scripts/compose up -d also finds the older docker-compose)
+#     scripts/compose up -d
 #     export REDQUORUM_MASTERS=redis://127.0.0.1:7101,redis://127.0.0.1:7102,redis://127.0.0.1:7103,redis://127.0.0.1:7104,redis://127.0.0.1:7105
 #
 # REDQUORUM_IMAGE takes another image: valkey/valkey:8, or redquorum-redis:local, which
