@@ -24,12 +24,13 @@ pages! {
         "\n## Chart of free locks\n\n<style>img[src='throughput.svg'] { display: none }</style>\n",
         concat!("<div>\n", include_str!("../docs/throughput.svg"), "</div>");
     changelog, "CHANGELOG.md", "What each release changed, and how to upgrade.";
-    choosing, "docs/choosing.md", "Which kind of lock to use.";
+    choosing, "docs/choosing.md", "Which kind of lock, and which call, to use.";
     cli, "docs/cli.md", "The `redquorum` command, which runs programs under locks.";
     comparison, "docs/comparison.md", "Other libraries, and when to use etcd or PostgreSQL instead.";
     fencing, "docs/fencing.md", "Tokens with which a resource rejects the late writes of former holders.";
     jobs, "docs/jobs.md", "Recipes: a checkout, a scheduled job, and a worker with a leader.";
     migrating, "docs/migrating.md", "Moving from rslock or a hand-written `SET NX`, while old and new clients run side by side.";
+    one_server, "docs/one-server.md", "Porting a service that has one Redis, `SET NX` and a long TTL.";
     operations, "docs/operations.md", "Deploying and monitoring the masters.";
     permissions, "docs/permissions.md", "The ACL rules that each feature needs.";
     production, "docs/production.md", "A checklist for servers, clients and monitoring.";

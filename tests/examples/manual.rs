@@ -25,3 +25,38 @@ fn it_shows_the_code_of_the_examples() {
     let recipes = [CHECKOUT, CHECKOUT, CHECKOUT, JOB, LEADER, LEADER];
     assert_shows(include_str!("../../docs/jobs.md"), &recipes);
 }
+
+#[test]
+fn the_page_for_one_server_shows_the_code_of_its_host() {
+    let page = include_str!("../../docs/one-server.md");
+    let ported = include_str!("../hosts/pool/src/ported.rs");
+    let (_comment, code) = ported.split_once("\n\n").unwrap();
+    let samples: Vec<_> = page
+        .split("```")
+        .filter_map(|block| block.strip_prefix("rust\n"))
+        .collect();
+    assert_eq!(samples, [code.replace("pub(crate) ", "")]);
+
+    let host = include_str!("../hosts/pool/src/main.rs");
+    for call in [
+        ".max_pause(Duration::from_secs(3))",
+        ".restart_quarantine(false)",
+    ] {
+        assert!(page.contains(call) && host.contains(call), "{call}");
+    }
+}
+
+/// Compose 1 and 2 have different commands, and `scripts/compose` finds either.
+#[test]
+fn containers_are_started_with_either_generation_of_compose() {
+    for text in [
+        include_str!("../../README.md"),
+        include_str!("../../docker-compose.yml"),
+        include_str!("../../docker-compose.cluster.yml"),
+        include_str!("../../docker-compose.sentinel.yml"),
+    ] {
+        let line = text.lines().find(|line| line.contains(" up -d")).unwrap();
+        let command = line.trim_start_matches(['#', ' ']);
+        assert!(command.starts_with("scripts/compose "), "{command}");
+    }
+}

@@ -20,6 +20,7 @@ mod max_pause;
 mod nemesis;
 mod network;
 mod once;
+mod one_server;
 mod outages;
 mod overload;
 mod parity;

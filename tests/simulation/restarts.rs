@@ -25,7 +25,7 @@ fn restart_all(world: &World) {
     }
 }
 
-fn with_max_pause(world: &World, client: usize, max_pause: Duration) -> Redlock {
+pub(crate) fn with_max_pause(world: &World, client: usize, max_pause: Duration) -> Redlock {
     let network = world.network.clone();
     let dialer: Arc<dyn Connector> = Arc::new(Dialer { network, client });
     let urls = (0..world.masters.len()).map(socket::url);

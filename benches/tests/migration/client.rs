@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use crate::page;
 
-/// The TTL of the old versions, as the page has it.
+/// The TTL of the old versions.
 const OLD_TTL: Duration = Duration::from_secs(15);
 
 const RELEASE: &str =

@@ -4,6 +4,12 @@ mod client;
 mod page;
 mod rollout;
 
+use std::time::Duration;
+
+use redquorum::Fault;
+use redquorum_benches::support::client::patient;
+use redquorum_benches::support::server::Server;
+
 use crate::client::Version::{BothKeys, HandWritten, Ported, Prefixed, Rslock};
 use crate::rollout::roll_out;
 
@@ -19,6 +25,17 @@ fn the_page_shows_the_code_that_runs_here() {
     for call in [both_keys, r#"key_prefix("lock:")"#] {
         assert!(page.contains(call) && include_str!("client.rs").contains(call));
     }
+}
+
+#[tokio::test]
+async fn the_old_ttl_does_not_lengthen_the_quarantine_of_the_port() {
+    let server = Server::start().await;
+    let redlock = patient(page::configure(&[server.url()])).build().unwrap();
+    let states = redlock.masters().await;
+    let Some(Fault::Quarantined { remaining }) = states.masters()[0].fault else {
+        panic!("{states}");
+    };
+    assert!(remaining <= Duration::from_secs(10), "{states}");
 }
 
 #[tokio::test]

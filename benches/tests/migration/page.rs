@@ -1,13 +1,9 @@
 //! The code of `docs/migrating.md`, letter for letter but for `pub`.
 
 use redquorum::{Builder, HoldError, Redlock};
-use std::time::Duration;
 
 pub fn configure(masters: &[String]) -> Builder {
-    Redlock::builder()
-        .masters(masters)
-        .max_ttl(Duration::from_secs(15))
-        .wait(Duration::from_secs(20))
+    Redlock::builder().masters(masters)
 }
 
 pub async fn sell(redlock: &Redlock, work: impl Future<Output = ()>) -> Result<(), HoldError> {

@@ -1,6 +1,8 @@
 //! The applications of `tests/hosts`, which have their own dependencies. `make test-hosts` builds
 //! them against the packaged crate, and runs these tests.
 
+mod pool;
+
 use std::path::Path;
 use std::process::Command;
 

@@ -1,0 +1,113 @@
+//! A service with deadpool-redis and `SET NX`, before and after its port by `docs/one-server.md`.
+
+mod service;
+mod timed;
+
+use self::service::{Holder, Service};
+use crate::support::inspect;
+use crate::support::server::{DURABLE, Server};
+
+/// Replaces three processes one by one with each of the later modes.
+async fn roll_out(server: &Server, modes: &[&str]) {
+    let url = format!("{}/3", server.url());
+    // The server of a running service is out of its quarantine.
+    // A new client may take it for up to a second younger than it is, hence the further imports.
+    let first = Service::start("ported", &url, "other");
+    first.more(20, "imported").await;
+    first.terminate().await;
+
+    let start = |mode| Service::start(mode, &url, "news");
+    let mut services = Vec::from([modes[0]; 3].map(start));
+    let mut imports = 0;
+    for mode in &modes[1..] {
+        for _ in 0..services.len() {
+            services.push(start(mode));
+            all_import_and_skip(&services).await;
+            imports += services.remove(0).stop().await;
+        }
+    }
+    for service in services {
+        imports += service.stop().await;
+    }
+    let counted: usize = inspect::ask(&url, redis::cmd("GET").arg("imports:news")).await;
+    assert_eq!(counted, imports, "imports have overlapped");
+}
+
+async fn all_import_and_skip(services: &[Service]) {
+    let waits = services
+        .iter()
+        .flat_map(|service| [service.more(5, "imported"), service.more(5, "skipped")]);
+    futures::future::join_all(waits).await;
+}
+
+#[tokio::test]
+#[ignore = "make test-hosts"]
+async fn the_rollout_has_no_overlap() {
+    roll_out(&Server::start().await, &["old", "ported"]).await;
+}
+
+#[tokio::test]
+#[ignore = "make test-hosts"]
+async fn a_rollout_that_adds_and_removes_max_ttl_has_no_overlap() {
+    // Only such a server can be made to look older than 15 minutes.
+    let server = Server::start_with(DURABLE).await;
+    server.mark_data("").await;
+    server.run("MOVE {data}:since 3").await;
+    roll_out(&server, &["old", "max-ttl", "ported"]).await;
+}
+
+#[tokio::test]
+#[ignore = "make test-hosts"]
+async fn after_a_restart_only_max_ttl_protects_an_old_holder() {
+    let mut server = Server::start().await;
+    let url = server.url();
+    let _holder = Holder::start("old", &url, "news").await;
+    server.restart().await;
+    let careful = Service::start("max-ttl", &url, "news");
+    for mode in ["ported", "old"] {
+        let rival = Service::start(mode, &url, "news");
+        rival.has("imported").await;
+        rival.terminate().await;
+    }
+    careful.more(20, "quarantine").await;
+    assert_eq!(careful.count("importing"), 0);
+}
+
+#[tokio::test]
+#[ignore = "make test-hosts"]
+async fn a_server_that_flushes_protects_holders_in_both_directions() {
+    for [holding, rival] in [["old", "ported"], ["ported", "old"]] {
+        let mut server = Server::start_with(DURABLE).await;
+        server.mark_data("").await;
+        let holder = Holder::start(holding, &server.url(), "news").await;
+        server.restart().await;
+        let rival = Service::start(rival, &server.url(), "news");
+        rival.more(5, "skipped").await;
+        assert_eq!(rival.count("importing"), 0);
+        holder.finish().await;
+        rival.has("imported").await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "make test-hosts"]
+async fn in_development_the_first_attempt_gets_the_lock() {
+    let server = Server::start().await;
+    let service = Service::start("development", &server.url(), "news");
+    service.has("imported").await;
+    service.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "make test-hosts"]
+async fn flushdb_stops_the_holder_and_starts_no_pause() {
+    let server = Server::start().await;
+    let holder = Holder::start("ported", &server.url(), "news").await;
+    let service = &holder.service;
+    let refusals = service.count("quarantine");
+    let next_import = service.more(1, "importing");
+    server.run("FLUSHDB").await;
+    next_import.await;
+    assert_eq!(service.count("is lost"), 1);
+    assert_eq!(service.count("quarantine"), refusals);
+}

@@ -1,0 +1,92 @@
+//! The three choices for a restart, on a real clock. The simulation's `one_server.rs` has the exact
+//! times.
+
+use std::time::{Duration, Instant};
+
+use futures::future::join_all;
+
+use super::service::{Holder, Service};
+use crate::support::machine;
+use crate::support::server::{DURABLE, Server};
+use crate::support::wait::eventually;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Choice {
+    Default,
+    Flush,
+    MaxPause,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Stop {
+    Killed,
+    Clean,
+}
+
+/// The cases mostly wait, so they run side by side.
+#[tokio::test]
+#[ignore = "make test-hosts"]
+async fn after_a_restart_locks_return_in_time_and_a_holder_has_no_rival() {
+    let _alone = machine::alone().await;
+    let mut cases = Vec::new();
+    for choice in [Choice::Default, Choice::Flush, Choice::MaxPause] {
+        cases.push(restart(choice, Stop::Killed));
+        cases.push(restart(choice, Stop::Clean));
+    }
+    join_all(cases).await;
+}
+
+async fn restart(choice: Choice, stop: Stop) {
+    let (mode, limit) = match choice {
+        Choice::Default => ("ported", Duration::from_secs(12)),
+        Choice::Flush => ("ported", Duration::from_secs(2)),
+        Choice::MaxPause => ("max-pause", Duration::from_secs(5)),
+    };
+    let mut server = start_server(choice).await;
+    let url = server.url();
+    let running = Service::start(mode, &url, "running");
+    let holder = Holder::start(mode, &url, "held").await;
+    let rival = Service::start(mode, &url, "held");
+    running.has("imported").await;
+    rival.has("skipped").await;
+
+    match stop {
+        Stop::Killed => server.kill(),
+        Stop::Clean => server.shut_down().await,
+    }
+    // After this, no line is from the time before the stop.
+    tokio::join!(running.more(1, "failed"), rival.more(1, "failed"));
+    let restarted = Instant::now();
+    server.restart().await;
+    let new = Service::start(mode, &url, "new");
+    let pause_of = async |service: &Service| {
+        service.more(1, "importing").await;
+        restarted.elapsed()
+    };
+    let pauses = join_all([pause_of(&running), pause_of(&new)]).await;
+    let outcome = format!("{choice:?}, {stop:?}: a running and a new process took {pauses:?}");
+    println!("{outcome}");
+    assert!(pauses.iter().all(|pause| *pause <= limit), "{outcome}");
+
+    rival.more(5, "skipped").await;
+    assert_eq!(rival.count("importing"), 0, "{outcome}");
+    holder.finish().await;
+    rival.has("imported").await;
+}
+
+async fn start_server(choice: Choice) -> Server {
+    if choice != Choice::Flush {
+        // As by default, it saves a snapshot at a clean stop.
+        return Server::start_with(&["--save", "3600 1"]).await;
+    }
+    // As on the page, persistence is turned on while it runs. The arguments stand for its file.
+    let server = Server::start_with(DURABLE).await;
+    server.run("CONFIG SET appendonly no").await;
+    server.run("CONFIG SET appendonly yes").await;
+    eventually("the file is written", async || {
+        let info: String = server.ask("INFO persistence").await;
+        info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0")
+    })
+    .await;
+    server
+}

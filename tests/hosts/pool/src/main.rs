@@ -1,0 +1,88 @@
+//! A service that imports a feed again and again, unless another process is doing that. Its data
+//! and its locks are on one server. It ends on SIGTERM.
+//!
+//!     host-pool MODE URL FEED
+//!
+//! While the file that `SLOW_WHILE` names exists, an import does not end.
+
+mod old;
+mod ported;
+
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use anyhow::bail;
+use deadpool_redis::{Config, Pool, Runtime};
+use redis::AsyncCommands;
+use redquorum::Redlock;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::sleep;
+
+const WORK: Duration = Duration::from_millis(20);
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    let args: Vec<String> = std::env::args().collect();
+    let [_, mode, url, feed] = &args[..] else {
+        bail!("usage: host-pool MODE URL FEED");
+    };
+    let mut terminate = signal(SignalKind::terminate())?;
+    let pool = Config::from_url(url).create_pool(Some(Runtime::Tokio1))?;
+    let redlock = redlock(mode, url)?;
+    let key = format!("lock:{feed}");
+    loop {
+        let work = import(&pool, feed);
+        let has_run = match &redlock {
+            Some(redlock) => ported::run_or_skip(redlock, &key, work).await,
+            None => old::run_or_skip(&pool, &key, work).await,
+        };
+        match has_run {
+            Ok(true) => println!("imported"),
+            Ok(false) => println!("skipped"),
+            Err(error) => println!("failed: {error}"),
+        }
+        tokio::select! {
+            biased;
+            _ = terminate.recv() => break,
+            () = sleep(random_pause()) => {}
+        }
+    }
+    if let Some(redlock) = redlock {
+        redlock.drain(Duration::from_secs(30)).await?;
+    }
+    Ok(())
+}
+
+/// The client of a ported service, with one of the settings that the manual offers.
+fn redlock(mode: &str, url: &str) -> anyhow::Result<Option<Redlock>> {
+    let builder = ported::configure(url);
+    let builder = match mode {
+        "old" => return Ok(None),
+        "ported" => builder,
+        "max-ttl" => builder.max_ttl(Duration::from_secs(15 * 60)),
+        "max-pause" => builder.max_pause(Duration::from_secs(3)),
+        "development" => builder.restart_quarantine(false),
+        _ => bail!("there is no mode {mode}"),
+    };
+    Ok(Some(builder.build()?))
+}
+
+/// Counts the import in a way that loses an update if two overlap.
+async fn import(pool: &Pool, feed: &str) -> anyhow::Result<()> {
+    let counter = format!("imports:{feed}");
+    let count: Option<u64> = pool.get().await?.get(&counter).await?;
+    println!("importing");
+    sleep(WORK).await;
+    if let Some(file) = std::env::var_os("SLOW_WHILE") {
+        while std::fs::exists(&file)? {
+            sleep(WORK).await;
+        }
+    }
+    let count = count.unwrap_or(0) + 1;
+    Ok(pool.get().await?.set(&counter, count).await?)
+}
+
+/// Processes with a fixed pause could fall into step, and never meet.
+fn random_pause() -> Duration {
+    Duration::from_millis(50 + RandomState::new().hash_one(()) % 50)
+}

@@ -1,0 +1,146 @@
+//! What `docs/one-server.md` and `docs/migrating.md` say of long work and of `max_ttl`.
+
+#[path = "../../hosts/pool/src/ported.rs"]
+#[expect(dead_code, reason = "`configure` is for real servers")]
+mod ported;
+
+use std::future::pending;
+use std::time::Duration;
+
+use redquorum::{LockError, MemoryMaster, Redlock};
+use tokio::time::{Instant, sleep};
+
+use self::ported::run_or_skip;
+use crate::setup::*;
+
+const TTL: Duration = Duration::from_secs(10);
+const OLD_TTL: Duration = Duration::from_secs(15 * 60);
+
+fn restart(master: &MemoryMaster) {
+    master.kill();
+    master.restart();
+}
+
+async fn attempt(redlock: &Redlock) -> anyhow::Result<bool> {
+    run_or_skip(redlock, KEY, async { Ok(()) }).await
+}
+
+/// Makes an attempt every second, and returns how long it took until one ran.
+async fn time_to_run(redlock: &Redlock) -> Duration {
+    let began = Instant::now();
+    while !matches!(attempt(redlock).await, Ok(true)) {
+        assert!(began.elapsed() < 2 * OLD_TTL, "it never runs");
+        sleep(ms(1_000)).await;
+    }
+    began.elapsed()
+}
+
+#[tokio::test(start_paused = true)]
+async fn hung_work_is_stopped_after_max_hold_and_before_a_rival_runs() {
+    let masters = masters::<1>();
+    let began = Instant::now();
+    let holding = async {
+        let result = run_or_skip(&redlock(&masters), KEY, pending()).await;
+        assert!(result.unwrap_err().to_string().contains("max_hold"));
+        began.elapsed()
+    };
+    let rival = redlock(&masters);
+    let (stopped, taken) = tokio::join!(biased; holding, time_to_run(&rival));
+    let times = [OLD_TTL, stopped, taken, OLD_TTL + TTL];
+    assert!(times.is_sorted(), "{times:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn work_outlasts_an_outage_of_6_s_and_is_stopped_in_one_of_10_s() {
+    for fail in [MemoryMaster::kill, MemoryMaster::cut_off] {
+        for begins in (100..3_500).step_by(200) {
+            for (outage, is_kept) in [(ms(6_000), true), (TTL, false)] {
+                let masters = masters::<1>();
+                let work = async {
+                    sleep(ms(begins)).await;
+                    fail(&masters[0]);
+                    sleep(outage).await;
+                    assert!(is_kept, "it works without the lock");
+                    masters[0].restart();
+                    sleep(2 * TTL).await;
+                    Ok(())
+                };
+                let result = run_or_skip(&redlock(&masters), KEY, work).await;
+                assert_eq!(result.is_ok(), is_kept, "from {begins} ms: {result:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn work_that_fails_frees_the_lock() {
+    let redlock = redlock(&masters::<1>());
+    let work = async { anyhow::bail!("no feed") };
+    run_or_skip(&redlock, KEY, work).await.unwrap_err();
+    assert!(attempt(&redlock).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_minimum_hold_replaces_a_key_that_was_never_deleted() {
+    let redlock = redlock(&masters::<1>());
+    let request = redlock.lock(KEY).auto_extend().max_hold(OLD_TTL);
+    let guard = request.min_hold(OLD_TTL).try_once().await.unwrap();
+    let work = ms(60_500);
+    sleep(work).await;
+    guard.release().await.unwrap();
+    assert_eq!(work + time_to_run(&redlock).await, OLD_TTL + ms(500));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_key_is_busy_until_it_expires_and_lengthens_no_quarantine() {
+    let masters = masters::<1>();
+    let redlock = redlock(&masters);
+    masters[0].set(KEY, "1", Some(OLD_TTL));
+    assert!(!attempt(&redlock).await.unwrap());
+    assert_eq!(time_to_run(&redlock).await, OLD_TTL);
+
+    restart(&masters[0]);
+    attempt(&redlock).await.expect_err("it is no skip");
+    assert_eq!(time_to_run(&redlock).await, TTL);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_key_that_has_no_expiry_yet_is_an_error() {
+    let masters = masters::<1>();
+    let redlock = redlock(&masters);
+    masters[0].set(KEY, "1", None);
+    let error = attempt(&redlock).await.unwrap_err();
+    assert!(matches!(error.downcast(), Ok(LockError::NotALock { .. })));
+    masters[0].set(KEY, "1", Some(OLD_TTL));
+    assert!(!attempt(&redlock).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_long_pause_ends_with_the_removal_of_max_ttl() {
+    let masters = masters::<1>();
+    let before = builder(&masters).max_ttl(OLD_TTL).build().unwrap();
+    for (client, pause) in [(before, OLD_TTL), (redlock(&masters), TTL)] {
+        restart(&masters[0]);
+        assert_eq!(time_to_run(&client).await, pause);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn s13_a_restart_during_the_removal_of_max_ttl_gives_no_second_holder() {
+    for count in [1, 3] {
+        // A guard that is not extended stands for a holder that can't put its key back.
+        for is_extended in [true, false] {
+            let masters = &masters::<3>()[..count];
+            let holder = builder(masters).max_ttl(OLD_TTL).build().unwrap();
+            let mut request = holder.lock(KEY);
+            if is_extended {
+                request = request.auto_extend().max_hold(OLD_TTL);
+            }
+            let guard = request.try_once().await.unwrap();
+            masters.iter().for_each(restart);
+            let taken = time_to_run(&redlock(masters)).await;
+            assert!(!guard.is_valid(), "two holders after {taken:?}");
+            assert_eq!(taken > OLD_TTL, is_extended, "{taken:?}");
+        }
+    }
+}
