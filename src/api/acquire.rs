@@ -33,8 +33,9 @@ impl<K: Kind> Request<K> {
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future **stops the section halfway**, and releases the lock. A web framework does that when a client
-    /// disconnects, so handlers should use [`run_spawned`](Self::run_spawned).
+    /// Dropping the future **stops the section halfway**, logs a warning, and releases the lock. A
+    /// web framework does that when a client disconnects, so handlers should use
+    /// [`run_spawned`](Self::run_spawned).
     #[doc(alias("using", "with_lock"))]
     pub async fn run<F, S, T, E>(self, section: F) -> Result<T, E>
     where
@@ -79,14 +80,19 @@ impl<K: Kind> Request<K> {
     /// under the lock even if the caller is dropped. [`drain`](crate::Redlock::drain) waits for it. The loss of the lock and a
     /// [`shutdown`](crate::Redlock::shutdown) stop it like any other section.
     ///
+    /// The task ends with the caller's runtime. **Under actix-web, call `drain` before you stop the
+    /// server**, whose workers take their runtimes with them; see the
+    /// [recipe](crate::guide::jobs#stop-without-losing-a-charge).
+    ///
     /// # Panics
     ///
     /// If the section panics. The lock is released then.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future while it waits for the lock withdraws the request. After that it only discards the result, so log
-    /// errors inside the section if nobody else would see them.
+    /// Dropping the future while it waits for the lock withdraws the request. After that it only
+    /// discards the result. A discarded error is logged without its text, so log that inside the
+    /// section.
     pub async fn run_spawned<F, S, T, E>(self, section: F) -> Result<T, E>
     where
         F: FnOnce(LeaseHandle) -> S + Send + 'static,
@@ -95,7 +101,9 @@ impl<K: Kind> Request<K> {
         E: From<HoldError> + Send + 'static,
     {
         let (guards, finish_on_loss) = self.begin().await?;
-        spawn(async move { flatten(hold(guards, section, finish_on_loss).await) }).await
+        let resource = guards[0].resource().into();
+        let holding = async move { flatten(hold(guards, section, finish_on_loss).await) };
+        spawn(resource, holding).await
     }
 
     /// Like [`run`](Self::run), also for cancel safety, for a section that returns any value.

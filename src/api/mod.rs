@@ -18,5 +18,6 @@ pub(crate) mod section;
 pub(crate) mod several;
 pub(crate) mod shutdown;
 mod source;
+mod unfinished;
 
 pub(crate) mod admin;

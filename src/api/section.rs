@@ -3,28 +3,32 @@
 use std::fmt;
 use std::panic::resume_unwind;
 use std::pin::pin;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
 
+use futures::FutureExt;
 use thiserror::Error;
 use tracing::Instrument;
 
 use crate::api::guard::Guard;
 use crate::api::handle::LeaseHandle;
 use crate::api::several::release_all;
+use crate::api::unfinished::{Unfinished, Unread};
 use crate::error::{LockError, ReleaseError};
 use crate::lease::LossReason;
 use crate::report::RoundReport;
 
 /// Spawns a section whose locks are already held on the caller's runtime, and awaits it.
 pub(crate) async fn spawn<T, E>(
+    resource: Arc<[u8]>,
     section: impl Future<Output = Result<T, E>> + Send + 'static,
 ) -> Result<T, E>
 where
     T: Send + 'static,
     E: From<HoldError> + Send + 'static,
 {
+    let section = section.map(|result| Unread::new(resource, result));
     match tokio::spawn(section.in_current_span()).await {
-        Ok(result) => result,
+        Ok(result) => result.read(),
         Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
         // Nobody can abort the task, so its runtime is shutting down.
         Err(_) => Err(HoldError::Shutdown.into()),
@@ -59,6 +63,7 @@ where
 {
     let lease = LeaseHandle::of_all(guards);
     let activity = guards[0].state().claim().coordinator.activity();
+    let unfinished = Unfinished(&guards[0]);
     let ended = {
         let mut section = pin!(section(lease.clone()));
         tokio::select! {
@@ -72,11 +77,12 @@ where
                 None => Ok(value),
             },
             () = activity.stopping.cancelled(), if !finish_on_loss => {
-                activity.stopped.fetch_add(1, Ordering::SeqCst);
+                unfinished.stop();
                 return Err(HoldError::Shutdown);
             }
         }
     };
+    unfinished.dismiss();
     ended.map_err(|(reason, value)| HoldError::Lost { reason, value })
 }
 
@@ -114,6 +120,10 @@ pub(crate) async fn release<T>(guards: Vec<Guard>, value: T) -> Result<T, HoldEr
 }
 
 /// Why a section did not run to its end under its lock. `T` is the value of a section of [`Request::hold`](crate::Request::hold).
+///
+/// To get it back from an `anyhow::Error` or a `Box<dyn Error>`, name that type: after a `hold`
+/// that returns a `u64`, only `downcast_ref::<HoldError<u64>>()` finds it. The error of
+/// [`run`](crate::Request::run) is always a plain `HoldError`.
 #[derive(Error)]
 #[non_exhaustive]
 pub enum HoldError<T = ()> {
@@ -149,6 +159,11 @@ impl<T> HoldError<T> {
     /// Whether the section did not start because others hold the lock; see [`LockError::is_busy`].
     pub fn is_busy(&self) -> bool {
         matches!(self, HoldError::Lock(error) if error.is_busy())
+    }
+
+    /// Whether the section did not start, and waiting can't help; see [`LockError::is_permanent`].
+    pub fn is_permanent(&self) -> bool {
+        matches!(self, HoldError::Lock(error) if error.is_permanent())
     }
 
     /// What the section returned, if it ended.

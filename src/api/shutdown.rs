@@ -12,7 +12,8 @@ use crate::Redlock;
 use crate::rounded::Rounded;
 use crate::timing::drain_reserve;
 
-/// [`Redlock::shutdown`] or [`Redlock::drain`] reached its time limit, or sections were dropped during a drain.
+/// [`Redlock::shutdown`] or [`Redlock::drain`] reached its time limit, or a drain found that
+/// sections were dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub struct ShutdownError {
@@ -22,12 +23,27 @@ pub struct ShutdownError {
     pub active: usize,
     /// The sections that were dropped unfinished during a drain. Always 0 from `shutdown`, which is meant to drop them.
     pub stopped: usize,
-    /// Whether all locks were released in time, so that `stopped` is the only failure.
+    /// The sections that were dropped unfinished because their runtime ended, before or during a
+    /// drain. A later drain does not count them again. Always 0 from `shutdown`.
+    pub abandoned: usize,
+    /// Whether all locks were released in time, so that dropped sections are the only failure.
     pub is_released: bool,
 }
 
 impl fmt::Display for ShutdownError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.abandoned > 0 {
+            write!(
+                f,
+                "a runtime ended, and dropped unfinished sections ({}); call drain before the \
+                 runtime ends (under actix-web, before the server stops)",
+                self.abandoned
+            )?;
+            if self.is_released && self.stopped == 0 {
+                return Ok(());
+            }
+            f.write_str("; also, ")?;
+        }
         write!(
             f,
             "the shutdown did not finish within {}: ",
@@ -84,6 +100,7 @@ impl Redlock {
                 limit,
                 active: activity.users.len(),
                 stopped: 0,
+                abandoned: 0,
                 is_released: false,
             })
     }
@@ -98,9 +115,15 @@ impl Redlock {
     /// 3. One second before the limit, or a quarter of the limit if that is less, the remaining sections are dropped as by
     ///    `shutdown`. The rest of the time is for their releases. A call of `shutdown` drops them at once.
     ///
+    /// Call it while the runtimes of your sections and guards still run. **Under actix-web, that is
+    /// before you stop the server**; see the [recipe](crate::guide::jobs#stop-without-losing-a-charge).
+    ///
     /// # Errors
     ///
-    /// [`ShutdownError`] if a section was dropped during this call, or not everything was released at the limit.
+    /// [`ShutdownError`] if step 3 dropped a section, or not everything was released at the limit.
+    /// Also if a runtime has ended with an unfinished section, even before this call. A section that
+    /// your own code cancels, by a timeout, an abort or dropping a `LocalSet` inside a running
+    /// runtime, is only logged.
     ///
     /// # Panics
     ///
@@ -112,6 +135,7 @@ impl Redlock {
     pub async fn drain(&self, limit: Duration) -> Result<(), ShutdownError> {
         let activity = self.coordinator.activity();
         let stopped_before = activity.stopped.load(Ordering::SeqCst);
+        let reported = activity.abandoned_reported.load(Ordering::SeqCst);
         activity.close();
         let drained = async {
             let grace = limit - drain_reserve(limit);
@@ -122,13 +146,19 @@ impl Redlock {
         };
         let is_released = timeout(limit, drained).await.is_ok();
         let stopped = activity.stopped.load(Ordering::SeqCst) - stopped_before;
-        if is_released && stopped == 0 {
+        let all_abandoned = activity.abandoned.load(Ordering::SeqCst);
+        activity
+            .abandoned_reported
+            .fetch_max(all_abandoned, Ordering::SeqCst);
+        let abandoned = all_abandoned - reported;
+        if is_released && stopped == 0 && abandoned == 0 {
             return Ok(());
         }
         Err(ShutdownError {
             limit,
             active: if is_released { 0 } else { activity.users.len() },
             stopped,
+            abandoned,
             is_released,
         })
     }

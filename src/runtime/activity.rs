@@ -16,6 +16,10 @@ pub(crate) struct Activity {
     pub(crate) stopping: CancellationToken,
     /// How many sections `stopping` has dropped.
     pub(crate) stopped: AtomicUsize,
+    /// How many sections were dropped because their runtime ended.
+    pub(crate) abandoned: AtomicUsize,
+    /// How many of those a drain has reported.
+    pub(crate) abandoned_reported: AtomicUsize,
 }
 
 impl Activity {

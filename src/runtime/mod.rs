@@ -3,6 +3,7 @@
 pub(crate) mod activity;
 pub(crate) mod background;
 pub(crate) mod clock;
+pub(crate) mod ending;
 pub(crate) mod gate;
 pub(crate) mod mutex;
 pub(crate) mod offload;

@@ -3,6 +3,7 @@
 
 mod locks;
 mod log;
+mod sections;
 #[path = "../memory/setup.rs"]
 mod setup;
 mod told_once;

@@ -1,5 +1,7 @@
 //! A drain grants no more locks, and lets sections run until shortly before its limit. `Ok` means that all have finished.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use redquorum::{Redlock, ShutdownError};
@@ -15,6 +17,48 @@ pub(crate) struct Drain {
     /// Sections may be dropped from then on.
     stops_at: Duration,
     has_stopped_one: bool,
+}
+
+/// The sections of one process.
+#[derive(Clone, Default)]
+pub(crate) struct Sections {
+    running: Cell<usize>,
+    abandoned: Cell<usize>,
+}
+
+impl Sections {
+    /// The runtime has closed, and will drop its tasks.
+    pub(crate) fn abandon(&self) {
+        self.abandoned.update(|count| count + self.running.get());
+    }
+
+    /// The process has ended.
+    pub(crate) fn forget(&self) {
+        self.abandoned.set(0);
+    }
+}
+
+/// Counts a section as running until it is dropped.
+pub(crate) struct Running {
+    world: Rc<World>,
+    client: usize,
+}
+
+impl Running {
+    pub(crate) fn begin(world: &Rc<World>, client: usize) -> Self {
+        world.sections[client].running.update(|count| count + 1);
+        Self {
+            world: world.clone(),
+            client,
+        }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let sections = &self.world.sections[self.client];
+        sections.running.update(|count| count - 1);
+    }
 }
 
 pub(crate) async fn run(
@@ -35,6 +79,15 @@ pub(crate) async fn run(
     };
     if now() > began + limit + TICK && world.resumed_at[client].get() <= began {
         world.breaks(format!("the drain of c{client} took longer than {limit:?}"));
+    }
+    let abandoned = world.sections[client].abandoned.get();
+    if abandoned > 0 {
+        world.saw("a drain followed a section that its runtime dropped");
+    }
+    if result.err().map_or(0, |error| error.abandoned) != abandoned {
+        world.breaks(format!(
+            "P4: runtimes of c{client} dropped {abandoned} sections, but its drain said {result:?}"
+        ));
     }
     if result.is_ok() {
         world.saw("a drain was confirmed");

@@ -49,6 +49,7 @@ struct Handover {
 pub(crate) enum DropOrder {
     /// As when `main` returns. The releases of its guards are queued, and never sent.
     TasksFirst,
+    /// The runtime has closed when it drops the tasks.
     ConnectionsFirst,
 }
 
@@ -111,7 +112,10 @@ impl Process {
         let entered = self.library.enter();
         match order {
             DropOrder::TasksFirst => drop((tasks, caller)),
-            DropOrder::ConnectionsFirst => drop((caller, tasks)),
+            DropOrder::ConnectionsFirst => {
+                self.world.sections[self.client].abandon();
+                drop((caller, tasks));
+            }
         }
         drop(entered);
         simulation::set_runtimes(None);

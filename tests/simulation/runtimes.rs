@@ -1,4 +1,5 @@
-//! A release that takes another connection than the command before it (S7). Random seeds rarely have that.
+//! What random seeds rarely have: a release that takes another connection than the command before
+//! it (S7), and a drain after a runtime has dropped a section.
 
 use std::cell::Cell;
 use std::future::pending;
@@ -16,7 +17,7 @@ use super::process::DropOrder;
 use super::setting::{DEFAULT_TTL, Setting};
 use super::sim::Sim;
 use super::world::World;
-use super::{client, run};
+use super::{client, drain, run};
 
 /// The master that the fault hits, of three.
 const MASTER: usize = 2;
@@ -75,16 +76,20 @@ fn run_until(world: &World, sim: &mut Sim, end: Duration) -> Result<(), String> 
     Ok(())
 }
 
+fn with_two_sets() -> Rc<World> {
+    let mut settings = (0..).map(|seed| healthy(seed, LATENCY));
+    let is_suitable =
+        |setting: &Setting| setting.masters == 3 && setting.has_two_sets && !setting.no_kill;
+    World::new(settings.find(is_suitable).unwrap(), false)
+}
+
 /// Runs the client until the fault is due. Returns its connection of this set, which has become slow.
 fn start<F: Future<Output = ()> + 'static>(
     late: Late,
     set: Set,
     client: impl FnOnce(Rc<World>) -> F,
 ) -> Result<(Rc<World>, Sim, usize), String> {
-    let mut settings = (0..).map(|seed| healthy(seed, LATENCY));
-    let is_suitable =
-        |setting: &Setting| setting.masters == 3 && setting.has_two_sets && !setting.no_kill;
-    let world = World::new(settings.find(is_suitable).unwrap(), false);
+    let world = with_two_sets();
     let mut sim = Sim::new(&world);
     let flaw = Flaw {
         deaf: late == Late::Repair,
@@ -212,4 +217,37 @@ fn s12_an_extension_ends_at_the_release() -> Result<(), String> {
     run_until(&world, &mut sim, released + ms(200))?;
     assert_eq!(world.masters[0].connections().len(), 0);
     Ok(())
+}
+
+#[test]
+fn p4_a_drain_reports_the_section_that_a_runtime_dropped() {
+    for (order, abandoned) in [(DropOrder::TasksFirst, 0), (DropOrder::ConnectionsFirst, 1)] {
+        let kept = Rc::new(Cell::new(None));
+        let keep = kept.clone();
+        let holding = |world: Rc<World>| async move {
+            let redlock = client::redlock(&world, 0);
+            keep.set(Some(redlock.clone()));
+            let section = async |_| {
+                let _running = drain::Running::begin(&world, 0);
+                pending().await
+            };
+            redlock.lock("a").hold(section).await.unwrap()
+        };
+        let world = with_two_sets();
+        let mut sim = Sim::new(&world);
+        sim.start(0, holding(world.clone()));
+        run_until(&world, &mut sim, FAULT).unwrap();
+        let (report, mut reported) = tokio::sync::oneshot::channel();
+        let same_world = world.clone();
+        sim.replace_runtime(0, order, async move {
+            let redlock = kept.take().unwrap();
+            report
+                .send(drain::run(&same_world, &redlock, 0, ms(2000)).await)
+                .unwrap();
+            pending().await
+        });
+        assert_eq!(leaves_no_key(&world, &mut sim), Ok(()));
+        let error = reported.try_recv().unwrap().err();
+        assert_eq!(error.map_or(0, |error| error.abandoned), abandoned);
+    }
 }

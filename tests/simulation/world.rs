@@ -11,7 +11,7 @@ use redquorum::core::is_helper_key;
 use tokio::sync::{Notify, broadcast};
 
 use super::clock::now;
-use super::drain::Drain;
+use super::drain::{Drain, Sections};
 use super::frame::Reply;
 use super::job::is_marker;
 use super::journal::{Exchange, Journal};
@@ -60,6 +60,7 @@ pub(crate) struct World {
     /// Tells each client to shut down.
     pub(crate) terminate: Vec<Notify>,
     pub(crate) drains: Vec<Cell<Option<Drain>>>,
+    pub(crate) sections: Vec<Sections>,
     /// The locks that each client's present process has given up.
     pub(crate) given_up: Vec<RefCell<Vec<Released>>>,
     deferred: RefCell<BTreeMap<Duration, Vec<Check>>>,
@@ -112,6 +113,7 @@ impl World {
             events: RefCell::default(),
             resumed_at: vec![Cell::default(); setting.clients],
             terminate: (0..setting.clients).map(|_| Notify::new()).collect(),
+            sections: vec![Sections::default(); setting.clients],
             drains: vec![Cell::default(); setting.clients],
             given_up: (0..setting.clients).map(|_| RefCell::default()).collect(),
             deferred: RefCell::default(),
@@ -185,6 +187,7 @@ impl World {
     /// A client's process has ended.
     pub(crate) fn exited(&self, client: usize) {
         self.drains[client].take();
+        self.sections[client].forget();
         let given_up = self.given_up[client].take().into_iter();
         let held = given_up
             .filter(|lock| lock.at == now())

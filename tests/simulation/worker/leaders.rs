@@ -27,7 +27,7 @@ struct Candidate {
     heartbeat: Option<Duration>,
     /// While it campaigns. P3 then checks that it gets its turn.
     waiter: RefCell<Option<Rc<Waiter>>>,
-    term: RefCell<Option<(LeaseHandle, Relied)>>,
+    term: RefCell<Option<(LeaseHandle, Relied, drain::Running)>>,
     is_elected: Notify,
     has_led: Cell<bool>,
     /// When the term's last step ended; `None` during a step.
@@ -36,7 +36,7 @@ struct Candidate {
 
 impl Candidate {
     fn lease(&self) -> Option<LeaseHandle> {
-        self.term.borrow().as_ref().map(|(lease, _)| lease.clone())
+        self.term.borrow().as_ref().map(|(lease, ..)| lease.clone())
     }
 
     /// Whether its steps, which don't beat, are too long for the heartbeat.
@@ -131,7 +131,10 @@ impl Worker {
             ..candidate.wish.clone()
         };
         let relied = Relied::on(&self.world, self.client, &wish, lease.clone());
-        candidate.term.replace(Some((lease.clone(), relied)));
+        let running = drain::Running::begin(&self.world, self.client);
+        candidate
+            .term
+            .replace(Some((lease.clone(), relied, running)));
         candidate.is_elected.notify_one();
     }
 

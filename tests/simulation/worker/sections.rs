@@ -111,6 +111,7 @@ impl Worker {
 
     pub(super) async fn work(&self, wish: &Wish, lease: LeaseHandle, length: Duration) {
         self.tell(format_args!("holds {wish:?}: {}", lease.token()));
+        let _running = drain::Running::begin(&self.world, self.client);
         let _relied = Relied::on(&self.world, self.client, wish, lease.clone());
         self.expect_warning(wish, lease.clone());
         self.work_for(&lease, length).await;

@@ -1,0 +1,89 @@
+//! Reports the ends of sections that no caller learns of.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::{mem, thread};
+
+use crate::api::guard::Guard;
+use crate::error::as_text;
+use crate::runtime::ending;
+
+/// Reports a section that is dropped halfway. It borrows the guard, so a drain, which waits for
+/// guards, can't miss the report.
+pub(super) struct Unfinished<'a>(pub(super) &'a Guard);
+
+impl Unfinished<'_> {
+    /// The section has returned, or its lease has logged the loss that stopped it.
+    pub(super) fn dismiss(self) {
+        mem::forget(self);
+    }
+
+    /// A shutdown or a drain stops the section.
+    pub(super) fn stop(self) {
+        let activity = self.0.state().claim().coordinator.activity();
+        activity.stopped.fetch_add(1, Ordering::SeqCst);
+        tracing::warn!(
+            resource = as_text(self.0.resource()),
+            "a shutdown stopped a section halfway; to let it finish, drain for long enough"
+        );
+        self.dismiss();
+    }
+}
+
+impl Drop for Unfinished<'_> {
+    fn drop(&mut self) {
+        let lease = self.0.state();
+        // The section goes on in the parent.
+        if lease.masters().is_forked() {
+            return;
+        }
+        let resource = as_text(lease.resource());
+        if ending::is_ending() {
+            let activity = lease.claim().coordinator.activity();
+            activity.abandoned.fetch_add(1, Ordering::SeqCst);
+            tracing::error!(
+                resource,
+                "a runtime ended, and dropped a section halfway; call drain before the runtime ends \
+                 (under actix-web, before the server stops)"
+            );
+        } else if thread::panicking() {
+            tracing::warn!(resource, "a panic stopped a section halfway");
+        } else {
+            tracing::warn!(
+                resource,
+                "a caller dropped its section halfway; to let it finish, use run_spawned"
+            );
+        }
+    }
+}
+
+/// The result of a spawned section. Reports an error that its caller never reads.
+pub(super) struct Unread<T, E> {
+    resource: Arc<[u8]>,
+    result: Option<Result<T, E>>,
+}
+
+impl<T, E> Unread<T, E> {
+    pub(super) fn new(resource: Arc<[u8]>, result: Result<T, E>) -> Self {
+        Self {
+            resource,
+            result: Some(result),
+        }
+    }
+
+    pub(super) fn read(mut self) -> Result<T, E> {
+        self.result.take().expect("only this method takes it")
+    }
+}
+
+impl<T, E> Drop for Unread<T, E> {
+    fn drop(&mut self) {
+        // The error's type need not be printable.
+        if let Some(Err(_)) = self.result {
+            tracing::warn!(
+                resource = as_text(&self.resource),
+                "a section failed after its caller had gone; to see why, log errors inside it"
+            );
+        }
+    }
+}
