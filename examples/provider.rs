@@ -1,4 +1,5 @@
-//! Stands in for the payment provider of `checkout.rs`, whose header says how to run both. It prints each charge.
+//! Stands in for the payment provider of `checkout/main.rs`, whose header says how to run both.
+//! It prints each charge.
 
 use std::collections::HashMap;
 

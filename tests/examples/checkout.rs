@@ -1,35 +1,80 @@
-//! `examples/checkout.rs`: each order is charged once, and each success carries the receipt of that charge.
+//! `examples/checkout`: each order is charged once, and each success has that charge's receipt.
 
 use std::collections::HashMap;
+use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt, stream};
 use redis::AsyncTypedCommands;
 use rustix::process::Signal;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::time::sleep;
 
+use crate::hosts::host;
 use crate::masters::Masters;
 use crate::program::{Log, Program, example};
 use crate::provider::Provider;
 use crate::support::rng::{Rng, random};
 use crate::support::server::{DURABLE, Server};
-use crate::support::wait::{LIMIT, eventually};
+use crate::support::wait::{LIMIT, eventually, finished};
+
+/// Makes a test of each scenario below, for one build.
+macro_rules! checkout_tests {
+    ($build:expr, #[$attribute:meta]) => {
+        $crate::checkout::checkout_tests!($build, #[$attribute],
+            each_order_is_charged_once_whatever_fails,
+            charges_are_stored_after_timeouts_resets_and_a_stop,
+            a_charge_is_stored_though_its_customer_hangs_up_the_store_restarts_and_the_shop_is_terminated,
+            a_charge_is_stored_though_its_lock_is_lost_while_the_store_is_down,
+            a_paid_order_gets_its_receipt_whatever_became_of_its_lock,
+            after_a_death_between_charge_and_write_the_retry_has_the_same_idempotency_key,
+            the_health_follows_the_store_and_the_masters_and_customers_learn_nothing_about_them
+        );
+    };
+    ($build:expr, #[$attribute:meta], $($scenario:ident),+) => {$(
+        #[tokio::test(flavor = "multi_thread")]
+        #[$attribute]
+        async fn $scenario() {
+            $crate::checkout::$scenario($build).await;
+        }
+    )+};
+}
+pub(crate) use checkout_tests;
+
+mod axum {
+    checkout_tests!(super::Build::Example, #[doc = "The workspace's own build."]);
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Build {
+    Example,
+    Host(&'static str),
+}
 
 /// An instance of the example.
-struct Shop {
-    program: Program,
+pub(crate) struct Shop {
+    pub(crate) program: Program,
+    pub(crate) log: Log,
     url: String,
-    log: Log,
 }
 
 impl Shop {
-    async fn open(masters: &Masters, store: &Server, provider: &str) -> Self {
-        let (mut command, log) = (masters.example("checkout"), Log::new());
-        command.env("STORE", store.url()).env("PROVIDER", provider);
+    async fn open(build: Build, masters: &Masters, store: &Server, provider: &str) -> Self {
+        let mut command = match build {
+            Build::Example => example("checkout"),
+            Build::Host(name) => host(name),
+        };
+        command.env("REDQUORUM_MASTERS", masters.fleet.urls().join(","));
+        Self::start(command.env("STORE", store.url()).env("PROVIDER", provider)).await
+    }
+
+    pub(crate) async fn start(command: &mut Command) -> Self {
+        let log = Log::new();
         let program = Program::start(command.env("ADDRESS", "127.0.0.1:0"), &log);
         let url = log.url().await;
-        Self { program, url, log }
+        Self { program, log, url }
     }
 
     /// Hangs up if there is no answer after this time.
@@ -52,9 +97,24 @@ impl Shop {
         }
     }
 
+    pub(crate) async fn post(&self, path: String) -> (u16, String) {
+        self.ask(path, LIMIT).await.expect("the shop answers")
+    }
+
     async fn order(&self, order: usize) -> (u16, String) {
-        let answer = self.ask(format!("orders/{order}"), LIMIT).await;
-        answer.expect("the shop answers")
+        self.post(format!("orders/{order}")).await
+    }
+
+    /// Sends the order, and returns the connection once it is charged.
+    async fn begin_charge(&self, order: usize, provider: &Provider) -> TcpStream {
+        let mut stream = TcpStream::connect(self.url.replace("http://", ""))
+            .await
+            .unwrap();
+        let request =
+            format!("POST /orders/{order} HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        provider.charge_of(order).await;
+        stream
     }
 
     /// Retries as a customer would, and returns the receipt.
@@ -114,10 +174,10 @@ fn submissions(orders: usize) -> Vec<Submission> {
     all.into_iter().map(|(_, submission)| submission).collect()
 }
 
-async fn two_shops(orders: usize, store_restarts: usize) {
+async fn two_shops(build: Build, orders: usize, store_restarts: usize) {
     let (mut masters, provider) = (Masters::start(&[]).await, Provider::start().await);
     let mut store = Server::start_with(DURABLE).await;
-    let open = async || Shop::open(&masters, &store, &provider.url).await;
+    let open = async || Shop::open(build, &masters, &store, &provider.url).await;
     let mut shops = [open().await, open().await];
     for shop in &shops {
         shop.wait_for_health(200).await;
@@ -184,23 +244,22 @@ async fn two_shops(orders: usize, store_restarts: usize) {
     );
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn each_order_is_charged_once_whatever_fails() {
-    two_shops(2_000, 1).await;
+pub(crate) async fn each_order_is_charged_once_whatever_fails(build: Build) {
+    two_shops(build, 2_000, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: make test-long"]
 async fn long_each_of_twenty_thousand_orders_is_charged_once() {
-    two_shops(20_000, 10).await;
+    two_shops(Build::Example, 20_000, 10).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_charge_is_stored_though_its_customer_hangs_up_the_store_restarts_and_the_shop_is_terminated()
- {
+pub(crate) async fn a_charge_is_stored_though_its_customer_hangs_up_the_store_restarts_and_the_shop_is_terminated(
+    build: Build,
+) {
     let (masters, provider) = (Masters::start(&[]).await, Provider::start().await);
     let mut store = Server::start_with(DURABLE).await;
-    let mut shop = Shop::open(&masters, &store, &provider.url).await;
+    let mut shop = Shop::open(build, &masters, &store, &provider.url).await;
     shop.wait_for_health(200).await;
     let replies = provider.replies.write().await;
     shop.hang_up_during_charge(1, &provider).await;
@@ -216,11 +275,12 @@ async fn a_charge_is_stored_though_its_customer_hangs_up_the_store_restarts_and_
     assert_eq!(stored, charges[0].receipt);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_charge_is_stored_though_its_lock_is_lost_while_the_store_is_down() {
+pub(crate) async fn a_charge_is_stored_though_its_lock_is_lost_while_the_store_is_down(
+    build: Build,
+) {
     let (masters, provider) = (Masters::start(&[]).await, Provider::start().await);
     let mut store = Server::start_with(DURABLE).await;
-    let shop = Shop::open(&masters, &store, &provider.url).await;
+    let shop = Shop::open(build, &masters, &store, &provider.url).await;
     shop.wait_for_health(200).await;
     let replies = provider.replies.write().await;
     shop.hang_up_during_charge(1, &provider).await;
@@ -239,12 +299,95 @@ async fn a_charge_is_stored_though_its_lock_is_lost_while_the_store_is_down() {
     assert_eq!(provider.calls(1).charges.len(), 1);
 }
 
+/// No handler is left when the shop is told to stop, but its charges still wait for the store.
+pub(crate) async fn charges_are_stored_after_timeouts_resets_and_a_stop(build: Build) {
+    let masters = Masters::start(&[]).await;
+    let stop = async |first: usize, count: usize, signal: Signal| {
+        let provider = Provider::start().await;
+        let store = Server::start().await;
+        let mut shop = Shop::open(build, &masters, &store, &provider.url).await;
+        shop.wait_for_health(200).await;
+        store.run("CONFIG SET min-replicas-to-write 1").await;
+        let is_accepted = |order: &usize| !order.is_multiple_of(5);
+        let orders = Vec::from_iter((first..).filter(is_accepted).take(2 * count));
+        let mut patient = Vec::new();
+        for pair in orders.chunks(2) {
+            patient.push(shop.begin_charge(pair[0], &provider).await);
+            let resetting = shop.begin_charge(pair[1], &provider).await;
+            resetting.set_zero_linger().unwrap();
+        }
+        for mut connection in patient {
+            let mut answer = String::new();
+            finished(connection.read_to_string(&mut answer))
+                .await
+                .unwrap();
+            assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
+        }
+        assert_eq!(shop.log.count(&format!("order {first} timed out")), 1);
+
+        shop.program.signal(signal);
+        shop.log.line_with("stopping").await;
+        // Fifteen more writes take 3 s, by when a framework has stopped its idle workers.
+        let writes = || {
+            shop.log
+                .count(&format!("order {first} is paid, but not stored"))
+        };
+        let enough = writes() + 15;
+        eventually("the charge goes on", async || {
+            writes() >= enough || !shop.program.is_running()
+        })
+        .await;
+        store.run("CONFIG SET min-replicas-to-write 0").await;
+        let status = shop.program.exit().await;
+
+        let next = Shop::open(build, &masters, &store, &provider.url).await;
+        for order in orders {
+            let receipt = provider.charge_of(order).await.receipt;
+            assert_eq!(
+                store.get(&format!("receipt:{order}")).await,
+                Some(receipt.clone().into_bytes())
+            );
+            assert_eq!(next.order(order).await, (200, receipt));
+            assert_eq!(provider.calls(order).charges.len(), 1);
+        }
+        assert!(status.success());
+    };
+    tokio::join!(
+        stop(1, 1, Signal::TERM),
+        stop(11, 2, Signal::INT),
+        stop(101, 64, Signal::TERM)
+    );
+}
+
+pub(crate) async fn a_paid_order_gets_its_receipt_whatever_became_of_its_lock(build: Build) {
+    let masters = Masters::start(&[]).await;
+    let provider = Provider::start().await;
+    let store = Server::start().await;
+    let shop = Shop::open(build, &masters, &store, &provider.url).await;
+    shop.wait_for_health(200).await;
+    let replies = provider.replies.write().await;
+    let stealing = async {
+        let charge = provider.charge_of(1).await;
+        for master in masters.fleet.iter() {
+            master.run("SET lock:order:1 another PX 600000").await;
+        }
+        drop(replies);
+        charge.receipt
+    };
+    let (answer, receipt) = tokio::join!(shop.order(1), stealing);
+    assert_eq!(answer, (200, receipt.clone()));
+    assert_eq!(shop.log.count("a lock was lost"), 1);
+    // The lock is still busy.
+    assert_eq!(shop.order_until_confirmed(1).await, receipt);
+}
+
 /// Only the provider can tell that the second call repeats the first.
-#[tokio::test(flavor = "multi_thread")]
-async fn after_a_death_between_charge_and_write_the_retry_has_the_same_idempotency_key() {
+pub(crate) async fn after_a_death_between_charge_and_write_the_retry_has_the_same_idempotency_key(
+    build: Build,
+) {
     let (masters, provider) = (Masters::start(&[]).await, Provider::start().await);
     let store = Server::start_with(DURABLE).await;
-    let open = async || Shop::open(&masters, &store, &provider.url).await;
+    let open = async || Shop::open(build, &masters, &store, &provider.url).await;
     let [dying, other] = [open().await, open().await];
     dying.wait_for_health(200).await;
     let replies = provider.replies.write().await;
@@ -263,12 +406,13 @@ async fn after_a_death_between_charge_and_write_the_retry_has_the_same_idempoten
 }
 
 /// It also runs the provider of the example's header.
-#[tokio::test(flavor = "multi_thread")]
-async fn the_health_follows_the_store_and_the_masters_and_customers_learn_nothing_about_them() {
+pub(crate) async fn the_health_follows_the_store_and_the_masters_and_customers_learn_nothing_about_them(
+    build: Build,
+) {
     let (mut masters, mut store) = (Masters::start(&[]).await, Server::start().await);
     let log = Log::new();
     let _provider = Program::start(example("provider").env("ADDRESS", "127.0.0.1:0"), &log);
-    let shop = Shop::open(&masters, &store, &log.url().await).await;
+    let shop = Shop::open(build, &masters, &store, &log.url().await).await;
     let is_unavailable = async || {
         let answers = tokio::join!(shop.ask("health".into(), LIMIT), shop.order(2));
         let unavailable = (503, "try again later".to_owned());

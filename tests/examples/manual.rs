@@ -1,7 +1,8 @@
 //! The manual shows the examples' own code. Its other samples are run in `tests/memory/api/samples.rs`, or as doctests.
 
 const BASIC: &str = include_str!("../../examples/basic.rs");
-const CHECKOUT: &str = include_str!("../../examples/checkout.rs");
+const CHECKOUT: &str = include_str!("../../examples/checkout/shop.rs");
+const ACTIX: &str = include_str!("../../examples/checkout/actix.rs");
 const JOB: &str = include_str!("../../examples/job.rs");
 const LEADER: &str = include_str!("../../examples/leader.rs");
 
@@ -22,7 +23,7 @@ fn assert_shows(page: &str, examples: &[&str]) {
 #[test]
 fn it_shows_the_code_of_the_examples() {
     assert_shows(include_str!("../../README.md"), &[BASIC]);
-    let recipes = [CHECKOUT, CHECKOUT, CHECKOUT, JOB, LEADER, LEADER];
+    let recipes = [CHECKOUT, CHECKOUT, CHECKOUT, ACTIX, JOB, LEADER, LEADER];
     assert_shows(include_str!("../../docs/jobs.md"), &recipes);
 }
 

@@ -13,6 +13,7 @@ use tokio::sync::RwLock;
 use tokio::time::sleep;
 
 use crate::support::rng::random;
+use crate::support::wait::eventually;
 
 pub(crate) struct Provider {
     pub(crate) url: String,
@@ -45,6 +46,15 @@ impl Provider {
         let routes = Router::new().route("/charges/{order}", post(charge));
         tokio::spawn(axum::serve(listener, routes.with_state(provider.clone())).into_future());
         provider
+    }
+
+    /// Waits for the order's first charge.
+    pub(crate) async fn charge_of(&self, order: usize) -> Charge {
+        eventually("the order is charged", async || {
+            !self.calls(order).charges.is_empty()
+        })
+        .await;
+        self.calls(order).charges.remove(0)
     }
 
     pub(crate) fn calls(&self, order: usize) -> Calls {

@@ -1,6 +1,7 @@
 //! The applications of `tests/hosts`, which have their own dependencies. `make test-hosts` builds
 //! them against the packaged crate, and runs these tests.
 
+mod checkout;
 mod pool;
 
 use std::path::Path;

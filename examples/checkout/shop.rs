@@ -1,35 +1,50 @@
-//! A checkout on any number of instances. It charges each order once, gives a duplicate the first receipt, and lets a customer retry
-//! a charge that failed.
-//!
-//!     redis-server --port 7001 --dir "$(mktemp -d)" --appendonly yes --appendfsync always &
-//!     cargo run --example provider &
-//!     REDQUORUM_MASTERS=redis://127.0.0.1:7001 STORE=redis://127.0.0.1:7001 PROVIDER=http://127.0.0.1:8081 cargo run --example checkout
-//!
-//! Then send an order twice, from another terminal. On a server that has just started, the first one waits for up to 11 s.
-//!
-//!     curl -X POST 127.0.0.1:8080/orders/42
-//!
-//! `redis-cli -p 7001 shutdown` stops the server. In production, list three or five masters, and let the store be your database.
+//! The checkout itself, which is the same under every web framework.
 
 use std::time::Duration;
 
-use axum::extract::{Path, State};
-use axum::http::StatusCode;
-use axum::routing::{get, post};
-use axum::{Router, serve};
 use redis::AsyncTypedCommands;
-use redis::aio::ConnectionManager;
+use redis::aio::{ConnectionManager, ConnectionManagerConfig};
 use redquorum::Redlock;
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::timeout;
 
+/// Shorter than the handler's timeout, so that a duplicate learns that its order is in progress.
+const LOCK_WAIT: Duration = Duration::from_secs(4);
+const HANDLER_TIMEOUT: Duration = Duration::from_secs(5);
 const CHARGE_TIMEOUT: Duration = Duration::from_secs(7);
+/// Enough for a charge and its write. Whatever stops the process must wait for longer.
+pub(crate) const DRAIN_LIMIT: Duration = Duration::from_secs(14);
+
+/// An HTTP status and a text.
+pub(crate) type Answer = (u16, String);
 
 #[derive(Clone)]
-struct Shop {
-    redlock: Redlock,
+pub(crate) struct Shop {
+    pub(crate) redlock: Redlock,
     /// Unlike a `MultiplexedConnection`, it reconnects after the store has restarted.
     store: ConnectionManager,
     provider: Provider,
+}
+
+impl Shop {
+    pub(crate) async fn open() -> anyhow::Result<Self> {
+        let setting = |name| std::env::var(name).map_err(|_| anyhow::anyhow!("set {name}"));
+        let redlock = Redlock::builder()
+            .masters(setting("REDQUORUM_MASTERS")?.split(','))
+            .key_prefix("lock:")
+            .wait(LOCK_WAIT)
+            .build()?;
+        let store = redis::Client::open(setting("STORE")?)?;
+        // While the store is down, each request tries to connect once, and then fails.
+        let config = ConnectionManagerConfig::new().set_number_of_retries(0);
+        Ok(Self {
+            redlock,
+            store: ConnectionManager::new_with_config(store, config).await?,
+            provider: Provider {
+                url: setting("PROVIDER")?,
+            },
+        })
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -48,6 +63,7 @@ enum CheckoutError {
 
 /// Charges the order unless it is paid, and returns its receipt.
 async fn checkout(mut shop: Shop, order: u64) -> Result<String, CheckoutError> {
+    let mut store = shop.store.clone();
     let request = shop.redlock.lock(format!("order:{order}"));
     // A receipt must be stored even if the lock is lost. `reserve` then prevents a new charge.
     let paying = request.finish_on_loss().run_spawned(async move |lease| {
@@ -66,32 +82,43 @@ async fn checkout(mut shop: Shop, order: u64) -> Result<String, CheckoutError> {
         }
         Ok(receipt)
     });
-    paying.await
+    match paying.await {
+        // Whatever became of the lock, an order with a receipt is paid.
+        Err(error @ CheckoutError::Lock(_)) => {
+            store.get(format!("receipt:{order}")).await?.ok_or(error)
+        }
+        result => result,
+    }
 }
 
-async fn order(State(shop): State<Shop>, Path(order): Path<u64>) -> (StatusCode, String) {
-    let (status, text) = match checkout(shop, order).await {
-        Ok(receipt) => return (StatusCode::OK, receipt),
-        Err(CheckoutError::Declined) => (StatusCode::PAYMENT_REQUIRED, "declined"),
-        Err(CheckoutError::Lock(error)) if error.is_busy() => (StatusCode::CONFLICT, "in progress"),
-        Err(error) => return unavailable(error),
+pub(crate) async fn order(shop: Shop, order: u64) -> Answer {
+    let Ok(result) = timeout(HANDLER_TIMEOUT, checkout(shop, order)).await else {
+        return unavailable(format!("order {order} timed out; any charge goes on"));
     };
-    (status, text.to_owned())
+    match result {
+        Ok(receipt) => (200, receipt),
+        Err(CheckoutError::Declined) => (402, "declined".to_owned()),
+        Err(CheckoutError::Lock(error)) if error.is_busy() => (409, "in progress".to_owned()),
+        Err(error) => unavailable(error),
+    }
 }
 
-async fn health(State(mut shop): State<Shop>) -> (StatusCode, String) {
-    match tokio::join!(shop.redlock.masters(), shop.store.ping()) {
-        (masters, _) if !masters.has_quorum() => unavailable(masters),
-        (_, Err(error)) => unavailable(CheckoutError::Store(error)),
-        _ => (StatusCode::OK, "ok".to_owned()),
+pub(crate) async fn health(mut shop: Shop) -> Answer {
+    tokio::select! {
+        biased;
+        () = shop.redlock.shutting_down() => unavailable("the shop is stopping"),
+        checks = async { tokio::join!(shop.redlock.masters(), shop.store.ping()) } => match checks {
+            (masters, _) if !masters.has_quorum() => unavailable(masters),
+            (_, Err(error)) => unavailable(CheckoutError::Store(error)),
+            _ => (200, "ok".to_owned()),
+        },
     }
 }
 
 /// The cause names your servers, so it goes to the log and not to the customer.
-fn unavailable(cause: impl std::fmt::Display) -> (StatusCode, String) {
+fn unavailable(cause: impl std::fmt::Display) -> Answer {
     eprintln!("{cause}");
-    let text = "try again later".to_owned();
-    (StatusCode::SERVICE_UNAVAILABLE, text)
+    (503, "try again later".to_owned())
 }
 
 /// Replace this with the client of your payment provider.
@@ -118,40 +145,19 @@ impl Provider {
     }
 }
 
-#[tokio::main]
-async fn main() -> anyhow::Result<()> {
-    let setting = |name| std::env::var(name).map_err(|_| anyhow::anyhow!("set {name}"));
-    let redlock = Redlock::builder()
-        .masters(setting("REDQUORUM_MASTERS")?.split(','))
-        .key_prefix("lock:")
-        .build()?;
-    let shop = Shop {
-        redlock: redlock.clone(),
-        store: ConnectionManager::new(redis::Client::open(setting("STORE")?)?).await?,
-        provider: Provider {
-            url: setting("PROVIDER")?,
-        },
-    };
-    let routes = Router::new()
-        .route("/orders/{order}", post(order))
-        .route("/health", get(health));
+pub(crate) fn address() -> String {
+    std::env::var("ADDRESS").unwrap_or("127.0.0.1:8080".to_owned())
+}
 
+/// Listens for SIGTERM and Ctrl-C from now on. The future is ready when one has come.
+pub(crate) fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let stop = async move {
+    Ok(async move {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
-    };
-    let address = setting("ADDRESS").unwrap_or("127.0.0.1:8080".to_owned());
-    let listener = tokio::net::TcpListener::bind(address).await?;
-    println!("listening on {}", listener.local_addr()?);
-    serve(listener, routes.with_state(shop))
-        .with_graceful_shutdown(stop)
-        .await?;
-
-    // No customer is left, but the charges of those who disconnected may still be running.
-    redlock.drain(2 * CHARGE_TIMEOUT).await?;
-    Ok(())
+        println!("stopping");
+    })
 }
