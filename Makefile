@@ -24,11 +24,13 @@ test-long: ## Run the long tests of the library and the command line, one at a t
 	cargo test --locked --no-fail-fast -- long_ --ignored --nocapture --test-threads=1
 
 build-hosts: ## Build the host applications against the packaged crate; LATEST=1 resolves their dependencies anew
-	LATEST=$(LATEST) scripts/build-hosts $(HOSTS)
+	LATEST=$(LATEST) LINT=$(LINT) scripts/build-hosts $(HOSTS)
 
 test-hosts: build-hosts ## Build the host applications, and run them on local masters; HOSTS=tls picks one
 	@scripts/need redis-server openssl
-	scripts/test-matching --test examples -- --ignored $(or $(HOSTS:%=hosts::%),hosts::)
+	cargo build --locked --examples
+	scripts/test-matching --test examples -- --ignored --skip=::timed:: $(or $(HOSTS:%=hosts::%),hosts::)
+	$(if $(filter pool,$(or $(HOSTS),pool)),scripts/test-matching --test examples -- --ignored hosts::pool::timed::)
 
 check-install: ## Install the last commit from a git URL and from its packages, and take locks; QUICK=1 for debug builds
 	QUICK=$(QUICK) scripts/check-install
@@ -74,6 +76,7 @@ test-valkey: ## Run the tests that depend on the server's version on Valkey 9.1
 lint: ## Check the format, and run clippy on everything
 	@scripts/need cc libssl
 	cargo fmt --all --check
+	for host in tests/hosts/*/Cargo.toml; do cargo fmt --check --manifest-path $$host || exit; done
 	cargo clippy --locked --workspace --all-targets --all-features -- -D warnings
 
 docs: ## Build the documentation; a warning is an error

@@ -33,6 +33,7 @@ jobs:
           - cargo test --locked
           - cargo install --locked cargo-nextest && cargo nextest run --locked
           - make check-install
+          - make test-hosts LATEST=1
           - make msrv ALL=1
           - make test-long
           - make test-servers
