@@ -157,30 +157,48 @@ impl From<Duration> for Wait {
     }
 }
 
-/// How often a request may try, and how long it pauses between attempts if nobody wakes
-/// it: for a random share of a bound that doubles with each failed attempt.
+/// How often a request may try, and its backoff: each pause is a random share of a bound that
+/// doubles with each failed attempt, from [`base`](Self::base) up to [`cap`](Self::cap).
 ///
-/// As a rule, the release of a lock wakes the next process that waits for it, and all
-/// others poll once a second. The pauses are for masters that can't wake this process
-/// (see [permissions](crate::guide::permissions)), and for times without a quorum.
+/// **With [`attempts`](Self::attempts) and a `base` or `cap`, the request keeps to that backoff**,
+/// whether the lock is busy or the masters are down:
+///
+/// ```
+/// use std::time::Duration;
+///
+/// // Gives up after three attempts, with two pauses of 0 to 200 ms between them.
+/// let pause = Duration::from_millis(200);
+/// let retry = redquorum::Retry::default().attempts(3).base(pause).cap(pause);
+/// ```
+///
+/// The request still queues, and ends a pause early if it finds no holder in its way. Its
+/// [wait](crate::Request::wait) and the checks for [`max_outage`](crate::Request::max_outage) end a
+/// pause too. If a quarantine rules out a quorum, the pause lasts until that is over.
+///
+/// Any other request is woken by the release, and polls once a second; with `attempts` alone, each
+/// poll is an attempt. It backs off only without a quorum, or if the masters
+/// [can't wake it](crate::guide::permissions).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Retry {
     pub(crate) base: Duration,
     pub(crate) cap: Duration,
     pub(crate) attempts: Option<u32>,
+    is_backoff_set: bool,
 }
 
 impl Retry {
     /// The bound of the first pause; the default is 5 ms.
     pub fn base(mut self, base: Duration) -> Self {
         self.base = base;
+        self.is_backoff_set = true;
         self
     }
 
     /// The bound of the longest pauses; the default is 250 ms.
     pub fn cap(mut self, cap: Duration) -> Self {
         self.cap = cap;
+        self.is_backoff_set = true;
         self
     }
 
@@ -198,11 +216,17 @@ impl Default for Retry {
             base: Duration::from_millis(5),
             cap: Duration::from_millis(250),
             attempts: None,
+            is_backoff_set: false,
         }
     }
 }
 
 impl Retry {
+    /// Whether the backoff decides when attempts are made; see `waiting/paced.rs`.
+    pub(crate) fn is_paced(&self) -> bool {
+        self.attempts.is_some() && self.is_backoff_set
+    }
+
     pub(crate) fn backoff(&self) -> Result<Backoff, InvalidRetry> {
         if self.attempts == Some(0) {
             return Err(InvalidRetry::NoAttempts);

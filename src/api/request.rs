@@ -188,8 +188,7 @@ impl<K: Kind> Request<K> {
         self
     }
 
-    /// How many attempts there may be, and how to pause between them if nobody wakes
-    /// this request; see [`Retry`].
+    /// How many attempts there may be, and how to pause between them; see [`Retry`].
     #[doc(alias = "set_retry")]
     pub fn retry(mut self, retry: Retry) -> Self {
         self.options.retry = retry;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::outage::Outage;
+use super::paced::Pause;
 use super::recount::{self, recount};
 use crate::coordinator::lock_status::LockStatus;
 use crate::coordinator::{Coordinator, Masters};
@@ -21,7 +22,7 @@ use crate::runtime::mutex::lock;
 use crate::runtime::passes::Pass;
 use crate::runtime::random;
 use crate::settings::{Retry, Wait};
-use crate::timing::AFTER_PAUSE;
+use crate::timing::{AFTER_PAUSE, FOR_EVER};
 
 /// How long and how often one request may try.
 pub struct WaitLimits {
@@ -30,6 +31,7 @@ pub struct WaitLimits {
     coordinator: Arc<Coordinator>,
     backoff: Backoff,
     most_attempts: Option<u32>,
+    is_paced: bool,
     refusals: Mutex<Refusals>,
 }
 
@@ -44,6 +46,8 @@ struct Refusals {
     /// How much longer quarantines rule out a quorum (S13).
     no_quorum_for: Duration,
     outage: Outage,
+    /// The pause after the last refusal, if the request is paced.
+    pause: Option<Pause>,
     is_logged: bool,
     has_queued: bool,
     met_half_written: bool,
@@ -78,6 +82,7 @@ impl WaitLimits {
             coordinator: coordinator.clone(),
             backoff: retry.backoff()?,
             most_attempts: retry.attempts,
+            is_paced: retry.is_paced(),
             refusals: Mutex::new(Refusals {
                 outage: Outage::limited_to(max_outage),
                 ..Refusals::default()
@@ -96,7 +101,11 @@ impl WaitLimits {
                 Err(Failure::Final(error)) => return Err(error),
                 Err(Failure::Retry(error)) => self.count(error)?,
             }
-            sleep(self.retry_delay().min(self.left())).await;
+            let delay = match self.pause() {
+                Some(pause) => pause.ends - Instant::now(),
+                None => self.retry_delay(),
+            };
+            sleep(delay.min(self.left())).await;
         }
     }
 
@@ -146,6 +155,10 @@ impl WaitLimits {
             // The outage exceeds `max_outage`, or a quarantine will outlast the wait.
             return Err(refused);
         }
+        refusals.pause = self.is_paced.then(|| Pause {
+            ends: Instant::now() + refusals.retry_delay(self.backoff).min(FOR_EVER),
+            is_fixed: refused.is_due_to(|fault| matches!(fault, Fault::Rejected { .. })),
+        });
         refusals.log(&refused);
         self.coordinator
             .settings
@@ -254,12 +267,17 @@ impl WaitLimits {
         self.most_attempts.is_some()
     }
 
+    pub(super) fn is_paced(&self) -> bool {
+        self.is_paced
+    }
+
+    pub(super) fn pause(&self) -> Option<Pause> {
+        lock(&self.refusals).pause
+    }
+
     /// The delay before the next attempt, for a request that no notification will wake.
     pub(crate) fn retry_delay(&self) -> Duration {
-        let refusals = lock(&self.refusals);
-        self.backoff(refusals.attempts.saturating_sub(1))
-            .max(refusals.no_quorum_for)
-            .min(refusals.outage.left())
+        lock(&self.refusals).retry_delay(self.backoff)
     }
 
     /// The jittered pause after this many earlier failures.
@@ -278,6 +296,13 @@ impl WaitLimits {
 }
 
 impl Refusals {
+    fn retry_delay(&self, backoff: Backoff) -> Duration {
+        backoff
+            .delay(self.attempts.saturating_sub(1), random::number())
+            .max(self.no_quorum_for)
+            .min(self.outage.left())
+    }
+
     /// Warns once per request that it waits for a quorum, and once for a half-written marker.
     /// Other refusals are only traced.
     fn log(&mut self, refused: &LockError) {

@@ -9,6 +9,7 @@
 //! | `steps.rs` | what a waiting request does next: pure step functions |
 //! | `waiter.rs` | the loop that carries those steps out |
 //! | `join.rs` | joins the queue of processes, which is on one master |
+//! | `paced.rs` | a limited number of attempts keeps to a backoff that the user has set |
 //! | `undecided.rs` | when a request that does not wait tries again |
 //! | `recount.rs` | a refusal counts as busy only if a quorum has voted |
 //! | `outage.rs` | a request with a `max_outage` notices an outage, and gives up |
@@ -20,6 +21,7 @@ mod join;
 pub(crate) mod limits;
 pub(crate) mod marker;
 mod outage;
+mod paced;
 mod recount;
 mod steps;
 mod undecided;
@@ -122,6 +124,14 @@ pub(crate) async fn wait<C: Contender>(
     let (Target { masters, key, .. }, access) = (contender.target(), contender.access());
     let mut waiter = Waiter::new(masters, key, access);
     let (mut ticket, mut undecided) = (None, Undecided::default());
+    // A request for several locks got one of them during a pause. If the next is busy, that pause
+    // goes on.
+    if limits
+        .pause()
+        .is_some_and(|pause| Instant::now() < pause.ends)
+    {
+        refused.take_if(|error| error.is_busy());
+    }
     loop {
         let (trigger, _slot) = if let Some(error) = &*refused
             && Undecided::applies(error, limits)
@@ -147,9 +157,17 @@ pub(crate) async fn wait<C: Contender>(
                 queued.with_line(|line| refusal_kind.apply_to(&mut line.status));
             }
             limits.note_queued();
+            let next_attempt = async {
+                match limits.pause() {
+                    Some(pause) => {
+                        Box::pin(pause.run(contender, &mut waiter, queued, limits)).await
+                    }
+                    None => waiter.run(queued, limits).await,
+                }
+            };
             tokio::select! {
                 biased;
-                trigger = timeout(limits.left(), waiter.run(queued, limits)) => {
+                trigger = timeout(limits.left(), next_attempt) => {
                     (trigger.unwrap_or(Trigger::Retry), Some(masters.queue.attempts.admit().await))
                 }
                 // Takes no throttle slot: in an outage, the slots are held by attempts that are timing out.

@@ -52,7 +52,7 @@ pub(super) struct Plan {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
-    /// The request starts to wait, or has just been refused.
+    /// The request starts to wait, or has just been refused or found the lock busy.
     Begin,
     Turn(Turn),
     Offered(Option<u16>),
@@ -81,7 +81,8 @@ pub(super) struct Facts {
     pub(super) waited: Duration,
     /// How long a live process takes at most to react to a wake-up.
     pub(super) reaction: Duration,
-    pub(super) counts_attempts: bool,
+    /// The request has a limited number of attempts, and no backoff of its own to space them.
+    pub(super) tries_at_polls: bool,
     pub(super) has_tried: bool,
 }
 
@@ -186,7 +187,7 @@ impl State {
                 Step::Try(Trigger::Retry)
             }
             Event::NoQueue => self.back_off(),
-            Event::Slept(_) if facts.counts_attempts => Step::Try(Trigger::Retry),
+            Event::Slept(_) if facts.tries_at_polls => Step::Try(Trigger::Retry),
             // Behind a holder with a short TTL, no single sleep lasts a whole interval.
             Event::Slept(sleep) if sleep < POLL_INTERVAL && facts.waited < self.next_poll => {
                 Step::AwaitTurn
@@ -248,6 +249,7 @@ impl State {
 
     fn begin(&mut self, candidates: Option<MasterSet>, facts: Facts) -> Step {
         self.renews_tracking = true;
+        self.has_backed_off = false;
         self.candidates = candidates;
         self.next_poll = facts.waited + POLL_INTERVAL;
         Step::AwaitTurn

@@ -68,13 +68,13 @@ impl<'a> Waiter<'a> {
             let facts = Facts {
                 waited: self.joiner.began.elapsed(),
                 reaction: WAKE_REACTION + self.joiner.masters.short_timeout().min(WAKE_REACTION),
-                counts_attempts: limits.counts_attempts(),
+                tries_at_polls: limits.counts_attempts() && !limits.is_paced(),
                 has_tried: limits.attempts() > 0,
             };
             event = match self.state.step(self.joiner.access, event, facts) {
                 Step::Try(trigger) => return trigger,
                 // A request with limited attempts must use them up even if its turn never comes.
-                Step::AwaitTurn if facts.counts_attempts => {
+                Step::AwaitTurn if facts.tries_at_polls => {
                     let turn = timeout(POLL_INTERVAL, place.turn()).await;
                     Event::Turn(turn.unwrap_or(Turn::Overdue))
                 }
@@ -94,7 +94,13 @@ impl<'a> Waiter<'a> {
                 // A new connection, or a release in this process, ends this sleep.
                 Step::BackOff => {
                     place.listen_to(Source::Backoff);
-                    let _ = timeout(self.scale_sleep(limits.retry_delay()), place.woken()).await;
+                    // The backoff of a paced request is timed by its pause.
+                    let delay = if limits.is_paced() {
+                        POLL_INTERVAL
+                    } else {
+                        limits.retry_delay()
+                    };
+                    let _ = timeout(self.scale_sleep(delay), place.woken()).await;
                     Event::BackedOff
                 }
                 Step::Probe(refusers) => Box::pin(self.probe(place, refusers)).await,

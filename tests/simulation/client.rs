@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use redquorum::simulation::Connector;
-use redquorum::{Redlock, Retry, ShutdownError};
+use redquorum::{Builder, Redlock, Retry, ShutdownError};
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::sleep;
 
@@ -26,6 +26,12 @@ use crate::support::rng::Rng;
 const SURVIVOR: usize = 999;
 
 pub(crate) fn redlock(world: &World, client: usize) -> Redlock {
+    builder(world, client)
+        .build()
+        .expect("the configuration is valid")
+}
+
+pub(crate) fn builder(world: &World, client: usize) -> Builder {
     let setting = &world.setting;
     let network = world.network.clone();
     let dialer: Arc<dyn Connector> = Arc::new(Dialer { network, client });
@@ -40,15 +46,14 @@ pub(crate) fn redlock(world: &World, client: usize) -> Redlock {
     if let Some(timeout) = setting.master_timeout {
         builder = builder.master_timeout(timeout);
     }
-    let builder = match setting.planted {
+    match setting.planted {
         Planted::NoQuarantine => builder.restart_quarantine(false),
         Planted::NoDrift => builder.drift_factor(0.0).drift_floor(Duration::ZERO),
         Planted::ShortTimeout => builder.master_timeout(ms(50)),
         Planted::RarePolls => builder.retry(Retry::default().base(ms(9000)).cap(ms(9000))),
         Planted::BusyPolls => builder.retry(Retry::default().base(ms(1)).cap(ms(1))),
         _ => builder,
-    };
-    builder.build().expect("the configuration is valid")
+    }
 }
 
 /// What a process keeps when the caller's runtime ends.

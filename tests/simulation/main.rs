@@ -90,6 +90,8 @@ const WANTED: &[&str] = &[
     "a release was not confirmed",
     "a release was repeated",
     "a request gave up in an outage",
+    "a request kept to its backoff",
+    "a free lock ended a pause",
     "a replica took its master's place",
     "a script was not known",
     "a section ran to its end",

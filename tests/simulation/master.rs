@@ -351,6 +351,16 @@ impl Master {
             })
     }
 
+    /// Whether the key was a read lock at any time between these two.
+    pub(crate) fn was_shared(&self, key: &str, from: Duration, to: Duration) -> bool {
+        let server = self.server.borrow();
+        let history = server.store.history(key.as_bytes()).into_iter();
+        history
+            .flat_map(|history| history.during(from, to))
+            .filter_map(|(.., entry)| entry.as_ref())
+            .any(|entry| matches!(entry.value, Value::Set(_)))
+    }
+
     pub(crate) fn holds(&self, key: &str, token: &str, from: Duration, to: Duration) -> bool {
         self.always(key, from, to, |tokens| tokens.contains(&token.as_bytes()))
     }

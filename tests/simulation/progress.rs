@@ -3,6 +3,7 @@
 //! A rule applies while a quorum works. The library's opinion on that does not count: [`View`] reads it from the network's record.
 //! Each check passes what would be a failure to [`unexcused`], and names every [`Exemption`].
 
+pub(crate) mod backoff;
 mod exemption;
 pub(crate) mod holding;
 pub(crate) mod outage;

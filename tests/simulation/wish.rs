@@ -64,6 +64,16 @@ impl Wish {
         wish
     }
 
+    /// The keys of which it needs one.
+    pub(crate) fn keys(&self) -> Vec<String> {
+        match self.kind {
+            Kind::OneOf(permits) => (0..permits)
+                .map(|number| permit_key(&self.resource, number))
+                .collect(),
+            _ => vec![self.resource.clone()],
+        }
+    }
+
     pub(crate) fn of(resource: String, kind: Kind, ttl: Duration) -> Self {
         Self {
             resource,

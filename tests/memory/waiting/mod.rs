@@ -1,4 +1,5 @@
 //! Waiting for a busy lock.
 
+mod backoff;
 mod limits;
 mod tasks;

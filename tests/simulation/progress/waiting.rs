@@ -9,7 +9,7 @@ use super::{Exemption, Exemptions, unexcused};
 use crate::clock::{ms, now};
 use crate::master::Master;
 use crate::network::{Health, Packet};
-use crate::wish::{Kind, Wish, permit_key};
+use crate::wish::Wish;
 use crate::world::World;
 
 /// How long a lock may stay free beside a waiter, without timeouts: a lost notification costs a poll (S19), and so does a dead
@@ -88,7 +88,9 @@ impl Waiters {
             view.applied("P3", served.since, now());
         }
         for waiter in self.all.iter().filter_map(Weak::upgrade) {
-            if waiter.since + LONGEST_IDLE < served.since && waiter.keys() == served.keys() {
+            if waiter.since + LONGEST_IDLE < served.since
+                && waiter.wish.keys() == served.wish.keys()
+            {
                 waiter.overtaken_by(world, served);
             }
         }
@@ -145,7 +147,7 @@ impl Waiters {
             let Some(from) = now().checked_sub(idle).filter(|from| *from >= waiter.since) else {
                 continue;
             };
-            let keys = waiter.keys();
+            let keys = waiter.wish.keys();
             let is_free = |master: &Master, key: &str| {
                 master.always(key, from, now(), |tokens| tokens.is_empty())
             };
@@ -220,16 +222,6 @@ impl Waiter {
         let to = other.served;
         let works = |master: &Master| self.can_use(world, master, from, to, exempt);
         world.quorum(works).is_some()
-    }
-
-    fn keys(&self) -> Vec<String> {
-        let resource = &self.wish.resource;
-        match self.wish.kind {
-            Kind::OneOf(permits) => (0..permits)
-                .map(|number| permit_key(resource, number))
-                .collect(),
-            _ => vec![resource.clone()],
-        }
     }
 
     fn breaks(&self, world: &World, why: &str) {

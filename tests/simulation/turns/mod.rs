@@ -1,5 +1,6 @@
 //! How soon a waiter has its turn, in simulated time: beside busy tasks, and beside a master that is in trouble.
 
+mod backoff;
 mod order;
 mod stage;
 mod wakeup;

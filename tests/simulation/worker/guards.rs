@@ -12,6 +12,7 @@ use crate::clock::{ms, now};
 use crate::ledger::{self, Relied};
 use crate::nemesis::Event;
 use crate::network::Set;
+use crate::progress::backoff::{self, Policy};
 use crate::progress::outage;
 use crate::progress::results::{self, Released};
 use crate::setting::Planted;
@@ -150,6 +151,13 @@ impl Worker {
         if let Some(longest) = max_outage {
             request = request.max_outage(longest);
         }
+        let paced = match (wait, self.world.setting.planted) {
+            (Wait::For(wait), Planted::Nothing) => Policy::for_wait(wait).zip(Some(now() + wait)),
+            _ => None,
+        };
+        if let Some((policy, _)) = paced {
+            request = request.retry(policy.retry());
+        }
         let taking = match (wish.kind, self.world.setting.planted) {
             (Kind::OneOf(permits), Planted::OnePermitMore) => {
                 Kind::OneOf(permits + 1).acquire(request)
@@ -157,7 +165,13 @@ impl Worker {
             (kind, _) => kind.acquire(request),
         };
         let (waiter, asked) = (self.enter(wish), now());
-        let taken = self.in_time("lock", limit, taking).await;
+        let (taken, pauses) = self
+            .in_time("lock", limit, backoff::record(Box::pin(taking)))
+            .await;
+        if let Some((policy, deadline)) = paced {
+            let view = self.world.view(self.client, wish.ttl);
+            policy.check(view, wish, deadline, &pauses, taken.as_ref().err());
+        }
         let Wish { resource, kind, .. } = wish;
         if let Some(longest) = max_outage {
             let view = self.world.view(self.client, wish.ttl);

@@ -1,0 +1,83 @@
+//! A request is *paced* if the user has set both its number of attempts and its backoff.
+//!
+//! It makes an attempt after each pause, whoever is ahead. Meanwhile it waits in the queues like
+//! any other request, so it gets its turn (P3). But many wake-ups are false alarms, which would use
+//! up its attempts. So it reads the key first, and ends the pause early only if the lock is free.
+
+use std::future::pending;
+
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::limits::WaitLimits;
+use super::waiter::Waiter;
+use super::{Access, Contender, Place, Trigger};
+use crate::lease::target::Target;
+use crate::master::read::{Content, Query};
+use crate::round::read::Reading;
+
+/// The time from a refusal to the next attempt.
+#[derive(Clone, Copy)]
+pub(super) struct Pause {
+    pub(super) ends: Instant,
+    /// The masters refused the write, so a free lock is no reason to try early.
+    pub(super) is_fixed: bool,
+}
+
+impl Pause {
+    /// Waits for the next attempt.
+    pub(super) async fn run(
+        self,
+        contender: &impl Contender,
+        waiter: &mut Waiter<'_>,
+        place: &Place,
+        limits: &WaitLimits,
+    ) -> Trigger {
+        // The simulation checks each pause by this span.
+        let micros = (self.ends - Instant::now()).as_micros() as u64;
+        let _span = tracing::trace_span!("pause", attempts = limits.attempts(), micros);
+        let until_free = async {
+            if self.is_fixed {
+                return pending().await;
+            }
+            loop {
+                let trigger = waiter.run(place, limits).await;
+                if is_free(contender, limits).await {
+                    return trigger;
+                }
+            }
+        };
+        let early = timeout_at(self.ends, until_free).await;
+        early.unwrap_or(Trigger::Retry)
+    }
+}
+
+/// Whether a quorum of voting masters has no holder that excludes this request.
+async fn is_free(contender: &impl Contender, limits: &WaitLimits) -> bool {
+    let Target {
+        masters,
+        key,
+        terms,
+        ..
+    } = contender.target();
+    let access = contender.access();
+    let _slot = masters.queue.attempts.admit().await;
+    let query = Query {
+        keys: &access.keys(key),
+        all_members: false,
+        voting_on: Some(terms.ttl()),
+        timeout: limits.round_timeout(masters, terms.ttl().as_duration()),
+    };
+    let has_room = |content: &&Content| match content {
+        Content::Free => true,
+        Content::Shared(_) => access == Access::Shared,
+        _ => false,
+    };
+    let has_free_key = |reading: &Reading<'_>| {
+        (0..query.keys.len())
+            .map(|key| reading.contents(key).filter(has_room).count())
+            .any(|count| masters.settings.quorum.is_met_by(count))
+    };
+    let mut reading = Reading::new(masters, masters.every(), query);
+    let deciding = reading.decide(has_free_key);
+    timeout(query.timeout, deciding).await.is_ok() && has_free_key(&reading)
+}

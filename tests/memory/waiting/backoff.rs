@@ -1,0 +1,168 @@
+//! A limited number of attempts keeps to a backoff that the user has set.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use redquorum::{Config, MemoryMaster, Redlock, Retry, Wait};
+use redquorum_test_support::call::Call;
+use redquorum_test_support::kind::Kind;
+use tokio::time::{Instant, sleep};
+
+use crate::setup::*;
+
+fn retry(attempts: u32, bound: Duration) -> Retry {
+    Retry::default().attempts(attempts).base(bound).cap(bound)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Obstacle {
+    OtherClient,
+    OwnClient,
+    Outage,
+    RefusedWrites,
+}
+
+async fn time_to_fail(call: Call) -> Duration {
+    let began = Instant::now();
+    call.hold(Wait::Forever, || ()).await.unwrap_err();
+    began.elapsed()
+}
+
+/// How long each of 64 requests takes to give up, if so many of them are made at a time.
+async fn times(kind: Kind, obstacle: Obstacle, retry: Retry, tasks: usize) -> Vec<Duration> {
+    let masters = masters::<1>();
+    let client = builder(&masters).retry(retry).build().unwrap();
+    let call = kind.prepare(&client, KEY).await.size(2);
+    let mut held = Vec::new();
+    match obstacle {
+        Obstacle::OtherClient => held.push(occupy(kind, &redlock(&masters)).await),
+        Obstacle::OwnClient => held.push(occupy(kind, &client).await),
+        Obstacle::Outage => masters.iter().for_each(MemoryMaster::cut_off),
+        Obstacle::RefusedWrites => masters[0].reject(true),
+    }
+    let mut times = Vec::new();
+    while times.len() < 64 {
+        times.extend(join_all((0..tasks).map(|_| time_to_fail(call.clone()))).await);
+    }
+    times
+}
+
+async fn occupy(kind: Kind, redlock: &Redlock) -> impl Sized + use<> {
+    kind.call(redlock, KEY).size(2).occupy().await
+}
+
+/// Each time is the sum of two pauses. The limits on the mean are seven standard deviations off.
+#[track_caller]
+fn assert_two_pauses(times: &[Duration], bound: Duration, case: &str) {
+    let longest = *times.iter().max().unwrap();
+    assert!(longest <= 2 * bound, "{case}: one took {longest:?}");
+    let mean = times.iter().sum::<Duration>() / times.len() as u32;
+    let share = mean.div_duration_f64(bound);
+    assert!((0.64..1.36).contains(&share), "{case}: mean of {mean:?}");
+}
+
+async fn assert_all_kinds_keep_to_it(obstacle: Obstacle) {
+    let has_holder = matches!(obstacle, Obstacle::OtherClient | Obstacle::OwnClient);
+    let kinds = Kind::all_but(&[Kind::Election, Kind::Blocking]);
+    for kind in kinds.filter(|kind| !has_holder || *kind != Kind::Resume) {
+        for bound in [ms(200), ms(5_000)] {
+            for tasks in [1, 2, 64] {
+                let times = times(kind, obstacle, retry(3, bound), tasks).await;
+                assert_two_pauses(&times, bound, &format!("{kind:?}, {tasks} tasks"));
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_is_kept_behind_another_client() {
+    assert_all_kinds_keep_to_it(Obstacle::OtherClient).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_is_kept_behind_a_task_of_the_same_client() {
+    assert_all_kinds_keep_to_it(Obstacle::OwnClient).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_is_kept_in_an_outage() {
+    assert_all_kinds_keep_to_it(Obstacle::Outage).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_is_kept_while_the_masters_refuse_writes() {
+    assert_all_kinds_keep_to_it(Obstacle::RefusedWrites).await;
+}
+
+/// Each request that gives up frees the first lock for the next.
+#[tokio::test(start_paused = true)]
+async fn getting_one_of_several_locks_does_not_end_a_pause() {
+    let redlock = redlock(&masters::<3>());
+    let _held = redlock.lock("b").await.unwrap();
+    let request = redlock.lock_all(["a", "b"]).retry(retry(2, ms(200)));
+    let began = Instant::now();
+    let times = join_all((0..64).map(async |_| {
+        request.clone().await.unwrap_err();
+        began.elapsed()
+    }));
+    let mut times = times.await;
+    times.sort();
+    times.dedup();
+    assert!(times.len() > 35, "{times:?}");
+    assert!((ms(140)..=ms(200)).contains(times.last().unwrap()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_config_sets_it_by_either_key_even_to_the_default() {
+    for (backoff, least, most) in [
+        (r#", "retry-base": "5ms""#, 0, 15),
+        (r#", "retry-cap": "250ms""#, 0, 15),
+        ("", 2_000, 2_000),
+    ] {
+        let config = format!(r#"{{ "retry-attempts": 3 {backoff} }}"#);
+        let config: Config = serde_json::from_str(&config).unwrap();
+        let builder = config.builder().memory_masters(&masters::<3>());
+        let redlock = builder.build().unwrap();
+        let _held = redlock.lock(KEY).await.unwrap();
+        let took = time_to_fail(Kind::Plain.call(&redlock, KEY)).await;
+        assert!((ms(least)..=ms(most)).contains(&took), "{took:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn p3_tasks_with_a_long_backoff_hand_the_lock_on_at_once() {
+    let request = redlock(&masters::<3>()).lock(KEY);
+    let request = request.retry(retry(2, Duration::MAX));
+    let began = Instant::now();
+    join_all((0..64).map(async |number| {
+        let _held = request.clone().await.unwrap();
+        assert_eq!(began.elapsed(), ms(50 * number));
+        sleep(ms(50)).await;
+    }))
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_and_max_outage_end_a_pause() {
+    let masters = masters::<3>();
+    masters.iter().for_each(MemoryMaster::cut_off);
+    let request = redlock(&masters).lock(KEY).retry(retry(9, Duration::MAX));
+    for request in [request.clone().wait(ms(700)), request.max_outage(ms(700))] {
+        let began = Instant::now();
+        request.await.unwrap_err();
+        assert_eq!(began.elapsed(), ms(700));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn s13_a_pause_lasts_until_the_end_of_a_quarantine() {
+    let masters = masters::<3>();
+    masters.iter().for_each(MemoryMaster::kill);
+    masters.iter().for_each(MemoryMaster::restart);
+    let request = redlock(&masters).lock(KEY).retry(retry(2, ms(200)));
+    let began = Instant::now();
+    for result in join_all((0..64).map(|_| request.clone().shared().into_future())).await {
+        drop(result.unwrap());
+    }
+    assert_eq!(began.elapsed(), ms(10_000));
+}

@@ -1,0 +1,68 @@
+//! A limited number of attempts with a backoff, over a network.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use redquorum::{Redlock, Retry, Wait};
+use tokio::time::sleep;
+
+use super::ROUND_TRIP;
+use super::stage::*;
+use crate::client;
+use crate::clock::{ms, now};
+use crate::support::kind::Kind::{Election, Plain};
+use crate::world::World;
+
+async fn connect_with(world: &World, attempts: u32, bound: Duration) -> Redlock {
+    let retry = Retry::default().attempts(attempts).base(bound).cap(bound);
+    let redlock = client::builder(world, 0).retry(retry).build().unwrap();
+    redlock.masters().await;
+    redlock
+}
+
+#[test]
+fn attempts_at_a_busy_lock_take_no_longer_than_their_pauses() {
+    let scenario = async |world: &World, room: Room| {
+        let _held = hold(room.rival(&connect(world).await)).await;
+        for (attempts, tasks) in [(10, 1), (3, 2), (2, 64)] {
+            let redlock = connect_with(world, attempts, ms(200)).await;
+            let began = now();
+            let requests = (0..tasks).map(|_| room.call(&redlock).hold(Wait::Forever, || ()));
+            for result in join_all(requests).await {
+                assert!(result.unwrap_err().is_busy());
+            }
+            let took = now() - began;
+            let pauses = (attempts - 1) * ms(200);
+            let expected = pauses / 4..pauses + attempts * 4 * ROUND_TRIP;
+            assert!(expected.contains(&took), "{attempts} attempts: {took:?}");
+        }
+    };
+    Room::play(|kind| kind != Election, scenario);
+}
+
+#[test]
+fn p3_a_release_ends_a_pause() {
+    let scenario = async |world: &World, room: Room| {
+        let held = hold(room.rival(&connect(world).await)).await;
+        let waiter = queue(room.call(&connect_with(world, 2, Duration::MAX).await)).await;
+        sleep(ms(2_500)).await;
+        drop(held);
+        served_within(room.hand_over() + ROUND_TRIP, waiter).await;
+    };
+    Room::play(|_| true, scenario);
+}
+
+/// Each change of the key wakes the waiter.
+#[test]
+fn the_extensions_of_another_library_use_up_no_attempts() {
+    play(3, async |world| {
+        run_everywhere(world, "SET a theirs PX 9000");
+        let waiter = queue(Plain.call(&connect_with(world, 2, Duration::MAX).await, "a")).await;
+        for _ in 0..10 {
+            run_everywhere(world, "PEXPIRE a 9000");
+            sleep(ms(200)).await;
+        }
+        run_everywhere(world, "DEL a");
+        served_within(ms(100) + 3 * ROUND_TRIP, waiter).await;
+    });
+}
