@@ -11,6 +11,7 @@ mod manual;
 mod masters;
 mod program;
 mod provider;
+mod textbook;
 
 use masters::Masters;
 use program::{Log, Program, example};
