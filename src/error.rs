@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use self::hints::{held_by, no_quorum, not_held, too_short};
+use self::hints::{held_by, long_quarantine, no_quorum, not_held, too_short};
 use crate::master::Fault;
 use crate::report::RoundReport;
 use crate::rounded::Rounded;
@@ -356,8 +356,8 @@ pub enum ExtendError {
     /// Too few masters answered to confirm or refuse the extension. The lock is held until its
     /// deadline, and the extension may be tried again until then.
     #[error(
-        "can't extend the lock: {}; it is held for another {}, so try again before then",
-        report.faults(), Rounded(*remaining)
+        "can't extend the lock: {}; it is held for another {}, so try again before then{}",
+        report.faults(), Rounded(*remaining), long_quarantine(report)
     )]
     Unknown {
         /// How much is left of the lease.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::core::{MasterSet, Vote};
 use crate::master::Fault;
+use crate::settings::LongTtl;
 
 /// What one master said in one round, and how long it took to say it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,8 +54,17 @@ pub struct RoundReport {
     pub(crate) attempt: u64,
     /// Why a lock was not held at its release. It is here because `ReleaseError::NotHeld` can't get another field.
     pub(crate) lease_end: Option<LeaseEnd>,
-    /// A master that refuses all writes. In quarantine it is not asked, so its entry lacks that.
-    pub(crate) write_refusal: Option<Box<(Arc<str>, Fault)>>,
+    pub(crate) quarantine_note: Option<Box<QuarantineNote>>,
+    /// Real masters seemed slow to a caller whose tokio clock is paused.
+    pub(crate) is_clock_paused: bool,
+}
+
+/// What the entries of masters in quarantine don't show.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum QuarantineNote {
+    /// This master refuses all writes, so there will be no quorum afterwards either.
+    WriteRefusal(Arc<str>, Fault),
+    LongTtl(LongTtl),
 }
 
 /// What ended a lease before its release.
@@ -74,7 +84,8 @@ impl RoundReport {
             is_outdated: false,
             attempt: 0,
             lease_end: None,
-            write_refusal: None,
+            quarantine_note: None,
+            is_clock_paused: false,
         }
     }
 
@@ -163,6 +174,19 @@ impl RoundReport {
         voting.count() >= needed
     }
 
+    pub(crate) fn has_fault(&self, is_wanted: impl Fn(&Fault) -> bool) -> bool {
+        let mut faults = self.masters.iter().flat_map(|master| &master.fault);
+        faults.any(is_wanted)
+    }
+
+    /// The setting that keeps masters of this round in quarantine for longer than usual.
+    pub(crate) fn long_ttl(&self) -> Option<LongTtl> {
+        match self.quarantine_note.as_deref()? {
+            QuarantineNote::LongTtl(setting) => Some(*setting),
+            QuarantineNote::WriteRefusal(..) => None,
+        }
+    }
+
     /// The faults for a message: each once, followed by its masters.
     pub(crate) fn faults(&self) -> String {
         let mut faults: Vec<(String, Vec<&str>)> = Vec::new();
@@ -180,6 +204,10 @@ impl RoundReport {
             .map(|(text, addresses)| format!("{text} [{}]", addresses.join(", ")));
         match faults.collect::<Vec<_>>().join("; ") {
             none if none.is_empty() => "too few masters agree".to_owned(),
+            faults if self.is_clock_paused => format!(
+                "tokio's clock is paused, so no real server can be waited for \
+                 (remove `start_paused`, or use `MemoryMaster`): {faults}"
+            ),
             faults => faults,
         }
     }

@@ -81,6 +81,18 @@ impl Settings {
         }
     }
 
+    /// The setting that makes the quarantine of a lock with this TTL longer than the default.
+    pub(crate) fn long_ttl(&self, asked: Duration) -> Option<LongTtl> {
+        let (length, setting) = match self.max_ttl {
+            Some(longest) => (longest, LongTtl::Max(longest)),
+            None if asked > self.ttl => (asked, LongTtl::Asked(asked)),
+            None => (self.ttl, LongTtl::Configured(self.ttl)),
+        };
+        let usual = DEFAULT_TTL + self.longest_overlap.get();
+        let is_cut = self.max_pause.is_some_and(|pause| pause <= usual);
+        (length > DEFAULT_TTL && !is_cut).then_some(setting)
+    }
+
     pub(crate) fn terms(&self, ttl: Duration) -> Result<Terms, InvalidTime> {
         if let Some(longest) = self.max_ttl.filter(|longest| ttl > *longest) {
             return Err(InvalidTime::TooLong {
@@ -104,6 +116,17 @@ impl Settings {
         }
         Ok(Ttl::new(self.counter_life)?)
     }
+}
+
+/// A setting that lengthens the quarantine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LongTtl {
+    /// The TTL of a request or an extension.
+    Asked(Duration),
+    /// The builder's `ttl`.
+    Configured(Duration),
+    /// The builder's `max_ttl`.
+    Max(Duration),
 }
 
 /// Whether the keys of auto-extended locks outlive their lease on masters that can fail over (S22).

@@ -6,6 +6,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use redquorum::events::{Event, Topic};
 use redquorum::{LockError, RoundReport};
 
+use crate::exit::describe;
+
 static RISKS: Mutex<Vec<Risk>> = Mutex::new(Vec::new());
 static NO_QUORUM: Mutex<Option<String>> = Mutex::new(None);
 static MET_FOREIGN_VALUE: AtomicBool = AtomicBool::new(false);
@@ -22,7 +24,7 @@ pub fn record(event: Event<'_>) {
             let is_foreign = error.report().is_some_and(RoundReport::met_foreign_value);
             MET_FOREIGN_VALUE.fetch_or(is_foreign, Ordering::Relaxed);
             *lock(&NO_QUORUM) =
-                matches!(error, LockError::NoQuorum { .. }).then(|| error.to_string());
+                matches!(error, LockError::NoQuorum { .. }).then(|| describe(error));
         }
         Event::Warning {
             master,

@@ -35,7 +35,7 @@ pub enum Exit {
     Config(#[from] ConfigError),
     #[error("{0}")]
     Usage(String),
-    #[error(transparent)]
+    #[error("{}", describe(.0))]
     Lock(#[from] LockError),
     #[error(
         "{0:?} is held by the `redquorum run` that started this one, so waiting would deadlock; locks are not reentrant"
@@ -100,6 +100,20 @@ impl Exit {
             Exit::Signal(signal) => 128 + *signal as u8,
         }
     }
+}
+
+/// Whether the library's message blames a long TTL for a quarantine.
+pub fn blames_ttl(message: &str) -> bool {
+    message.contains("`auto_extend` with `max_hold`")
+}
+
+/// The library's message, and what its advice means for the command.
+pub fn describe(error: &LockError) -> String {
+    let mut message = error.to_string();
+    if blames_ttl(&message) {
+        message += " (`run` always extends its lock, and --time-limit limits the job)";
+    }
+    message
 }
 
 fn fate(survivors: &[Pid]) -> String {

@@ -33,7 +33,9 @@ pub struct Run {
     wait: Option<Duration>,
     /// How long the lock outlives a crash of this host. Default: `ttl` in the config file, or 10s.
     ///
-    /// It does not limit the program's run time; --time-limit does. For a longer TTL than other clients use, set `max-ttl` in all of them.
+    /// A long job needs no long TTL: the lock is extended while it runs, and --time-limit limits
+    /// that. A master that restarts grants no lock for one TTL. For a longer TTL than other clients
+    /// use, set `max-ttl` in all of them.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
     /// Keep the lock through a planned failover. Default: on, unless a TTL is set.

@@ -4,10 +4,11 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::time::Duration;
 
-use redquorum::{Holder, HolderInfo, Inspection, LockKind, Redlock, Wait};
+use redquorum::{Fault, Holder, HolderInfo, Inspection, LockKind, Redlock, Wait};
 use tokio::time::{sleep, timeout};
 
 use crate::events;
+use crate::exit::blames_ttl;
 use crate::locks::{FOREIGN, holder_names, master_faults};
 use crate::output::Output;
 
@@ -123,7 +124,13 @@ impl Wanted<'_> {
         let states = self.redlock.masters().await;
         // The health check is about plain locks with the default TTL. This request may need more.
         if !states.has_quorum() {
-            return Some(Obstacle::Masters(master_faults(&states)));
+            // A request sleeps through a quarantine, so its error lacks any later fault.
+            let mut faults = states.masters().iter().flat_map(|master| &master.fault);
+            let is_quarantine = faults.any(|fault| matches!(fault, Fault::Quarantined { .. }));
+            let error = events::no_quorum().filter(|error| is_quarantine && blames_ttl(error));
+            return Some(Obstacle::Masters(
+                error.unwrap_or_else(|| master_faults(&states)),
+            ));
         }
         // The command's own failing attempts would pass for holders then.
         if events::take_foreign_value() {

@@ -21,7 +21,7 @@ use crate::settings::{Retry, Wait};
 ///
 /// ```
 /// let config: redquorum::Config = serde_json::from_str(
-///     r#"{ "masters": ["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"], "ttl": "30s" }"#,
+///     r#"{ "masters": ["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"], "wait": "30s" }"#,
 /// )?;
 /// let redlock = config.builder().build()?;
 /// # Ok::<_, Box<dyn std::error::Error>>(())
@@ -42,10 +42,11 @@ pub struct Config {
     /// See [`Builder::quorum`].
     #[serde(deserialize_with = "value::count")]
     pub quorum: Option<usize>,
-    /// See [`Builder::ttl`].
+    /// See [`Builder::ttl`]. For "my work may take this long", set `max_hold` instead, and use
+    /// [`auto_extend`](crate::Request::auto_extend).
     #[serde(deserialize_with = "value::duration")]
     pub ttl: Option<Duration>,
-    /// See [`Builder::max_ttl`].
+    /// See [`Builder::max_ttl`]. A server that has just started grants no lock for this long.
     #[serde(alias = "max_ttl", deserialize_with = "value::duration")]
     pub max_ttl: Option<Duration>,
     /// See [`Builder::wait`]. `"forever"` is read as [`Duration::MAX`].

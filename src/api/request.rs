@@ -154,6 +154,10 @@ impl<K: Kind> Request<K> {
     /// cut off. The lock is valid for this time, less the time that it took to take
     /// the lock, less the drift.
     ///
+    /// **For "my work may take this long", use [`auto_extend`](Self::auto_extend) with
+    /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks others
+    /// for an hour, and so does a server that has just started.
+    ///
     /// If it is longer than the TTL of any client's builder, [set `max_ttl`](crate::guide::operations#different-ttls). A lock with a
     /// TTL above 10 s is watched on the library's thread after 250 ms, so that it is reclaimed after a master's restart.
     ///

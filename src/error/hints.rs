@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
-use crate::report::{LeaseEnd, RoundReport};
+use crate::report::{LeaseEnd, QuarantineNote, RoundReport};
 use crate::rounded::Rounded;
+use crate::settings::LongTtl;
 
 pub(super) fn too_short(remaining: Duration, wanted: Duration) -> String {
     match remaining.is_zero() {
@@ -46,24 +47,70 @@ pub(super) fn held_by(holder: Option<&str>, report: &RoundReport) -> String {
 }
 
 pub(super) fn no_quorum(report: &RoundReport, needed: usize) -> String {
-    let (soonest, masters) = (report.no_quorum_for(needed), report.masters().len());
-    if !soonest.is_zero()
-        && let Some((master, refusal)) = report.write_refusal.as_deref()
-    {
+    let rest = report.no_quorum_for(needed);
+    if !rest.is_zero() && !report.is_clock_paused {
+        return quarantine(report, Rounded(rest));
+    }
+    let faults = report.faults();
+    let note = long_quarantine(report);
+    match report.masters().len() {
+        0 | 1 => faults,
+        masters => format!("{faults}; {needed} of {masters} masters are needed{note}"),
+    }
+}
+
+/// The message for quarantines that alone rule out a quorum.
+fn quarantine(report: &RoundReport, rest: Rounded) -> String {
+    let (masters, are, they) = match report.masters().len() {
+        1 => ("the server", "is", "it"),
+        _ => ("the masters", "are", "they"),
+    };
+    let state = format!("in quarantine for another {rest} after a start or failover");
+    match report.quarantine_note.as_deref() {
+        Some(QuarantineNote::WriteRefusal(master, refusal)) => format!(
+            "{refusal} [{master}]; {masters} {are} also in quarantine after a start or failover"
+        ),
+        Some(QuarantineNote::LongTtl(setting)) => {
+            format!(
+                "{} keeps {masters} {state}; {}",
+                name(*setting),
+                remedy(*setting)
+            )
+        }
+        None => format!(
+            "{masters} {are} {state}, because {they} may have forgotten locks; \
+             try again then, or use a longer wait"
+        ),
+    }
+}
+
+/// A suffix for a list of faults. It is empty unless a setting has lengthened a quarantine.
+pub(super) fn long_quarantine(report: &RoundReport) -> String {
+    report.long_ttl().map_or_else(String::new, |setting| {
         format!(
-            "{refusal} [{master}]; the masters are also in quarantine after a start or failover"
+            "; {} makes the quarantine that long; {}",
+            name(setting),
+            remedy(setting)
         )
-    } else if !soonest.is_zero() {
-        let soonest = Rounded(soonest);
-        format!(
-            "the masters are in quarantine for another {soonest} after a start or failover; use a longer wait"
-        )
-    } else if masters > 1 {
-        format!(
-            "{}; {needed} of {masters} masters are needed",
-            report.faults()
-        )
-    } else {
-        report.faults()
+    })
+}
+
+fn name(setting: LongTtl) -> String {
+    match setting {
+        LongTtl::Asked(ttl) => format!("a TTL of {}", Rounded(ttl)),
+        LongTtl::Configured(ttl) => format!("the configured `ttl` of {}", Rounded(ttl)),
+        LongTtl::Max(ttl) => format!("the configured `max_ttl` of {}", Rounded(ttl)),
+    }
+}
+
+/// A shorter quarantine is safe only once no client has long locks.
+fn remedy(setting: LongTtl) -> &'static str {
+    match setting {
+        LongTtl::Asked(_) | LongTtl::Configured(_) => {
+            "for long work, let all clients use the default TTL and `auto_extend` with `max_hold`"
+        }
+        LongTtl::Max(_) => {
+            "remove it once all clients use the default TTL and `auto_extend` with `max_hold`"
+        }
     }
 }

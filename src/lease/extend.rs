@@ -209,7 +209,7 @@ impl LeaseState {
             _ => Err(ExtendError::Unknown {
                 remaining: self.remaining(),
                 elapsed,
-                report: replies.report(),
+                report: replies.explain_quarantine(replies.report(), counter.extension.voting_on),
             }),
         };
         if !replies.is_complete() || !counter.extension.voted_no.is_empty() {

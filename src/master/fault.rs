@@ -135,6 +135,14 @@ impl Fault {
         }
     }
 
+    /// Whether the master may only need more time.
+    pub(crate) fn needs_time(&self) -> bool {
+        matches!(
+            self,
+            Fault::TimedOut { .. } | Fault::Silent { .. } | Fault::Quarantined { .. }
+        )
+    }
+
     /// The cause alone, for a message that already says that there is no connection.
     pub(crate) fn cause(&self) -> Arc<str> {
         match self {

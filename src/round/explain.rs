@@ -8,11 +8,12 @@ use tokio::time::{Instant, timeout_at};
 use super::read::{Reading, Verdict, View};
 use super::replies::Replies;
 use crate::coordinator::Masters;
-use crate::core::{Refusal, Terms, Vote, fnv1a};
+use crate::core::{Refusal, Terms, Ttl, Vote, fnv1a};
 use crate::error::{LockError, as_text};
 use crate::format::value::Value;
+use crate::master::Fault;
 use crate::master::read::Query;
-use crate::report::RoundReport;
+use crate::report::{QuarantineNote, RoundReport};
 use crate::timing::{PAGE_TIMEOUT, POLL_INTERVAL};
 
 impl Replies {
@@ -38,7 +39,7 @@ impl Replies {
                 resource,
                 needed,
                 elapsed,
-                report: self.with_write_refusal(report),
+                report: self.explain_quarantine(report, terms.ttl()),
             },
             Refusal::TooLate => LockError::ValidityUsedUp {
                 resource,
@@ -50,17 +51,25 @@ impl Replies {
         }
     }
 
-    /// Names a master that refuses writes, if there will be no quorum after the quarantine either.
-    fn with_write_refusal(&self, mut report: RoundReport) -> RoundReport {
+    /// Adds what a message must say about masters that are in quarantine for a lock with this TTL.
+    pub(crate) fn explain_quarantine(&self, mut report: RoundReport, ttl: Ttl) -> RoundReport {
+        if !report.has_fault(|fault| matches!(fault, Fault::Quarantined { .. })) {
+            return report;
+        }
         let masters = self.masters();
         let refusals: Vec<_> = masters
             .all
             .iter()
             .filter_map(|master| Some((master.address().clone(), master.write_refusal()?)))
             .collect();
-        if masters.settings.quorum.is_blocked_by(refusals.len()) {
-            report.write_refusal = refusals.into_iter().next().map(Box::new);
-        }
+        let note = if masters.settings.quorum.is_blocked_by(refusals.len()) {
+            let first = refusals.into_iter().next();
+            first.map(|(master, refusal)| QuarantineNote::WriteRefusal(master, refusal))
+        } else {
+            let setting = masters.settings.long_ttl(ttl.as_duration());
+            setting.map(QuarantineNote::LongTtl)
+        };
+        report.quarantine_note = note.map(Box::new);
         report
     }
 }

@@ -366,7 +366,10 @@ impl Replies {
         let reports = masters
             .zip(&self.slots)
             .map(|(master, slot)| slot.report(&**master));
-        RoundReport::new(reports.collect())
+        let mut report = RoundReport::new(reports.collect());
+        report.is_clock_paused =
+            report.has_fault(Fault::needs_time) && self.masters.clock.is_tokio_paused();
+        report
     }
 
     fn select(&self, wanted: impl Fn(&Slot) -> bool) -> MasterSet {

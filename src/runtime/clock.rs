@@ -53,6 +53,18 @@ impl Clock {
         )
     }
 
+    /// Whether the masters are real, but the caller's timers are paused, as with `start_paused`.
+    pub(crate) fn is_tokio_paused(self) -> bool {
+        if !matches!(self, Clock::System) || tokio::runtime::Handle::try_current().is_err() {
+            return false;
+        }
+        // tokio has no API for this. The loop is bounded, because the system's clock may be coarse.
+        let before = tokio::time::Instant::now();
+        let real = std::time::Instant::now();
+        let has_time_passed = (0..100).any(|_| !real.elapsed().is_zero());
+        has_time_passed && before.elapsed().is_zero()
+    }
+
     /// The wall-clock time since the Unix epoch. It never enters a lease.
     pub(crate) fn wall_time(self) -> Duration {
         let now = UNIX_EPOCH.elapsed().unwrap_or_default();

@@ -16,6 +16,7 @@ use crate::core::Backoff;
 use crate::error::{InvalidRequest, LockError};
 use crate::events::Event;
 use crate::master::Fault;
+use crate::report::RoundReport;
 use crate::round::claim::Claim;
 use crate::rounded::Rounded;
 use crate::runtime::mutex::lock;
@@ -308,12 +309,14 @@ impl Refusals {
     fn log(&mut self, refused: &LockError) {
         if !self.is_logged && matches!(refused, LockError::NoQuorum { .. }) {
             self.is_logged = true;
-            match self.no_quorum_for {
-                Duration::ZERO => tracing::warn!(%refused, "waiting for a quorum of masters"),
-                // The error's text is left out: it advises a longer wait, but this wait is long enough.
-                rest => {
-                    tracing::warn!(quarantine = %Rounded(rest), "waiting for a quorum of masters, after a start or failover")
-                }
+            let names_cause =
+                |report: &RoundReport| report.long_ttl().is_some() || report.is_clock_paused;
+            if self.no_quorum_for.is_zero() || refused.report().is_some_and(names_cause) {
+                tracing::warn!(%refused, "waiting for a quorum of masters");
+            } else {
+                // The error's text advises a longer wait, but this wait is long enough.
+                let quarantine = Rounded(self.no_quorum_for);
+                tracing::warn!(%quarantine, "waiting for a quorum of masters, after a start or failover");
             }
         } else if !self.met_half_written && matches!(refused, LockError::HalfWritten { .. }) {
             tracing::warn!(%refused, "waiting for a marker to be committed or removed");

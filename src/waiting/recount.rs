@@ -46,7 +46,10 @@ pub(super) async fn recount(
     else {
         return refused;
     };
-    let (takes, needed, attempt) = (claim.takes(), *needed, report.attempt);
+    let needed = *needed;
+    let attempt = report.attempt;
+    let ttl = claim.ttl();
+    let takes = claim.takes();
     if takes.agreed().len() >= needed {
         // A quorum granted the key, so the refusal came from a later round of the attempt.
         return refused;
@@ -56,7 +59,7 @@ pub(super) async fn recount(
     if !has_quorum(takes) {
         takes.time_out();
     }
-    *report = takes.report();
+    *report = takes.explain_quarantine(takes.report(), ttl);
     report.attempt = attempt;
     let is_transient = |fault: &Fault| matches!(fault, Fault::Silent { since } if *since < limit);
     match !is_taken || report.has_quorum_despite(needed, is_transient) {

@@ -210,3 +210,21 @@ async fn cluster_nodes_with_different_databases_are_refused() {
             .without("hunter2");
     }
 }
+
+/// Only the ports are replaced. The masters have just started, so this waits for their quarantine.
+#[tokio::test]
+async fn the_sample_of_the_manual_works_as_typed() {
+    let (host, fleet) = Host::with_masters(5).await;
+    let mut blocks = include_str!("../../../docs/settings.md").split("```");
+    let sample = blocks.find_map(|block| block.strip_prefix("toml\n"));
+    let mut sample = sample.unwrap().to_owned();
+    assert!(!sample.contains("ttl"), "{sample}");
+    for (port, url) in (7101..).zip(fleet.urls()) {
+        let shown = format!("\"redis://127.0.0.1:{port}\"");
+        assert!(sample.contains(&shown), "{sample}");
+        sample = sample.replace(&shown, &format!("{url:?}"));
+    }
+    host.write("config.toml", sample);
+    let ran = host.run("redquorum run a -- echo hello").await;
+    assert_eq!(ran.gave(0, "").out, "hello\n");
+}

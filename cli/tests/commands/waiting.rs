@@ -178,3 +178,28 @@ async fn one_of_ten_hosts_runs_a_job_with_a_minimum_hold() {
     assert_eq!(all.len(), 1, "{all:?}");
     all.remove(0).gave(0, "runs");
 }
+
+#[tokio::test]
+async fn a_long_ttl_is_named_as_the_cause_of_a_quarantine() {
+    for (setting, flag, cause) in [
+        ("", "--ttl 1h", "a TTL of 60 min"),
+        ("ttl = '1h'", "", "`ttl` of 60 min"),
+        ("max-ttl = '1h'", "", "`max_ttl` of 60 min"),
+    ] {
+        let (host, fleet) = Host::with_masters(1).await;
+        host.write(
+            "config.toml",
+            format!("masters = {:?}\n{setting}", fleet.urls()),
+        );
+        let _waiter = host.start(&format!("redquorum run a {flag} -- true 2>log"));
+        for wait in ["0s", "1m"] {
+            let command = format!("redquorum run a {flag} -w {wait} -- true");
+            host.run(&command)
+                .await
+                .gave(69, cause)
+                .gave(69, "--time-limit");
+        }
+        host.wait_for("log", cause).await;
+        host.wait_for("log", "--time-limit").await;
+    }
+}

@@ -1,4 +1,4 @@
-//! docs/troubleshooting.md is the snapshot of the twenty most common messages.
+//! docs/troubleshooting.md is the snapshot of the most common messages.
 
 use std::fmt::Display;
 use std::future::pending;
@@ -78,10 +78,12 @@ async fn of_masters() -> Vec<String> {
     let connected = client::connect(builder(hung.url())).await;
     hung.stop();
     let locked = Server::start_with(&["--requirepass", "secret"]).await;
+    let young = client::cold(Redlock::builder().masters([locked.url()]));
     let mut messages = vec![
         attempt(builder(gone.url())).await,
         failure(connected.lock("job").try_once().await),
-        attempt(Redlock::builder().masters([locked.url()]).ttl(60 * SECOND)).await,
+        failure(young.lock("job").try_once().await),
+        failure(young.lock("job").ttl(3_600 * SECOND).try_once().await),
         attempt(builder(format!("redis://{}", locked.addr()))).await,
         attempt(builder(format!("redis://:wrong@{}", locked.addr()))).await,
     ];
@@ -153,7 +155,7 @@ async fn the_manual_shows_the_messages_as_they_are() {
         of_the_command().await,
     ];
     let messages = groups.concat();
-    assert_eq!((messages.len(), shown.len()), (20, 20));
+    assert_eq!((messages.len(), shown.len()), (21, 21));
     for (message, shown) in messages.iter().zip(shown) {
         assert_eq!(normalised(message), shown);
     }

@@ -40,6 +40,10 @@ impl Builder {
     /// be several times the longest pause that is to be expected of the
     /// process, of the network and of a master.
     ///
+    /// **For "my work may take this long", use [`auto_extend`](crate::Request::auto_extend) with
+    /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks others
+    /// for an hour, and so does a server that has just started.
+    ///
     /// Setting a TTL turns the default of [`survive_failover`](Self::survive_failover) off.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.settings.ttl = ttl;
@@ -51,6 +55,10 @@ impl Builder {
     /// extensions; longer ones are refused. The
     /// [quarantine](Self::restart_quarantine) of a master that restarted lasts for
     /// this time.
+    ///
+    /// **With an hour, a server that has just started grants no lock for an hour.** Long work needs
+    /// no long TTL: use [`auto_extend`](crate::Request::auto_extend) with
+    /// [`max_hold`](Self::max_hold).
     ///
     /// It must be the same in all clients [if their TTLs differ](crate::guide::operations#different-ttls).
     pub fn max_ttl(mut self, longest: Duration) -> Self {

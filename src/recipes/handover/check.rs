@@ -188,7 +188,7 @@ impl Check<'_> {
             resource: as_text(&self.target.resource),
             needed,
             elapsed: replies.elapsed(),
-            report,
+            report: replies.explain_quarantine(report, terms.ttl()),
         }
     }
 }

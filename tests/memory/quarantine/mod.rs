@@ -1,5 +1,6 @@
 //! Masters that may have lost locks.
 
 mod max_pause;
+mod messages;
 mod reclaim;
 mod restarts;

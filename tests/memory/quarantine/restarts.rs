@@ -186,7 +186,7 @@ async fn s13_a_wait_that_ends_before_the_quarantine_is_refused_at_once() {
     assert_eq!(asked.elapsed(), Duration::ZERO);
     assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
     assert_eq!(quarantines(&refused)[1..], [Some(10 * SECOND); 2]);
-    let advice = "for another 10 s after a start or failover; use a longer wait";
+    let advice = "they may have forgotten locks; try again then, or use a longer wait";
     assert!(refused.to_string().contains(advice), "{refused}");
 
     drop(request.wait(10 * SECOND).await.unwrap());

@@ -37,7 +37,10 @@ async fn s13_a_wait_that_ends_before_the_quarantine_of_a_single_master_is_refuse
     let fault = refused.report().unwrap().first_fault();
     assert!(is_quarantined(fault), "{refused}");
     let message = refused.to_string();
-    assert!(message.contains("use a longer wait"), "{message}");
+    assert!(
+        message.contains("of 10 min keeps the server in quarantine"),
+        "{message}"
+    );
 }
 
 /// Three masters, of which the last is in quarantine.

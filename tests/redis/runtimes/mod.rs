@@ -1,6 +1,7 @@
 //! The caller's runtimes and threads.
 
 mod blocked;
+mod paused;
 mod several;
 
 use tokio::runtime::{Builder, Runtime};
