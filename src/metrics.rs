@@ -5,10 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use metrics::{
-    Gauge, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
-};
-
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::PerProcess;
 
@@ -20,39 +16,68 @@ const HELD: &str = "redquorum_locks_held";
 const WAITING: &str = "redquorum_requests_waiting";
 const CONNECTED: &str = "redquorum_master_connected";
 
-/// Describes the metrics to the recorder that is installed now.
+/// Runs a block with the items of `metrics` 0.24, and then with those of 0.25, since each version
+/// has a recorder of its own. Returns both results.
+///
+/// The other version is muted meanwhile, or a recorder that forwards to it would count twice.
+macro_rules! in_each_version {
+    ($block:block) => {
+        (
+            metrics_025::with_local_recorder(&metrics_025::NoopRecorder, || {
+                use metrics::*;
+                $block
+            }),
+            metrics::with_local_recorder(&metrics::NoopRecorder, || {
+                use metrics_025::*;
+                $block
+            }),
+        )
+    };
+}
+
+/// Describes the metrics to the recorders that are installed now.
 pub(crate) fn describe() {
-    describe_counter!(REQUESTS, "Lock requests that have ended, by outcome");
-    describe_histogram!(WAIT, Unit::Seconds, "Time from a request to its outcome");
-    describe_counter!(EXTENSIONS, "Lease extensions, by outcome");
-    describe_histogram!(
-        HOLD,
-        Unit::Seconds,
-        "Time from the winning attempt to the release or loss"
-    );
-    describe_gauge!(HELD, "Locks acquired and not yet released or found lost");
-    describe_gauge!(WAITING, "Requests that are waiting for a lock");
-    describe_gauge!(CONNECTED, "1 if the master is connected, else 0");
+    in_each_version!({
+        describe_counter!(REQUESTS, "Lock requests that have ended, by outcome");
+        describe_histogram!(WAIT, Unit::Seconds, "Time from a request to its outcome");
+        describe_counter!(EXTENSIONS, "Lease extensions, by outcome");
+        describe_histogram!(
+            HOLD,
+            Unit::Seconds,
+            "Time from the winning attempt to the release or loss"
+        );
+        describe_gauge!(HELD, "Locks acquired and not yet released or found lost");
+        describe_gauge!(WAITING, "Requests that are waiting for a lock");
+        describe_gauge!(CONNECTED, "1 if the master is connected, else 0");
+    });
 }
 
 /// Records the outcome of a lock request.
 pub(crate) fn request_ended(outcome: &'static str, waited: Duration) {
-    counter!(REQUESTS, "outcome" => outcome).increment(1);
-    histogram!(WAIT, "outcome" => outcome).record(waited);
+    in_each_version!({
+        counter!(REQUESTS, "outcome" => outcome).increment(1);
+        histogram!(WAIT, "outcome" => outcome).record(waited);
+    });
 }
 
 pub(crate) fn extended(outcome: &'static str) {
-    counter!(EXTENSIONS, "outcome" => outcome).increment(1);
+    in_each_version!({
+        counter!(EXTENSIONS, "outcome" => outcome).increment(1);
+    });
 }
 
 pub(crate) fn acquired() {
-    gauge!(HELD).increment(1);
+    in_each_version!({
+        gauge!(HELD).increment(1);
+    });
 }
 
 /// Records the end of a lease, and how long it was held.
 pub(crate) fn ended(reason: &'static str, held: Duration) {
-    gauge!(HELD).decrement(1);
-    histogram!(HOLD, "end" => reason).record(held);
+    in_each_version!({
+        gauge!(HELD).decrement(1);
+        histogram!(HOLD, "end" => reason).record(held);
+    });
 }
 
 /// Counts a connection to a master until it is dropped. The gauge is 1 while any `Redlock` of the process has one.
@@ -82,22 +107,26 @@ fn count_connections(master: &Arc<str>, change: isize) {
     let mut counts = lock(&COUNTS);
     let count = counts.entry(master.clone()).or_default();
     *count += change;
-    gauge!(CONNECTED, "master" => master.to_string()).set(u8::from(*count > 0));
+    in_each_version!({
+        gauge!(CONNECTED, "master" => master.to_string()).set(u8::from(*count > 0));
+    });
 }
 
 /// Counts a request as waiting until it is dropped.
-pub(crate) struct Waiting(Gauge);
+pub(crate) struct Waiting(metrics::Gauge, metrics_025::Gauge);
 
 impl Waiting {
     pub(crate) fn begin() -> Self {
-        let gauge = gauge!(WAITING);
-        gauge.increment(1);
-        Self(gauge)
+        let (older, newer) = in_each_version!({ gauge!(WAITING) });
+        older.increment(1);
+        newer.increment(1);
+        Self(older, newer)
     }
 }
 
 impl Drop for Waiting {
     fn drop(&mut self) {
         self.0.decrement(1);
+        self.1.decrement(1);
     }
 }

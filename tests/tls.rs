@@ -1,12 +1,11 @@
 //! Masters that are reached by TLS (`rediss://`); `make tls` runs this with each TLS
-//! feature alone.
+//! library alone.
 #![cfg(any(feature = "tls-rustls", feature = "tls-native-tls"))]
 #![allow(unreachable_pub)]
 
 #[path = "../docs/samples/tls.rs"]
 mod sample;
 
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -23,28 +22,6 @@ use support::wait::{LIMIT, LONG_TTL, finished};
 
 /// The server asks for no client certificate.
 const NO_CLIENTS: [&str; 2] = ["tls-auth-clients", "no"];
-
-/// Has the server listen with TLS too, under this certificate; returns the URL.
-async fn serve(server: &Server, authority: &Authority, name: &str, options: &[&str]) -> String {
-    let text = |path: &Path| path.to_str().expect("a path in UTF-8").to_owned();
-    loop {
-        let port = free_port();
-        let mut set = redis::cmd("CONFIG");
-        set.arg("SET").arg(options);
-        set.arg("tls-cert-file")
-            .arg(text(&authority.certificate(name)));
-        set.arg("tls-key-file").arg(text(&authority.key(name)));
-        set.arg("tls-ca-cert-file")
-            .arg(text(&authority.certificate("authority")));
-        set.arg("tls-port").arg(port);
-        let set: redis::RedisResult<()> = set.query_async(&mut server.connection().await).await;
-        match set {
-            Ok(()) => return format!("rediss://127.0.0.1:{port}"),
-            Err(error) if error.to_string().contains("Unable to listen") => {}
-            Err(error) => panic!("redis-server with TLS is needed: {error}"),
-        }
-    }
-}
 
 /// A client that trusts the authority, and has no certificate.
 fn trusting(url: &str, authority: &Authority) -> Client {
@@ -72,7 +49,9 @@ async fn fault(builder: Builder) -> String {
 #[tokio::test]
 async fn a_lock_is_taken_and_released_with_the_client_certificate_that_a_server_demands() {
     let (server, authority) = (Server::start().await, Authority::new());
-    let url = serve(&server, &authority, "here", &["tls-auth-clients", "yes"]).await;
+    let url = authority
+        .serve(&server, "here", &["tls-auth-clients", "yes"])
+        .await;
     let read = |path| std::fs::read(path).unwrap();
     let client = sample::client(
         &url,
@@ -99,20 +78,22 @@ async fn a_lock_is_taken_and_released_with_the_client_certificate_that_a_server_
 async fn a_server_may_be_too_old_for_tls_1_3() {
     let (server, authority) = (Server::start().await, Authority::new());
     let old = ["tls-protocols", "TLSv1.2"];
-    let url = serve(&server, &authority, "here", &[NO_CLIENTS, old].concat()).await;
+    let url = authority
+        .serve(&server, "here", &[NO_CLIENTS, old].concat())
+        .await;
     take_and_release(support::builder().redis_clients([trusting(&url, &authority)])).await;
 }
 
 #[tokio::test]
 async fn a_certificate_that_is_not_trusted_is_named_as_the_cause() {
     let (server, authority) = (Server::start().await, Authority::new());
-    let url = serve(&server, &authority, "here", &NO_CLIENTS).await;
+    let url = authority.serve(&server, "here", &NO_CLIENTS).await;
     let unknown = fault(support::builder().masters([&url])).await;
     assert!(
         unknown.contains("UnknownIssuer") || unknown.contains("certificate verify failed"),
         "{unknown}"
     );
-    let url = serve(&server, &authority, "elsewhere", &NO_CLIENTS).await;
+    let url = authority.serve(&server, "elsewhere", &NO_CLIENTS).await;
     let elsewhere = fault(support::builder().redis_clients([trusting(&url, &authority)])).await;
     assert!(
         elsewhere.contains("not valid for name") || elsewhere.contains("mismatch"),
@@ -154,12 +135,12 @@ async fn a_refused_certificate_comes_with_the_remedy() {
         ("v1", "subjectAltName=DNS:"),
         ("elsewhere", "subjectAltName=DNS:"),
     ] {
-        let url = serve(&server, &authority, name, &NO_CLIENTS).await;
+        let url = authority.serve(&server, name, &NO_CLIENTS).await;
         let fault = fault(trusting.clone().masters([url])).await;
         assert!(fault.contains(remedy), "{name}: {fault}");
     }
 
-    let url = [serve(&server, &authority, "here", &NO_CLIENTS).await];
+    let url = [authority.serve(&server, "here", &NO_CLIENTS).await];
     let unknown = fault(support::builder().masters(&url)).await;
     assert!(unknown.contains("tls-ca-file"), "{unknown}");
     for (certificate, key, remedy) in [
@@ -195,7 +176,7 @@ async fn a_stale_variable_beside_a_ca_file_is_ignored_or_named() {
         return;
     }
     let (server, authority) = (Server::start().await, Authority::new());
-    let url = serve(&server, &authority, "here", &NO_CLIENTS).await;
+    let url = authority.serve(&server, "here", &NO_CLIENTS).await;
     let (missing, invalid) = (
         authority.certificate("missing"),
         authority.certificate("invalid"),
@@ -226,7 +207,7 @@ async fn ssl_cert_file_names_an_authority_for_urls_but_not_beside_those_of_mozil
         return;
     }
     let (server, authority) = (Server::start().await, Authority::new());
-    let url = serve(&server, &authority, "here", &NO_CLIENTS).await;
+    let url = authority.serve(&server, "here", &NO_CLIENTS).await;
     let file = authority.certificate("authority");
     process::assert_passes(process::test(NAME, &url).env("SSL_CERT_FILE", file)).await;
 }
@@ -246,7 +227,9 @@ async fn the_crypto_provider_of_the_program_is_used() {
     }
     let (server, authority) = (Server::start().await, Authority::new());
     let other = ["tls-ciphersuites", "TLS_AES_256_GCM_SHA384"];
-    let url = serve(&server, &authority, "here", &[NO_CLIENTS, other].concat()).await;
+    let url = authority
+        .serve(&server, "here", &[NO_CLIENTS, other].concat())
+        .await;
     process::assert_passes(&mut process::test(NAME, &url)).await;
 }
 
@@ -303,7 +286,7 @@ async fn masters_sentinels_and_clusters_work_with_certificate_files() {
                 "localhost"
             };
             let primary = Server::start().await;
-            let served = serve(&primary, &authority, name, &[]).await;
+            let served = authority.serve(&primary, name, &[]).await;
             let port = served.rsplit(':').next().unwrap().parse().unwrap();
             args.extend(["--tls-replication", "yes"]);
             let _sentinel = support::sentinels::watching(port, &args).await;
@@ -324,8 +307,7 @@ async fn masters_sentinels_and_clusters_work_with_certificate_files() {
 #[tokio::test]
 async fn certificate_files_are_checked_at_once_and_read_again_when_replaced() {
     let (server, authority) = (Server::start().await, Authority::new());
-    let builder =
-        support::builder().masters([serve(&server, &authority, "here", &NO_CLIENTS).await]);
+    let builder = support::builder().masters([authority.serve(&server, "here", &NO_CLIENTS).await]);
     let (certificate, key) = (authority.certificate("here"), authority.key("here"));
     for wrong in [
         builder.clone().tls_ca_file(&key),

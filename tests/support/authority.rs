@@ -5,6 +5,9 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
+use crate::port::free_port;
+use crate::server::Server;
+
 /// The parts of the certificates that say what they are for.
 const CONFIG: &str = "\
 [req]
@@ -49,6 +52,27 @@ impl Authority {
     /// The file of its key.
     pub fn key(&self, name: &str) -> PathBuf {
         self.path(&format!("{name}.key"))
+    }
+
+    /// Has the server listen with TLS too, under this certificate; returns the URL.
+    pub async fn serve(&self, server: &Server, name: &str, options: &[&str]) -> String {
+        let text = |path: &Path| path.to_str().expect("a path in UTF-8").to_owned();
+        loop {
+            let port = free_port();
+            let mut set = redis::cmd("CONFIG");
+            set.arg("SET").arg(options);
+            set.arg("tls-cert-file").arg(text(&self.certificate(name)));
+            set.arg("tls-key-file").arg(text(&self.key(name)));
+            set.arg("tls-ca-cert-file")
+                .arg(text(&self.certificate("authority")));
+            set.arg("tls-port").arg(port);
+            let set: redis::RedisResult<()> = set.query_async(&mut server.connection().await).await;
+            match set {
+                Ok(()) => return format!("rediss://127.0.0.1:{port}"),
+                Err(error) if error.to_string().contains("Unable to listen") => {}
+                Err(error) => panic!("redis-server with TLS is needed: {error}"),
+            }
+        }
     }
 
     fn path(&self, file: &str) -> PathBuf {

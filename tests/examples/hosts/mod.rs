@@ -4,6 +4,9 @@
 mod checkout;
 mod pool;
 
+mod metrics;
+mod tls;
+
 use std::path::Path;
 use std::process::Command;
 

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::credentials::{CredentialSources, Login, Logins};
+use super::crypto::Crypto;
 use super::endpoint::{Endpoint, with_address};
 use super::files::FileError;
 use super::tls::{Tls, TlsFiles};
@@ -35,6 +36,7 @@ pub(crate) struct Dialer {
     pub(crate) timeouts: Timeouts,
     logins: Logins,
     tls: Tls,
+    crypto: Crypto,
     /// A TLS dial may read the system's certificates, which the redis crate does synchronously.
     /// That must not hold up the thread that extends locks, nor a worker of the caller.
     tls_threads: Offload,
@@ -50,6 +52,7 @@ impl Dialer {
             timeouts,
             logins: Logins::new(credentials, timeouts.provider())?,
             tls: Tls::new(tls)?,
+            crypto: Crypto::default(),
             tls_threads: Offload::new("the TLS set-up, which reads the system's trust store,"),
         })
     }
@@ -213,6 +216,7 @@ impl Dialer {
         let is_tls = matches!(info.addr(), ConnectionAddr::TcpTls { .. });
         let opening = Connection::open(info, config);
         let connection = if is_tls {
+            let opening = self.crypto.clone().dial(opening);
             self.tls_threads
                 .run(&endpoint.name(), Handle::current(), opening)
                 .await??

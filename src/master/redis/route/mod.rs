@@ -6,10 +6,12 @@
 //! | `discovery/`, `node.rs`, `peers.rs`, `cluster.rs` | where a master that can move is now |
 //! | `dialer.rs`, `endpoint.rs` | opening a connection to any server |
 //! | `credentials.rs`, `tls.rs`, `files.rs` | passwords, tokens and certificates |
+//! | `crypto.rs` | the crypto provider of rustls |
 
 mod cluster;
 pub(super) mod connection;
 mod credentials;
+mod crypto;
 mod dialer;
 mod discovery;
 mod endpoint;

@@ -1,4 +1,4 @@
-//! TLS set-up: the CA file, the client certificate and the crypto provider.
+//! TLS set-up: the CA file and the client certificate.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -61,14 +61,6 @@ impl Tls {
         let ConnectionAddr::TcpTls { tls_params, .. } = &mut address else {
             return info;
         };
-        // rustls panics in a program with no provider or with two. Install one as late as possible, so that the program can install
-        // its own first. An error only means that it did.
-        #[cfg(feature = "tls-rustls")]
-        #[allow(
-            deprecated,
-            reason = "newer rustls prefers post-quantum providers, which a program can install first"
-        )]
-        let _ = rustls::crypto::ring::default_provider().install_default();
         if tls_params.is_none()
             && let Some(ConnectionAddr::TcpTls {
                 tls_params: loaded, ..
@@ -106,7 +98,7 @@ fn read_pem(path: &Path, label: &str) -> Result<Vec<u8>, FileError> {
 }
 
 /// The parser's error is dropped, because it may quote a line of the key.
-#[cfg(any(feature = "tls-rustls", feature = "tls-native-tls"))]
+#[cfg(any(feature = "tls-rustls-no-provider", feature = "tls-native-tls"))]
 fn parse(root_cert: Option<Vec<u8>>, client: Option<(Vec<u8>, Vec<u8>)>) -> Option<ConnectionAddr> {
     use ::redis::{Client, ClientTlsConfig, TlsCertificates};
 
@@ -122,7 +114,7 @@ fn parse(root_cert: Option<Vec<u8>>, client: Option<(Vec<u8>, Vec<u8>)>) -> Opti
     Some(client.get_connection_info().addr().clone())
 }
 
-#[cfg(not(any(feature = "tls-rustls", feature = "tls-native-tls")))]
+#[cfg(not(any(feature = "tls-rustls-no-provider", feature = "tls-native-tls")))]
 fn parse(_: Option<Vec<u8>>, _: Option<(Vec<u8>, Vec<u8>)>) -> Option<ConnectionAddr> {
     None
 }

@@ -102,10 +102,16 @@ fn check_text(url: &str) -> Result<(), &'static str> {
     let Some((scheme, rest)) = url.split_once("://") else {
         return Ok(());
     };
-    let speaks_tls = cfg!(any(feature = "tls-rustls", feature = "tls-native-tls"));
+    let speaks_tls = cfg!(any(
+        feature = "tls-rustls-no-provider",
+        feature = "tls-native-tls"
+    ));
     match &*scheme.to_ascii_lowercase() {
         "rediss" | "valkeys" if !speaks_tls => {
-            return Err("rediss:// needs the feature tls-rustls or tls-native-tls of this crate");
+            return Err(
+                "rediss:// needs a feature of redquorum: tls-rustls-no-provider if the program \
+                 already uses rustls, or else tls-rustls or tls-native-tls",
+            );
         }
         "redis" | "rediss" | "valkey" | "valkeys" => {}
         other if other.contains("sentinel") || other.contains("cluster") => {

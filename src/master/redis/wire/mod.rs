@@ -7,4 +7,5 @@ pub(super) mod protocol;
 pub(super) mod refusal;
 pub(super) mod script;
 pub(super) mod server_error;
+pub(super) mod tls_features;
 pub(super) mod words;

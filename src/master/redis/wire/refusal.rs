@@ -4,6 +4,7 @@ use ::redis::{ErrorKind, RedisError};
 
 use super::protocol::describe;
 use super::server_error::ServerError;
+use super::tls_features::rustls_trusts_system;
 use crate::master::Fault;
 
 const REISSUE: &str = "reissue the server's certificate with the extensions basicConstraints=critical,CA:FALSE and \
@@ -14,6 +15,26 @@ const TRUST: &str = "set tls-ca-file to the authority's certificate, or if you c
 
 const SYSTEM_STORE: &str = "the system's CA certificates are read even if tls-ca-file is set: unset SSL_CERT_FILE and \
     SSL_CERT_DIR, or repair the files";
+
+const TRUST_IN_MIX: &str = "set tls-ca-file to the authority's certificate: the redis crate \
+    ignores the system's authorities, because the program enables its feature tokio-rustls-comp \
+    beside tokio-native-tls-comp or tls-rustls-webpki-roots";
+
+const REISSUE_IN_MIX: &str = "reissue the server's certificate with the extensions \
+    basicConstraints=critical,CA:FALSE and subjectAltName: the redis crate's feature \
+    tokio-rustls-comp needs them, and overrides tokio-native-tls-comp";
+
+pub(crate) const NO_PROVIDER: &str = if cfg!(feature = "tls-rustls-no-provider") {
+    "rustls has no crypto provider, and picks one only if exactly one of its features aws-lc-rs and \
+     ring is on (call CryptoProvider::install_default at the start of main; a program without \
+     rustls of its own needs redquorum's feature tls-rustls)"
+} else {
+    "rustls has no crypto provider, and the program enables the redis crate's feature \
+     tokio-rustls-comp, which overrides tls-native-tls (use redquorum's feature tls-rustls instead)"
+};
+
+const NO_INSECURE: &str = "the URL skips the verification, for which rustls needs the feature \
+    tls-rustls-insecure of the redis crate 1.x (enable it, or verify the server with tls-ca-file)";
 
 /// Parts of TLS errors, which the redis crate passes on only as text. The first match counts.
 const TLS_REMEDIES: &[(&str, &str)] = &[
@@ -28,6 +49,10 @@ const TLS_REMEDIES: &[(&str, &str)] = &[
     (
         "InvalidClientConfig: invalid peer certificate",
         "reissue the client certificate as X.509 version 3, for example with the extension extendedKeyUsage=clientAuth",
+    ),
+    (
+        "alert: ProtocolVersion",
+        "allow TLS 1.3 on the server, or enable the feature tls12 of rustls",
     ),
     ("CaUsedAsEndEntity", REISSUE),
     ("UnsupportedCertVersion", REISSUE),
@@ -95,6 +120,11 @@ pub(crate) fn of_step(error: &RedisError, rule: &str) -> Fault {
 
 /// Why a connection could not be set up.
 pub(crate) fn of_connecting(error: &RedisError) -> Fault {
+    if let Some(cause) = missing_feature(error) {
+        return Fault::Untrusted {
+            cause: cause.into(),
+        };
+    }
     let common = match ServerError::of(error) {
         Some(ServerError::NoAuth) => {
             Some("the server needs a password (write the URL as redis://:password@host)")
@@ -113,7 +143,7 @@ pub(crate) fn of_connecting(error: &RedisError) -> Fault {
     if let Some(cause) = common {
         return Fault::unreachable(cause);
     }
-    let cause = match tls_remedy(error) {
+    let cause = match tls_remedy(error).map(for_features) {
         Some(remedy) => format!("{} ({remedy})", describe(error)),
         None => describe(error),
     };
@@ -122,6 +152,26 @@ pub(crate) fn of_connecting(error: &RedisError) -> Fault {
             cause: cause.into(),
         },
         false => unusable(&cause).unwrap_or_else(|| Fault::unreachable(cause)),
+    }
+}
+
+/// Why this program can't make the TLS connection, whatever the server does.
+fn missing_feature(error: &RedisError) -> Option<&'static str> {
+    let text = error.to_string();
+    match error.kind() {
+        ErrorKind::InvalidClientConfig if text.contains(NO_PROVIDER) => Some(NO_PROVIDER),
+        ErrorKind::InvalidClientConfig if text.contains("tls-rustls-insecure") => Some(NO_INSECURE),
+        _ => None,
+    }
+}
+
+/// Replaces the advice to skip the verification if the program's features may be the cause.
+fn for_features(remedy: &'static str) -> &'static str {
+    let is_mix = !rustls_trusts_system() && !cfg!(feature = "tls-rustls-webpki-roots");
+    match remedy {
+        TRUST if is_mix => TRUST_IN_MIX,
+        REISSUE if is_mix => REISSUE_IN_MIX,
+        _ => remedy,
     }
 }
 

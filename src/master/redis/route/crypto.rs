@@ -1,0 +1,60 @@
+//! The crypto provider of rustls. The redis crate uses the default one, and panics without it.
+
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use ::redis::{ErrorKind, RedisResult};
+use futures::FutureExt;
+
+use crate::master::redis::wire::refusal::NO_PROVIDER;
+
+#[derive(Clone, Default)]
+pub(super) struct Crypto {
+    /// Keeps each retry from panicking again.
+    has_panicked: Arc<AtomicBool>,
+}
+
+impl Crypto {
+    /// Runs a TLS dial, or fails if rustls has no provider.
+    ///
+    /// Two cases show only as a panic: rustls has the feature `custom-provider`, or another crate
+    /// has made the redis crate use rustls, which is then no dependency of ours.
+    pub(super) async fn dial<T>(
+        self,
+        dial: impl Future<Output = RedisResult<T>>,
+    ) -> RedisResult<T> {
+        // As late as possible, so that the program can install its own first. An error only means
+        // that it did.
+        #[cfg(feature = "tls-rustls")]
+        #[allow(
+            deprecated,
+            reason = "newer rustls prefers post-quantum providers, which a program can install first"
+        )]
+        let _ = rustls::crypto::ring::default_provider().install_default();
+
+        let no_provider = || Err((ErrorKind::InvalidClientConfig, NO_PROVIDER).into());
+        if self.lacks_provider() {
+            return no_provider();
+        }
+        let caught = AssertUnwindSafe(dial).catch_unwind().await;
+        caught.unwrap_or_else(|panic| {
+            let message = panic.downcast_ref::<String>();
+            if !message.is_some_and(|message| message.contains("CryptoProvider")) {
+                resume_unwind(panic);
+            }
+            self.has_panicked.store(true, Ordering::Relaxed);
+            no_provider()
+        })
+    }
+
+    fn lacks_provider(&self) -> bool {
+        #[cfg(feature = "tls-rustls-no-provider")]
+        if rustls::crypto::CryptoProvider::get_default().is_some() {
+            return false;
+        } else if !crate::master::redis::wire::tls_features::has_one_provider() {
+            return true;
+        }
+        self.has_panicked.load(Ordering::Relaxed)
+    }
+}
