@@ -86,6 +86,14 @@ pages! {
 #[doc = include_str!("../docs/samples/guarded_update.rs")]
 /// ```
 ///
+/// # `textbook.rs`
+///
+/// The classic Redlock, with each of its settings:
+///
+/// ```ignore
+#[doc = include_str!("../examples/textbook.rs")]
+/// ```
+///
 /// # `tls.rs`
 ///
 /// Masters with client certificates:
