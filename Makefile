@@ -43,7 +43,7 @@ interop: ## Run the tests against released versions and other libraries on the s
 	cargo $(UNOPTIMISED) test --locked -p redquorum-benches
 	scripts/test-matching --test commands -- interop_ --ignored
 
-tls: ## Take locks over TLS, with each TLS library alone
+tls: ## Take locks over TLS, with each TLS feature alone
 	scripts/test-tls
 
 model: ## Run the model checker with larger bounds

@@ -1,5 +1,5 @@
 //! Masters that are reached by TLS (`rediss://`); `make tls` runs this with each TLS
-//! library alone.
+//! feature alone.
 #![cfg(any(feature = "tls-rustls", feature = "tls-native-tls"))]
 #![allow(unreachable_pub)]
 

@@ -96,7 +96,8 @@ pub enum Fault {
         /// What an operator can do.
         remedy: &'static str,
     },
-    /// It was not asked: its TLS certificate is rejected, and this client has never logged in there. Later on that is
+    /// It was not asked: its TLS certificate is rejected, or the program lacks a crypto provider or
+    /// a TLS feature, and this client has never logged in there. Later on that is
     /// [`Unreachable`](Self::Unreachable), because certificates rotate.
     #[error("{cause}")]
     #[non_exhaustive]
