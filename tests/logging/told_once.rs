@@ -100,6 +100,22 @@ async fn each_loss_and_return_of_a_vote_is_one_line_for_all_connections() {
 }
 
 #[tokio::test]
+async fn the_quarantine_after_an_outage_is_logged_once() {
+    let log = Log::of_process();
+    let mut server = Server::start().await;
+    let address = server.addr();
+    server.kill();
+    let builder = redquorum::Redlock::builder().masters([server.url()]);
+    let redlock = client::cold(builder.ttl(Duration::from_secs(3)));
+    redlock.masters().await;
+    let count = |words| log.count(address, words);
+    eventually("the outage is logged", async || count("no vote") > 0).await;
+    server.restart().await;
+    eventually("the return is logged", async || count("votes again") > 0).await;
+    assert_eq!(count("in quarantine"), 1);
+}
+
+#[tokio::test]
 async fn a_permission_that_a_script_lacks_is_logged_once() {
     let log = Log::of_process();
     for denied in ["-publish", "-zadd"] {

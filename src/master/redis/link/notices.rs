@@ -20,6 +20,8 @@ struct Vote {
     /// On how many connections the master has no vote.
     failing: usize,
     is_logged_as_lost: bool,
+    /// Whether a quarantine was logged since the master last voted.
+    is_quarantine_logged: bool,
 }
 
 impl Notices {
@@ -79,9 +81,13 @@ impl VoteLog<'_> {
         vote.failing -= usize::from(self.is_failing);
         self.is_failing = fault.is_some();
         vote.failing += usize::from(self.is_failing);
-        if vote.is_logged_as_lost == (vote.failing > 0) {
+        // Without a line of its own, a quarantine would look like more of the outage before it.
+        let is_new_quarantine =
+            matches!(fault, Some(Fault::Quarantined { .. })) && !vote.is_quarantine_logged;
+        if vote.is_logged_as_lost == (vote.failing > 0) && !is_new_quarantine {
             return;
         }
+        vote.is_quarantine_logged = is_new_quarantine;
         vote.is_logged_as_lost = vote.failing > 0;
         let master = &self.notices.master;
         match fault {
