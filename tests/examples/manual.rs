@@ -31,12 +31,16 @@ fn it_shows_the_code_of_the_examples() {
 fn the_page_for_one_server_shows_the_code_of_its_host() {
     let page = include_str!("../../docs/one-server.md");
     let ported = include_str!("../hosts/pool/src/ported.rs");
-    let (_comment, code) = ported.split_once("\n\n").unwrap();
+    let handler = include_str!("../memory/api/one_server/handler.rs");
+    let tested = [ported, handler].map(|file| {
+        let (_comment, code) = file.split_once("\n\n").unwrap();
+        code.replace("pub(crate) ", "")
+    });
     let samples: Vec<_> = page
         .split("```")
         .filter_map(|block| block.strip_prefix("rust\n"))
         .collect();
-    assert_eq!(samples, [code.replace("pub(crate) ", "")]);
+    assert_eq!(samples, tested);
 
     let host = include_str!("../hosts/pool/src/main.rs");
     for call in [

@@ -1,15 +1,18 @@
-//! What `docs/one-server.md` and `docs/migrating.md` say of long work and of `max_ttl`.
+//! What `docs/one-server.md` and `docs/migrating.md` say of handlers, drains, long work and of `max_ttl`.
 
+mod handler;
 #[path = "../../hosts/pool/src/ported.rs"]
-#[expect(dead_code, reason = "`configure` is for real servers")]
+#[expect(dead_code, reason = "`configure` and `connect` are for real servers")]
 mod ported;
 
 use std::future::pending;
 use std::time::Duration;
 
 use redquorum::{LockError, MemoryMaster, Redlock};
-use tokio::time::{Instant, sleep};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
 
+use self::handler::spawn_or_skip;
 use self::ported::run_or_skip;
 use crate::setup::*;
 
@@ -143,4 +146,56 @@ async fn s13_a_restart_during_the_removal_of_max_ttl_gives_no_second_holder() {
             assert_eq!(taken > OLD_TTL, is_extended, "{taken:?}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_work_of_a_dropped_handler_finishes_while_others_skip() {
+    let redlock = redlock(&masters::<1>());
+    let (finish, finished) = oneshot::channel();
+    let handler = spawn_or_skip(&redlock, KEY, async {
+        sleep(3 * TTL).await;
+        finish.send(()).unwrap();
+        Ok(())
+    });
+    timeout(ms(100), handler).await.unwrap_err();
+    sleep(2 * TTL).await;
+    let rival = || spawn_or_skip(&redlock, KEY, async { Ok(()) });
+    assert!(!timeout(ms(100), rival()).await.unwrap().unwrap());
+    finished.await.expect("the work has finished");
+    sleep(ms(100)).await;
+    assert!(rival().await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handler_takes_neither_failed_work_nor_an_outage_for_a_skip() {
+    let masters = masters::<1>();
+    let redlock = redlock(&masters);
+    let work = async { anyhow::bail!("no feed") };
+    spawn_or_skip(&redlock, KEY, work).await.unwrap_err();
+    masters[0].kill();
+    let work = async { Ok(()) };
+    spawn_or_skip(&redlock, KEY, work).await.unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_that_is_too_short_fails_and_stops_only_spawned_work() {
+    let redlock = redlock(&masters::<1>());
+    let work = || async {
+        sleep(3 * TTL).await;
+        Ok(())
+    };
+    let guarded = run_or_skip(&redlock, "guarded", work());
+    let spawned = spawn_or_skip(&redlock, "spawned", work());
+    let draining = async {
+        sleep(ms(100)).await;
+        redlock.drain(TTL).await.unwrap_err();
+    };
+    let ticking = async {
+        redlock.shutting_down().await;
+        attempt(&redlock).await.unwrap_err();
+        assert!(redlock.masters().await.has_quorum());
+    };
+    let (guarded, spawned, ..) = tokio::join!(guarded, spawned, draining, ticking);
+    assert!(guarded.unwrap());
+    spawned.unwrap_err();
 }

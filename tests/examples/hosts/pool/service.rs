@@ -19,6 +19,16 @@ impl Service {
         Self::of(host("pool").args([mode, url, feed]))
     }
 
+    /// A service that asks for no lock until the file is dropped.
+    pub(super) async fn idle(mode: &str, url: &str) -> (Self, NamedTempFile) {
+        let idle_while = NamedTempFile::new().unwrap();
+        let mut command = host("pool");
+        command.env("IDLE_WHILE", idle_while.path());
+        let service = Self::of(command.args([mode, url, "idle"]));
+        service.has("started").await;
+        (service, idle_while)
+    }
+
     fn of(command: &mut Command) -> Self {
         let log = Log::new();
         let program = Program::start(command, &log);

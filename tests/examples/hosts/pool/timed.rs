@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use tokio::time::sleep;
 
 use super::service::{Holder, Service};
 use crate::support::machine;
@@ -36,12 +37,37 @@ async fn after_a_restart_locks_return_in_time_and_a_holder_has_no_rival() {
     join_all(cases).await;
 }
 
-async fn restart(choice: Choice, stop: Stop) {
-    let (mode, limit) = match choice {
+#[tokio::test]
+#[ignore = "make test-hosts"]
+async fn the_times_hold_for_a_service_that_has_not_locked_yet() {
+    let _alone = machine::alone().await;
+    let refusals = join_all([Choice::Flush, Choice::MaxPause].map(refusals_after_idling)).await;
+    assert_eq!(refusals, [0, 0]);
+}
+
+async fn refusals_after_idling(choice: Choice) -> usize {
+    let (mode, limit) = mode_and_limit(choice);
+    let mut server = start_server(choice).await;
+    // The first quarantine has to pass without a client, which would leave its mark.
+    sleep(Duration::from_secs(12)).await;
+    let (service, idling) = Service::idle(mode, &server.url()).await;
+    server.restart().await;
+    sleep(limit).await;
+    drop(idling);
+    service.has("imported").await;
+    service.count("failed")
+}
+
+fn mode_and_limit(choice: Choice) -> (&'static str, Duration) {
+    match choice {
         Choice::Default => ("ported", Duration::from_secs(12)),
         Choice::Flush => ("ported", Duration::from_secs(2)),
         Choice::MaxPause => ("max-pause", Duration::from_secs(5)),
-    };
+    }
+}
+
+async fn restart(choice: Choice, stop: Stop) {
+    let (mode, limit) = mode_and_limit(choice);
     let mut server = start_server(choice).await;
     let url = server.url();
     let running = Service::start(mode, &url, "running");

@@ -3,7 +3,8 @@
 //!
 //!     host-pool MODE URL FEED
 //!
-//! While the file that `SLOW_WHILE` names exists, an import does not end.
+//! While the file that `SLOW_WHILE` names exists, an import does not end. While that of
+//! `IDLE_WHILE` exists, the first import does not begin.
 
 mod old;
 mod ported;
@@ -28,7 +29,9 @@ async fn main() -> anyhow::Result<()> {
     };
     let mut terminate = signal(SignalKind::terminate())?;
     let pool = Config::from_url(url).create_pool(Some(Runtime::Tokio1))?;
-    let redlock = redlock(mode, url)?;
+    let redlock = redlock(mode, url).await?;
+    println!("started");
+    wait_while("IDLE_WHILE").await?;
     let key = format!("lock:{feed}");
     loop {
         let work = import(&pool, feed);
@@ -54,7 +57,7 @@ async fn main() -> anyhow::Result<()> {
 }
 
 /// The client of a ported service, with one of the settings that the manual offers.
-fn redlock(mode: &str, url: &str) -> anyhow::Result<Option<Redlock>> {
+async fn redlock(mode: &str, url: &str) -> anyhow::Result<Option<Redlock>> {
     let builder = ported::configure(url);
     let builder = match mode {
         "old" => return Ok(None),
@@ -64,7 +67,7 @@ fn redlock(mode: &str, url: &str) -> anyhow::Result<Option<Redlock>> {
         "development" => builder.restart_quarantine(false),
         _ => bail!("there is no mode {mode}"),
     };
-    Ok(Some(builder.build()?))
+    Ok(Some(ported::connect(builder).await?))
 }
 
 /// Counts the import in a way that loses an update if two overlap.
@@ -73,13 +76,19 @@ async fn import(pool: &Pool, feed: &str) -> anyhow::Result<()> {
     let count: Option<u64> = pool.get().await?.get(&counter).await?;
     println!("importing");
     sleep(WORK).await;
-    if let Some(file) = std::env::var_os("SLOW_WHILE") {
+    wait_while("SLOW_WHILE").await?;
+    let count = count.unwrap_or(0) + 1;
+    Ok(pool.get().await?.set(&counter, count).await?)
+}
+
+/// Waits while the file that this variable names exists.
+async fn wait_while(variable: &str) -> anyhow::Result<()> {
+    if let Some(file) = std::env::var_os(variable) {
         while std::fs::exists(&file)? {
             sleep(WORK).await;
         }
     }
-    let count = count.unwrap_or(0) + 1;
-    Ok(pool.get().await?.set(&counter, count).await?)
+    Ok(())
 }
 
 /// Processes with a fixed pause could fall into step, and never meet.

@@ -1,10 +1,18 @@
 //! The code of `docs/one-server.md`, letter for letter but for `pub(crate)`.
 
 use redquorum::{Builder, Redlock};
+use std::future::Future;
 use std::time::Duration;
 
 pub(crate) fn configure(url: &str) -> Builder {
     Redlock::builder().masters([url])
+}
+
+pub(crate) async fn connect(builder: Builder) -> anyhow::Result<Redlock> {
+    let redlock = builder.build()?;
+    // `build` does not connect. This does, and it also returns if the server is down.
+    redlock.masters().await;
+    Ok(redlock)
 }
 
 /// Does the work and returns true, or returns false if somebody else holds the lock.
