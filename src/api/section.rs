@@ -63,7 +63,7 @@ where
 {
     let lease = LeaseHandle::of_all(guards);
     let activity = guards[0].state().claim().coordinator.activity();
-    let unfinished = Unfinished(&guards[0]);
+    let unfinished = Unfinished::new(&guards[0]);
     let ended = {
         let mut section = pin!(section(lease.clone()));
         tokio::select! {

@@ -122,8 +122,8 @@ impl Redlock {
     ///
     /// [`ShutdownError`] if step 3 dropped a section, or not everything was released at the limit.
     /// Also if a runtime has ended with an unfinished section, even before this call. A section that
-    /// your own code cancels, by a timeout, an abort or dropping a `LocalSet` inside a running
-    /// runtime, is only logged.
+    /// your own code cancels, by a timeout or an abort that it awaits, is only logged. So is one
+    /// whose `LocalSet` is dropped in the context of a runtime that has not ended.
     ///
     /// # Panics
     ///

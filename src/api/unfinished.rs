@@ -10,9 +10,14 @@ use crate::runtime::ending;
 
 /// Reports a section that is dropped halfway. It borrows the guard, so a drain, which waits for
 /// guards, can't miss the report.
-pub(super) struct Unfinished<'a>(pub(super) &'a Guard);
+pub(super) struct Unfinished<'a>(&'a Guard);
 
-impl Unfinished<'_> {
+impl<'a> Unfinished<'a> {
+    pub(super) fn new(guard: &'a Guard) -> Self {
+        ending::watch_thread();
+        Self(guard)
+    }
+
     /// The section has returned, or its lease has logged the loss that stopped it.
     pub(super) fn dismiss(self) {
         mem::forget(self);
@@ -38,14 +43,15 @@ impl Drop for Unfinished<'_> {
             return;
         }
         let resource = as_text(lease.resource());
-        if ending::is_ending() {
-            let activity = lease.claim().coordinator.activity();
-            activity.abandoned.fetch_add(1, Ordering::SeqCst);
-            tracing::error!(
-                resource,
-                "a runtime ended, and dropped a section halfway; call drain before the runtime ends \
-                 (under actix-web, before the server stops)"
-            );
+        let abandoned = &lease.claim().coordinator.activity().abandoned;
+        if ending::is_thread_ending() {
+            abandoned.fetch_add(1, Ordering::SeqCst);
+            // A subscriber panics without its thread-locals, which would abort the process.
+            let elsewhere = lease.claim().background_runtime();
+            elsewhere.spawn(async move { log_abandoned(&resource) });
+        } else if ending::is_ending() {
+            abandoned.fetch_add(1, Ordering::SeqCst);
+            log_abandoned(&resource);
         } else if thread::panicking() {
             tracing::warn!(resource, "a panic stopped a section halfway");
         } else {
@@ -55,6 +61,14 @@ impl Drop for Unfinished<'_> {
             );
         }
     }
+}
+
+fn log_abandoned(resource: &str) {
+    tracing::error!(
+        resource,
+        "a runtime ended, and dropped a section halfway; call drain before the runtime ends \
+         (under actix-web, before the server stops)"
+    );
 }
 
 /// The result of a spawned section. Reports an error that its caller never reads.
@@ -79,7 +93,7 @@ impl<T, E> Unread<T, E> {
 impl<T, E> Drop for Unread<T, E> {
     fn drop(&mut self) {
         // The error's type need not be printable.
-        if let Some(Err(_)) = self.result {
+        if matches!(self.result, Some(Err(_))) && !ending::is_thread_ending() {
             tracing::warn!(
                 resource = as_text(&self.resource),
                 "a section failed after its caller had gone; to see why, log errors inside it"

@@ -80,6 +80,7 @@ impl Election {
     /// # Cancel safety
     ///
     /// Dropping the future stops the step halfway, and resigns. To let the step finish, keep polling the future during a drain.
+    /// A whole term is one section, so dropping it between two steps is reported too.
     // With `AsyncFnMut`, the compiler can't prove the future `Send` if the step borrows anything.
     pub async fn repeat<F, S>(&self, pause: Duration, mut step: F) -> Result<(), LockError>
     where

@@ -14,7 +14,7 @@ use crate::log::Log;
 use crate::setup::*;
 use crate::support::fleet::Fleet;
 use crate::support::kind::{DAY, Kind};
-use crate::support::wait::{LIMIT, finished};
+use crate::support::wait::{LIMIT, eventually, finished};
 
 /// No runtime polls a blocking section, so none can drop it.
 fn kinds() -> impl Iterator<Item = Kind> {
@@ -177,4 +177,32 @@ async fn the_error_of_a_spawned_section_is_logged_only_if_its_caller_has_gone() 
     let lines = spawned(true, ms(100)).await.join("\n");
     assert_eq!(lines.matches("failed after its caller had gone").count(), 2);
     assert!(lines.contains(KEY) && lines.contains("job"), "{lines}");
+}
+
+/// The thread-locals of tokio and of the subscriber may be gone before the runtime is.
+#[test]
+fn a_thread_local_runtime_reports_its_sections_when_its_thread_ends() {
+    thread_local!(static WORKER: Runtime = Builder::new_current_thread().enable_all().build().unwrap());
+
+    let log = Log::of_process();
+    let main = Runtime::new().unwrap();
+    let fleet = main.block_on(Fleet::start(1));
+    let redlock = main.block_on(fleet.client());
+    let call = Kind::RunSpawned.call(&redlock, "ending thread");
+    let thread = std::thread::spawn(|| {
+        let section = WORKER.with(|worker| worker.block_on(call.acquire(LIMIT)));
+        tracing::info!("the subscriber now has its buffer");
+        section.unwrap()
+    });
+    let _section = thread.join().unwrap();
+    assert_eq!(
+        main.block_on(redlock.drain(LIMIT)).unwrap_err().abandoned,
+        1
+    );
+    let is_logged = async || {
+        log.lines_with("ending thread")
+            .concat()
+            .contains("a runtime ended")
+    };
+    main.block_on(eventually("it is logged", is_logged));
 }
