@@ -194,7 +194,8 @@ impl From<Duration> for Wait {
 /// let retry = redquorum::Retry::default().attempts(3).base(pause).cap(pause);
 /// ```
 ///
-/// The request still queues, and ends a pause early if it finds no holder in its way. Its
+/// The request still queues, and ends a pause early if it finds no holder in its way. While it is
+/// queued, attempts before the last are only counted, so that they overtake nobody. Its
 /// [wait](crate::Request::wait) and the checks for [`max_outage`](crate::Request::max_outage) end a
 /// pause too. If a quarantine rules out a quorum, the pause lasts until that is over.
 ///

@@ -60,6 +60,11 @@ impl LockStatus {
         }
     }
 
+    /// Whether a quorum has granted the lock to a task of this line, or to somebody else.
+    pub(crate) fn has_seen_holder(self) -> bool {
+        self.quorum_at.is_some()
+    }
+
     /// Whether the lock was busy when the masters last replied. `was_taken`: the request's own previous attempt ended in `Taken`.
     pub(crate) fn is_busy(self, was_taken: bool) -> bool {
         let is_recent = self.busy_until.is_some_and(|until| Instant::now() < until);

@@ -141,6 +141,12 @@ impl Place {
         });
     }
 
+    /// The task will leave because of a fault. That is no sign that other processes wait, so the
+    /// next request may try at once.
+    pub(crate) fn forgo_turn(&self) {
+        self.with_line(|line| line.served = Some(self.task.ticket));
+    }
+
     /// Leaves the line after acquiring a read lock, and lets the next waiter try: it may be a reader too.
     pub(crate) fn admit_next(mut self) {
         let wakes = self.choose_next() == Next::Elsewhere;

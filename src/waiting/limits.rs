@@ -159,6 +159,7 @@ impl WaitLimits {
         refusals.pause = self.is_paced.then(|| Pause {
             ends: Instant::now() + refusals.retry_delay(self.backoff).min(FOR_EVER),
             is_fixed: refused.is_due_to(|fault| matches!(fault, Fault::Rejected { .. })),
+            follows_fault: !refused.is_busy(),
         });
         refusals.log(&refused);
         self.coordinator
@@ -169,6 +170,25 @@ impl WaitLimits {
         refusals.met_half_written |= is_half_written;
         refusals.taken = (refused.is_busy() || is_half_written).then(|| refused.into());
         Ok(())
+    }
+
+    /// Counts an attempt of a paced request that is not sent, and begins the next pause. `None` if it
+    /// must be sent: it is the last, or the one before it found no quorum.
+    pub(super) fn count_unsent(&self) -> Option<Pause> {
+        let is_over = self.left().is_zero();
+        let mut refusals = lock(&self.refusals);
+        let is_last = is_over || refusals.attempts + 1 >= self.most_attempts?;
+        let has_failed = refusals.attempts > 0 && refusals.pause?.follows_fault;
+        if !self.is_paced || is_last || has_failed {
+            return None;
+        }
+        refusals.attempts += 1;
+        refusals.pause = Some(Pause {
+            ends: Instant::now() + refusals.retry_delay(self.backoff).min(FOR_EVER),
+            is_fixed: false,
+            follows_fault: false,
+        });
+        refusals.pause
     }
 
     /// Where masters can fail over, extends the default wait to [`AFTER_PAUSE`] past the end of a quarantine, but at most doubles it.

@@ -29,7 +29,7 @@ mod waiter;
 
 use std::sync::Arc;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use self::limits::WaitLimits;
 pub(crate) use self::undecided::Undecided;
@@ -94,8 +94,10 @@ pub(crate) async fn acquire<C: Contender>(
         Access::OneOf(_) => (None, !masters.queue.is_contended(key)),
     };
     let mut refused = None;
-    // A request with a limited number of attempts makes the first at once, whoever is ahead.
-    if is_first || limits.counts_attempts() {
+    // A request with a limited number of attempts makes the first at once, whoever is ahead, unless
+    // it is paced and has a place in the queue.
+    let is_skipped = |place| limits.attempts() == 0 && paced::skip_attempt(place, limits).is_some();
+    if is_first || limits.counts_attempts() && !place.as_ref().is_some_and(is_skipped) {
         match contender.attempt(Trigger::First, &mut place, limits).await {
             Ok(won) => return Ok(won),
             Err(error) => refused = Some(error),
@@ -151,6 +153,13 @@ pub(crate) async fn wait<C: Contender>(
                 refusal_kind = RefusalKind::of(&error);
                 count(error, place.as_ref(), limits)?;
             }
+            if let Some(pause) = limits.pause().filter(|pause| pause.is_fixed) {
+                // At the head of the line, it would hold up the other tasks.
+                if let Some(place) = place.take() {
+                    place.forgo_turn();
+                }
+                sleep(limits.left().min(pause.ends - Instant::now())).await;
+            }
             let queued = place.get_or_insert_with(|| Place::enter(masters, key, access, ticket).0);
             ticket = Some(queued.ticket());
             if let Some(refusal_kind) = refusal_kind {
@@ -199,9 +208,17 @@ async fn check_key(
 /// Counts a refusal. If the request gives up with `NoQuorum`, its line records that; an attempt that the wait cut short does not count.
 fn count(refused: LockError, place: Option<&Place>, limits: &WaitLimits) -> Result<(), LockError> {
     let status = place.and_then(|place| place.with_line(|line| line.status));
+    let is_busy = refused.is_busy();
     let counted = limits.count_with(refused, status.unwrap_or_default());
     if let (Err(LockError::NoQuorum { .. }), Some(place)) = (&counted, place) {
         place.with_line(|line| line.status.note_no_quorum());
+    }
+    if let Some(place) = place
+        && counted.is_err()
+        && limits.is_paced()
+        && !is_busy
+    {
+        place.forgo_turn();
     }
     counted
 }

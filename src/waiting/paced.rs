@@ -1,16 +1,20 @@
 //! A request is *paced* if the user has set both its number of attempts and its backoff.
 //!
-//! It makes an attempt after each pause, whoever is ahead. Meanwhile it waits in the queues like
+//! It uses up an attempt with each pause. Meanwhile it waits in the queues like
 //! any other request, so it gets its turn (P3). But many wake-ups are false alarms, which would use
 //! up its attempts. So it reads the key first, and ends the pause early only if the lock is free.
+//!
+//! An attempt between a release and the next waiter's turn would overtake that waiter. So while a
+//! queue will wake the request, its attempts are only counted, except for the last.
 
-use std::future::pending;
+use std::pin::pin;
 
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::limits::WaitLimits;
 use super::waiter::Waiter;
 use super::{Access, Contender, Place, Trigger};
+use crate::coordinator::local_queue::Source;
 use crate::lease::target::Target;
 use crate::master::read::{Content, Query};
 use crate::round::read::Reading;
@@ -21,34 +25,49 @@ pub(super) struct Pause {
     pub(super) ends: Instant,
     /// The masters refused the write, so a free lock is no reason to try early.
     pub(super) is_fixed: bool,
+    /// The refusal had another cause than a holder.
+    pub(super) follows_fault: bool,
 }
 
 impl Pause {
     /// Waits for the next attempt.
     pub(super) async fn run(
-        self,
+        mut self,
         contender: &impl Contender,
         waiter: &mut Waiter<'_>,
         place: &Place,
         limits: &WaitLimits,
     ) -> Trigger {
-        // The simulation checks each pause by this span.
-        let micros = (self.ends - Instant::now()).as_micros() as u64;
-        let _span = tracing::trace_span!("pause", attempts = limits.attempts(), micros);
-        let until_free = async {
-            if self.is_fixed {
-                return pending().await;
-            }
+        let mut until_free = pin!(async {
             loop {
                 let trigger = waiter.run(place, limits).await;
                 if is_free(contender, limits).await {
                     return trigger;
                 }
             }
-        };
-        let early = timeout_at(self.ends, until_free).await;
-        early.unwrap_or(Trigger::Retry)
+        });
+        loop {
+            // The simulation checks each pause by this span.
+            let micros = (self.ends - Instant::now()).as_micros() as u64;
+            let _span = tracing::trace_span!("pause", attempts = limits.attempts(), micros);
+            if let Ok(trigger) = timeout_at(self.ends, &mut until_free).await {
+                return trigger;
+            }
+            match skip_attempt(place, limits) {
+                Some(next) => self = next,
+                None => return Trigger::Retry,
+            }
+        }
     }
+}
+
+/// Counts an attempt as refused if a queue will wake the request. Returns the next pause then.
+pub(super) fn skip_attempt(place: &Place, limits: &WaitLimits) -> Option<Pause> {
+    let is_queued = place.with_line(|line| {
+        let is_contended = line.others_wait || line.status.has_seen_holder();
+        line.source != Source::Backoff && line.status.is_busy(is_contended)
+    })?;
+    is_queued.then(|| limits.count_unsent())?
 }
 
 /// Whether a quorum of voting masters has no holder that excludes this request.

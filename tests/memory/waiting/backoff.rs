@@ -166,3 +166,19 @@ async fn s13_a_pause_lasts_until_the_end_of_a_quarantine() {
     }
     assert_eq!(began.elapsed(), ms(10_000));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_after_refused_writes_holds_up_no_other_request() {
+    let masters = masters::<1>();
+    let redlock = redlock(&masters);
+    masters[0].reject(true);
+    let pausing = redlock.lock(KEY).retry(retry(3, Duration::MAX));
+    tokio::spawn(pausing.into_future());
+    sleep(ms(200)).await;
+    masters[0].reject(false);
+    let began = Instant::now();
+    for _ in 0..3 {
+        redlock.lock(KEY).await.unwrap().release().await.unwrap();
+    }
+    assert_eq!(began.elapsed(), ms(0));
+}

@@ -6,8 +6,8 @@ use futures::future::join_all;
 use redquorum::{Redlock, Retry, Wait};
 use tokio::time::sleep;
 
-use super::ROUND_TRIP;
 use super::stage::*;
+use super::{ROUND_TRIP, five_masters, longest, ten_turns};
 use crate::client;
 use crate::clock::{ms, now};
 use crate::support::kind::Kind::{Election, Plain};
@@ -65,4 +65,20 @@ fn the_extensions_of_another_library_use_up_no_attempts() {
         run_everywhere(world, "DEL a");
         served_within(ms(100) + 3 * ROUND_TRIP, waiter).await;
     });
+}
+
+#[test]
+fn p3_short_pauses_do_not_overtake_a_waiter() {
+    let busy = async |redlock: Redlock, _task| {
+        let retry = Retry::default().attempts(1000).base(ms(20)).cap(ms(20));
+        loop {
+            let _lock = redlock.lock("a").retry(retry).await.unwrap();
+            sleep(ms(1)).await;
+        }
+    };
+    let waits = [1, 2, 64].map(|tasks| longest(five_masters(2), tasks, ten_turns, busy, |_| {}));
+    assert!(
+        waits.iter().all(|wait| *wait <= ms(10) + 8 * ROUND_TRIP),
+        "{waits:?}"
+    );
 }
