@@ -195,7 +195,7 @@ impl From<Duration> for Wait {
 /// ```
 ///
 /// The request still queues, and ends a pause early if it finds no holder in its way. While it is
-/// queued, attempts before the last are only counted, so that they overtake nobody. Its
+/// behind other requests, attempts before the last are only counted, so as not to overtake. Its
 /// [wait](crate::Request::wait) and the checks for [`max_outage`](crate::Request::max_outage) end a
 /// pause too. If a quarantine rules out a quorum, the pause lasts until that is over.
 ///

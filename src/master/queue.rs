@@ -25,6 +25,8 @@ pub(crate) enum Advice {
     Permits(FreePermits),
     /// Sleep until woken, or for this long.
     Sleep(Duration),
+    /// The same, for a process that is not first in the queue.
+    SleepBehind { millis: u32 },
     /// The holder of the lock, or of this permit, will wake nobody: it uses another library or version, or has died.
     NoWakeUp { sleep_millis: u32, permit: u16 },
     /// Another process is first, with this score, and must act next.
@@ -68,6 +70,9 @@ impl Advice {
             [2, millis, score] => match Score::new(score) {
                 Some(score) => Self::Behind(score),
                 None => Self::parse(&[millis])?,
+            },
+            [3, millis] => Self::SleepBehind {
+                millis: millis.try_into().ok()?,
             },
             _ => return None,
         })

@@ -255,7 +255,7 @@ impl Place {
         state.lines.get_mut(&self.key).map(|line| change(line))
     }
 
-    fn is_head(&self, line: &Line) -> bool {
+    pub(crate) fn is_head(&self, line: &Line) -> bool {
         line.head.ticket == self.task.ticket
     }
 

@@ -49,6 +49,8 @@ struct Refusals {
     outage: Outage,
     /// The pause after the last refusal, if the request is paced.
     pause: Option<Pause>,
+    /// Another request was ahead in a queue when this one last looked.
+    is_behind: bool,
     is_logged: bool,
     has_queued: bool,
     met_half_written: bool,
@@ -183,6 +185,7 @@ impl WaitLimits {
             return None;
         }
         refusals.attempts += 1;
+        refusals.is_behind = true;
         refusals.pause = Some(Pause {
             ends: Instant::now() + refusals.retry_delay(self.backoff).min(FOR_EVER),
             is_fixed: false,
@@ -290,6 +293,14 @@ impl WaitLimits {
 
     pub(super) fn is_paced(&self) -> bool {
         self.is_paced
+    }
+
+    pub(super) fn is_behind(&self) -> bool {
+        lock(&self.refusals).is_behind
+    }
+
+    pub(super) fn note_behind(&self, is_behind: bool) {
+        lock(&self.refusals).is_behind = is_behind;
     }
 
     pub(super) fn pause(&self) -> Option<Pause> {

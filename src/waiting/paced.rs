@@ -4,8 +4,8 @@
 //! any other request, so it gets its turn (P3). But many wake-ups are false alarms, which would use
 //! up its attempts. So it reads the key first, and ends the pause early only if the lock is free.
 //!
-//! An attempt between a release and the next waiter's turn would overtake that waiter. So while a
-//! queue will wake the request, its attempts are only counted, except for the last.
+//! An attempt between a release and the next waiter's turn would overtake that waiter. So while the
+//! request is behind another, its attempts are only counted, except for the last.
 
 use std::pin::pin;
 
@@ -61,11 +61,14 @@ impl Pause {
     }
 }
 
-/// Counts an attempt as refused if a queue will wake the request. Returns the next pause then.
+/// Counts an attempt as refused if the request is queued behind another. Returns the next pause.
 pub(super) fn skip_attempt(place: &Place, limits: &WaitLimits) -> Option<Pause> {
+    // A new request comes here only if others are known to wait.
+    let is_behind = limits.attempts() == 0 || limits.is_behind();
     let is_queued = place.with_line(|line| {
         let is_contended = line.others_wait || line.status.has_seen_holder();
-        line.source != Source::Backoff && line.status.is_busy(is_contended)
+        let will_be_woken = line.source != Source::Backoff && line.status.is_busy(is_contended);
+        will_be_woken && (is_behind || !place.is_head(line))
     })?;
     is_queued.then(|| limits.count_unsent())?
 }

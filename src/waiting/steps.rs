@@ -216,6 +216,10 @@ impl State {
                 self.false_alarms = false_alarms + 1;
                 Step::Offer(free)
             }
+            Advice::SleepBehind { millis } => {
+                self.tracked = None;
+                Step::Sleep(Duration::from_millis(millis.into()), None)
+            }
             Advice::Sleep(sleep) => {
                 self.tracked = None;
                 Step::Sleep(sleep, None)

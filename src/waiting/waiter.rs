@@ -16,6 +16,7 @@ use crate::coordinator::Masters;
 use crate::coordinator::local_queue::{Source, Turn};
 use crate::core::MasterSet;
 use crate::error::LockError;
+use crate::master::queue::Advice;
 use crate::master::read::{Content, Query};
 use crate::timing::{POLL_INTERVAL, WAKE_REACTION};
 
@@ -65,6 +66,12 @@ impl<'a> Waiter<'a> {
     pub(super) async fn run(&mut self, place: &Place, limits: &WaitLimits) -> Trigger {
         let mut event = Event::Begin;
         loop {
+            if let Event::Advised(advice, _) = event {
+                limits.note_behind(matches!(
+                    advice,
+                    Advice::Behind(_) | Advice::SleepBehind { .. }
+                ));
+            }
             let facts = Facts {
                 waited: self.joiner.began.elapsed(),
                 reaction: WAKE_REACTION + self.joiner.masters.short_timeout().min(WAKE_REACTION),

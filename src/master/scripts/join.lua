@@ -6,6 +6,7 @@
 -- 0: the lock is available, and nobody is ahead. Another number: the milliseconds to sleep.
 -- {1, milliseconds, 0}: this process is first, but the holder will not wake it.
 -- {2, milliseconds, score}: the first process, which has this score, must act next.
+-- {3, milliseconds}: the time to sleep, for a process that is not first.
 -- nil: the lock or its queue is an application's key, so nobody can queue on this master (S21).
 local lock, queue, process = KEYS[1], KEYS[2], ARGV[1]
 local interval, waited = tonumber(ARGV[2]), tonumber(ARGV[3])
@@ -65,7 +66,7 @@ redis.call('ZADD', queue, string.format('%.0f', arrival), process)
 -- Every poll joins again, so a queue that nobody has joined for ten intervals is abandoned.
 redis.call('PEXPIRE', queue, interval * 10)
 if first ~= process then
-  return (is_available or not will_wake) and {2, interval, score} or interval
+  return (is_available or not will_wake) and {2, interval, score} or {3, interval}
 end
 -- The holder may have died, so the first process also wakes when the key expires.
 local sleep = left >= 0 and math.min(left + 1, interval) or interval

@@ -4,6 +4,7 @@
 -- ARGV[3]: the milliseconds it has waited; ARGV[4]: how many permits it can use.
 -- {0, number, ...}: these permits are free for it. A number: the milliseconds to sleep.
 -- {1, milliseconds, number}: this process is first, and the holder of this permit will not wake it.
+-- {3, milliseconds}: the time to sleep, for a process that is not first.
 -- nil: the queue or a permit is an application's key, so nobody can queue on this master (S21).
 local queue, reservations, process, permits = KEYS[1], KEYS[#KEYS], ARGV[1], #KEYS - 2
 local sleep, wanted = tonumber(ARGV[2]), tonumber(ARGV[4])
@@ -88,7 +89,7 @@ if redis.call('ZADD', queue, string.format('%.0f', arrival), process) == 1 then
 end
 redis.call('PEXPIRE', queue, ARGV[2] * 10)
 if redis.call('ZRANGE', queue, '0', '0')[1] ~= process then
-  return sleep
+  return {3, sleep}
 end
 -- The first process also wakes when a key expires. It checks the minimum holds, and a few of the others.
 local unannounced
