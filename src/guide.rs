@@ -30,8 +30,9 @@ pages! {
     fencing, "docs/fencing.md", "Tokens with which a resource rejects the late writes of former holders.";
     jobs, "docs/jobs.md", "Recipes: a checkout, a scheduled job, and a worker with a leader.";
     migrating, "docs/migrating.md", "Moving from rslock or a hand-written `SET NX`, while old and new clients run side by side.";
+    monitoring, "docs/monitoring.md", "Alerts, metrics and logs, and how to find a stuck lock.";
     one_server, "docs/one-server.md", "Porting a service that has one Redis, `SET NX` and a long TTL.";
-    operations, "docs/operations.md", "Deploying and monitoring the masters.";
+    operations, "docs/operations.md", "Deploying the masters.";
     permissions, "docs/permissions.md", "The ACL rules that each feature needs.";
     production, "docs/production.md", "A checklist for servers, clients and monitoring.";
     protocol, "docs/protocol.md", "Keys, values and channels on the masters, and what another client must do.";

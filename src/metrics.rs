@@ -1,5 +1,5 @@
 //! The metrics of the feature `metrics`. Their names and labels are part of the public API: the
-//! operations guide lists them.
+//! monitoring guide lists them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
