@@ -91,6 +91,9 @@ mod waiting;
 #[doc(no_inline)]
 pub use tokio_util::sync::CancellationToken;
 
+#[cfg(feature = "redis")]
+#[doc(hidden)]
+pub use crate::api::admin::overview;
 #[cfg(feature = "serde")]
 pub use crate::api::config::{Cluster, Config, Sentinel};
 #[cfg(feature = "testing")]

@@ -8,6 +8,9 @@ use futures::future::BoxFuture;
 use super::Fault;
 use crate::core::Ttl;
 
+/// About how many keys a server looks at for one [`Page`].
+pub(crate) const KEYS_PER_SCAN: usize = 512;
+
 /// Which keys to read, and how.
 #[derive(Clone, Copy)]
 pub(crate) struct Query<'a> {

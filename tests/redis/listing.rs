@@ -1,7 +1,10 @@
 //! `list`, `find` and `unlock`.
 
+use std::sync::Mutex;
+
 use redis::cmd;
-use redquorum::{Builder, HolderState, LockKind, LossReason};
+use redquorum::overview::{Markers, Overview, Progress};
+use redquorum::{Builder, HoldError, HolderState, LockKind, LossReason, Outcome, Redlock};
 
 use crate::support::fleet::Fleet;
 use crate::support::inspect::ask;
@@ -76,6 +79,83 @@ async fn every_kind_is_listed_and_unlocked(builder: Builder, fault: impl FnOnce(
     next.release().await.unwrap();
     permit.release().await.unwrap();
     assert_eq!(operator.list("").await.unwrap(), []);
+    markers_are_counted_by_job(&worker).await;
+}
+
+async fn markers_are_counted_by_job(redlock: &Redlock) {
+    let mut runs = vec![redlock.lock("a:once:b").once_every(LONG_TTL)];
+    for (job, count) in [("a", 1), ("a:once:b", 1), ("x{tag}", 64)] {
+        runs.extend((0..count).map(|run| redlock.lock(job).once(format!("{run}:%"), LONG_TTL)));
+    }
+    for once in runs {
+        let outcome = once.run(async |_| Ok::<_, HoldError>(())).await;
+        assert_eq!(outcome.unwrap(), Outcome::Ran(()));
+    }
+    for markers in [Markers::Counted, Markers::CountedByName] {
+        let all = redlock.overview("", markers, |_| {}).await.unwrap();
+        assert_eq!(counts(&all), [("a", 1), ("a:once:b", 2), ("x{tag}", 64)]);
+        assert_eq!(all.locks, []);
+        let some = redlock.overview("a:", markers, |_| {}).await.unwrap();
+        assert_eq!(counts(&some), [("a:once:b", 2)]);
+    }
+    assert_eq!(redlock.list("").await.unwrap().len(), 67);
+}
+
+fn counts(overview: &Overview) -> Vec<(&str, usize)> {
+    let jobs = overview.jobs.iter();
+    jobs.map(|job| (str::from_utf8(&job.job).unwrap(), job.count))
+        .collect()
+}
+
+#[tokio::test]
+async fn only_a_marker_that_some_master_has_committed_is_counted() {
+    let fleet = Fleet::start(5).await;
+    let pending = &*format!("0123456789ab{UUID}");
+    let committed = &*format!("{pending}-kept");
+    for (run, masters, value) in [
+        ("everywhere", 0..5, committed),
+        ("last-copy", 4..5, committed),
+        ("mixed", 0..4, pending),
+        ("mixed", 4..5, committed),
+        ("half-written", 0..3, pending),
+        ("data", 0..5, "private"),
+    ] {
+        for master in masters {
+            let set = format!("SETEX {{job}}:once:{run}:run 3600 {value}");
+            fleet[master].run(&set).await;
+        }
+    }
+    let redlock = fleet.client().await;
+    let lookalike = redlock.lock("{job}:once:1:2").ttl(LONG_TTL).shared();
+    let _held = lookalike.await.unwrap();
+
+    let overview = redlock
+        .overview("", Markers::Counted, |_| {})
+        .await
+        .unwrap();
+    assert_eq!(counts(&overview), [("job", 3)]);
+    let names = overview.locks.iter().map(|lock| &lock.resource[..]);
+    let expected = ["{job}:once:1:2", "{job}:once:half-written:run"];
+    assert_eq!(Vec::from_iter(names), expected.map(str::as_bytes));
+    assert_eq!(redlock.list("").await.unwrap().len(), 5);
+}
+
+#[tokio::test]
+async fn counting_reads_a_marker_at_most_once_and_reports_progress() {
+    let fleet = Fleet::start(1).await;
+    let fill = "for n = 1, 2000 do redis.call('SETEX', '{j}:once:1:' .. n, 900, ARGV[1]) end";
+    let value = format!("0123456789ab{UUID}-kept");
+    let () = ask(&fleet[0].url(), cmd("EVAL").arg(fill).arg(0).arg(value)).await;
+    let redlock = fleet.client().await;
+    for (markers, reads) in [(Markers::CountedByName, 0), (Markers::Counted, 2000)] {
+        fleet[0].run("CONFIG RESETSTAT").await;
+        let steps = Mutex::new(Vec::new());
+        let overview = redlock.overview("", markers, |step| steps.lock().unwrap().push(step));
+        assert_eq!(counts(&overview.await.unwrap()), [("j", 2000)]);
+        assert_eq!(fleet[0].commandstats("strlen").await, reads);
+        let expected = [512, 1024, 1536].map(|keys| Progress::Scanning { keys });
+        assert_eq!(steps.into_inner().unwrap(), expected);
+    }
 }
 
 #[tokio::test]

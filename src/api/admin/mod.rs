@@ -2,6 +2,9 @@
 
 mod info;
 mod list;
+pub mod overview;
+mod reader;
+mod scan;
 mod unlock;
 
 pub use self::info::{AdminError, HolderInfo, HolderState, LockInfo, LockKind};

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::format::{key, value};
 use crate::master::Fault;
-use crate::master::read::{Content, Page, Query, Share};
+use crate::master::read::{Content, KEYS_PER_SCAN, Page, Query, Share};
 use crate::master::redis::link::Link;
 use crate::master::redis::session::Session;
 use crate::master::redis::wire::permissions;
@@ -18,7 +18,6 @@ use crate::master::redis::wire::script::READ;
 use crate::master::redis::wire::server_error::ServerError;
 use crate::timing::{LONGEST_TIMEOUT, PAGE_TIMEOUT};
 
-const KEYS_PER_SCAN: usize = 512;
 const KEYS_PER_CALL: usize = 128;
 const MEMBERS_PER_CALL: usize = 512;
 

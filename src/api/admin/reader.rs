@@ -1,0 +1,251 @@
+//! Lists locks in two passes. The first scans each master for names. The second reads those names
+//! on all masters at the same time, so that they agree about a lock that changes hands often.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+use futures::future::join_all;
+
+use super::overview::{JobMarkers, Overview, Progress};
+use super::scan::{Found, Scan, Search};
+use super::{AdminError, HolderInfo, HolderState, LockInfo, LockKind};
+use crate::coordinator::Masters;
+use crate::core::{MasterSet, Vote};
+use crate::format::token::ProcessName;
+use crate::format::value::{State, Value};
+use crate::format::{key, permits};
+use crate::master::Fault;
+use crate::master::read::{Content, Query};
+use crate::report::{MasterReport, RoundReport};
+use crate::round::read::{Copies, Reading, Verdict, View};
+use crate::timing::PAGE_TIMEOUT;
+
+/// Keys that are read at a time in the second pass.
+const BATCH: usize = 512;
+
+pub(super) type OnProgress<'a> = &'a (dyn Fn(Progress) + Sync);
+
+/// The processes in each queue, on any master.
+type Queues = BTreeMap<Arc<[u8]>, BTreeSet<String>>;
+
+/// Reads from the masters. A master that fails is not asked again.
+pub(super) struct Reader<'a> {
+    masters: &'a Masters,
+    faults: BTreeMap<usize, Fault>,
+    on_progress: OnProgress<'a>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(masters: &'a Masters) -> Self {
+        Self {
+            masters,
+            faults: BTreeMap::new(),
+            on_progress: &|_| {},
+        }
+    }
+
+    pub(super) fn with_progress(self, on_progress: OnProgress<'a>) -> Self {
+        Self {
+            on_progress,
+            ..self
+        }
+    }
+
+    fn name<'k>(&self, key: &'k [u8]) -> &'k [u8] {
+        let prefix = &self.masters.settings.key_prefix[..];
+        key.strip_prefix(prefix).unwrap_or(key)
+    }
+
+    pub(super) async fn list(&mut self, search: Search<'_>) -> Result<Overview, AdminError> {
+        let found = self.scan(search).await?;
+        let locks = self.locks(&found.to_read).await?;
+        let markers = found.to_count.iter().map(|key| self.name(key));
+        let jobs = JobMarkers::count(markers.filter_map(key::job_of).collect());
+        Ok(Overview { locks, jobs })
+    }
+
+    async fn scan(&mut self, search: Search<'_>) -> Result<Found, AdminError> {
+        let scan = Scan {
+            search,
+            key_prefix: &self.masters.settings.key_prefix,
+            on_progress: self.on_progress,
+            pages: AtomicUsize::new(0),
+        };
+        let scans = self.masters.all.iter().map(|master| scan.run(&**master));
+        let mut complete = Vec::new();
+        for (master, result) in join_all(scans).await.into_iter().enumerate() {
+            match result {
+                Ok(found) => complete.push(found),
+                Err(fault) => drop(self.faults.insert(master, fault)),
+            }
+        }
+        self.require_quorum()?;
+        Ok(Found::merge(complete))
+    }
+
+    pub(super) async fn locks(&mut self, keys: &[Arc<[u8]>]) -> Result<Vec<LockInfo>, AdminError> {
+        let mut holders: BTreeMap<_, Vec<HolderInfo>> = BTreeMap::new();
+        for (number, batch) in keys.chunks(BATCH).enumerate() {
+            if number > 0 {
+                (self.on_progress)(Progress::Reading {
+                    done: number * BATCH,
+                    total: keys.len(),
+                });
+            }
+            let reading = self.read(batch).await?;
+            for (key, view) in batch.iter().zip(reading.views()) {
+                let name = self.name(key);
+                for copies in &view.tokens {
+                    let (name, kind, permit) = match (copies.is_shared, key::semaphore_of(name)) {
+                        (true, _) => (name, LockKind::Shared, None),
+                        (false, Some((name, number))) => (name, LockKind::Permits, Some(number)),
+                        (false, None) => (name, LockKind::Exclusive, None),
+                    };
+                    if let Some(holder) = self.holder(key, permit, &view, copies) {
+                        holders
+                            .entry((name.to_vec(), kind))
+                            .or_default()
+                            .push(holder);
+                    }
+                }
+            }
+        }
+        let queues: BTreeSet<_> = holders.values().flatten().map(queue_key).collect();
+        let queues = self.queues(&Vec::from_iter(queues)).await?;
+        let locks = holders.into_iter().map(|((resource, kind), mut holders)| {
+            holders.sort_by_key(|holder| holder.permit);
+            let waiters = count_waiters(&holders, &queues);
+            LockInfo {
+                resource,
+                kind,
+                holders,
+                waiters,
+            }
+        });
+        Ok(locks.collect())
+    }
+
+    /// The holder with this token, if the token may be on a quorum or keeps others from getting one.
+    fn holder(
+        &self,
+        key: &Arc<[u8]>,
+        permit: Option<usize>,
+        view: &View<'_>,
+        copies: &Copies<'_>,
+    ) -> Option<HolderInfo> {
+        // A bare UUID on one server may be application data, such as a session id. The same UUID on independent masters is a lock.
+        let value = Value::parse(copies.token)
+            .filter(|value| !value.is_ambiguous() || copies.count() > 1)?;
+        // Masters that did not answer may have the token too. One copy of a committed marker counts (S25).
+        let counts = copies.has_quorum(self.faults.len())
+            || value.state == State::MinHold && key::job_of(self.name(key)).is_some();
+        let state = match (counts, value.state) {
+            (true, State::Held) => HolderState::Held,
+            (true, State::MinHold) => HolderState::MinHold,
+            (true, State::Detached) => HolderState::Detached,
+            (false, _) if view.verdict() == Verdict::Unclear => HolderState::Leftover,
+            (false, _) => return None,
+        };
+        Some(HolderInfo {
+            owner: value.owner.map(str::to_owned),
+            token: copies.token.to_owned(),
+            remaining: copies.remaining(),
+            key: key.clone(),
+            permit,
+            state,
+        })
+    }
+
+    async fn queues(&mut self, keys: &[Arc<[u8]>]) -> Result<Queues, AdminError> {
+        let mut queues = Queues::new();
+        for batch in keys.chunks(BATCH) {
+            // Permanent faults are ignored: if an ACL forbids the queues, they are empty.
+            let mut reading = Reading::new(self.masters, self.working(), query(batch, true));
+            reading.until(|_| false).await;
+            let faults = reading.faults.drain(..);
+            self.faults
+                .extend(faults.filter(|(_, fault)| !fault.is_permanent()));
+            self.require_quorum()?;
+            for (index, key) in batch.iter().enumerate() {
+                for content in reading.contents(index) {
+                    if let Content::Queue(channels) = content {
+                        queues
+                            .entry(key.clone())
+                            .or_default()
+                            .extend(channels.iter().cloned());
+                    }
+                }
+            }
+        }
+        Ok(queues)
+    }
+
+    async fn read<'k>(&mut self, keys: &'k [Arc<[u8]>]) -> Result<Reading<'k>, AdminError>
+    where
+        'a: 'k,
+    {
+        let mut reading = Reading::new(self.masters, self.working(), query(keys, true));
+        reading.until(|_| false).await;
+        self.faults.extend(reading.faults.drain(..));
+        self.require_quorum().map(|()| reading)
+    }
+
+    fn working(&self) -> MasterSet {
+        self.masters
+            .select(|master| !self.faults.contains_key(&master))
+    }
+
+    fn require_quorum(&self) -> Result<(), AdminError> {
+        let quorum = self.masters.settings.quorum;
+        if !quorum.is_blocked_by(self.faults.len()) {
+            return Ok(());
+        }
+        let reports = self.masters.all.iter().enumerate().map(|(index, master)| {
+            let fault = self.faults.get(&index);
+            MasterReport {
+                address: master.address().clone(),
+                vote: Some(fault.map_or(Vote::Yes, |_| Vote::Absent)),
+                latency: None,
+                fault: fault.cloned(),
+            }
+        });
+        let (needed, report) = (quorum.needed(), RoundReport::new(reports.collect()));
+        Err(AdminError { needed, report })
+    }
+}
+
+/// A query that masters in quarantine answer too.
+pub(super) fn query(keys: &[Arc<[u8]>], all_members: bool) -> Query<'_> {
+    Query {
+        keys,
+        all_members,
+        voting_on: None,
+        timeout: PAGE_TIMEOUT,
+    }
+}
+
+fn queue_key(holder: &HolderInfo) -> Arc<[u8]> {
+    match permits::of(&holder.key) {
+        Some((semaphore, _)) => key::queue(&semaphore).into(),
+        None => key::queue(&holder.key).into(),
+    }
+}
+
+/// Counts the processes in the queues. A process stays in a lock's queue until it releases, so holders are subtracted, except
+/// those of permits.
+fn count_waiters(holders: &[HolderInfo], queues: &Queues) -> usize {
+    let keys: BTreeSet<_> = holders.iter().map(queue_key).collect();
+    let channels = keys.iter().filter_map(|key| queues.get(key)).flatten();
+    let mut processes: BTreeSet<&str> = channels
+        .filter_map(|channel| ProcessName::of_channel(channel))
+        .collect();
+    let values = holders
+        .iter()
+        .filter(|holder| holder.permit.is_none())
+        .filter_map(|holder| Value::parse(&holder.token));
+    for process in values.filter_map(|value| value.process) {
+        processes.remove(process);
+    }
+    processes.len()
+}

@@ -1,0 +1,132 @@
+//! The first pass of a listing: finds the keys that may be locks.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::overview::{Markers, Progress};
+use super::reader::{OnProgress, query};
+use crate::core::is_helper_key;
+use crate::format::key;
+use crate::format::value::{State, Value};
+use crate::master::read::{Content, KEYS_PER_SCAN};
+use crate::master::{Fault, Master};
+
+/// Which names a listing covers.
+pub(super) struct Search<'a> {
+    /// What all of them start with. The masters check this.
+    pub(super) stem: &'a [u8],
+    /// Applied before any value is read.
+    pub(super) filter: &'a (dyn Fn(&[u8]) -> bool + Sync),
+    pub(super) markers: Markers,
+}
+
+/// One search, shared by the scans of all masters.
+pub(super) struct Scan<'a> {
+    pub(super) search: Search<'a>,
+    pub(super) key_prefix: &'a [u8],
+    pub(super) on_progress: OnProgress<'a>,
+    pub(super) pages: AtomicUsize,
+}
+
+/// Keys that were found. They repeat, because masters have the same keys and `SCAN` may return one
+/// twice.
+#[derive(Default)]
+pub(super) struct Found {
+    /// For the second pass.
+    pub(super) to_read: Vec<Arc<[u8]>>,
+    pub(super) to_count: Vec<Arc<[u8]>>,
+}
+
+impl Found {
+    /// The keys of all masters, each once.
+    pub(super) fn merge(scans: Vec<Self>) -> Self {
+        let mut to_read = HashSet::new();
+        let mut to_count = HashSet::new();
+        for scan in scans {
+            to_read.extend(scan.to_read);
+            to_count.extend(scan.to_count);
+        }
+        // One committed copy proves the run, whatever the other masters have (S25).
+        let mut to_read: Vec<_> = to_read.difference(&to_count).cloned().collect();
+        to_read.sort_unstable();
+        Self {
+            to_read,
+            to_count: Vec::from_iter(to_count),
+        }
+    }
+}
+
+impl Scan<'_> {
+    pub(super) async fn run(&self, master: &dyn Master) -> Result<Found, Fault> {
+        let prefix = [self.key_prefix, self.search.stem].concat();
+        let mut found = Found::default();
+        let mut cursor = 0;
+        loop {
+            let page = master.scan(&prefix, cursor).await?;
+            let undecided = self.classify_by_name(page.keys, &mut found);
+            let contents = master.read(query(&undecided, false)).await?;
+            for (key, content) in undecided.into_iter().zip(contents) {
+                match state(&content) {
+                    Some(State::MinHold) if self.is_marker(&key) => found.to_count.push(key),
+                    Some(_) => found.to_read.push(key),
+                    None => {}
+                }
+            }
+            cursor = page.cursor;
+            if cursor == 0 {
+                return Ok(found);
+            }
+            let pages = self.pages.fetch_add(1, Ordering::Relaxed) + 1;
+            let keys = pages * KEYS_PER_SCAN;
+            (self.on_progress)(Progress::Scanning { keys });
+        }
+    }
+
+    /// Adds the keys to `found` whose names say enough. Returns those whose values must decide.
+    fn classify_by_name(&self, keys: Vec<Arc<[u8]>>, found: &mut Found) -> Vec<Arc<[u8]>> {
+        let is_wanted = |key: &[u8]| !is_helper_key(key) && (self.search.filter)(self.name(key));
+        let mut undecided = Vec::new();
+        for key in keys.into_iter().filter(|key| is_wanted(key)) {
+            match self.search.markers {
+                Markers::Listed if self.is_marker(&key) => found.to_read.push(key),
+                Markers::CountedByName if self.is_marker(&key) => found.to_count.push(key),
+                _ => undecided.push(key),
+            }
+        }
+        undecided
+    }
+
+    fn is_marker(&self, key: &[u8]) -> bool {
+        key::job_of(self.name(key)).is_some()
+    }
+
+    fn name<'k>(&self, key: &'k [u8]) -> &'k [u8] {
+        key.strip_prefix(self.key_prefix).unwrap_or(key)
+    }
+}
+
+/// `None` unless the key holds a token of this library.
+fn state(content: &Content) -> Option<State> {
+    match content {
+        Content::Exclusive(share) => Value::parse(&share.token).map(|value| value.state),
+        Content::Shared(_) => Some(State::Held),
+        Content::Free | Content::Data | Content::Queue(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_that_one_master_returns_twice_is_found_once() {
+        let keys = |names: &str| Vec::from_iter(names.bytes().map(|name| Arc::from([name])));
+        let found = Found::merge(vec![Found {
+            to_read: keys("bmab"),
+            to_count: keys("mm"),
+        }]);
+        assert_eq!(found.to_read, keys("ab"));
+        assert_eq!(found.to_count, keys("m"));
+    }
+}
