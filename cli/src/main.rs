@@ -53,18 +53,12 @@ enum Command {
     /// Check the masters. Exits with 0 if a lock can be acquired, otherwise 69.
     Status,
     /// Show who holds a lock or its permits, and the markers of its --once and --once-per runs.
-    Who {
-        /// Name of the lock.
-        name: String,
-    },
+    Who(locks::Who),
     /// List the locks that are held.
     ///
-    /// Uses SCAN. Other keys, including the locks of other libraries, are not shown. The markers of --once runs are
-    /// only counted, unless a prefix is given.
-    List {
-        /// Only list locks whose name starts with this.
-        prefix: Option<String>,
-    },
+    /// Uses SCAN. Other keys, including the locks of other libraries, are not shown. The markers of
+    /// --once and --once-per runs are counted by job.
+    List(locks::List),
     /// Remove a lock's holders or its minimum hold, and wake the next waiter.
     ///
     /// Shows the holders and asks for confirmation. A holder may still be working, so stop it first if you can.
@@ -104,12 +98,8 @@ impl Arguments {
         match &self.command {
             Command::Run(run) => block_on(run.run(&config()?, &self.settings, output)),
             Command::Status => block_on(status::show(&redlock()?, output)),
-            Command::Who { name } => block_on(locks::who(&redlock()?, name, output)),
-            Command::List { prefix } => block_on(locks::list(
-                &redlock()?,
-                prefix.as_deref().unwrap_or_default(),
-                output,
-            )),
+            Command::Who(who) => block_on(who.run(&redlock()?, &self.settings, output)),
+            Command::List(list) => block_on(list.run(&redlock()?, &self.settings, output)),
             Command::Unlock(unlock) => block_on(unlock.run(&redlock()?, &self.settings, output)),
             Command::Completions { shell } => {
                 let mut script = Vec::new();

@@ -146,6 +146,16 @@ impl Settings {
         Ok(config)
     }
 
+    /// The key prefix that [`config`](Self::config) has found, or `""`.
+    pub fn prefix_in_effect(&self) -> &str {
+        self.prefix_in_effect.get().map_or("", String::as_str)
+    }
+
+    /// The key of a lock. On a cluster, each voter's hash tag comes before it.
+    pub fn key(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix_in_effect())
+    }
+
     fn key_prefix(&self) -> Result<Option<String>, Exit> {
         match std::env::var("REDQUORUM_KEY_PREFIX") {
             _ if self.key_prefix.is_some() => Ok(self.key_prefix.clone()),

@@ -12,12 +12,6 @@ pub fn named(job: &str, run: &str) -> Vec<u8> {
     helper_key(job.as_bytes(), &format!("once:{run}:run"))
 }
 
-pub fn is_marker(resource: &str) -> bool {
-    resource
-        .split_once('}')
-        .is_some_and(|(_, rest)| rest.contains(":once:"))
-}
-
 /// The run's name, if the resource is a [`named`] marker.
 pub fn run_name(resource: &[u8]) -> Option<String> {
     let resource = String::from_utf8_lossy(resource);

@@ -212,7 +212,7 @@ async fn who_answers_during_a_quarantine_and_a_marker_is_called_one() {
         .await
         .gave(0, "marker of a run")
         .without("min-hold");
-    host.run("redquorum list job")
+    host.run("redquorum list job --markers")
         .await
         .gave(0, " marker ")
         .without("min-hold");

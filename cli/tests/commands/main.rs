@@ -7,6 +7,7 @@ mod health;
 mod launch;
 mod limits;
 mod listing;
+mod not_found;
 mod once;
 mod progress;
 mod released;

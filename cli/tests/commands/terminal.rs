@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 use nix::fcntl::OFlag;
 use nix::pty::{grantpt, posix_openpt, unlockpt};
 
+use crate::once::listing::store_markers;
 use crate::session;
 use crate::shell::{Host, Running};
 use crate::support::process::is_running;
@@ -188,4 +189,26 @@ async fn unlock_asks_and_removes_only_the_holder_that_it_showed() {
     terminal.send("redquorum unlock a\n", "[y/N]").await;
     terminal.send("y\n", "removed 1 holder").await;
     assert_eq!(fleet[0].get("a").await, None);
+}
+
+#[tokio::test]
+async fn list_shows_its_progress_on_a_terminal_and_erases_it() {
+    let (host, fleet) = Host::with_masters(1).await;
+    store_markers(&fleet, "{job}:once:%d:run", 2000).await;
+    let mut terminal = Terminal::open(&host).await;
+    terminal
+        .send("redquorum list\n", "scanned about 512 keys")
+        .await;
+    terminal.expect(&format!("\r{:36}\rlock  kind", "")).await;
+    terminal.expect_status(0).await;
+
+    terminal.send("redquorum list >out\n", "scanned").await;
+    terminal.expect_status(0).await;
+    assert!(host.read("out").starts_with("lock  kind"));
+    terminal.send("redquorum list 2>err\n", "job  2000").await;
+    terminal.expect_status(0).await;
+    assert_eq!(host.read("err"), "");
+    terminal
+        .send("redquorum list x --json\n", "--json\r\n{")
+        .await;
 }

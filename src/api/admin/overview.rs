@@ -2,6 +2,12 @@
 //! part of the stable API.
 
 use super::LockInfo;
+use crate::format::key;
+
+/// Whether this is the name of a run's marker.
+pub fn is_marker(resource: &[u8]) -> bool {
+    key::job_of(resource).is_some()
+}
 
 /// What a listing does with the markers of runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

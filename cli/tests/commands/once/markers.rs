@@ -83,7 +83,7 @@ async fn a_marker_is_shown_under_its_job_and_removed_only_by_its_own_name() {
         .gave(0, "");
     let unlock = run("unlock job -y").await.gave(0, "nobody has");
     run("who job").await.gave(0, "h1 has \"{job}:once:");
-    run("list job").await.gave(0, "{job}:once:");
+    run("list job --markers").await.gave(0, "{job}:once:");
     let who = run("who job --json").await.json();
     assert!(
         who["state"] == "free" && who["holders"][0].is_null(),
@@ -126,9 +126,11 @@ async fn named_markers_are_summarised_and_removed_one_at_a_time() {
     let who = run("who job").await.gave(0, "and 2 more");
     who.gave(0, "h1 has \"{job}:once:21%3A00:run\"")
         .without("11%3A00");
-    let list = run("list").await.gave(0, "markers of --once runs: 12");
+    let list = run("list").await.gave(0, "job  12");
     list.without("{job}");
-    run("list job").await.gave(0, "{job}:once:10%3A00:run");
+    run("list job --markers")
+        .await
+        .gave(0, "{job}:once:10%3A00:run");
     assert_eq!(run("list --json").await.json()["locks"][0]["run"], "10:00");
 
     let unlock = run("unlock job -y").await.gave(0, "runs stay: 12");

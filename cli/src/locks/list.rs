@@ -1,0 +1,152 @@
+//! `list`: a table of the locks, and one of the jobs that have markers.
+
+use std::cmp::Reverse;
+
+use clap::Args;
+use redquorum::overview::{JobMarkers, Markers, Overview, is_marker};
+use redquorum::{AdminError, LockInfo, LockKind, Redlock};
+use serde_json::json;
+
+use super::json::lock_json;
+use super::markers::runner;
+use super::progress::ProgressLine;
+use super::text::{holder_names, label, time};
+use super::time_left;
+use crate::exit::Exit;
+use crate::output::{Output, escape};
+use crate::settings::Settings;
+
+/// A service may have a job for each order, and those must not bury the locks.
+const JOBS_SHOWN: usize = 10;
+
+/// One long name must not widen every row.
+const WIDEST_COLUMN: usize = 60;
+
+#[derive(Args)]
+pub struct List {
+    /// Only list locks and jobs whose name starts with this.
+    prefix: Option<String>,
+    /// Show each marker of a run, instead of counting them by job. --json always does.
+    #[arg(long)]
+    markers: bool,
+}
+
+impl List {
+    pub async fn run(
+        &self,
+        redlock: &Redlock,
+        settings: &Settings,
+        output: Output,
+    ) -> Result<u8, Exit> {
+        let Overview { locks, jobs, .. } = self.read(redlock, output).await?;
+        let is_empty = locks.is_empty() && jobs.is_empty();
+        let mut json = json!({ "key_prefix": settings.prefix_in_effect() });
+        let mut lines = Vec::new();
+        // Either form can be large, so only the one that is printed is built.
+        if output.json {
+            json["locks"] = locks.iter().map(lock_json).collect();
+        } else {
+            let heading = ["lock", "kind", "in use", "waiters", "time left", "holders"];
+            lines.extend(table(heading, locks.iter().map(lock_row)));
+            lines.extend(summarise(jobs));
+        }
+        output.result(json, lines)?;
+        if is_empty {
+            output.notice(self.describe_search(settings));
+        }
+        Ok(0)
+    }
+
+    async fn read(&self, redlock: &Redlock, output: Output) -> Result<Overview, AdminError> {
+        let markers = if self.markers || output.json {
+            Markers::Listed
+        } else {
+            Markers::Counted
+        };
+        let line = ProgressLine::new(output);
+        let overview = redlock.overview(self.prefix(), markers, |progress| line.show(progress));
+        overview.await
+    }
+
+    fn describe_search(&self, settings: &Settings) -> String {
+        let locks = match self.prefix() {
+            "" => "locks".to_owned(),
+            prefix => format!("locks whose name starts with {prefix:?}"),
+        };
+        match settings.prefix_in_effect() {
+            "" => format!("found no {locks} (no --key-prefix is set)"),
+            prefix => format!("found no {locks} (key prefix {prefix:?})"),
+        }
+    }
+
+    fn prefix(&self) -> &str {
+        self.prefix.as_deref().unwrap_or_default()
+    }
+}
+
+fn lock_row(lock: &LockInfo) -> [String; 6] {
+    let mut kind = lock.kind.to_string();
+    let mut holders = holder_names(&lock.holders);
+    if let Some(holder) = runner(lock) {
+        kind = "marker".to_owned();
+        holders = label(holder).to_owned();
+    } else if is_marker(&lock.resource) && lock.kind != LockKind::Permits {
+        // A half-written marker and a lock with its name look alike, and have the same effect.
+        holders += " (blocks this run)";
+    }
+    [
+        name(&lock.resource),
+        kind,
+        lock.holders.len().to_string(),
+        lock.waiters.to_string(),
+        time(time_left(lock)),
+        holders,
+    ]
+}
+
+/// The jobs with the most markers, and the sum of the others.
+fn summarise(mut jobs: Vec<JobMarkers>) -> Vec<String> {
+    if jobs.is_empty() {
+        return Vec::new();
+    }
+    jobs.sort_by_key(|job| Reverse(job.count));
+    let (shown, others) = jobs.split_at(jobs.len().min(JOBS_SHOWN));
+    let rows = shown
+        .iter()
+        .map(|job| [name(&job.job), job.count.to_string()]);
+    let rest = (!others.is_empty()).then(|| {
+        let markers: usize = others.iter().map(|job| job.count).sum();
+        [format!("({} more)", others.len()), markers.to_string()]
+    });
+    let mut lines = vec![String::new()];
+    lines.extend(table(["job", "markers of runs"], rows.chain(rest)));
+    lines.push("add --markers to show each marker".to_owned());
+    lines
+}
+
+/// Escaped here already, because that changes its width.
+fn name(resource: &[u8]) -> String {
+    escape(&String::from_utf8_lossy(resource))
+}
+
+fn table<const N: usize>(
+    heading: [&str; N],
+    body: impl Iterator<Item = [String; N]>,
+) -> Vec<String> {
+    let mut rows = vec![heading.map(str::to_owned)];
+    rows.extend(body);
+    let widths: [usize; N] = std::array::from_fn(|column| {
+        rows.iter()
+            .map(|row| row[column].chars().count())
+            .fold(0, usize::max)
+            .min(WIDEST_COLUMN)
+    });
+    let line = |row: &[String; N]| {
+        let cells = row
+            .iter()
+            .zip(widths)
+            .map(|(cell, width)| format!("{cell:width$}  "));
+        cells.collect::<String>().trim_end().to_owned()
+    };
+    rows.iter().map(line).collect()
+}

@@ -1,0 +1,45 @@
+//! The markers of runs, which the library lists as locks.
+
+use redquorum::overview::is_marker;
+use redquorum::{HolderInfo, HolderState, LockInfo, Redlock};
+use serde_json::Value;
+
+use super::json::lock_json;
+use crate::output::Output;
+
+/// Finds a job's markers and adds them to `json`. A failure is only a notice, because `+scan` is
+/// optional.
+pub async fn find_markers(
+    redlock: &Redlock,
+    job: &str,
+    json: &mut Value,
+    output: Output,
+) -> Vec<LockInfo> {
+    match redlock.markers(job).await {
+        Ok(markers) => {
+            if output.json {
+                json["markers"] = markers.iter().map(lock_json).collect();
+            }
+            markers
+        }
+        Err(error) => {
+            output.notice(format!(
+                "can't look for the markers of runs, which needs a quorum and the permission \
+                 +scan: {error}"
+            ));
+            json["markers"] = Value::Null;
+            json["markers_fault"] = error.to_string().into();
+            Vec::new()
+        }
+    }
+}
+
+/// Whether it is a committed marker. The library shows that as a minimum hold.
+pub fn is_run(lock: &LockInfo, holder: &HolderInfo) -> bool {
+    holder.state == HolderState::MinHold && is_marker(&lock.resource)
+}
+
+/// Who ran the job, if this is a committed marker.
+pub fn runner(lock: &LockInfo) -> Option<&HolderInfo> {
+    lock.holders.iter().find(|holder| is_run(lock, holder))
+}

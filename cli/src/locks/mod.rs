@@ -1,0 +1,27 @@
+//! `who`, `list` and `unlock`.
+
+mod json;
+mod list;
+mod markers;
+mod progress;
+mod text;
+mod unlock;
+mod who;
+
+use std::time::Duration;
+
+use redquorum::{HolderInfo, LockInfo};
+
+pub use self::list::List;
+pub use self::text::{FOREIGN, holder_names, master_faults};
+pub use self::unlock::Unlock;
+pub use self::who::Who;
+
+fn holders(locks: &[LockInfo]) -> impl Iterator<Item = &HolderInfo> {
+    locks.iter().flat_map(|lock| &lock.holders)
+}
+
+fn time_left(lock: &LockInfo) -> Duration {
+    let remaining = lock.holders.iter().map(|holder| holder.remaining);
+    remaining.max().unwrap_or_default()
+}

@@ -1,0 +1,168 @@
+//! `unlock`: removes the holders of a lock, or a marker.
+
+use std::io::{self, IsTerminal, Write};
+
+use clap::Args;
+use redquorum::overview::is_marker;
+use redquorum::{Holder, HolderState, Inspection, LockInfo, Redlock};
+use serde_json::{Value, json};
+
+use super::holders;
+use super::json::holder_json;
+use super::markers::{find_markers, runner};
+use super::text::{describe, label, master_faults, name_and_key};
+use crate::exit::Exit;
+use crate::once::marker;
+use crate::output::Output;
+use crate::settings::Settings;
+
+#[derive(Args)]
+pub struct Unlock {
+    /// Name of the lock, as `list` shows it.
+    name: String,
+    /// Remove the marker of this --once run instead of the lock, so that the job can run again for that name.
+    #[arg(long, value_name = "RUN")]
+    once: Option<String>,
+    /// Remove only the holder with this label or token.
+    #[arg(long)]
+    holder: Option<String>,
+    /// Don't ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Unlock {
+    pub async fn run(
+        &self,
+        redlock: &Redlock,
+        settings: &Settings,
+        output: Output,
+    ) -> Result<u8, Exit> {
+        let name = &self.target()?;
+        let locks = self.find(redlock, name).await?;
+        if !locks.is_empty() {
+            self.confirm(&locks, output)?;
+        }
+        let mut removed = 0;
+        for lock in &locks {
+            removed += redlock.unlock(lock).await?;
+        }
+        if !locks.is_empty() && is_marker(name.as_bytes()) {
+            warn_of_silent_masters(redlock, output).await;
+        }
+        let line = match removed {
+            0 if locks.is_empty() => describe_missing(redlock, name, settings).await?,
+            0 => format!("removed nothing: {name:?} was released or changed hands meanwhile"),
+            1 => format!("removed 1 holder of {name:?}"),
+            _ => format!("removed {removed} holders of {name:?}"),
+        };
+        let shown: Value = holders(&locks).map(holder_json).collect();
+        let key = settings.key(name);
+        let mut json = json!({ "lock": name, "key": key, "holders": shown, "removed": removed });
+        let markers = find_markers(redlock, &self.name, &mut json, output).await;
+        let (named, others): (Vec<_>, Vec<_>) = markers.into_iter().partition(is_named_run);
+        let mut lines = vec![line];
+        lines.extend(others.iter().map(|marker| {
+            let command = settings.unlock_command(&marker.resource);
+            format!("the marker of a run stays; to allow another in its place: {command}")
+        }));
+        if !named.is_empty() {
+            let command = settings.unlock_command(self.name.as_bytes());
+            lines.push(format!(
+                "markers of --once runs stay: {}; to allow one of them again: {command} --once RUN",
+                named.len()
+            ));
+        }
+        output.result(json, lines).map(|()| 0)
+    }
+
+    /// The name of the lock or marker to remove.
+    fn target(&self) -> Result<String, Exit> {
+        match self.once.as_deref() {
+            None => Ok(self.name.clone()),
+            Some("") => Err(Exit::Usage(
+                "the name of the run is empty; nothing was removed".to_owned(),
+            )),
+            Some(run) => Ok(String::from_utf8_lossy(&marker::named(&self.name, run)).into_owned()),
+        }
+    }
+
+    async fn find(&self, redlock: &Redlock, name: &str) -> Result<Vec<LockInfo>, Exit> {
+        let mut locks = redlock.find(name).await?;
+        if let Some(wanted) = self.holder.as_ref().filter(|_| !locks.is_empty()) {
+            for lock in &mut locks {
+                lock.holders
+                    .retain(|holder| label(holder) == wanted || holder.token == *wanted);
+            }
+            if holders(&locks).next().is_none() {
+                return Err(Exit::Usage(format!(
+                    "{wanted:?} is not a holder of {name:?}; nothing was removed"
+                )));
+            }
+        }
+        Ok(locks)
+    }
+
+    fn confirm(&self, locks: &[LockInfo], output: Output) -> Result<(), Exit> {
+        let asks = !self.yes && io::stdin().is_terminal();
+        let output = Output {
+            json: output.json && !asks,
+            ..output
+        };
+        describe(locks).iter().for_each(|line| output.notice(line));
+        if holders(locks).any(|holder| holder.state != HolderState::MinHold) {
+            output.notice(
+                "warning: a holder may still be working, and would overlap with the next one",
+            );
+        }
+        let mut answer = String::new();
+        if asks {
+            let prompt = io::stderr().write_all(b"Unlock? [y/N] ");
+            prompt
+                .and_then(|()| io::stdin().read_line(&mut answer))
+                .map_err(|_| Exit::Unconfirmed)?;
+        }
+        let is_confirmed = self.yes || ["y", "yes"].contains(&&*answer.trim().to_ascii_lowercase());
+        is_confirmed.then_some(()).ok_or(Exit::Unconfirmed)
+    }
+}
+
+/// Says why `unlock` has found nothing to remove. A key that is not this library's is an error.
+async fn describe_missing(
+    redlock: &Redlock,
+    name: &str,
+    settings: &Settings,
+) -> Result<String, Exit> {
+    let key = settings.key(name);
+    let sought = name_and_key(name, settings);
+    match redlock.inspect(name).await {
+        Inspection::Free => Ok(format!("nobody has {sought}")),
+        Inspection::Held(holders) if !holders.iter().any(Holder::is_foreign) => Ok(format!(
+            "removed nothing: {name:?} was free, and has been taken meanwhile"
+        )),
+        Inspection::Held(_) | Inspection::NotALock => Err(Exit::Usage(format!(
+            "the key {key:?} exists but is not a redquorum lock; nothing was removed"
+        ))),
+        _ => Ok(format!(
+            "removed nothing: no redquorum lock {sought} was found, but no quorum says that it is free"
+        )),
+    }
+}
+
+/// Whether it is the committed marker of a `--once` run.
+fn is_named_run(lock: &LockInfo) -> bool {
+    marker::run_name(&lock.resource).is_some() && runner(lock).is_some()
+}
+
+/// One copy of a marker counts, so a quorum is not enough to remove it.
+async fn warn_of_silent_masters(redlock: &Redlock, output: Output) {
+    let states = redlock.masters().await;
+    let mut masters = states.masters().iter();
+    if masters.any(|master| master.latency.is_none()) {
+        output.notice(format!(
+            "warning: a master that did not answer may bring the marker back; unlock it again \
+             when all do: {}",
+            master_faults(&states)
+        ));
+    }
+}

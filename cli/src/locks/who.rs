@@ -1,0 +1,184 @@
+//! `who`: the holders of one lock, and its markers.
+
+use std::cmp::Reverse;
+
+use clap::Args;
+use redquorum::{
+    AdminError, Fault, Holder, HolderState, Inspection, LockInfo, MasterStates, Redlock,
+};
+use serde_json::{Value, json};
+
+use super::json::{foreign_json, holder_json};
+use super::markers::{find_markers, runner};
+use super::text::{FOREIGN, describe, master_faults, name_and_key, time};
+use super::{holders, time_left};
+use crate::exit::Exit;
+use crate::once::label::untagged;
+use crate::output::Output;
+use crate::quote::quote;
+use crate::settings::Settings;
+
+/// A job can have thousands of markers. JSON has all of them.
+const MARKERS_SHOWN: usize = 10;
+
+#[derive(Args)]
+pub struct Who {
+    /// Name of the lock.
+    name: String,
+}
+
+#[derive(Default)]
+struct Answer {
+    lines: Vec<String>,
+    holders: Vec<Value>,
+    /// Why the lock is neither free nor held.
+    fault: Option<String>,
+}
+
+impl Who {
+    pub async fn run(
+        &self,
+        redlock: &Redlock,
+        settings: &Settings,
+        output: Output,
+    ) -> Result<u8, Exit> {
+        let name = &self.name;
+        let mut answer = match redlock.find(name).await {
+            Ok(locks) if !locks.is_empty() => Answer::found(&locks),
+            found => self.inspect(redlock, found.err(), settings, output).await,
+        };
+        let mut json = json!({
+            "lock": name,
+            "key": settings.key(name),
+            "state": answer.state(),
+            "holders": answer.holders,
+        });
+        if let Some(fault) = answer.fault {
+            json["fault"] = fault.into();
+        }
+        let markers = find_markers(redlock, name, &mut json, output).await;
+        answer.lines.extend(self.describe_markers(markers));
+        output.result(json, answer.lines).map(|()| 0)
+    }
+
+    /// Unlike `find`, this sees the locks of other libraries, but no permits.
+    async fn inspect(
+        &self,
+        redlock: &Redlock,
+        find_error: Option<AdminError>,
+        settings: &Settings,
+        output: Output,
+    ) -> Answer {
+        let key = settings.key(&self.name);
+        let sought = name_and_key(&self.name, settings);
+        let mut answer = Answer::default();
+        match redlock.inspect(&self.name).await {
+            Inspection::Free => answer.lines.push(format!("nobody has {sought}")),
+            Inspection::Held(holders) => {
+                for holder in &holders {
+                    answer
+                        .lines
+                        .push(describe_inspected(&self.name, &key, holder));
+                    answer.holders.push(foreign_json(holder));
+                }
+            }
+            Inspection::NotALock => {
+                answer.add_fault(&format!("the key {key:?} holds data that is not a lock"))
+            }
+            _ => {
+                return match find_error {
+                    Some(error) => Answer::cannot_tell(&sought, error.to_string()),
+                    None => Answer::undecided(&sought, &redlock.masters().await),
+                };
+            }
+        }
+        if let Some(error) = find_error {
+            output.notice(format!("permits are not shown: {error}"));
+        }
+        answer
+    }
+
+    /// Half-written markers come first, because they block their runs.
+    fn describe_markers(&self, mut markers: Vec<LockInfo>) -> Vec<String> {
+        markers.sort_by_cached_key(|marker| (runner(marker).is_some(), Reverse(time_left(marker))));
+        let (shown, others) = markers.split_at(markers.len().min(MARKERS_SHOWN));
+        let mut lines = describe(shown);
+        if !others.is_empty() {
+            lines.push(format!(
+                "and {} more; `redquorum list --markers {}` shows all",
+                others.len(),
+                quote(self.name.as_bytes())
+            ));
+        }
+        lines
+    }
+}
+
+impl Answer {
+    fn found(locks: &[LockInfo]) -> Self {
+        let mut answer = Self {
+            lines: describe(locks),
+            holders: holders(locks).map(holder_json).collect(),
+            fault: None,
+        };
+        if holders(locks).all(|holder| holder.state == HolderState::Leftover) {
+            answer.add_fault(
+                "no holder has a quorum; leftovers block the lock until they expire or `unlock` \
+                 removes them",
+            );
+        }
+        answer
+    }
+
+    /// A quorum was read and has no holder, but no quorum of voters says that the lock is free.
+    fn undecided(sought: &str, states: &MasterStates) -> Self {
+        if states.voting() == states.masters().len() {
+            let fault = "no quorum reported it as free or as held, so it may be changing hands";
+            return Self::cannot_tell(sought, fault.to_owned());
+        }
+        let fault = master_faults(states);
+        let mut faults = states.masters().iter().flat_map(|master| &master.fault);
+        if states.has_quorum() || !faults.any(|fault| matches!(fault, Fault::Quarantined { .. })) {
+            return Self::cannot_tell(sought, fault);
+        }
+        let summary = format!(
+            "found no holder of {sought}, but one from before a restart or failover may still \
+             have it"
+        );
+        Self::unclear(&summary, fault)
+    }
+
+    fn cannot_tell(sought: &str, fault: String) -> Self {
+        Self::unclear(&format!("can't tell who has {sought}"), fault)
+    }
+
+    fn unclear(summary: &str, fault: String) -> Self {
+        Self {
+            lines: vec![format!("{summary}: {fault}")],
+            holders: Vec::new(),
+            fault: Some(fault),
+        }
+    }
+
+    fn add_fault(&mut self, fault: &str) {
+        self.lines.push(fault.to_owned());
+        self.fault = Some(fault.to_owned());
+    }
+
+    fn state(&self) -> &'static str {
+        match self.fault {
+            Some(_) => "unclear",
+            None if self.holders.is_empty() => "free",
+            None => "held",
+        }
+    }
+}
+
+fn describe_inspected(name: &str, key: &str, holder: &Holder) -> String {
+    let left = time(holder.remaining);
+    if holder.is_foreign() {
+        return format!("the key {key:?} holds {FOREIGN} for another {left} at least");
+    }
+    let owner = holder.owner.as_deref().map_or(&*holder.token, untagged);
+    format!("{owner} has {name:?} for another {left} at least")
+}

@@ -1,0 +1,73 @@
+//! What `who`, `list` and `unlock` say when they find no lock.
+
+use crate::shell::Host;
+
+#[tokio::test]
+async fn the_key_or_prefix_that_was_looked_at_is_named() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let kept = host.run("redquorum run a --key-prefix lock: --min-hold 1h -- true");
+    kept.await.gave(0, "");
+    for command in ["who a", "unlock a", "list a"] {
+        let ran = host.run(&format!("redquorum {command}")).await;
+        ran.gave(0, "no --key-prefix is set");
+    }
+    fleet[0].run("SET p:data private").await;
+    fleet[0].run("SETEX p:foreign 600 private").await;
+    for (command, status, text) in [
+        ("who a", 0, r#"nobody has "a" (key "p:a")"#),
+        ("who a --json", 0, r#""key":"p:a""#),
+        ("who data", 0, r#"the key "p:data""#),
+        ("who foreign", 0, r#"the key "p:foreign""#),
+        ("unlock a", 0, r#"nobody has "a" (key "p:a")"#),
+        ("unlock a --json", 0, r#""key":"p:a""#),
+        ("unlock a --once x", 0, r#"key "p:{a}:once:x:run""#),
+        ("unlock data", 65, r#"the key "p:data""#),
+        ("list", 0, r#"found no locks (key prefix "p:")"#),
+        ("list a", 0, r#"starts with "a" (key prefix "p:")"#),
+        ("list --json", 0, r#""key_prefix":"p:""#),
+    ] {
+        let script = format!("redquorum --key-prefix p: {command}");
+        host.run(&script).await.gave(status, text);
+    }
+}
+
+#[tokio::test]
+async fn masters_that_cannot_be_read_are_not_said_to_disagree() {
+    for masters in [1, 5] {
+        let (host, fleet) = Host::with_masters(masters).await;
+        let kept = host.run("redquorum run a --min-hold 1h -- true");
+        kept.await.gave(0, "");
+        for (denied, cause) in [("-@scripting", "eval"), ("-pttl", "pttl")] {
+            for server in fleet.iter() {
+                server
+                    .run(&format!("ACL SETUSER default +@all {denied}"))
+                    .await;
+            }
+            let who = host.run("redquorum who a").await.without("changing hands");
+            assert!(who.out.contains(cause), "{who:?}");
+            let who = host.run("redquorum who a --json").await.json();
+            assert_eq!(who["state"], "unclear");
+            assert!(who["fault"].as_str().unwrap().contains(cause), "{who}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_lock_may_be_changing_hands_if_the_masters_differ() {
+    let (host, fleet) = Host::with_masters(3).await;
+    fleet[0].run("SETEX a 600 one").await;
+    fleet[1].run("SETEX a 600 other").await;
+    let who = host.run("redquorum who a").await;
+    who.gave(0, "changing hands").gave(0, r#"key "a""#);
+}
+
+#[tokio::test]
+async fn who_says_that_it_could_not_read_the_permits() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let _holder = host.start("redquorum run a --permits 2 -- sh idle 2>err");
+    host.pid("pid").await;
+    fleet[0].run("ACL SETUSER default -pttl").await;
+    host.run("redquorum who a")
+        .await
+        .gave(0, "permits are not shown");
+}
