@@ -7,15 +7,16 @@ use redquorum::events::{Event, Topic};
 use redquorum::{LockError, RoundReport};
 
 use crate::exit::describe;
+use crate::risk::Risk;
 
-static RISKS: Mutex<Vec<Risk>> = Mutex::new(Vec::new());
+static WARNINGS: Mutex<Vec<Warning>> = Mutex::new(Vec::new());
 static NO_QUORUM: Mutex<Option<String>> = Mutex::new(None);
 static MET_FOREIGN_VALUE: AtomicBool = AtomicBool::new(false);
 
 /// A warning about a master that can give a lock two holders.
-pub struct Risk {
+pub struct Warning {
+    pub risk: Risk,
     pub text: String,
-    pub is_eviction: bool,
 }
 
 pub fn record(event: Event<'_>) {
@@ -28,19 +29,24 @@ pub fn record(event: Event<'_>) {
         }
         Event::Warning {
             master,
-            topic: topic @ (Topic::Atomicity | Topic::Eviction | Topic::Identity),
+            topic,
             text,
-        } => lock(&RISKS).push(Risk {
-            text: format!("{master}: {text}"),
-            is_eviction: topic == Topic::Eviction,
-        }),
-        Event::Warning { .. } => {}
+        } => {
+            let risk = match topic {
+                Topic::Atomicity => Risk::Atomicity,
+                Topic::Eviction => Risk::Eviction,
+                Topic::Identity => Risk::Identity,
+                _ => return,
+            };
+            let text = format!("{master}: {text}");
+            lock(&WARNINGS).push(Warning { risk, text });
+        }
     }
 }
 
-/// The risks that were found since the last call.
-pub fn take_risks() -> Vec<Risk> {
-    std::mem::take(&mut lock(&RISKS))
+/// The warnings since the last call.
+pub fn take_warnings() -> Vec<Warning> {
+    std::mem::take(&mut lock(&WARNINGS))
 }
 
 /// The error of the waiting request's last attempt, if that lacked a quorum.

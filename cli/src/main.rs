@@ -9,6 +9,7 @@ mod locks;
 mod once;
 mod output;
 mod quote;
+mod risk;
 mod run;
 mod settings;
 mod signals;

@@ -8,13 +8,14 @@ use redquorum::{
     Config, Fault, LeaseHandle, LockError, LockKind, Redlock, Request, RoundReport, Wait,
 };
 
-use crate::events;
+use crate::events::{self, Warning};
 use crate::exit::{Exit, TAKEN};
 use crate::held::Held;
 use crate::job::{self, Ending, FENCING_TOKEN, Finished, Job, Limits, PERMIT};
 use crate::once::blocked::is_refusal;
 use crate::once::{OnceFlags, OnceJob};
 use crate::output::Output;
+use crate::risk::{Accepted, Risk};
 use crate::settings::{Settings, duration, limit, time_limit};
 use crate::signals::Signals;
 use crate::waiting::{self, Wanted};
@@ -62,8 +63,7 @@ pub struct Run {
     /// Print nothing if the lock is held or the job already ran. Faults are still reported, and so is a job with --once or
     /// --once-per that an earlier run blocks.
     ///
-    /// Also hides warnings, except that masters can evict the key of --once, --once-per or --min-hold, that they forget
-    /// a run of --once or of a period of a day or more in a restart or a crash, and that a period does not follow the calendar.
+    /// Also hides warnings, except those that a job may run twice. --accept-risk hides those too.
     #[arg(long, short)]
     quiet: bool,
     /// The program and its arguments.
@@ -116,14 +116,15 @@ impl Run {
             (held, _) => held,
         };
         let is_held = held.is_ok();
+        let accepted = settings.accepted_risks();
         // With --quiet only the host that runs the job warns, because cron mails all output.
         if let Some(warning) = once.and_then(OnceJob::calendar_warning)
             && (is_held || !self.quiet)
         {
-            output.notice(format!("warning: {warning}"));
+            accepted.warn(Risk::Calendar, warning, output);
         }
         let leaves_key = is_held && leaves_key;
-        self.warn(leaves_key, output);
+        self.warn(leaves_key, &accepted, output);
         let finished = match held {
             Ok(held) => {
                 let job = async {
@@ -154,19 +155,22 @@ impl Run {
             tracing::debug!(%error, "release");
         }
         // A quorum may have answered before the other masters were connected.
-        self.warn(leaves_key, output);
+        self.warn(leaves_key, &accepted, output);
         finished.map(Finished::exit)
     }
 
     /// Prints the new warnings about masters. `--quiet` leaves those about a key that outlives the run, because nobody
     /// would notice its eviction; and only on the host that runs the job, because cron mails all output.
-    fn warn(&self, leaves_key: bool, output: Output) {
-        // With --verbose they are in the log.
-        for risk in events::take_risks().iter().filter(|_| !output.verbose) {
-            if leaves_key && risk.is_eviction {
-                output.notice(format!("warning: {}, or the job may run twice", risk.text));
+    fn warn(&self, leaves_key: bool, accepted: &Accepted, output: Output) {
+        if output.verbose {
+            // They are in the log.
+            return;
+        }
+        for Warning { risk, text } in events::take_warnings() {
+            if leaves_key && risk == Risk::Eviction {
+                accepted.warn(risk, format!("{text}, or the job may run twice"), output);
             } else if !self.quiet {
-                output.notice(format!("warning: {}", risk.text));
+                accepted.warn(risk, text, output);
             }
         }
     }

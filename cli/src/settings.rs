@@ -15,6 +15,7 @@ use crate::config_file;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::quote::quote;
+use crate::risk::Accepted;
 
 // Paths are `OsString`s because clap refuses an empty `PathBuf`, and an empty variable must count as unset.
 #[derive(Args)]
@@ -94,6 +95,13 @@ pub struct Settings {
     /// Let masters vote right after they start. For tests only: a restart can then give a lock two holders.
     #[arg(long, global = true)]
     no_quarantine: bool,
+    /// Comma-separated risks that `run` should not warn of: atomicity, calendar, eviction,
+    /// identity, persistence. `status` still shows those of the masters.
+    #[arg(long, global = true, value_name = "RISKS", value_parser = Accepted::parse)]
+    #[arg(env = "REDQUORUM_ACCEPT_RISK", help_heading = "Output")]
+    accept_risk: Vec<Accepted>,
+    #[arg(skip)]
+    accepted_in_file: OnceLock<Accepted>,
     #[arg(skip)]
     prefix_in_effect: OnceLock<String>,
 }
@@ -119,6 +127,9 @@ impl Settings {
         ] {
             *setting = path(flag).or(setting.take().map(|path| directory.join(path)));
         }
+        let accepted = Accepted::parse(&config.accept_risk.join(","))
+            .map_err(|cause| Exit::Usage(format!("{}: `accept-risk`: {cause}", file.display())))?;
+        self.accepted_in_file.get_or_init(|| accepted);
         let owner = self.owner.clone().filter(|owner| !owner.is_empty());
         config.owner = owner.or(config.owner).or_else(host);
         config.key_prefix = self.key_prefix()?.or(config.key_prefix);
@@ -144,6 +155,13 @@ impl Settings {
             return Err(Exit::Usage(none.to_owned()));
         }
         Ok(config)
+    }
+
+    /// The risks of the flag or the variable, or else those that [`config`](Self::config) has read.
+    pub fn accepted_risks(&self) -> Accepted {
+        Accepted::union(&self.accept_risk)
+            .or_else(|| self.accepted_in_file.get().cloned())
+            .unwrap_or_default()
     }
 
     /// The key prefix that [`config`](Self::config) has found, or `""`.

@@ -112,6 +112,10 @@ pub struct Config {
     /// The private key for `tls_cert_file`.
     #[serde(alias = "tls_key_file", deserialize_with = "value::label")]
     pub tls_key_file: Option<PathBuf>,
+    /// The [risks](crate::guide::cli#accepting-a-risk) that the `redquorum` command does not warn
+    /// of. The library ignores them; the key is here so that both can read the same file.
+    #[serde(alias = "accept_risk", deserialize_with = "value::names")]
+    pub accept_risk: Vec<String>,
 }
 
 /// A group of servers behind Sentinel.

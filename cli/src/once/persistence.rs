@@ -4,6 +4,7 @@ use redquorum::{MarkerIncident, Redlock, Survives};
 
 use super::{DAY, OnceJob, Schedule};
 use crate::output::Output;
+use crate::risk::Risk;
 
 impl OnceJob<'_> {
     /// Checks the masters, which takes a few round trips. Eviction has a warning of its own.
@@ -12,7 +13,8 @@ impl OnceJob<'_> {
     pub async fn warn_of_restarts(&self, redlock: &Redlock, quiet: bool, output: Output) {
         let is_frequent =
             matches!(self.schedule, Schedule::Periodic(period) if period.length < DAY);
-        if quiet && is_frequent {
+        let accepted = self.settings.accepted_risks();
+        if accepted.contains(Risk::Persistence) || (quiet && is_frequent) {
             return;
         }
         let states = redlock.masters().await;
@@ -24,10 +26,11 @@ impl OnceJob<'_> {
         };
         let doubt = find(Survives::Unknown).filter(|_| !quiet);
         if let Some((incident, forecast)) = find(Survives::No).or(doubt) {
-            output.notice(format!(
-                "warning: the masters may forget this run in a {incident}, and the job may then run twice; {}",
+            let text = format!(
+                "the masters may forget this run in a {incident}, and the job may then run twice; {}",
                 forecast.detail
-            ));
+            );
+            accepted.warn(Risk::Persistence, text, output);
         }
     }
 }

@@ -11,6 +11,7 @@ mod not_found;
 mod once;
 mod progress;
 mod released;
+mod risks;
 mod session;
 mod shell;
 mod supervision;

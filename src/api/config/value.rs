@@ -40,6 +40,14 @@ pub(super) fn urls<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D:
     Ok(given(from, expected, |list| Some(Route::split([list])))?.unwrap_or_default())
 }
 
+pub(super) fn names<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    let split = |list: &str| {
+        let names = list.split(',').flat_map(str::split_whitespace);
+        Some(names.map(str::to_owned).collect())
+    };
+    Ok(given(from, "expected a list of names", split)?.unwrap_or_default())
+}
+
 pub(super) fn count<'de, D: Deserializer<'de>, T: Deserialize<'de> + FromStr>(
     from: D,
 ) -> Result<Option<T>, D::Error> {
