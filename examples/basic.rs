@@ -12,6 +12,7 @@ async fn main() -> anyhow::Result<()> {
     let redlock = redquorum::Redlock::builder()
         .masters(masters.split(','))
         .key_prefix("lock:")
+        .owner("web-1") // this host or pod, which others see as the holder
         .build()?;
 
     // Waits for the lock, keeps it while the closure runs, and releases it.

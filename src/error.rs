@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use self::hints::{held_by, long_quarantine, no_quorum, not_held, too_short};
+use self::hints::{held_by, long_quarantine, no_quorum, not_held, too_short, why_lost};
 use crate::master::Fault;
 use crate::report::RoundReport;
 use crate::rounded::Rounded;
@@ -26,7 +26,8 @@ pub enum LockError {
     Taken {
         /// The resource, as text.
         resource: String,
-        /// The holder's label, if owners have labels ([`Builder::owner`](crate::Builder::owner)). The holders of permits are not named.
+        /// The [label](crate::Builder::owner) of the holder, or of one of several. A request that
+        /// does not wait reads it only if this client has a label too, and never for permits.
         holder: Option<String>,
         /// How many masters must grant it.
         needed: usize,
@@ -134,7 +135,7 @@ pub enum LockError {
     HalfWritten {
         /// The marker's name, for [`Redlock::find`](crate::Redlock::find).
         marker: Vec<u8>,
-        /// That client's label, if owners have [labels](crate::Builder::owner).
+        /// That client's label, if it has [one](crate::Builder::owner).
         writer: Option<String>,
         /// What each master said.
         report: RoundReport,
@@ -346,7 +347,7 @@ pub enum ExtendError {
     /// The lock is not held any more: so many masters have lost the token that
     /// a quorum can't have it, or the deadline passed before they had answered.
     /// Stop the critical section. What was left of the lock is released.
-    #[error("the lock is lost{}; stop working under it", report.further_faults())]
+    #[error("the lock is lost{}; stop working under it", why_lost(report))]
     Lost {
         /// How long the extension took.
         elapsed: Duration,

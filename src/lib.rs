@@ -63,6 +63,8 @@ mod format;
 #[cfg(feature = "redis")]
 pub mod guide;
 #[cfg(feature = "redis")]
+mod incident;
+#[cfg(feature = "redis")]
 mod kinds;
 #[cfg(feature = "redis")]
 mod lease;
@@ -126,7 +128,7 @@ pub use crate::{
     },
     core::Vote,
     error::{ExtendError, InvalidRequest, LeaseTooShort, LockError, ReleaseError},
-    lease::LossReason,
+    lease::{ExtensionFaults, LossReason},
     master::{
         Credentials, CredentialsRequest, Fault, Forecast, Incident, InvalidUrl, MarkerIncident,
         MasterState, MasterStates, Survives,

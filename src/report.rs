@@ -54,6 +54,8 @@ pub struct RoundReport {
     pub(crate) attempt: u64,
     /// Why a lock was not held at its release. It is here because `ReleaseError::NotHeld` can't get another field.
     pub(crate) lease_end: Option<LeaseEnd>,
+    /// The latest replies to the extensions of a lease that ran out.
+    pub(crate) extensions: Option<Box<RoundReport>>,
     pub(crate) quarantine_note: Option<Box<QuarantineNote>>,
     /// Real masters seemed slow to a caller whose tokio clock is paused.
     pub(crate) is_clock_paused: bool,
@@ -84,6 +86,7 @@ impl RoundReport {
             is_outdated: false,
             attempt: 0,
             lease_end: None,
+            extensions: None,
             quarantine_note: None,
             is_clock_paused: false,
         }
@@ -189,9 +192,21 @@ impl RoundReport {
 
     /// The faults for a message: each once, followed by its masters.
     pub(crate) fn faults(&self) -> String {
+        self.grouped(|master| master.fault.as_ref().map(Fault::to_string))
+    }
+
+    /// Like [`faults`](Self::faults) for an extension, where a no is a fault too.
+    pub(crate) fn extension_faults(&self) -> String {
+        self.grouped(|master| match master.vote {
+            Some(Vote::No) => Some("the key is gone, or has another holder".to_owned()),
+            _ => master.fault.as_ref().map(Fault::to_string),
+        })
+    }
+
+    fn grouped(&self, describe: impl Fn(&MasterReport) -> Option<String>) -> String {
         let mut faults: Vec<(String, Vec<&str>)> = Vec::new();
         for master in &self.masters {
-            let Some(text) = master.fault.as_ref().map(Fault::to_string) else {
+            let Some(text) = describe(master) else {
                 continue;
             };
             match faults.iter_mut().find(|(known, _)| *known == text) {

@@ -198,6 +198,12 @@ pub(crate) const DEFAULT_WAIT: Duration = DEFAULT_TTL.saturating_add(AFTER_PAUSE
 /// have deleted the lock, the task at the head of the queue may not be polled.
 pub(crate) const POLL_INTERVAL: Duration = secs(1);
 
+/// How often the log counts the warnings of an incident that goes on.
+pub(crate) const INCIDENT_COUNT: Duration = secs(60);
+
+/// An incident ends after this long without a warning.
+pub(crate) const INCIDENT_QUIET: Duration = secs(10);
+
 /// On average, changes of a key whose holder notifies nobody wake a waiter no more often than this. Each costs five commands.
 pub(crate) const TRACKING_INTERVAL: Duration = ms(100);
 pub(crate) const TRACKING_BURST: Duration = TRACKING_INTERVAL.saturating_mul(5);

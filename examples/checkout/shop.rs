@@ -29,9 +29,13 @@ pub(crate) struct Shop {
 impl Shop {
     pub(crate) async fn open() -> anyhow::Result<Self> {
         let setting = |name| std::env::var(name).map_err(|_| anyhow::anyhow!("set {name}"));
+        // Containers have this variable. `redquorum top` shows it as the holder of a lock.
+        let instance =
+            setting("HOSTNAME").unwrap_or_else(|_| format!("shop-{}", std::process::id()));
         let redlock = Redlock::builder()
             .masters(setting("REDQUORUM_MASTERS")?.split(','))
             .key_prefix("lock:")
+            .owner(instance)
             .wait(LOCK_WAIT)
             .build()?;
         let store = redis::Client::open(setting("STORE")?)?;

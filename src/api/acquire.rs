@@ -101,9 +101,9 @@ impl<K: Kind> Request<K> {
         E: From<HoldError> + Send + 'static,
     {
         let (guards, finish_on_loss) = self.begin().await?;
-        let resource = guards[0].resource().into();
+        let lease = guards[0].state().clone();
         let holding = async move { flatten(hold(guards, section, finish_on_loss).await) };
-        spawn(resource, holding).await
+        spawn(lease, holding).await
     }
 
     /// Like [`run`](Self::run), also for cancel safety, for a section that returns any value.

@@ -12,7 +12,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use crate::api::handle::LeaseHandle;
 use crate::core::record::ReleaseOutcome;
 use crate::error::{ExtendError, LeaseTooShort, ReleaseError};
-use crate::lease::{LeaseState, LossReason, expiring, reserve};
+use crate::lease::{ExtensionFaults, LeaseState, LossReason, expiring, reserve};
 use crate::report::{LeaseEnd, RoundReport};
 
 /// A lock that is held, until it is released or its lease ends.
@@ -236,6 +236,15 @@ impl Guard {
         self.lease.loss()
     }
 
+    /// The last fault that kept an extension from each master, since the lease was last renewed.
+    /// It says why a lock is [expiring](Self::expiring) or has [expired](LossReason::Expired).
+    ///
+    /// It asks no master. `None` means that no master has failed since then: a lease that ran out
+    /// all the same was not extended, or its process was paused.
+    pub fn extension_faults(&self) -> Option<ExtensionFaults> {
+        self.lease.extension_faults()
+    }
+
     /// Releases the lock on all masters, and returns on how many it was removed.
     ///
     /// It waits for a quorum within the long [master timeout](crate::Builder::master_timeout), 1 s by default. The other masters
@@ -273,7 +282,10 @@ impl Guard {
             record.release_outcome(&**replies.masters(), times, &pending, verdict, !was_over)
         });
         let not_held = |end| ReleaseError::NotHeld {
-            report: replies.report().with_lease_end(end),
+            report: self
+                .lease
+                .explain_loss(replies.report())
+                .with_lease_end(end),
         };
         match outcome {
             ReleaseOutcome::Released => Ok(Released {
@@ -285,7 +297,8 @@ impl Guard {
             }
             ReleaseOutcome::Gone => {
                 let report = replies.report();
-                self.lease.log_loss(&LossReason::Gone { report });
+                self.lease
+                    .log_loss(&LossReason::Gone { report }, Duration::ZERO);
                 Err(not_held(LeaseEnd::Gone))
             }
             ReleaseOutcome::Unconfirmed => Err(ReleaseError::Unconfirmed {

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::guard::Guard;
 use crate::error::LeaseTooShort;
-use crate::lease::{LeaseState, LossReason, expiring, reserve};
+use crate::lease::{ExtensionFaults, LeaseState, LossReason, expiring, reserve};
 
 /// What a section sees of its lock: how long it may rely on it. A handle can't release
 /// the lock.
@@ -205,6 +205,12 @@ impl LeaseHandle {
     /// Why the lock is not held any more; `None` while it is.
     pub fn loss(&self) -> Option<LossReason> {
         self.leases().find_map(|lease| lease.loss())
+    }
+
+    /// What has kept the masters from extending the lock; see [`Guard::extension_faults`]. Of
+    /// several locks, it is the first that has any faults.
+    pub fn extension_faults(&self) -> Option<ExtensionFaults> {
+        self.leases().find_map(|lease| lease.extension_faults())
     }
 }
 

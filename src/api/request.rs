@@ -293,6 +293,8 @@ impl<K: Kind> Request<K> {
             () = ending.cancelled() => Err(LockError::Shutdown),
             result = acquire().instrument(span) => result,
         };
+        self.coordinator
+            .log_outcome(&activity.incidents, result.as_ref().err());
         #[cfg(feature = "metrics")]
         crate::metrics::request_ended(LockError::label(&result), began.elapsed());
         result

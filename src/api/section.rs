@@ -14,19 +14,19 @@ use crate::api::handle::LeaseHandle;
 use crate::api::several::release_all;
 use crate::api::unfinished::{Unfinished, Unread};
 use crate::error::{LockError, ReleaseError};
-use crate::lease::LossReason;
+use crate::lease::{LeaseState, LossReason};
 use crate::report::RoundReport;
 
 /// Spawns a section whose locks are already held on the caller's runtime, and awaits it.
 pub(crate) async fn spawn<T, E>(
-    resource: Arc<[u8]>,
+    lease: Arc<LeaseState>,
     section: impl Future<Output = Result<T, E>> + Send + 'static,
 ) -> Result<T, E>
 where
     T: Send + 'static,
     E: From<HoldError> + Send + 'static,
 {
-    let section = section.map(|result| Unread::new(resource, result));
+    let section = section.map(|result| Unread::new(lease, result));
     match tokio::spawn(section.in_current_span()).await {
         Ok(result) => result.read(),
         Err(error) if error.is_panic() => resume_unwind(error.into_panic()),

@@ -94,15 +94,15 @@ impl Redlock {
         let activity = self.coordinator.activity();
         activity.close();
         activity.stopping.cancel();
-        timeout(limit, self.released())
-            .await
-            .map_err(|_| ShutdownError {
-                limit,
-                active: activity.users.len(),
-                stopped: 0,
-                abandoned: 0,
-                is_released: false,
-            })
+        let released = timeout(limit, self.released()).await;
+        self.coordinator.flush_warnings();
+        released.map_err(|_| ShutdownError {
+            limit,
+            active: activity.users.len(),
+            stopped: 0,
+            abandoned: 0,
+            is_released: false,
+        })
     }
 
     /// Like [`shutdown`](Self::shutdown), but running sections keep their locks and may finish. It returns as soon as all have,
@@ -145,6 +145,7 @@ impl Redlock {
             self.released().await;
         };
         let is_released = timeout(limit, drained).await.is_ok();
+        self.coordinator.flush_warnings();
         let stopped = activity.stopped.load(Ordering::SeqCst) - stopped_before;
         let all_abandoned = activity.abandoned.load(Ordering::SeqCst);
         activity

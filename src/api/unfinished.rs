@@ -6,6 +6,8 @@ use std::{mem, thread};
 
 use crate::api::guard::Guard;
 use crate::error::as_text;
+use crate::incident::IncidentKind;
+use crate::lease::LeaseState;
 use crate::runtime::ending;
 
 /// Reports a section that is dropped halfway. It borrows the guard, so a drain, which waits for
@@ -53,11 +55,13 @@ impl Drop for Unfinished<'_> {
             abandoned.fetch_add(1, Ordering::SeqCst);
             log_abandoned(&resource);
         } else if thread::panicking() {
-            tracing::warn!(resource, "a panic stopped a section halfway");
+            let kind = IncidentKind("sections that a panic stopped");
+            lease.warn(kind, "a panic stopped a section halfway", None);
         } else {
-            tracing::warn!(
-                resource,
-                "a caller dropped its section halfway; to let it finish, use run_spawned"
+            lease.warn(
+                IncidentKind("sections that their callers dropped"),
+                "a caller dropped its section halfway; to let it finish, use run_spawned",
+                None,
             );
         }
     }
@@ -73,14 +77,14 @@ fn log_abandoned(resource: &str) {
 
 /// The result of a spawned section. Reports an error that its caller never reads.
 pub(super) struct Unread<T, E> {
-    resource: Arc<[u8]>,
+    lease: Arc<LeaseState>,
     result: Option<Result<T, E>>,
 }
 
 impl<T, E> Unread<T, E> {
-    pub(super) fn new(resource: Arc<[u8]>, result: Result<T, E>) -> Self {
+    pub(super) fn new(lease: Arc<LeaseState>, result: Result<T, E>) -> Self {
         Self {
-            resource,
+            lease,
             result: Some(result),
         }
     }
@@ -94,9 +98,10 @@ impl<T, E> Drop for Unread<T, E> {
     fn drop(&mut self) {
         // The error's type need not be printable.
         if matches!(self.result, Some(Err(_))) && !ending::is_thread_ending() {
-            tracing::warn!(
-                resource = as_text(&self.resource),
-                "a section failed after its caller had gone; to see why, log errors inside it"
+            self.lease.warn(
+                IncidentKind("sections that failed without a caller"),
+                "a section failed after its caller had gone; to see why, log errors inside it",
+                None,
             );
         }
     }

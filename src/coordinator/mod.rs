@@ -5,6 +5,7 @@ pub(crate) mod lock_status;
 pub(crate) mod marker_waiters;
 mod throttle;
 mod view;
+mod warnings;
 pub(crate) mod watches;
 
 use std::process;
@@ -141,17 +142,19 @@ impl Coordinator {
 
     /// The runtime for what must outlive the caller's: that of the library's own thread.
     pub(crate) fn background_runtime(&self, masters: &Masters) -> Handle {
+        self.background_runtime_of(&masters.runtime)
+    }
+
+    fn background_runtime_of(&self, caller: &Handle) -> Handle {
         match self.clock {
             #[cfg(feature = "testing")]
             Clock::Tokio {
                 is_simulated: true, ..
-            } => simulation::runtimes().map_or_else(|| masters.runtime.clone(), |set| set.library),
+            } => simulation::runtimes().map_or_else(|| caller.clone(), |set| set.library),
             // Paused time exists only on the caller's runtime.
             #[cfg(feature = "testing")]
-            Clock::Tokio { .. } if !crate::runtime::clock::is_real_time(&masters.runtime) => {
-                masters.runtime.clone()
-            }
-            _ => background::runtime().unwrap_or_else(|| masters.runtime.clone()),
+            Clock::Tokio { .. } if !crate::runtime::clock::is_real_time(caller) => caller.clone(),
+            _ => background::runtime().unwrap_or_else(|| caller.clone()),
         }
     }
 

@@ -20,12 +20,22 @@ pub(super) fn too_short(remaining: Duration, wanted: Duration) -> String {
     }
 }
 
+/// A suffix for the message of a loss.
+pub(super) fn why_lost(report: &RoundReport) -> String {
+    match &report.extensions {
+        Some(replies) => format!("; no quorum extended it: {}", replies.extension_faults()),
+        None => report.further_faults(),
+    }
+}
+
 pub(super) fn not_held(report: &RoundReport) -> String {
+    let faults = why_lost(report);
     let (cause, remedy) = match report.lease_end {
         None | Some(LeaseEnd::Gone) => ("the lock was unlocked, deleted or evicted", ""),
+        Some(LeaseEnd::Expired) if report.extensions.is_some() => ("the lease ran out", &*faults),
         Some(LeaseEnd::Expired) => (
             "the lease ran out",
-            "; use `run` or `auto_extend`, or check the masters if you do",
+            "; use `run` or `auto_extend`, or if you do, check whether this process was paused",
         ),
         Some(LeaseEnd::MaxHold) => ("`max_hold` ended the lease", "; raise it"),
         Some(LeaseEnd::MissedHeartbeat) => (

@@ -8,9 +8,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::coordinator::{Coordinator, Masters};
 use crate::core::{AcquireRound, MasterSet, Refusal, Ttl, Vote};
-use crate::error::{LockError, as_text};
+use crate::error::LockError;
 use crate::format::swap::{Swap, TicketId};
 use crate::format::token::Token;
+use crate::incident::IncidentKind;
 use crate::lease::LeaseState;
 use crate::master::{Action, Command, Fault};
 use crate::report::RoundReport;
@@ -71,8 +72,7 @@ pub(crate) async fn explain_refusal(
     error: LockError,
 ) -> LockError {
     let key = slice::from_ref(&marker.key);
-    let wants_label = masters.settings.owner.is_some();
-    let error = explain(masters, key, wants_label, limit, error).await;
+    let error = explain(masters, key, true, limit, error).await;
     let LockError::Taken {
         resource,
         holder,
@@ -262,7 +262,8 @@ pub(crate) async fn record(marker: &Marker, job: &LeaseState) -> Result<(), Roun
         let (quorum, limit) = (masters.settings.quorum, masters.verdict_timeout(ttl));
         let mut sets = set(&masters, masters.every(), &marker.key, &value, life);
         let mut round = AcquireRound::new(quorum, marker.terms, sets.started());
-        round::run(&mut round, &mut sets, limit, &mut Replies::vote).await;
+        let verdict = round::run(&mut round, &mut sets, limit, &mut Replies::vote).await;
+        sets.log_verdict("record the run", &marker.key, verdict);
         let failure = (!quorum.is_met_by(sets.agreed().len())).then(|| sets.report());
         sets.settle_in_background();
         let Some(report) = failure else { break };
@@ -274,8 +275,11 @@ pub(crate) async fn record(marker: &Marker, job: &LeaseState) -> Result<(), Roun
         if is_recorded(&reads) {
             break;
         } else if job.remaining().is_zero() || began.elapsed() >= ttl {
-            let resource = as_text(job.resource());
-            tracing::warn!(resource, %report, "a run has succeeded, but was not recorded");
+            job.warn(
+                IncidentKind("unrecorded runs"),
+                "a run has succeeded, but was not recorded",
+                Some(report.faults()),
+            );
             return Err(report);
         }
         sleep(NEEDED_RECONNECT.min(ttl / 10)).await;

@@ -126,8 +126,7 @@ impl AutoExtend {
         #[cfg(feature = "metrics")]
         crate::metrics::extended(ExtendError::label(&extended));
         // A loss needs no handling here: it has ended the lease and was logged.
-        if let Err(ExtendError::Unknown { report, .. }) = extended {
-            tracing::debug!(%report, "an extension is undecided, and tried again");
+        if let Err(ExtendError::Unknown { .. }) = extended {
             let left = lease.remaining();
             let pause = Renewal::retry(left, random::number()).unwrap_or(left);
             self.retry = Some(lease.now().after(pause));

@@ -24,15 +24,34 @@ enum Purpose {
     Repair,
 }
 
+impl Purpose {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Extend | Self::Overtake => "extend",
+            Self::Repair => "repair",
+        }
+    }
+}
+
 /// Passes the replies to one extension to the lock's record.
 struct Counter {
     lease: Arc<LeaseState>,
     extension: Extension,
     sets: Sets,
     counted: MasterSet,
+    purpose: Purpose,
 }
 
 impl VoteCounter for Counter {
+    /// Records the replies as they come, because another thread may report the loss at any time.
+    fn review(&mut self, replies: &mut Replies) {
+        // Replies no longer matter once another extension has renewed the lease.
+        if self.purpose != Purpose::Repair && self.lease.lease() == self.extension.old {
+            self.sets.iter_mut().for_each(Replies::read);
+            self.lease.record_replies(replies, self.sets.as_ref());
+        }
+    }
+
     fn count(&mut self, replies: &Replies, master: usize) -> Vote {
         self.counted.insert(master);
         let Some((answer, arrived)) = replies.answer(master).zip(replies.arrived(master)) else {
@@ -85,6 +104,8 @@ impl Counter {
                         record.drop_denied_grants(masters, &mut self.extension)
                     }),
                 );
+            } else {
+                self.review(&mut replies);
             }
             if replies.is_complete() {
                 return;
@@ -126,16 +147,9 @@ impl LeaseState {
             // The lease ends within a millisecond or so.
             return false;
         };
-        let repaired = self
-            .extend_keys(
-                masters,
-                terms,
-                self.background_timeout(masters),
-                Purpose::Repair,
-            )
-            .await;
-        repaired
-            .inspect_err(|error| tracing::debug!(%error, "no quorum has confirmed a repair"))
+        let limit = self.background_timeout(masters);
+        self.extend_keys(masters, terms, limit, Purpose::Repair)
+            .await
             .is_ok()
     }
 
@@ -163,11 +177,21 @@ impl LeaseState {
                 extension,
                 sets,
                 counted: MasterSet::EMPTY,
+                purpose,
             };
             let counting = round::run(&mut round, &mut replies, limit, &mut counter);
             let Some(verdict) = self.unless_ended(counting).await else {
+                replies.log_verdict(
+                    purpose.name(),
+                    &self.claim.key,
+                    "cancelled, as the lease has ended",
+                );
                 return Err(self.found_expired(replies.elapsed(), replies.report()));
             };
+            replies.log_verdict(purpose.name(), &self.claim.key, verdict);
+            if !matches!(verdict, ExtendVerdict::Renewed(_)) {
+                counter.review(&mut replies);
+            }
             // Masters that have not answered yet may be needed for the next verdict.
             let in_the_way = masters.every().without(replies.agreed());
             let refusers = counter.extension.voted_no;
@@ -232,6 +256,7 @@ impl LeaseState {
         if self.expire() != LossReason::Released {
             self.claim.release_lost();
         }
+        let report = self.explain_loss(report);
         ExtendError::Lost { elapsed, report }
     }
 }

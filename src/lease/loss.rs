@@ -1,16 +1,23 @@
 //! Why a lease is over.
 
+use std::time::Duration;
+
 use thiserror::Error;
 
+use super::LeaseState;
+use crate::incident::IncidentKind;
 use crate::report::{LeaseEnd, RoundReport};
+use crate::rounded::Rounded;
+use crate::timing::SUSPENSION_POLL;
 
 /// Why a lock is no longer held. Once a loss is reported, [`Guard::is_valid`](crate::Guard::is_valid) is false.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LossReason {
     /// The lease reached its deadline: it was not extended, or no quorum confirmed an extension in time. This is reported shortly
-    /// *before* the deadline.
-    #[error("its lease ran out; check the masters, and whether this process was paused")]
+    /// *before* the deadline. The log and [`extension_faults`](crate::Guard::extension_faults) say
+    /// what kept the extension from each master.
+    #[error("its lease ran out; the warning \"a lock was lost\" in the log says why")]
     Expired,
     /// So many masters no longer have the token that a quorum can't have it: the
     /// key was deleted, evicted, taken by another, or lost in restarts.
@@ -52,5 +59,48 @@ impl LossReason {
             Self::MaxHold => "max_hold",
             Self::MissedHeartbeat => "missed_heartbeat",
         }
+    }
+}
+
+impl LeaseState {
+    /// Logs a loss that was noticed this long after the deadline.
+    pub(crate) fn log_loss(&self, reason: &LossReason, late_by: Duration) {
+        let faults = self.extension_faults();
+        let is_auto_extended = self.state().is_auto_extended;
+        let also = faults
+            .as_ref()
+            .map_or_else(String::new, |faults| format!("; also, {faults}"));
+        let (counted, text) = match (reason, faults) {
+            (LossReason::Expired, _) if is_auto_extended && late_by > SUSPENSION_POLL => (
+                "locks lost in a pause",
+                format!(
+                    "its lease ran out {} ago, while this process was paused or overloaded{also}",
+                    Rounded(late_by)
+                ),
+            ),
+            (LossReason::Expired, Some(faults)) => (
+                "locks lost without a quorum",
+                format!("its lease ran out, because no quorum extended it: {faults}"),
+            ),
+            (LossReason::Expired, None) if is_auto_extended => (
+                "locks lost in a pause",
+                "its lease ran out, although no master has failed; check whether this process was \
+                 paused or overloaded"
+                    .to_owned(),
+            ),
+            (LossReason::Expired, None) => (
+                "locks lost without an extension",
+                "its lease ran out, because it was not extended in time; use `run` or `auto_extend`"
+                    .to_owned(),
+            ),
+            (LossReason::MaxHold, _) => ("locks lost to `max_hold`", format!("{reason}{also}")),
+            (LossReason::MissedHeartbeat, _) => {
+                ("locks lost to `heartbeat`", format!("{reason}{also}"))
+            }
+            (LossReason::Gone { .. } | LossReason::Released, _) => {
+                ("locks lost on the masters", reason.to_string())
+            }
+        };
+        self.warn(IncidentKind(counted), "a lock was lost", Some(text));
     }
 }

@@ -58,6 +58,7 @@ impl LeaseState {
             &mut counter,
         )
         .await;
+        replies.log_verdict("set the minimum hold", &self.claim.key, verdict);
         if verdict.outcome().is_ok() {
             // Nobody repairs a hold after the release, so it should reach more than a bare quorum. A connection takes several round trips.
             let connecting = masters.verdict_timeout(terms.ttl().as_duration()) / 2;

@@ -4,6 +4,7 @@ mod alarm;
 mod auto_extend;
 mod expiring;
 mod extend;
+mod faults;
 mod limit;
 mod loss;
 mod min_hold;
@@ -25,6 +26,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::alarm::Alarm;
 pub(crate) use self::expiring::expiring;
+pub use self::faults::ExtensionFaults;
+use self::faults::Unrenewed;
 use self::limit::ExtensionLimit;
 pub use self::loss::LossReason;
 pub(crate) use self::reserve::reserve;
@@ -32,6 +35,7 @@ use crate::coordinator::Masters;
 use crate::core::record::{Extension, LockRecord};
 use crate::core::{Lease, MasterSet, Moment, Terms};
 use crate::error::{LeaseTooShort, as_text};
+use crate::incident::{IncidentKind, Occurrence};
 use crate::round::claim::Claim;
 use crate::round::release::Release;
 use crate::runtime::mutex::lock;
@@ -63,6 +67,9 @@ struct State {
     auto_extend: Option<Box<Terms>>,
     /// The holder waits for an extension, so one is due until the lease is renewed.
     wants_extension: bool,
+    is_auto_extended: bool,
+    /// The replies to the extensions since the lease was last renewed.
+    unrenewed: Option<Box<Unrenewed>>,
     alarm: Alarm,
     lost_token: Option<CancellationToken>,
 }
@@ -79,6 +86,8 @@ impl LeaseState {
                 limit: ExtensionLimit::NONE,
                 auto_extend: None,
                 wants_extension: false,
+                is_auto_extended: false,
+                unrenewed: None,
                 alarm: Alarm::default(),
                 lost_token: None,
             }),
@@ -183,6 +192,7 @@ impl LeaseState {
         let mut state = self.state();
         state.limit = ExtensionLimit::new(self.now(), max_hold, heartbeat);
         state.auto_extend = Some(Box::new(terms));
+        state.is_auto_extended = true;
         drop(state);
         self.wake_monitor();
         self.monitor();
@@ -325,7 +335,7 @@ impl LeaseState {
             reason => reason,
         };
         if *end != LossReason::Released {
-            self.log_loss(end);
+            self.log_loss(end, self.now().since(lease.deadline()));
         }
         #[cfg(feature = "metrics")]
         crate::metrics::ended(end.label(), self.now().since(self.claim.asked_at()));
@@ -336,8 +346,14 @@ impl LeaseState {
         reason
     }
 
-    pub(crate) fn log_loss(&self, reason: &LossReason) {
-        tracing::warn!(resource = as_text(self.resource()), %reason, "a lock was lost");
+    /// Logs a warning about this lock, or counts it if there are many of its kind.
+    pub(crate) fn warn(&self, kind: IncidentKind, message: &'static str, reason: Option<String>) {
+        self.claim.coordinator.warn(Occurrence {
+            kind,
+            message,
+            resource: as_text(self.resource()),
+            reason,
+        });
     }
 
     /// Moves the deadline to where a quorum confirmed it. Returns `false` if the lease is over.
@@ -346,6 +362,7 @@ impl LeaseState {
         if state.loss.is_some() {
             return false;
         }
+        state.unrenewed = None;
         if !extension.replaces(state.lease, new) {
             return true;
         }

@@ -140,12 +140,17 @@ async fn check(lease: &Arc<LeaseState>, masters: &Arc<Masters>, suspects: Master
     let is_gone = |missing: MasterSet| {
         lease.with_record(|record, now| record.is_gone(&**masters, now, replies.started(), missing))
     };
+    let log = |verdict| replies.log_verdict("check", &lease.claim.key, verdict);
     if is_gone(replies.refused()) {
+        log("lost, as too many masters lack the lock");
         let report = replies.report();
         lease.lose_and_release(LossReason::Gone { report });
     } else if is_gone(replies.refused().union(late)) {
+        log("undecided, as masters are late");
         // A master reports a change only once. If it hangs, it is skipped until it answers again.
         lease.clone().suspect(late);
+    } else {
+        log("kept, as a quorum may still have the lock");
     }
 }
 

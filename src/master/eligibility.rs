@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use super::{Action, Answer, Fault, Reply};
@@ -23,6 +24,8 @@ pub(crate) struct Eligibility {
     pub(crate) longest_overlap: LongestOverlap,
     pub(crate) voters: Arc<Voters>,
     pub(crate) observer: Observer,
+    /// The log says that a master is in quarantine, and no master has regained its vote since.
+    pub(crate) is_quarantine_logged: Arc<AtomicBool>,
     /// The prefix of all keys.
     pub(crate) key_prefix: Arc<[u8]>,
 }

@@ -40,7 +40,7 @@ async fn run_with_tie_break(
     terms: &Terms,
     wait: Duration,
 ) -> Result<Lease, Refusal> {
-    let mut decided = run_round(claim.takes(), terms, wait).await;
+    let mut decided = run_round(claim, terms, wait).await;
     let (mut tied_since, mut is_asked_again) = (None, false);
     while decided == Err(Refusal::Taken)
         && is_first_of_a_tie(claim, terms, wait, &mut tied_since).await
@@ -52,22 +52,20 @@ async fn run_with_tie_break(
             sleep(TIE_PAUSE.max(tied_for / 3)).await;
         }
         claim.ask_again();
-        decided = run_round(claim.takes(), terms, wait).await;
+        decided = run_round(claim, terms, wait).await;
     }
     decided
 }
 
 /// Counts the latest reply of each master. The lease starts with the first command (S2).
-async fn run_round(takes: &mut Replies, terms: &Terms, wait: Duration) -> Result<Lease, Refusal> {
+async fn run_round(claim: &mut Claim, terms: &Terms, wait: Duration) -> Result<Lease, Refusal> {
+    let key = claim.key.clone();
+    let takes = claim.takes();
     let mut round = AcquireRound::new(takes.masters().settings.quorum, *terms, takes.started());
-    run(
-        &mut round,
-        takes,
-        round_timeout(takes, terms, wait),
-        &mut AnyQuorum,
-    )
-    .await
-    .outcome()
+    let limit = round_timeout(takes, terms, wait);
+    let verdict = run(&mut round, takes, limit, &mut AnyQuorum).await;
+    takes.log_verdict("acquire", &key, verdict);
+    verdict.outcome()
 }
 
 /// Returns whether this attempt wins the tie-break: the key's [queue master](crate::coordinator::Masters::queue_master) has granted
@@ -120,6 +118,7 @@ async fn let_others_go_first(
             .min(hint_limit(takes, terms, wait));
         takes.await_replies(limit, |master| master == first).await;
         if takes.others_wait_at(first) {
+            takes.log_verdict("acquire", &key, "given up, as others wait for the lock");
             return Err(Refusal::Taken);
         }
     }
@@ -171,6 +170,7 @@ async fn fence(
     let mut raises = claim.raise(round.token(), life);
     let limit = round_timeout(claim.takes(), terms, wait);
     let verdict = run(&mut round, &mut raises, limit, &mut Replies::vote).await;
+    raises.log_verdict("store the fencing token", &claim.key, verdict);
     if verdict.outcome() == Err(Refusal::Taken) {
         // The masters that already had the token were counted without their replies. The report
         // must show them, or the request takes a split vote for another holder (P2).

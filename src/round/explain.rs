@@ -138,13 +138,20 @@ pub(crate) async fn explain(
                 .quorum
                 .is_blocked_by(foreign(&view) + reading.faults.len())
     });
-    if let Some(view) = reading.views().next().filter(|_| wants_label) {
-        *holder = view
-            .holders()
-            .find_map(|copies| Value::parse(copies.token)?.owner)
-            .map(str::to_owned);
+    if wants_label {
+        *holder = label(&reading, masters.settings.owner.as_deref());
     }
     error
+}
+
+/// The label of a holder. Among several, another process is more worth naming than this one.
+fn label(reading: &Reading<'_>, own: Option<&str>) -> Option<String> {
+    let views: Vec<_> = reading.views().collect();
+    let holders = views.iter().flat_map(View::holders);
+    holders
+        .filter_map(|copies| Value::parse(copies.token)?.owner)
+        .min_by_key(|label| Some(*label) == own)
+        .map(str::to_owned)
 }
 
 /// On how many masters the key has something that this library did not write.

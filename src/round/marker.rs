@@ -60,6 +60,7 @@ impl Marker {
         let mut reads = Replies::send(masters, &command);
         let mut round = AcquireRound::new(quorum, self.terms, reads.started());
         let verdict = round::run(&mut round, &mut reads, limit, &mut AnyQuorum).await;
+        reads.log_verdict("check that no marker exists", &self.key, verdict);
         let has_copy = |reads: &Replies| !reads.committed().is_empty();
         if !quorum.is_blocked_by(reads.unanswered().len()) {
             let all = reads.await_reachable(limit_for_all, Some(&command), has_copy);

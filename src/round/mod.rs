@@ -6,6 +6,7 @@ pub(crate) mod claim;
 pub(crate) mod cleanup;
 pub(crate) mod explain;
 pub(crate) mod extend;
+mod log;
 pub(crate) mod marker;
 pub(crate) mod place;
 mod reachable;

@@ -167,6 +167,8 @@ impl Release {
         let quorum = masters.settings.quorum;
         let mut round = ReleaseRound::new(quorum);
         let verdict = run(&mut round, &mut self.replies, limit, &mut self.progress).await;
+        self.replies
+            .log_verdict("release", &self.progress.command.key, verdict);
         // With an even number of masters, half of them are enough for `NotHeld`, but are not a quorum.
         while verdict == ReleaseVerdict::NotHeld
             && !self.pending().has_freed(quorum)
@@ -252,6 +254,8 @@ impl Progress {
         self.note_wake_up(replies);
         let retries = self.update(replies).retries();
         if !retries.all().is_empty() {
+            let verdict = "repeated in the background, as a master may still have the key";
+            replies.log_verdict("release", &self.command.key, verdict);
             self.retry(retries);
         }
         if let Some(pending) = self.pending.follow_up() {

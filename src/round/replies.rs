@@ -129,6 +129,11 @@ impl Replies {
         self.slots[master].vote()
     }
 
+    /// Why this master has no vote.
+    pub(crate) fn fault(&self, master: usize) -> Option<Fault> {
+        self.slots[master].reported_fault(&*self.masters.all[master])
+    }
+
     pub(crate) fn masters(&self) -> &Arc<Masters> {
         &self.masters
     }

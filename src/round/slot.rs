@@ -119,8 +119,9 @@ impl Slot {
         )
     }
 
-    pub(super) fn report(&self, master: &dyn Master) -> MasterReport {
-        let fault = match (self.answer(), self.fault()) {
+    /// Why the master has no vote, as a message should give it.
+    pub(super) fn reported_fault(&self, master: &dyn Master) -> Option<Fault> {
+        match (self.answer(), self.fault()) {
             (Some(Answer::InQuarantine(remaining)), _) => Some(Fault::Quarantined { remaining }),
             // If the command timed out waiting for a connection, report why there is none.
             (_, Some(late @ Fault::TimedOut { .. })) => match master.outage() {
@@ -128,12 +129,15 @@ impl Slot {
                 outage => outage,
             },
             (_, fault) => fault.cloned(),
-        };
+        }
+    }
+
+    pub(super) fn report(&self, master: &dyn Master) -> MasterReport {
         MasterReport {
             address: master.address().clone(),
             vote: matches!(self, Slot::Replied { .. }).then(|| self.vote()),
             latency: self.latency(),
-            fault,
+            fault: self.reported_fault(master),
         }
     }
 }

@@ -1,9 +1,12 @@
 //! Counts requests and guards, so that a shutdown can wait for them.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+use crate::incident::Incidents;
 
 /// Shared by all clones of one `Redlock` in one process.
 #[derive(Default)]
@@ -20,6 +23,7 @@ pub(crate) struct Activity {
     pub(crate) abandoned: AtomicUsize,
     /// How many of those a drain has reported.
     pub(crate) abandoned_reported: AtomicUsize,
+    pub(crate) incidents: Arc<Incidents>,
 }
 
 impl Activity {

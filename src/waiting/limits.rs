@@ -13,10 +13,10 @@ use super::recount::{self, recount};
 use crate::coordinator::lock_status::LockStatus;
 use crate::coordinator::{Coordinator, Masters};
 use crate::core::Backoff;
-use crate::error::{InvalidRequest, LockError};
+use crate::error::{InvalidRequest, LockError, as_text};
 use crate::events::Event;
+use crate::incident::{IncidentKind, NO_QUORUM, Occurrence};
 use crate::master::Fault;
-use crate::report::RoundReport;
 use crate::round::claim::Claim;
 use crate::rounded::Rounded;
 use crate::runtime::mutex::lock;
@@ -51,7 +51,6 @@ struct Refusals {
     pause: Option<Pause>,
     /// Another request was ahead in a queue when this one last looked.
     is_behind: bool,
-    is_logged: bool,
     has_queued: bool,
     met_half_written: bool,
     /// The previous attempt's error, if it was `Taken` or `HalfWritten`.
@@ -163,7 +162,7 @@ impl WaitLimits {
             is_fixed: refused.is_due_to(|fault| matches!(fault, Fault::Rejected { .. })),
             follows_fault: !refused.is_busy(),
         });
-        refusals.log(&refused);
+        refusals.log(&refused, &self.coordinator);
         self.coordinator
             .settings
             .observer
@@ -335,24 +334,35 @@ impl Refusals {
             .min(self.outage.left())
     }
 
-    /// Warns once per request that it waits for a quorum, and once for a half-written marker.
-    /// Other refusals are only traced.
-    fn log(&mut self, refused: &LockError) {
-        if !self.is_logged && matches!(refused, LockError::NoQuorum { .. }) {
-            self.is_logged = true;
-            let names_cause =
-                |report: &RoundReport| report.long_ttl().is_some() || report.is_clock_paused;
-            if self.no_quorum_for.is_zero() || refused.report().is_some_and(names_cause) {
-                tracing::warn!(%refused, "waiting for a quorum of masters");
-            } else {
-                // The error's text advises a longer wait, but this wait is long enough.
-                let quarantine = Rounded(self.no_quorum_for);
-                tracing::warn!(%quarantine, "waiting for a quorum of masters, after a start or failover");
+    /// Logs a refusal after which the request waits on.
+    fn log(&self, refused: &LockError, coordinator: &Coordinator) {
+        tracing::trace!(%refused, attempts = self.attempts, "trying again");
+        match refused {
+            LockError::NoQuorum {
+                resource, report, ..
+            } => {
+                let names_cause = report.quarantine_note.is_some() || report.is_clock_paused;
+                let reason = if self.no_quorum_for.is_zero() || names_cause {
+                    refused.to_string()
+                } else {
+                    // The error's text advises a longer wait, but this wait is long enough.
+                    let rest = Rounded(self.no_quorum_for);
+                    format!("a quarantine of another {rest}, after a start or failover")
+                };
+                coordinator.warn(Occurrence {
+                    kind: NO_QUORUM,
+                    message: "waiting for a quorum of masters",
+                    resource: resource.clone(),
+                    reason: Some(reason),
+                });
             }
-        } else if !self.met_half_written && matches!(refused, LockError::HalfWritten { .. }) {
-            tracing::warn!(%refused, "waiting for a marker to be committed or removed");
-        } else {
-            tracing::trace!(%refused, attempts = self.attempts, "trying again");
+            LockError::HalfWritten { marker, .. } => coordinator.warn(Occurrence {
+                kind: IncidentKind("attempts that a half-written marker blocked"),
+                message: "waiting for a marker to be committed or removed",
+                resource: as_text(marker),
+                reason: Some(refused.to_string()),
+            }),
+            _ => coordinator.log_outcome(&coordinator.activity().incidents, Some(refused)),
         }
     }
 }

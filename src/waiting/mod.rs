@@ -261,9 +261,10 @@ pub(crate) async fn explain_refusal(
     limits: &WaitLimits,
     error: LockError,
 ) -> LockError {
-    // A semaphore has no single holder to name.
+    // A label costs a read of every key, which only a request that has waited won't notice.
     let has_labels = contender.target().masters.settings.owner.is_some();
-    let wants_label = has_labels && !matches!(contender.access(), Access::OneOf(_));
+    let has_one_key = !matches!(contender.access(), Access::OneOf(_));
+    let wants_label = !limits.is_immediate() || has_labels && has_one_key;
     explain_key(contender, wants_label, limits, error).await
 }
 

@@ -23,10 +23,14 @@ impl Log {
 
     /// The warnings of this thread, until the second value is dropped.
     pub fn of_thread() -> (Self, impl Drop) {
+        Self::of_thread_at(LevelFilter::WARN)
+    }
+
+    pub fn of_thread_at(level: LevelFilter) -> (Self, impl Drop) {
         // Otherwise a statement that another thread reaches first may be cached as disabled.
         Self::of_process();
         let log = Self::default();
-        let logging = log.subscriber(LevelFilter::WARN).set_default();
+        let logging = log.subscriber(level).set_default();
         (log, logging)
     }
 

@@ -1,8 +1,12 @@
 //! What is logged. These tests need a process of their own, because one subscriber is global.
 #![allow(unreachable_pub)]
 
+mod incidents;
 mod locks;
 mod log;
+mod losses;
+mod outage;
+mod rounds;
 mod sections;
 #[path = "../memory/setup.rs"]
 mod setup;

@@ -226,11 +226,7 @@ impl Job {
                         format_duration(limits.max_hold)
                     ));
                 }
-                None => {
-                    return Err(format!(
-                        "it could not be extended, and expires in {left:.1?}; `redquorum status` shows why"
-                    ));
-                }
+                None | Some(LossReason::Expired) => return Err(why_not_extended(lease)),
                 Some(reason) => return Err(reason.to_string()),
             }
             self.watchdog.allow(time_allowed(lease, ttl));
@@ -422,4 +418,13 @@ fn is_interactive() -> bool {
 
 fn signal_own_group(signal: Signal) {
     kill(Pid::from_raw(0), signal).expect("a process may signal itself");
+}
+
+fn why_not_extended(lease: &LeaseHandle) -> String {
+    match lease.extension_faults() {
+        Some(faults) => format!("it could not be extended: {faults}"),
+        None => {
+            "it could not be extended in time; check whether this process was paused".to_owned()
+        }
+    }
 }

@@ -55,6 +55,7 @@ impl Builder {
             clock,
             quarantine: settings.quarantine(),
             voters: Arc::default(),
+            is_quarantine_logged: Arc::default(),
             observer: settings.observer,
             drift: settings.drift,
             key_prefix: settings.key_prefix.as_slice().into(),

@@ -19,7 +19,7 @@ impl Builder {
     /// A label for the owner of all locks that are taken with this configuration: the name of a worker, or an
     /// address such as `node-1:8080`. It is any text of 1 to 64 bytes, and must not contain a secret.
     /// It is part of the locks' values on the masters. [`inspect`](crate::Redlock::inspect) shows it, and so do the errors of other
-    /// clients that have a label, too.
+    /// clients, if their request has waited or they have a label too.
     pub fn owner(mut self, label: impl Into<String>) -> Self {
         self.settings.owner = Some(label.into());
         self

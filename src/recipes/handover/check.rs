@@ -70,7 +70,16 @@ impl Check<'_> {
         let mut replies = Replies::send(masters, &command);
         let count = |replies: &Replies, master| self.vote(replies, master);
         let limit = SWAP_TIMEOUT.min(self.limits.attempt_timeout());
-        let decided = decide(&mut replies, masters.every(), *terms, limit, count).await;
+        let decided = decide(
+            "check the ticket",
+            key,
+            &mut replies,
+            masters.every(),
+            *terms,
+            limit,
+            count,
+        )
+        .await;
         if decided.is_err() {
             replies.settle().await;
             return Err(match quorum.is_blocked_by(replies.refused().len()) {

@@ -122,6 +122,8 @@ impl Guard {
 
         let (mut first, _removes_pending) = swap(masters.every(), claim.token(), pending, brief);
         let decided = decide(
+            "begin to detach",
+            &claim.key,
             &mut first,
             masters.every(),
             brief,
@@ -145,9 +147,17 @@ impl Guard {
         let id = TicketId::new(terms.ttl(), confirmed.len());
         let (mut second, removes_ticket) = swap(confirmed, &pending.token(), id, terms);
         let limit = SWAP_TIMEOUT.saturating_sub(first.elapsed());
-        if decide(&mut second, confirmed, terms, limit, Replies::vote)
-            .await
-            .is_err()
+        if decide(
+            "detach",
+            &claim.key,
+            &mut second,
+            confirmed,
+            terms,
+            limit,
+            Replies::vote,
+        )
+        .await
+        .is_err()
         {
             return Err(lost(&second));
         }

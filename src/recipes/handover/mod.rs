@@ -27,6 +27,8 @@ use crate::round::replies::Replies;
 /// Waits for the verdict on a command that was sent to the `asked` masters. The timeout is `limit`, but at least the short master
 /// timeout and at most the validity. `count` turns each master's reply into its vote.
 async fn decide(
+    purpose: &str,
+    key: &[u8],
     replies: &mut Replies,
     asked: MasterSet,
     terms: Terms,
@@ -39,7 +41,7 @@ async fn decide(
         round.vote(master, Vote::Absent, replies.started());
     }
     let limit = masters.short_timeout().max(limit).min(terms.window());
-    crate::round::run(&mut round, replies, limit, &mut count)
-        .await
-        .outcome()
+    let verdict = crate::round::run(&mut round, replies, limit, &mut count).await;
+    replies.log_verdict(purpose, key, verdict);
+    verdict.outcome()
 }

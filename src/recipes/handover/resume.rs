@@ -109,7 +109,17 @@ impl Resumer<'_> {
         let (swaps, count) = (claim.takes(), |swaps: &Replies, master| {
             check.vote_on_swap(swaps, master)
         });
-        let lease = match decide(swaps, masters.every(), *terms, SWAP_TIMEOUT, count).await {
+        let lease = match decide(
+            "resume",
+            key,
+            swaps,
+            masters.every(),
+            *terms,
+            SWAP_TIMEOUT,
+            count,
+        )
+        .await
+        {
             Ok(lease) => lease,
             Err(refusal) if swaps.may_have_agreed().union(swaps.refused()).is_empty() => {
                 cleanup.cancel();

@@ -159,7 +159,7 @@ impl<K: Kind> Once<K> {
         E: From<HoldError> + Send + 'static,
     {
         match self.start().await.map_err(HoldError::Lock)? {
-            Some(start) => spawn(self.request.resource.clone(), self.finish(start, section)).await,
+            Some(start) => spawn(start.lease().clone(), self.finish(start, section)).await,
             None => Ok(Outcome::AlreadyRan),
         }
     }

@@ -1,10 +1,12 @@
 //! Decides whether a request runs its job.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::Once;
 use crate::api::kind::sealed::Held;
 use crate::kinds::marker::{self, Decision, Pending};
+use crate::lease::LeaseState;
 use crate::lease::target::Target;
 use crate::round::marker::Marker;
 use crate::waiting::limits::{Failure, WaitLimits};
@@ -25,6 +27,10 @@ pub(super) struct Start<G> {
 }
 
 impl<G: Held> Start<G> {
+    pub(super) fn lease(&self) -> &Arc<LeaseState> {
+        self.guard.first().state()
+    }
+
     /// Commits any pending marker, and returns the job's lock and the marker. The caller must start the run without another `.await`.
     pub(super) async fn commit(mut self) -> Result<(G, Marker), LockError> {
         let job = self.guard.first().state();

@@ -1,5 +1,6 @@
 //! Waiting for a busy lock.
 
 mod backoff;
+mod holder;
 mod limits;
 mod tasks;

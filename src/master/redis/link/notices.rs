@@ -1,16 +1,20 @@
 //! Log lines about one master, written once per `Redlock` however many connections it has.
 
 use std::collections::HashSet;
+use std::mem;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use crate::events::{Event, Observer, Topic};
-use crate::master::Fault;
+use crate::master::{Eligibility, Fault};
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::{Inherited, PerProcess};
 
 pub(crate) struct Notices {
     master: Arc<str>,
     observer: Observer,
+    /// Shared by all masters.
+    is_quarantine_logged: Arc<AtomicBool>,
     topics: Inherited<HashSet<Topic>>,
     vote: PerProcess<Mutex<Vote>>,
 }
@@ -20,15 +24,16 @@ struct Vote {
     /// On how many connections the master has no vote.
     failing: usize,
     is_logged_as_lost: bool,
-    /// Whether a quarantine was logged since the master last voted.
-    is_quarantine_logged: bool,
+    /// Whether it has been in quarantine since it last voted.
+    was_quarantined: bool,
 }
 
 impl Notices {
-    pub(crate) fn new(master: Arc<str>, observer: Observer) -> Self {
+    pub(crate) fn new(master: Arc<str>, eligibility: &Eligibility) -> Self {
         Self {
             master,
-            observer,
+            observer: eligibility.observer,
+            is_quarantine_logged: eligibility.is_quarantine_logged.clone(),
             topics: Inherited::default(),
             vote: PerProcess::new(),
         }
@@ -81,18 +86,28 @@ impl VoteLog<'_> {
         vote.failing -= usize::from(self.is_failing);
         self.is_failing = fault.is_some();
         vote.failing += usize::from(self.is_failing);
-        // Without a line of its own, a quarantine would look like more of the outage before it.
-        let is_new_quarantine =
-            matches!(fault, Some(Fault::Quarantined { .. })) && !vote.is_quarantine_logged;
-        if vote.is_logged_as_lost == (vote.failing > 0) && !is_new_quarantine {
-            return;
-        }
-        vote.is_quarantine_logged = is_new_quarantine;
-        vote.is_logged_as_lost = vote.failing > 0;
-        let master = &self.notices.master;
+        let is_lost = vote.failing > 0;
+        let was_lost = mem::replace(&mut vote.is_logged_as_lost, is_lost);
+        let is_new_quarantine = matches!(fault, Some(Fault::Quarantined { .. }))
+            && !mem::replace(&mut vote.was_quarantined, true);
+        let Notices {
+            master,
+            is_quarantine_logged,
+            ..
+        } = self.notices;
         match fault {
-            Some(fault) => tracing::warn!(%master, %fault, "the master has no vote"),
-            None => tracing::info!(%master, "the master votes again"),
+            Some(fault) if !was_lost => tracing::warn!(%master, %fault, "the master has no vote"),
+            // Without a line, a quarantine would look like more of the outage before it. Masters
+            // that fail together return together, so one line stands for all.
+            Some(fault) if is_new_quarantine && !is_quarantine_logged.swap(true, Relaxed) => {
+                tracing::warn!(%master, %fault, "a first master is back, but may not vote yet");
+            }
+            None if was_lost && !is_lost => {
+                vote.was_quarantined = false;
+                is_quarantine_logged.store(false, Relaxed);
+                tracing::info!(%master, "the master votes again");
+            }
+            _ => {}
         }
     }
 }

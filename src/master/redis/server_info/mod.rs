@@ -58,7 +58,7 @@ pub(crate) struct ServerStatus {
 impl ServerRecord {
     pub(crate) fn new(eligibility: Eligibility, master: usize, route: Route) -> Self {
         let record = Self {
-            notices: Notices::new(route.address().clone(), eligibility.observer),
+            notices: Notices::new(route.address().clone(), &eligibility),
             address_checks: AddressChecks::default(),
             eligibility,
             master,
@@ -313,6 +313,7 @@ mod tests {
             quarantine: Quarantine::of(Duration::ZERO),
             longest_overlap: Default::default(),
             voters: Arc::default(),
+            is_quarantine_logged: Arc::default(),
             key_prefix: Arc::default(),
             drift: Default::default(),
             observer: Default::default(),

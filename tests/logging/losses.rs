@@ -1,0 +1,120 @@
+//! A loss names the last fault that kept the extension from each master.
+
+use redquorum::{Fault, Wait};
+use tokio::time::{advance, sleep};
+
+use crate::log::Log;
+use crate::setup::*;
+use crate::support::fleet::Fleet;
+use crate::support::kind::Kind;
+use crate::support::wait::{eventually, finished};
+
+#[tokio::test(start_paused = true)]
+async fn each_master_has_its_own_last_fault_for_every_kind() {
+    for kind in Kind::all_but(&[Kind::Blocking]) {
+        let (log, _logging) = Log::of_thread();
+        let masters = masters::<5>();
+        let call = kind.call(&redlock(&masters), KEY).auto_extend();
+        let held = call.acquire(Wait::No).await.unwrap();
+        // The last rounds are too short for a reply, which must not hide the faults.
+        delay(&masters, &[10; 5]);
+        masters[..3].iter().for_each(|master| master.reject(true));
+        sleep(ms(5000)).await;
+        masters[1].stall();
+        masters[2].kill();
+        held.lease().lost().await;
+
+        let faults = held.lease().extension_faults().unwrap();
+        let each = faults.report.masters().iter();
+        let each: Vec<_> = each.map(|master| master.fault.as_ref()).collect();
+        let are_right = matches!(
+            each[..],
+            [
+                Some(Fault::Rejected { .. }),
+                Some(Fault::Silent { .. }),
+                Some(Fault::Unreachable { .. }),
+                None,
+                None
+            ]
+        );
+        assert!(are_right, "{kind:?}: {faults}");
+        let line = &log.lines_with("a lock was lost")[0];
+        for part in ["the server refused", "[m1]; no answer for", "[m2]", "[m3]"] {
+            assert!(line.contains(part), "{kind:?}: {line}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_errors_of_a_lock_that_is_extended_by_hand_say_why() {
+    let masters = masters::<2>();
+    let guard = redlock(&masters).lock(KEY).await.unwrap();
+    masters[1].reject(true);
+    guard.extend(ms(10_000)).await.unwrap_err();
+    heal(&masters).await;
+    sleep(ms(11_000)).await;
+    let extended = guard.extend(ms(10_000)).await.unwrap_err().to_string();
+    let released = guard.release().await.unwrap_err().to_string();
+    for error in [extended, released] {
+        assert!(
+            error.contains("no quorum extended it: the server refused"),
+            "{error}"
+        );
+        assert!(error.contains("[m2]") && !error.contains("m1"), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn faults_that_a_lock_has_survived_are_not_blamed_for_a_pause() {
+    for pause in [ms(9_900), ms(60_000)] {
+        let (log, _logging) = Log::of_thread();
+        let masters = masters::<3>();
+        let guard = redlock(&masters).lock(KEY).auto_extend().await.unwrap();
+        masters.iter().for_each(|master| master.reject(true));
+        sleep(ms(5000)).await;
+        assert!(guard.extension_faults().is_some());
+        heal(&masters[1..]).await;
+        sleep(ms(10_000)).await;
+        assert!(guard.is_valid());
+        advance(pause).await;
+        guard.lost().await;
+        assert_eq!(guard.extension_faults(), None);
+        assert_eq!(log.lines_with("was paused").len(), 1, "{:?}", log.lines());
+    }
+}
+
+#[tokio::test]
+async fn the_faults_of_real_servers_are_named() {
+    let log = Log::of_process();
+    let mut fleet = Fleet::start(5).await;
+    let redlock = fleet.client().await;
+    let guard = fleet.hold(redlock.lock("five faults").auto_extend()).await;
+    std::fs::create_dir(fleet[0].dir().join("dump.rdb")).unwrap();
+    fleet[0].run("CONFIG SET save 3600_1").await;
+    fleet[0].run("BGSAVE").await;
+    fleet[1].run("CONFIG SET min-replicas-to-write 1").await;
+    fleet[2]
+        .run("ACL SETUSER default -@scripting -@write")
+        .await;
+    fleet[3].stop();
+    fleet[4].kill();
+    finished(guard.lost()).await;
+
+    let lines = || log.lines_with("five faults");
+    eventually("the loss is logged", async || !lines().is_empty()).await;
+    let line = lines().concat();
+    let mut rest = &*line;
+    let causes = [
+        "MISCONF",
+        "NOREPLICAS",
+        "NOPERM",
+        "no answer",
+        "connection was refused",
+    ];
+    for (server, cause) in fleet.iter().zip(causes) {
+        let address = format!("[{}]", server.addr());
+        let (fault, after) = rest.split_once(&address).expect(&line);
+        assert!(fault.contains(cause), "{cause}: {line}");
+        rest = after;
+    }
+}
