@@ -28,6 +28,7 @@ pub enum LockError {
         resource: String,
         /// The [label](crate::Builder::owner) of the holder, or of one of several. A request that
         /// does not wait reads it only if this client has a label too, and never for permits.
+        /// If the masters show no holder in time when a wait ends, it is the last that was seen.
         holder: Option<String>,
         /// How many masters must grant it.
         needed: usize,

@@ -84,8 +84,8 @@ pub(crate) struct Masters {
     pub(crate) scheduler: Arc<Scheduler>,
     /// Where new requests wait under overload.
     pub(crate) gate: Arc<Gate>,
-    /// The keys that were recently found to hold locks, and not other data.
-    pub(crate) known_locks: Recent,
+    /// The keys that were recently found to hold locks and not other data, with the holder's label.
+    pub(crate) known_locks: Recent<Option<Arc<str>>>,
     process: u32,
 }
 

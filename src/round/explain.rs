@@ -84,6 +84,15 @@ pub(crate) async fn explain(
     limit: Duration,
     mut error: LockError,
 ) -> LockError {
+    let hash = fnv1a(&keys[0]);
+    // The masters may be too slow for one more read, or the lock may just be changing hands.
+    let seen_while_waiting = match error {
+        LockError::WaitedTooLong { waited, .. } if wants_label => masters
+            .known_locks
+            .get(hash, waited + POLL_INTERVAL)
+            .flatten(),
+        _ => None,
+    };
     let LockError::Taken {
         resource,
         holder,
@@ -93,9 +102,10 @@ pub(crate) async fn explain(
     else {
         return error;
     };
+    *holder = seen_while_waiting.as_deref().map(str::to_owned);
     // Keys that are known to be locks are cached. A read after every refusal would cost two thirds of the throughput of `try_once`.
-    let hash = fnv1a(&keys[0]);
-    if report.is_outdated || !wants_label && masters.known_locks.contains(hash, POLL_INTERVAL) {
+    if report.is_outdated || !wants_label && masters.known_locks.get(hash, POLL_INTERVAL).is_some()
+    {
         return error;
     }
     let query = Query {
@@ -119,7 +129,7 @@ pub(crate) async fn explain(
         let _ = timeout_at(deadline, sample.until(|_| false)).await;
         if sample.views().all(|view| foreign(&view) == 0) {
             if sample.views().all(|view| view.answers > 0) {
-                masters.known_locks.insert(hash);
+                masters.known_locks.insert(hash, label(&sample, masters));
             }
             return error;
         }
@@ -138,20 +148,25 @@ pub(crate) async fn explain(
                 .quorum
                 .is_blocked_by(foreign(&view) + reading.faults.len())
     });
-    if wants_label {
-        *holder = label(&reading, masters.settings.owner.as_deref());
+    if wants_label && reading.views().any(|view| view.verdict() == Verdict::Held) {
+        let label = label(&reading, masters);
+        *holder = label.as_deref().map(str::to_owned);
+        if label.is_some() {
+            masters.known_locks.insert(hash, label);
+        }
     }
     error
 }
 
 /// The label of a holder. Among several, another process is more worth naming than this one.
-fn label(reading: &Reading<'_>, own: Option<&str>) -> Option<String> {
+fn label(reading: &Reading<'_>, masters: &Masters) -> Option<Arc<str>> {
+    let own = masters.settings.owner.as_deref();
     let views: Vec<_> = reading.views().collect();
     let holders = views.iter().flat_map(View::holders);
     holders
         .filter_map(|copies| Value::parse(copies.token)?.owner)
         .min_by_key(|label| Some(*label) == own)
-        .map(str::to_owned)
+        .map(Arc::from)
 }
 
 /// On how many masters the key has something that this library did not write.

@@ -1,4 +1,4 @@
-//! A small cache of recently seen hashes. An entry ages out, or is evicted by another hash with the same slot.
+//! A small cache, by hash. An entry ages out, or is evicted by another hash with the same slot.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -11,17 +11,18 @@ const SLOTS: usize = 1_024;
 
 /// Allocates at the first insertion.
 #[derive(Default)]
-pub(crate) struct Recent(Mutex<Vec<Option<(u64, Instant)>>>);
+pub(crate) struct Recent<T>(Mutex<Vec<Option<(u64, Instant, T)>>>);
 
-impl Recent {
-    pub(crate) fn insert(&self, hash: u64) {
+impl<T: Clone> Recent<T> {
+    pub(crate) fn insert(&self, hash: u64, value: T) {
         let mut slots = lock(&self.0);
         slots.resize(SLOTS, None);
-        slots[hash as usize % SLOTS] = Some((hash, Instant::now()));
+        slots[hash as usize % SLOTS] = Some((hash, Instant::now(), value));
     }
 
-    pub(crate) fn contains(&self, hash: u64, within: Duration) -> bool {
-        let slot = lock(&self.0).get(hash as usize % SLOTS).copied().flatten();
-        slot.is_some_and(|(known, inserted)| known == hash && inserted.elapsed() < within)
+    pub(crate) fn get(&self, hash: u64, within: Duration) -> Option<T> {
+        let slots = lock(&self.0);
+        let (known, inserted, value) = slots.get(hash as usize % SLOTS)?.as_ref()?;
+        (*known == hash && inserted.elapsed() < within).then(|| value.clone())
     }
 }

@@ -16,7 +16,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 pub(crate) struct DeniedQueues {
     all: AtomicBool,
     /// Unset until the first refusal, so that other connections neither hash keys nor lock.
-    locks: OnceLock<Recent>,
+    locks: OnceLock<Recent<()>>,
 }
 
 impl DeniedQueues {
@@ -25,7 +25,9 @@ impl DeniedQueues {
     }
 
     pub(super) fn add(&self, lock: &[u8]) {
-        self.locks.get_or_init(Recent::default).insert(fnv1a(lock));
+        self.locks
+            .get_or_init(Recent::default)
+            .insert(fnv1a(lock), ());
     }
 
     pub(super) fn has_all(&self) -> bool {
@@ -33,7 +35,7 @@ impl DeniedQueues {
     }
 
     pub(super) fn has(&self, lock: &[u8]) -> bool {
-        let is_among = |locks: &Recent| locks.contains(fnv1a(lock), RETRY_AFTER);
+        let is_among = |locks: &Recent<()>| locks.get(fnv1a(lock), RETRY_AFTER).is_some();
         self.has_all() || self.locks.get().is_some_and(is_among)
     }
 }
