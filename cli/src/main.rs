@@ -14,6 +14,7 @@ mod run;
 mod settings;
 mod signals;
 mod status;
+mod top;
 mod waiting;
 
 use std::process::ExitCode;
@@ -65,6 +66,12 @@ enum Command {
     /// Shows the holders and asks for confirmation. A holder may still be working, so stop it first if you can.
     /// The markers of a job's runs stay; --once removes one.
     Unlock(locks::Unlock),
+    /// Watch the locks in a live table, with the stuck ones first.
+    ///
+    /// Samples the locks as `list` does, and shows for how long each has had the same holder and
+    /// how often that changed. Both are lower bounds. The key q quits. In a pipe, it prints each
+    /// sample as plain lines.
+    Top(top::Top),
     /// Print a shell completion script.
     Completions {
         /// The shell to complete for.
@@ -102,6 +109,7 @@ impl Arguments {
             Command::Who(who) => block_on(who.run(&redlock()?, &self.settings, output)),
             Command::List(list) => block_on(list.run(&redlock()?, &self.settings, output)),
             Command::Unlock(unlock) => block_on(unlock.run(&redlock()?, &self.settings, output)),
+            Command::Top(top) => block_on(top.run(&self.settings, output)),
             Command::Completions { shell } => {
                 let mut script = Vec::new();
                 clap_complete::generate(*shell, &mut Self::command(), "redquorum", &mut script);

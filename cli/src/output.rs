@@ -111,7 +111,7 @@ pub fn escape(text: &str) -> String {
     replace_unsafe(text, |character| character.escape_default().to_string())
 }
 
-fn json_line(value: &Value) -> String {
+pub fn json_line(value: &Value) -> String {
     replace_unsafe(&value.to_string(), |character| {
         format!("\\u{:04x}", character as u32)
     }) + "\n"

@@ -33,7 +33,7 @@ fn forecasts_json<I: Copy + Display>(incidents: &[I], forecast: impl Fn(I) -> Fo
     forecasts.collect()
 }
 
-fn master_json(master: &MasterState) -> Value {
+pub fn master_json(master: &MasterState) -> Value {
     json!({
         "address": &*master.address,
         "server": master.server.as_deref(),

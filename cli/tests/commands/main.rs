@@ -10,12 +10,14 @@ mod listing;
 mod not_found;
 mod once;
 mod progress;
+mod pty;
 mod released;
 mod risks;
 mod session;
 mod shell;
 mod supervision;
 mod terminal;
+mod top;
 mod waiting;
 
 use redquorum_test_support as support;

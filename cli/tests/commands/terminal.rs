@@ -1,72 +1,10 @@
 //! The command under an interactive bash on a pseudo-terminal.
 
-use std::fs::File;
-use std::io::{Read, Write};
-
-use nix::fcntl::OFlag;
-use nix::pty::{grantpt, posix_openpt, unlockpt};
-
 use crate::once::listing::store_markers;
-use crate::session;
-use crate::shell::{Host, Running};
+use crate::pty::{CTRL_C, CTRL_Z, PROMPT, Terminal};
+use crate::shell::Host;
 use crate::support::process::is_running;
-use crate::support::wait::{LIMIT, eventually, until};
-
-const PROMPT: &str = "ready>";
-const CTRL_C: &str = "\x03";
-const CTRL_Z: &str = "\x1a";
-
-struct Terminal {
-    pty: File,
-    unread: String,
-    _shell: Running,
-}
-
-impl Terminal {
-    async fn open(host: &Host) -> Self {
-        let pty =
-            posix_openpt(OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)
-                .unwrap();
-        grantpt(&pty).and_then(|()| unlockpt(&pty)).unwrap();
-        let device = rustix::pty::ptsname(&pty, Vec::new()).unwrap();
-        let device = device.to_str().unwrap();
-        host.write("ask", "echo asking; read word </dev/tty; echo got-$word");
-        let mut terminal = Self {
-            pty: std::os::fd::OwnedFd::from(pty).into(),
-            unread: String::new(),
-            _shell: session::start(
-                host,
-                &format!(
-                    "env PS1='{PROMPT}' HISTFILE= bash --norc --noediting -ib <>{device} >&0 2>&0"
-                ),
-            ),
-        };
-        terminal.expect(PROMPT).await;
-        terminal
-    }
-
-    async fn send(&mut self, keys: &str, expected: &str) {
-        self.pty.write_all(keys.as_bytes()).unwrap();
-        self.expect(expected).await;
-    }
-
-    async fn expect(&mut self, text: &str) {
-        let found = until(LIMIT, async || {
-            let mut bytes = [0; 4096];
-            let length = self.pty.read(&mut bytes).unwrap_or(0);
-            self.unread += &String::from_utf8_lossy(&bytes[..length]);
-            self.unread.contains(text)
-        });
-        assert!(found.await, "no {text:?} in {:?}", self.unread);
-        self.unread = self.unread.split_once(text).unwrap().1.to_owned();
-    }
-
-    async fn expect_status(&mut self, status: u8) {
-        self.expect(PROMPT).await;
-        self.send("echo status=$?\n", &format!("status={status}\r\n{PROMPT}"))
-            .await;
-    }
-}
+use crate::support::wait::eventually;
 
 /// Directly, in a pipeline, from a script, and nested.
 const ASKING: [&str; 5] = [

@@ -86,6 +86,16 @@ pub struct AdminError {
     pub report: RoundReport,
 }
 
+impl AdminError {
+    /// Whether trying again can't help: the masters lack a permission or a command, or their
+    /// certificates are not trusted.
+    pub fn is_permanent(&self) -> bool {
+        !self
+            .report
+            .has_quorum_despite(self.needed, |fault| !fault.is_permanent())
+    }
+}
+
 impl fmt::Display for LockKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {

@@ -1,0 +1,161 @@
+//! Lists the locks, and limits the load that this puts on the masters.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use redquorum::overview::Markers;
+use redquorum::{AdminError, Redlock};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::history::{History, Row, Rules};
+use super::sample::{Lock, Span};
+
+/// A pause is at least so many times as long as the listing before it.
+const PAUSE_PER_LISTING: u32 = 4;
+
+/// If the process has not run for longer than this, it was suspended.
+const LONGEST_STEP: Duration = Duration::from_millis(500);
+
+/// What is known after a sample.
+pub struct Table {
+    pub rows: Vec<Row>,
+    pub sampled_at: Instant,
+    /// From the start of this sample to that of the next.
+    pub period: Duration,
+}
+
+pub struct Sampler<'a> {
+    redlock: &'a Redlock,
+    prefix: &'a str,
+    pace: Pace,
+    history: History,
+}
+
+impl<'a> Sampler<'a> {
+    pub fn new(redlock: &'a Redlock, prefix: &'a str, interval: Duration, rules: Rules) -> Self {
+        Self {
+            redlock,
+            prefix,
+            pace: Pace::new(interval, rules.stuck_after),
+            history: History::new(rules),
+        }
+    }
+
+    pub fn interval(&self) -> Duration {
+        self.pace.interval
+    }
+
+    pub async fn until_due(&self) {
+        self.pace.until_due().await;
+    }
+
+    /// A failure leaves the history as it is, so ages survive an outage.
+    pub async fn sample(&mut self) -> Result<Table, AdminError> {
+        let start = Instant::now();
+        let listing = self
+            .redlock
+            .overview(self.prefix, Markers::CountedByName, |_| {});
+        let locks = self.pace.measure(listing).await?.locks;
+        let end = Instant::now();
+        let locks = locks.into_iter().map(Lock::from);
+        Ok(Table {
+            rows: self.history.record(Span { start, end }, locks),
+            sampled_at: end,
+            period: self.pace.period(),
+        })
+    }
+}
+
+/// When the next listing may start.
+struct Pace {
+    interval: Duration,
+    /// One sample says nothing about stuck or hot locks, so the second is not put off for longer.
+    longest_first_pause: Duration,
+    last_end: Option<Instant>,
+    last_duration: Duration,
+    pause: Duration,
+}
+
+impl Pace {
+    fn new(interval: Duration, longest_first_pause: Duration) -> Self {
+        Self {
+            interval,
+            longest_first_pause,
+            last_end: None,
+            last_duration: Duration::ZERO,
+            pause: Duration::ZERO,
+        }
+    }
+
+    fn period(&self) -> Duration {
+        self.last_duration + self.pause
+    }
+
+    async fn until_due(&self) {
+        if let Some(end) = self.last_end {
+            sleep(self.pause.saturating_sub(end.elapsed())).await;
+        }
+    }
+
+    async fn measure<T>(&mut self, listing: impl Future<Output = T>) -> T {
+        let (output, duration) = timed(listing).await;
+        let mut pause = duration * PAUSE_PER_LISTING;
+        if self.last_end.is_none() {
+            pause = pause.min(self.longest_first_pause);
+        }
+        self.pause = pause.max(self.interval.saturating_sub(duration));
+        self.last_duration = duration;
+        self.last_end = Some(Instant::now());
+        output
+    }
+}
+
+/// Measures in steps, or an hour under Ctrl-Z would be followed by a pause of four.
+async fn timed<T>(listing: impl Future<Output = T>) -> (T, Duration) {
+    let mut listing = pin!(listing);
+    let mut duration = Duration::ZERO;
+    loop {
+        let start = Instant::now();
+        let step = timeout(LONGEST_STEP / 5, &mut listing).await;
+        duration += start.elapsed().min(LONGEST_STEP);
+        if let Ok(output) = step {
+            return (output, duration);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[tokio::test(start_paused = true)]
+    async fn listings_keep_the_interval_and_take_a_fifth_of_the_time_at_most() {
+        let mut pace = Pace::new(SECOND, 5 * SECOND);
+        let origin = Instant::now();
+        let mut starts = Vec::new();
+        for millis in [10, 200, 300, 60_000, 10, 10] {
+            pace.until_due().await;
+            starts.push(origin.elapsed().as_millis());
+            pace.measure(sleep(Duration::from_millis(millis))).await;
+        }
+        assert_eq!(starts, [0, 1_000, 2_000, 3_500, 303_500, 304_500]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_second_listing_may_come_early() {
+        let mut pace = Pace::new(SECOND, 5 * SECOND);
+        for period in [7, 10, 10] {
+            pace.measure(sleep(2 * SECOND)).await;
+            assert_eq!(pace.period(), period * SECOND);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_suspension_does_not_count_as_load() {
+        let mut pace = Pace::new(SECOND, 5 * SECOND);
+        pace.measure(tokio::time::advance(3_600 * SECOND)).await;
+        assert_eq!(pace.period(), Duration::from_millis(2_500));
+    }
+}

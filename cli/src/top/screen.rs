@@ -1,0 +1,154 @@
+//! The terminal: its alternate screen, colours and keys.
+
+use std::env;
+use std::io::{self, IsTerminal, Write};
+use std::time::Duration;
+
+use rustix::process::getpgrp;
+use rustix::termios::{
+    LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcgetpgrp, tcgetwinsize,
+    tcsetattr,
+};
+use tokio::time::sleep;
+
+use super::view::{Line, Size, Style};
+
+/// Switches to the alternate screen, hides the cursor, and turns line wrapping off.
+const ENTER: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l";
+const LEAVE: &str = "\x1b[?7h\x1b[?25h\x1b[?1049l";
+const ERASE_LINE: &str = "\x1b[K";
+const RESET_STYLE: &str = "\x1b[m";
+
+/// For terminals that report no size, such as serial consoles.
+const DEFAULT_SIZE: Size = Size {
+    width: 80,
+    height: 24,
+};
+
+/// Keys are polled, because a blocked read would go on after Ctrl-Z and `bg`.
+const KEY_POLL: Duration = Duration::from_millis(50);
+
+/// Whether this process has a terminal that can move its cursor.
+pub fn is_available() -> bool {
+    let is_capable = env::var_os("TERM").is_some_and(|name| !name.is_empty() && name != "dumb");
+    is_capable && io::stdin().is_terminal() && io::stdout().is_terminal() && !is_in_background()
+}
+
+fn is_in_background() -> bool {
+    tcgetpgrp(io::stdin()).is_ok_and(|group| group != getpgrp())
+}
+
+/// Dropping it restores the terminal.
+pub struct Screen {
+    original_mode: Termios,
+    has_colours: bool,
+    is_entered: bool,
+}
+
+impl Screen {
+    pub fn new() -> io::Result<Self> {
+        Ok(Self {
+            original_mode: tcgetattr(io::stdin())?,
+            has_colours: env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()),
+            is_entered: false,
+        })
+    }
+
+    pub fn size(&self) -> Size {
+        match tcgetwinsize(io::stdout()) {
+            Ok(size) if size.ws_col > 0 && size.ws_row > 0 => Size {
+                width: size.ws_col.into(),
+                height: size.ws_row.into(),
+            },
+            _ => DEFAULT_SIZE,
+        }
+    }
+
+    /// Takes over the terminal and replaces all that it shows. In the background it does nothing.
+    pub fn draw(&mut self, lines: &[Line]) -> io::Result<()> {
+        if is_in_background() {
+            return Ok(());
+        }
+        if !self.is_entered {
+            self.enter()?;
+        }
+        let mut frame = String::new();
+        for row in 0..self.size().height {
+            frame += &format!("\x1b[{};1H{ERASE_LINE}", row + 1);
+            match lines.get(row) {
+                Some(line) if self.has_colours => {
+                    frame.extend([sequence(line.style), &line.text, RESET_STYLE]);
+                }
+                Some(line) => frame += &line.text,
+                None => {}
+            }
+        }
+        write(&frame)
+    }
+
+    /// Waits for the key q. It is cancel safe.
+    pub async fn until_quit(&self) -> io::Result<()> {
+        loop {
+            if !is_in_background() && rustix::io::ioctl_fionread(io::stdin())? > 0 {
+                // One at a time: what follows the q is for the shell.
+                let mut key = [0];
+                rustix::io::read(io::stdin(), &mut key)?;
+                if key.eq_ignore_ascii_case(b"q") {
+                    return Ok(());
+                }
+            } else {
+                sleep(KEY_POLL).await;
+            }
+        }
+    }
+
+    fn enter(&mut self) -> io::Result<()> {
+        // Not raw mode, so the terminal still turns Ctrl-C and Ctrl-Z into signals.
+        let mut mode = self.original_mode.clone();
+        mode.local_modes -= LocalModes::ICANON | LocalModes::ECHO;
+        mode.special_codes[SpecialCodeIndex::VMIN] = 1;
+        set_mode(&mode)?;
+        self.is_entered = true;
+        write(ENTER)
+    }
+
+    /// Restores the terminal, until the next `draw`.
+    pub fn leave(&mut self) {
+        if std::mem::take(&mut self.is_entered)
+            && let Err(error) = set_mode(&self.original_mode).and(write(LEAVE))
+        {
+            tracing::debug!(%error, "can't restore the terminal");
+        }
+    }
+}
+
+impl Drop for Screen {
+    fn drop(&mut self) {
+        self.leave();
+    }
+}
+
+/// In the background it does nothing, because the shell has set a mode of its own.
+fn set_mode(mode: &Termios) -> io::Result<()> {
+    if !is_in_background() {
+        tcsetattr(io::stdin(), OptionalActions::Now, mode)?;
+    }
+    Ok(())
+}
+
+fn write(text: &str) -> io::Result<()> {
+    let mut stdout = io::stdout();
+    stdout.write_all(text.as_bytes())?;
+    stdout.flush()
+}
+
+fn sequence(style: Style) -> &'static str {
+    match style {
+        Style::Plain => "",
+        Style::Titles => "\x1b[1m",
+        Style::Alarm => "\x1b[1;31m",
+        Style::Warning => "\x1b[33m",
+        Style::Busy => "\x1b[36m",
+        Style::Faint => "\x1b[2m",
+    }
+}

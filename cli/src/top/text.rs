@@ -1,0 +1,76 @@
+//! Makes names and times fit for the cells of a table.
+
+use std::time::Duration;
+
+use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+
+use crate::output::escape;
+
+const ELLIPSIS: &str = "..";
+
+/// Escapes control characters, and bytes that are not UTF-8, so that binary names stay distinct.
+pub fn printable(name: &[u8]) -> String {
+    name.utf8_chunks()
+        .map(|chunk| {
+            format!(
+                "{}{}",
+                escape(chunk.valid()),
+                chunk.invalid().escape_ascii()
+            )
+        })
+        .collect()
+}
+
+/// Rounded down to two units.
+pub fn time(duration: Duration) -> String {
+    let seconds = duration.as_secs();
+    let minutes = seconds / 60;
+    let hours = minutes / 60;
+    match seconds {
+        0..60 => format!("{seconds}s"),
+        60..3_600 => format!("{minutes}m{:02}s", seconds % 60),
+        3_600..86_400 => format!("{hours}h{:02}m", minutes % 60),
+        _ => format!("{}d{:02}h", hours / 24, hours % 24),
+    }
+}
+
+/// Cuts out the middle, because names often differ only at their end.
+pub fn shorten(text: &str, width: usize) -> String {
+    if text.width() <= width {
+        return text.to_owned();
+    }
+    let Some(room) = width.checked_sub(ELLIPSIS.len()) else {
+        return ".".repeat(width);
+    };
+    let head = &text[..bytes_within(text.chars(), room.div_ceil(2))];
+    let tail = &text[text.len() - bytes_within(text.chars().rev(), room / 2)..];
+    format!("{head}{ELLIPSIS}{tail}")
+}
+
+/// Breaks a text at spaces, and indents all lines but the first. The last one that is allowed
+/// takes all the rest.
+pub fn wrap(text: &str, width: usize, most_lines: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        let is_last = lines.len() >= most_lines;
+        match lines.last_mut() {
+            Some(line) if is_last || line.width() + 1 + word.width() <= width => {
+                line.extend([" ", word])
+            }
+            Some(_) => lines.push(format!("  {word}")),
+            None => lines.push(word.to_owned()),
+        }
+    }
+    lines
+}
+
+/// The length of the first characters that are sure to fit. One without a width of its own can
+/// widen its neighbour to an emoji, so it counts too.
+fn bytes_within(characters: impl Iterator<Item = char>, width: usize) -> usize {
+    let mut used = 0;
+    let fitting = characters.take_while(|character| {
+        used += character.width().unwrap_or(1).max(1);
+        used <= width
+    });
+    fitting.map(char::len_utf8).sum()
+}

@@ -1,0 +1,275 @@
+//! Renders the masters' health and the locks as lines of text.
+
+mod columns;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::time::Duration;
+
+use redquorum::{AdminError, MasterStates};
+use tokio::time::Instant;
+
+use super::history::{Row, State};
+use super::sampler::Table;
+use super::text::{shorten, time, wrap};
+use crate::locks::master_faults;
+use crate::output::escape;
+
+/// A lower screen has no room for blank lines and hints.
+const ROOMY_HEIGHT: usize = 12;
+
+#[derive(Clone, Copy)]
+pub struct Size {
+    pub width: usize,
+    pub height: usize,
+}
+
+/// Emphasis only: the text says everything.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Style {
+    Plain,
+    Titles,
+    Alarm,
+    Warning,
+    Busy,
+    Faint,
+}
+
+/// Its text has no control characters.
+pub struct Line {
+    pub text: String,
+    pub style: Style,
+}
+
+impl Line {
+    fn new(text: &str, style: Style) -> Self {
+        let text = escape(text);
+        Self { text, style }
+    }
+}
+
+pub struct Health {
+    masters: usize,
+    voting: usize,
+    needed: usize,
+    slowest: Option<Duration>,
+    faults: String,
+}
+
+impl From<&MasterStates> for Health {
+    fn from(states: &MasterStates) -> Self {
+        let masters = states.masters();
+        Self {
+            masters: masters.len(),
+            voting: states.voting(),
+            needed: states.needed(),
+            slowest: masters.iter().filter_map(|master| master.latency).max(),
+            faults: master_faults(states),
+        }
+    }
+}
+
+impl Health {
+    fn line(&self) -> Line {
+        let votes = format!(
+            "{} of {} vote, {} needed",
+            self.voting, self.masters, self.needed
+        );
+        let faults = &self.faults;
+        if self.voting < self.needed {
+            Line::new(
+                &format!("masters: NO QUORUM, {votes}; {faults}"),
+                Style::Alarm,
+            )
+        } else if self.voting < self.masters {
+            Line::new(&format!("masters: {votes}; {faults}"), Style::Warning)
+        } else {
+            let millis = self.slowest.unwrap_or_default().as_secs_f64() * 1e3;
+            let text = format!("masters: {votes}; the slowest answers in {millis:.1}ms");
+            Line::new(&text, Style::Plain)
+        }
+    }
+}
+
+/// All that `top` shows.
+pub struct View {
+    /// Where it looks for locks, in words.
+    scope: String,
+    pub health: Option<Health>,
+    /// From the last sample that succeeded.
+    pub table: Option<Table>,
+    /// Why the last sample failed.
+    pub fault: Option<String>,
+}
+
+impl View {
+    pub fn new(key_prefix: &str, prefix: &str) -> Self {
+        let mut scope = match key_prefix {
+            "" => "without a key prefix".to_owned(),
+            _ => format!("under the key prefix {key_prefix:?}"),
+        };
+        if !prefix.is_empty() {
+            scope = format!("starting with {prefix:?} {scope}");
+        }
+        Self {
+            scope,
+            health: None,
+            table: None,
+            fault: None,
+        }
+    }
+
+    /// Takes the outcome of a sample. It returns an error that waiting can't end.
+    pub fn update(&mut self, outcome: Result<Table, AdminError>) -> Result<(), AdminError> {
+        match outcome {
+            Ok(table) => {
+                self.table = Some(table);
+                self.fault = None;
+            }
+            Err(error) if error.is_permanent() => return Err(error),
+            Err(error) => self.fault = Some(error.to_string()),
+        }
+        Ok(())
+    }
+
+    /// All rows in full. Stale ones are left out, because they have been printed before.
+    pub fn plain(&self, now: Instant) -> String {
+        let mut lines = Vec::from(self.header(now).map(|line| line.text));
+        if self.fault.is_none() {
+            lines.extend(columns::lay_out(&Vec::from_iter(self.rows()), None));
+        }
+        lines.join("\n") + "\n"
+    }
+
+    /// As much as fits on a screen.
+    pub fn screen(&self, now: Instant, size: Size) -> Vec<Line> {
+        let mut lines = Vec::new();
+        for Line { text, style } in self.header(now) {
+            let wrapped = wrap(&text, size.width, size.height / 6).into_iter();
+            lines.extend(wrapped.map(|text| Line { text, style }));
+        }
+        let mut footer = Vec::new();
+        if size.height >= ROOMY_HEIGHT {
+            lines.push(Line::new("", Style::Plain));
+            footer = self.footer(size.width);
+        }
+        let room = size.height.saturating_sub(lines.len() + footer.len());
+        lines.extend(self.body(size.width, room));
+        lines.extend(footer);
+        lines.truncate(size.height);
+        for line in &mut lines {
+            line.text = shorten(&line.text, size.width);
+        }
+        lines
+    }
+
+    fn rows(&self) -> &[Row] {
+        self.table.as_ref().map_or(&[], |table| &table.rows)
+    }
+
+    fn header(&self, now: Instant) -> [Line; 2] {
+        let masters = match &self.health {
+            Some(health) => health.line(),
+            None => Line::new("masters: connecting", Style::Plain),
+        };
+        let age = |table: &Table| time(now - table.sampled_at);
+        let locks = match (&self.table, &self.fault) {
+            (None, None) => "reading".to_owned(),
+            (None, Some(fault)) => format!("unknown; {fault}"),
+            (Some(table), Some(fault)) => format!("STALE, sampled {} ago; {fault}", age(table)),
+            (Some(table), None) => {
+                let period = table.period.as_secs_f64();
+                format!(
+                    "{}; sampled {} ago, every {period:.1}s",
+                    self.counts(),
+                    age(table)
+                )
+            }
+        };
+        let style = self.fault.as_ref().map_or(Style::Plain, |_| Style::Alarm);
+        [masters, Line::new(&format!("locks: {locks}"), style)]
+    }
+
+    fn counts(&self) -> String {
+        match self.rows() {
+            [] => format!("none {}", self.scope),
+            rows => count_states(&Vec::from_iter(rows)),
+        }
+    }
+
+    /// The titles, the rows that fit, and a count of the others.
+    fn body(&self, width: usize, height: usize) -> Vec<Line> {
+        let rows = self.rows();
+        let other_lines = if rows.len() < height { 1 } else { 2 };
+        let (shown, hidden) = select(rows, height.saturating_sub(other_lines).max(1));
+        let styles = shown.iter().map(|row| match row.state {
+            _ if self.fault.is_some() => Style::Faint,
+            State::Stuck => Style::Alarm,
+            State::Long => Style::Warning,
+            State::Hot => Style::Busy,
+            State::Held | State::Leader => Style::Plain,
+        });
+        let mut lines: Vec<_> = columns::lay_out(&shown, Some(width))
+            .into_iter()
+            .zip([Style::Titles].into_iter().chain(styles))
+            .map(|(text, style)| Line { text, style })
+            .collect();
+        if !hidden.is_empty() {
+            let text = format!("not shown: {}", count_states(&hidden));
+            lines.push(Line::new(&text, Style::Faint));
+        }
+        lines
+    }
+
+    fn footer(&self, width: usize) -> Vec<Line> {
+        let mut hints = vec!["", "q quits. Ages and changes are lower bounds."];
+        if self
+            .rows()
+            .first()
+            .is_some_and(|row| row.state == State::Stuck)
+        {
+            hints.push("A healthy leader looks stuck too: name its lock with --leader.");
+        }
+        hints.retain(|hint| hint.len() <= width);
+        hints
+            .iter()
+            .map(|hint| Line::new(hint, Style::Faint))
+            .collect()
+    }
+}
+
+/// As in "1 stuck, 20 held".
+fn count_states(rows: &[&Row]) -> String {
+    let states = rows.chunk_by(|one, next| one.state == next.state);
+    let counts = states.map(|rows| format!("{} {}", rows.len(), rows[0].state.name()));
+    counts.collect::<Vec<_>>().join(", ")
+}
+
+/// Splits the rows into those to show and the others, both in their order. The states take turns,
+/// and within a state the holders do, so that a thousand similar rows can't hide a different one.
+fn select(rows: &[Row], room: usize) -> (Vec<&Row>, Vec<&Row>) {
+    let indices = Vec::from_iter(0..rows.len());
+    let indices = interleave(indices, |index| rows[index].group());
+    let mut shown = interleave(indices, |index| rows[index].state);
+    let hidden = shown.split_off(room.min(rows.len()));
+    let in_order = |mut indices: Vec<usize>| {
+        indices.sort_unstable();
+        indices.into_iter().map(|index| &rows[index]).collect()
+    };
+    (in_order(shown), in_order(hidden))
+}
+
+/// The first of each group, then the second of each, and so on.
+fn interleave<G: Hash + Eq>(indices: Vec<usize>, group: impl Fn(usize) -> G) -> Vec<usize> {
+    let mut counts: HashMap<G, usize> = HashMap::new();
+    let mut turns = Vec::with_capacity(indices.len());
+    for index in indices {
+        let count = counts.entry(group(index)).or_default();
+        turns.push((*count, index));
+        *count += 1;
+    }
+    turns.sort_unstable();
+    turns.into_iter().map(|(_, index)| index).collect()
+}

@@ -1,0 +1,126 @@
+use proptest::prelude::*;
+use redquorum::{HolderState, LockKind};
+use unicode_width::UnicodeWidthStr;
+
+use super::*;
+use crate::top::history::Hold;
+
+fn row(state: State, name: impl Into<Vec<u8>>, holder: &str) -> Row {
+    let hold = Hold {
+        holder: holder.to_owned(),
+        state: HolderState::Held,
+        age: Duration::from_secs(65),
+        remaining: Duration::from_secs(9),
+        since_extension: Some(Duration::from_secs(1)),
+    };
+    Row {
+        name: name.into(),
+        kind: LockKind::Exclusive,
+        state,
+        holds: vec![hold],
+        changes: 0,
+        waiters: 2,
+    }
+}
+
+fn view(rows: Vec<Row>) -> View {
+    let mut view = View::new("", "");
+    view.table = Some(Table {
+        rows,
+        sampled_at: Instant::now(),
+        period: Duration::from_secs(1),
+    });
+    view
+}
+
+/// The screen, 12 s after the sample.
+fn screen(view: &View, width: usize, height: usize) -> Vec<String> {
+    let now = view.table.as_ref().unwrap().sampled_at + Duration::from_secs(12);
+    let lines = view.screen(now, Size { width, height });
+    lines.into_iter().map(|line| line.text).collect()
+}
+
+#[test]
+fn similar_rows_hide_neither_another_holder_nor_another_state() {
+    let shard = |number| row(State::Long, format!("shard:{number}"), "indexer");
+    let mut rows: Vec<_> = (0..998).map(shard).collect();
+    rows.push(row(State::Long, "hung", "web-2"));
+    rows.push(row(State::Hot, "stock", "web-1"));
+    assert_eq!(
+        screen(&view(rows), 80, 8)[1..],
+        [
+            "locks: 999 long, 1 hot; sampled 12s ago, every 1.0s",
+            "state  lock     holder     age  changes  waiters  extended  left  kind",
+            "long   shard:0  indexer  1m05s        0        2    1s ago    9s  exclusive",
+            "long   shard:1  indexer  1m05s        0        2    1s ago    9s  exclusive",
+            "long   hung     web-2    1m05s        0        2    1s ago    9s  exclusive",
+            "hot    stock    web-1    1m05s        0        2    1s ago    9s  exclusive",
+            "not shown: 996 long",
+        ]
+    );
+}
+
+#[test]
+fn a_small_screen_keeps_the_holder_and_both_ends_of_the_name() {
+    let name = format!("tenant:{}:4711", "x".repeat(200));
+    let view = view(vec![
+        row(State::Stuck, &*name, "web-2"),
+        row(State::Hot, "b", "web-1"),
+    ]);
+    assert_eq!(screen(&view, 30, 4)[3], "stuck  tenant:..x:4711  web-2");
+    assert!(view.plain(Instant::now()).contains(&name));
+}
+
+#[test]
+fn names_are_text_and_wide_ones_line_up() {
+    let view = view(vec![
+        row(State::Held, "注文", "東京"),
+        row(State::Held, b"\xff\x1b[2J", "a\n\u{202e}"),
+    ]);
+    assert_eq!(
+        screen(&view, 42, 5)[3..],
+        [
+            r"held   注文           東京         1m05s",
+            r"held   \xff\u{1b}[2J  a\n\u{202e}  1m05s",
+        ]
+    );
+}
+
+#[test]
+fn stale_rows_stay_on_the_screen_and_are_not_printed_again() {
+    let mut view = view(vec![row(State::Stuck, "a", "web-2")]);
+    view.fault = Some("no answer".to_owned());
+    let lines = screen(&view, 80, 24);
+    assert_eq!(lines[1], "locks: STALE, sampled 12s ago; no answer");
+    assert!(lines[4].contains("web-2"));
+    assert!(!view.plain(Instant::now()).contains("web-2"));
+}
+
+#[test]
+fn times_are_rounded_down_to_two_units() {
+    let times = [59, 60, 3_599, 3_600, 86_399, 90_000].map(Duration::from_secs);
+    assert_eq!(
+        times.map(time),
+        ["59s", "1m00s", "59m59s", "1h00m", "23h59m", "1d01h"]
+    );
+}
+
+proptest! {
+    #[test]
+    fn any_text_fits_any_screen(
+        names in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..80), 0..12),
+        label in "(.|[\x1b\u{9b}\n 注❤\u{fe0f}\u{200d}\u{301}]){0,64}",
+        width in 1..120_usize,
+        height in 1..24_usize,
+    ) {
+        let rows = names.into_iter().map(|name| row(State::Stuck, name, &label));
+        let mut view = view(rows.collect());
+        view.fault = Some(label);
+        let lines = screen(&view, width, height);
+        prop_assert!(lines.len() <= height);
+        for line in lines {
+            prop_assert!(line.width() <= width, "{line:?}");
+            prop_assert!(!line.contains(char::is_control), "{line:?}");
+        }
+    }
+}
