@@ -1,10 +1,14 @@
 //! The metrics of the feature `metrics`. Their names and labels are part of the public API: the
 //! monitoring guide lists them.
 
+mod sampler;
+
 use std::collections::BTreeMap;
+use std::ptr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+pub(crate) use self::sampler::{Sample, Sampled, Sampler};
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::PerProcess;
 
@@ -15,6 +19,33 @@ const HOLD: &str = "redquorum_hold_seconds";
 const HELD: &str = "redquorum_locks_held";
 const WAITING: &str = "redquorum_requests_waiting";
 const CONNECTED: &str = "redquorum_master_connected";
+const OLDEST: &str = "redquorum_oldest_lock_age_seconds";
+const NO_QUORUM: &str = "redquorum_no_quorum";
+const START: &str = "redquorum_start_time_seconds";
+
+const REQUEST_OUTCOMES: &[&str] = &[
+    "granted",
+    "taken",
+    "not_a_lock",
+    "no_quorum",
+    "too_late",
+    "overloaded",
+    "shutdown",
+    "ticket_gone",
+    "half_written",
+    "invalid",
+];
+const EXTENSION_OUTCOMES: &[&str] = &["renewed", "unknown", "lost"];
+const ENDS: &[&str] = &[
+    "released",
+    "expired",
+    "gone",
+    "max_hold",
+    "missed_heartbeat",
+];
+
+/// The number of connections to each master. A forked child has none of its parent's.
+static CONNECTIONS: PerProcess<Mutex<BTreeMap<Arc<str>, isize>>> = PerProcess::new();
 
 /// Runs a block with the items of `metrics` 0.24, and then with those of 0.25, since each version
 /// has a recorder of its own. Returns both results.
@@ -35,8 +66,37 @@ macro_rules! in_each_version {
     };
 }
 
-/// Describes the metrics to the recorders that are installed now.
-pub(crate) fn describe() {
+/// Gives the series to the recorders that are installed now, and to those that come later.
+pub(crate) fn start() {
+    register(Sampler::of_process().started_at);
+}
+
+/// Creates each series at zero, because Prometheus sees no increase in one that appears at 1.
+fn register(started_at: Duration) {
+    describe();
+    in_each_version!({
+        for &outcome in REQUEST_OUTCOMES {
+            counter!(REQUESTS, "outcome" => outcome).increment(0);
+            let _ = histogram!(WAIT, "outcome" => outcome);
+        }
+        for &outcome in EXTENSION_OUTCOMES {
+            counter!(EXTENSIONS, "outcome" => outcome).increment(0);
+        }
+        for &end in ENDS {
+            let _ = histogram!(HOLD, "end" => end);
+        }
+        gauge!(HELD).increment(0);
+        gauge!(WAITING).increment(0);
+        gauge!(START).set(started_at);
+    });
+}
+
+/// They change when a recorder is installed, of which `metrics` gives no other sign.
+fn recorder_addresses() -> (usize, usize) {
+    in_each_version!({ with_recorder(|recorder| ptr::from_ref(recorder).addr()) })
+}
+
+fn describe() {
     in_each_version!({
         describe_counter!(REQUESTS, "Lock requests that have ended, by outcome");
         describe_histogram!(WAIT, Unit::Seconds, "Time from a request to its outcome");
@@ -49,11 +109,26 @@ pub(crate) fn describe() {
         describe_gauge!(HELD, "Locks acquired and not yet released or found lost");
         describe_gauge!(WAITING, "Requests that are waiting for a lock");
         describe_gauge!(CONNECTED, "1 if the master is connected, else 0");
+        describe_gauge!(
+            OLDEST,
+            Unit::Seconds,
+            "Age of the oldest held lock, without leaders"
+        );
+        describe_gauge!(NO_QUORUM, "1 if too few masters can grant a lock, else 0");
+        describe_gauge!(START, Unit::Seconds, "Unix time at which the counts began");
+    });
+}
+
+fn set_sampled(sample: Sample) {
+    in_each_version!({
+        gauge!(OLDEST).set(sample.oldest_lock);
+        gauge!(NO_QUORUM).set(u8::from(sample.lacks_quorum));
     });
 }
 
 /// Records the outcome of a lock request.
 pub(crate) fn request_ended(outcome: &'static str, waited: Duration) {
+    debug_assert!(REQUEST_OUTCOMES.contains(&outcome));
     in_each_version!({
         counter!(REQUESTS, "outcome" => outcome).increment(1);
         histogram!(WAIT, "outcome" => outcome).record(waited);
@@ -61,21 +136,16 @@ pub(crate) fn request_ended(outcome: &'static str, waited: Duration) {
 }
 
 pub(crate) fn extended(outcome: &'static str) {
+    debug_assert!(EXTENSION_OUTCOMES.contains(&outcome));
     in_each_version!({
         counter!(EXTENSIONS, "outcome" => outcome).increment(1);
     });
 }
 
-pub(crate) fn acquired() {
-    in_each_version!({
-        gauge!(HELD).increment(1);
-    });
-}
-
 /// Records the end of a lease, and how long it was held.
 pub(crate) fn ended(reason: &'static str, held: Duration) {
+    debug_assert!(ENDS.contains(&reason));
     in_each_version!({
-        gauge!(HELD).decrement(1);
         histogram!(HOLD, "end" => reason).record(held);
     });
 }
@@ -102,29 +172,45 @@ pub(crate) fn not_connected(master: &Arc<str>) {
 }
 
 fn count_connections(master: &Arc<str>, change: isize) {
-    // A forked child has none of its parent's connections.
-    static COUNTS: PerProcess<Mutex<BTreeMap<Arc<str>, isize>>> = PerProcess::new();
-    let mut counts = lock(&COUNTS);
+    let mut counts = lock(&CONNECTIONS);
     let count = counts.entry(master.clone()).or_default();
     *count += change;
+    set_connected(master, *count);
+}
+
+fn set_all_connected() {
+    for (master, count) in lock(&CONNECTIONS).iter() {
+        set_connected(master, *count);
+    }
+}
+
+fn set_connected(master: &str, connections: isize) {
     in_each_version!({
-        gauge!(CONNECTED, "master" => master.to_string()).set(u8::from(*count > 0));
+        gauge!(CONNECTED, "master" => master.to_owned()).set(u8::from(connections > 0));
     });
 }
 
-/// Counts a request as waiting until it is dropped.
-pub(crate) struct Waiting(metrics::Gauge, metrics_025::Gauge);
+/// Adds 1 to a gauge until it is dropped. A recorder that is installed meanwhile sees neither step.
+pub(crate) struct Counted(metrics::Gauge, metrics_025::Gauge);
 
-impl Waiting {
-    pub(crate) fn begin() -> Self {
-        let (older, newer) = in_each_version!({ gauge!(WAITING) });
+impl Counted {
+    pub(crate) fn waiting() -> Self {
+        Self::begin(WAITING)
+    }
+
+    pub(crate) fn held() -> Self {
+        Self::begin(HELD)
+    }
+
+    fn begin(name: &'static str) -> Self {
+        let (older, newer) = in_each_version!({ gauge!(name) });
         older.increment(1);
         newer.increment(1);
         Self(older, newer)
     }
 }
 
-impl Drop for Waiting {
+impl Drop for Counted {
     fn drop(&mut self) {
         self.0.decrement(1);
         self.1.decrement(1);

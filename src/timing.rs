@@ -123,6 +123,13 @@ pub(crate) const EXTENSION_GRID: Duration = ms(50);
 /// A suspension is noticed within this time.
 pub(crate) const SUSPENSION_POLL: Duration = secs(1);
 
+/// A lock that is held for this long is logged. The message and the alert rule name the same time.
+pub(crate) const LONG_HOLD: Duration = secs(60);
+
+/// How often the gauges that follow no event are updated.
+#[cfg(feature = "metrics")]
+pub(crate) const SAMPLE_INTERVAL: Duration = secs(1);
+
 /// How long before its limit a drain drops the sections that still run, to have time for their releases.
 pub(crate) fn drain_reserve(limit: Duration) -> Duration {
     (limit / 4).min(LONGEST_TIMEOUT)

@@ -13,14 +13,16 @@ use std::process::exit;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::thread;
+use std::time::Duration;
 
 use fork::{Fork, fork, waitpid};
 use futures::FutureExt;
 use libtest_mimic::{Arguments, Trial};
+use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use redquorum::{Guard, LockError, Redlock, blocking};
 use redquorum_test_support as support;
 use support::fleet::Fleet;
-use support::wait::{LIMIT, LONG_TTL, finished};
+use support::wait::{LIMIT, LONG_TTL, eventually, finished};
 use tokio::runtime::{Builder, Runtime};
 
 /// How many locks each worker takes alone.
@@ -39,7 +41,11 @@ fn main() {
             workers_are_forked_beside_a_busy_thread();
             Ok(())
         }),
-        // Last, because it starts the library's thread in this process.
+        // These come last, because they start the library's thread in this process.
+        Trial::test("a_worker_reports_only_its_own_locks", || {
+            a_worker_has_its_own_metrics();
+            Ok(())
+        }),
         Trial::test("s17_a_worker_leaves_the_lock_of_its_parent", || {
             a_worker_drops_its_copies();
             Ok(())
@@ -146,6 +152,38 @@ fn workers_are_forked_beside_a_busy_thread() {
         failure
     });
     assert_eq!(failure, None, "a worker hung or failed");
+}
+
+/// Nobody looks at the worker's guard, so only a thread of its own can find that it has expired.
+fn a_worker_has_its_own_metrics() {
+    let runtime = single_threaded();
+    let fleet = runtime.block_on(Fleet::start(1));
+    let redlock = fleet.cold_client();
+    let _parents = runtime.block_on(fleet.hold(redlock.lock("parent").ttl(LONG_TTL)));
+    let worker = in_a_fork(|| {
+        let recorder = DebuggingRecorder::new();
+        let snapshotter = recorder.snapshotter();
+        recorder.install().unwrap();
+        single_threaded().block_on(async {
+            let request = redlock.lock("worker").ttl(Duration::from_secs(1));
+            let _unwatched = request.await.unwrap();
+            eventually("the expiry is counted", async || {
+                let mut expiries = 0;
+                for (key, _, _, value) in snapshotter.snapshot().into_vec() {
+                    let is_age = key.key().name() == "redquorum_oldest_lock_age_seconds";
+                    let is_expiry = key.key().labels().any(|label| label.value() == "expired");
+                    match value {
+                        DebugValue::Gauge(age) if is_age => assert!(age.0 < 1.0),
+                        DebugValue::Histogram(holds) if is_expiry => expiries += holds.len(),
+                        _ => {}
+                    }
+                }
+                expiries > 0
+            })
+            .await;
+        });
+    });
+    assert_eq!(waitpid(worker).unwrap(), 0, "the worker failed");
 }
 
 /// Runs this in a child process, which ends with it; gives the child's number.

@@ -281,6 +281,8 @@ impl Guard {
             let times = (replies.started(), now);
             record.release_outcome(&**replies.masters(), times, &pending, verdict, !was_over)
         });
+        let is_gone = outcome == ReleaseOutcome::Gone;
+        self.lease.report_release(is_gone.then(|| replies.report()));
         let not_held = |end| ReleaseError::NotHeld {
             report: self
                 .lease
@@ -295,12 +297,7 @@ impl Guard {
             ReleaseOutcome::Expired => {
                 Err(not_held(loss.map_or(LeaseEnd::Gone, |loss| loss.end())))
             }
-            ReleaseOutcome::Gone => {
-                let report = replies.report();
-                self.lease
-                    .log_loss(&LossReason::Gone { report }, Duration::ZERO);
-                Err(not_held(LeaseEnd::Gone))
-            }
+            ReleaseOutcome::Gone => Err(not_held(LeaseEnd::Gone)),
             ReleaseOutcome::Unconfirmed => Err(ReleaseError::Unconfirmed {
                 report: replies.report(),
             }),

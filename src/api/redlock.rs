@@ -48,7 +48,7 @@ impl Redlock {
         clock: Clock,
     ) -> Self {
         #[cfg(feature = "metrics")]
-        crate::metrics::describe();
+        crate::metrics::start();
         Self {
             coordinator: Arc::new(Coordinator::new(sources, settings, clock)),
         }

@@ -73,6 +73,8 @@ pub(crate) struct Options {
     heartbeat: Duration,
     pub(crate) min_hold: Duration,
     pub(crate) finish_on_loss: bool,
+    /// A leader holds for ever on purpose, so its age is not reported.
+    pub(crate) is_leader: bool,
 }
 
 impl Request {
@@ -91,6 +93,7 @@ impl Request {
                 heartbeat: Duration::MAX,
                 min_hold: Duration::ZERO,
                 finish_on_loss: false,
+                is_leader: false,
             },
             kind: Plain,
             coordinator,
@@ -393,6 +396,9 @@ impl<K> Request<K> {
         }
         for guard in guards {
             guard.state().claim().keep_taken_for(min_hold);
+            if !self.options.is_leader {
+                guard.state().start_ageing();
+            }
         }
         Ok(())
     }

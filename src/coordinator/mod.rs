@@ -22,6 +22,8 @@ use crate::core::{MasterSet, lead};
 use crate::format::permits;
 use crate::format::token::ProcessName;
 use crate::master::{Caller, Listener, Master, Opener};
+#[cfg(feature = "metrics")]
+use crate::metrics::{Sample, Sampled, Sampler};
 use crate::runtime::activity::Activity;
 use crate::runtime::background;
 use crate::runtime::clock::Clock;
@@ -137,6 +139,10 @@ impl Coordinator {
         process.runtimes.retain(|masters| !masters.have_ended());
         let masters = Arc::new(self.open(runtime, &process));
         process.runtimes.push(masters.clone());
+        #[cfg(feature = "metrics")]
+        if matches!(self.clock, Clock::System) {
+            Sampler::of_process().add(&masters);
+        }
         masters
     }
 
@@ -295,6 +301,18 @@ impl Masters {
         wanted
             .map(MasterSet::only)
             .fold(MasterSet::EMPTY, MasterSet::union)
+    }
+}
+
+#[cfg(feature = "metrics")]
+impl Sampled for Masters {
+    fn add_to(&self, sample: &mut Sample) {
+        let voters = self
+            .all
+            .iter()
+            .filter(|master| master.can_vote() && master.write_refusal().is_none());
+        let has_quorum = self.settings.quorum.is_met_by(voters.count());
+        sample.lacks_quorum |= !has_quorum && !self.have_ended();
     }
 }
 

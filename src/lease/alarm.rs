@@ -3,8 +3,7 @@
 
 use std::mem;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::Wake;
+use std::task::{Wake, Waker};
 use std::time::Duration;
 
 use super::LeaseState;
@@ -12,6 +11,7 @@ use super::monitor::{self, Monitor};
 use crate::coordinator::Masters;
 use crate::coordinator::watches::Watcher;
 use crate::core::{MasterSet, Moment};
+use crate::runtime::scheduler::{Timer, new_timer_id};
 use crate::timing::{DEFAULT_TTL, LONG_LEASE_DELAY, MONITOR_DELAY};
 
 /// The monitor's scheduling state, protected by the lease's mutex.
@@ -88,14 +88,17 @@ impl LeaseState {
     }
 
     fn set_timer(self: &Arc<Self>, alarm: &mut Alarm, at: Moment) {
-        static NEXT_ID: AtomicU64 = AtomicU64::new(1);
         if alarm.id == 0 {
-            alarm.id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+            alarm.id = new_timer_id();
         }
         self.cancel_timer(alarm);
         alarm.phase = Phase::RestsUntil(at);
+        self.schedule((at, alarm.id), self.clone().into());
+    }
+
+    pub(super) fn schedule(&self, timer: Timer, waker: Waker) {
         let masters = self.masters();
-        if let Some(driver) = masters.scheduler.set((at, alarm.id), self.clone().into()) {
+        if let Some(driver) = masters.scheduler.set(timer, waker) {
             self.claim.coordinator.drive(masters, driver);
         }
     }

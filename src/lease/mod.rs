@@ -5,6 +5,7 @@ mod auto_extend;
 mod expiring;
 mod extend;
 mod faults;
+mod hold;
 mod limit;
 mod loss;
 mod min_hold;
@@ -28,6 +29,7 @@ use self::alarm::Alarm;
 pub(crate) use self::expiring::expiring;
 pub use self::faults::ExtensionFaults;
 use self::faults::Unrenewed;
+use self::hold::Hold;
 use self::limit::ExtensionLimit;
 pub use self::loss::LossReason;
 pub(crate) use self::reserve::reserve;
@@ -71,6 +73,7 @@ struct State {
     /// The replies to the extensions since the lease was last renewed.
     unrenewed: Option<Box<Unrenewed>>,
     alarm: Alarm,
+    hold: Hold,
     lost_token: Option<CancellationToken>,
 }
 
@@ -89,6 +92,7 @@ impl LeaseState {
                 is_auto_extended: false,
                 unrenewed: None,
                 alarm: Alarm::default(),
+                hold: Hold::begin(),
                 lost_token: None,
             }),
             changed: Notify::new(),
@@ -96,8 +100,6 @@ impl LeaseState {
             permit: OnceLock::new(),
             on_repair: OnceLock::new(),
         });
-        #[cfg(feature = "metrics")]
-        crate::metrics::acquired();
         // After a tie the lock is on a bare quorum, where one master that forgets it allows a second holder.
         if !lease.claim.refused_by().is_empty() {
             lease.monitor();
@@ -285,19 +287,23 @@ impl LeaseState {
     }
 
     /// The owner's release.
-    pub(crate) fn release(&self) -> Release {
+    pub(crate) fn release(self: &Arc<Self>) -> Release {
         self.lose(LossReason::Released);
-        self.claim.release()
+        let mut release = self.claim.release();
+        release.set_observer(self.clone());
+        release
     }
 
     /// Releases the lock in the background, unless the owner has released it already.
-    pub(crate) fn abandon(&self) {
+    pub(crate) fn abandon(self: &Arc<Self>) {
         if self.masters().is_forked() {
             // A thread of the parent may have had the state locked when this process was forked.
             return;
         }
         self.lose(LossReason::Released);
-        self.claim.release_in_background();
+        if let Some(mut release) = self.claim.release_once() {
+            release.set_observer(self.clone());
+        }
     }
 
     /// Ends the lease because its deadline has come. Returns the reason of the loss.
@@ -337,8 +343,7 @@ impl LeaseState {
         if *end != LossReason::Released {
             self.log_loss(end, self.now().since(lease.deadline()));
         }
-        #[cfg(feature = "metrics")]
-        crate::metrics::ended(end.label(), self.now().since(self.claim.asked_at()));
+        self.end_hold(end);
         if let Some(token) = lost_token {
             token.cancel();
         }
@@ -368,6 +373,7 @@ impl LeaseState {
         }
         let is_shorter = new.deadline() < state.lease.deadline();
         state.lease = new;
+        self.schedule_long_hold_warning(&mut state);
         let was_wanted = mem::take(&mut state.wants_extension);
         drop(state);
         if is_shorter || was_wanted {

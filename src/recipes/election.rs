@@ -19,7 +19,8 @@ impl Redlock {
     pub fn election(&self, name: impl AsRef<[u8]>) -> Election {
         let mut retry = self.coordinator.settings.retry;
         retry.attempts = None;
-        let request = self.lock(name).fenced().wait(Wait::Forever).retry(retry);
+        let mut request = self.lock(name).fenced().wait(Wait::Forever).retry(retry);
+        request.options.is_leader = true;
         Election {
             redlock: self.clone(),
             request: request.auto_extend().max_hold(Duration::MAX),

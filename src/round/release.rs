@@ -22,12 +22,10 @@ impl Claim {
         self.send_release(&mut self.sent())
     }
 
-    /// Releases the lock in the background, unless it was released already. Must not be called in a forked child.
-    pub(crate) fn release_in_background(&self) {
+    /// Releases the lock, unless it was released already. Must not be called in a forked child.
+    pub(crate) fn release_once(&self) -> Option<Release> {
         let mut sent = self.sent();
-        let release = (!sent.is_released()).then(|| self.send_release(&mut sent));
-        drop(sent);
-        drop(release);
+        (!sent.is_released()).then(|| self.send_release(&mut sent))
     }
 
     /// Releases the remaining keys of a lost lock, once.
@@ -103,7 +101,7 @@ impl Drop for Claim {
         match self.masters.is_forked() {
             // A thread of the parent may have had the queue locked when this process was forked.
             true => mem::forget(self.sent_mut().place.take()),
-            false => self.release_in_background(),
+            false => drop(self.release_once()),
         }
     }
 }
@@ -121,6 +119,12 @@ struct Progress {
     own: Arc<Masters>,
     command: Arc<Command>,
     pending: PendingRelease,
+    observer: Option<Arc<dyn ReleaseObserver>>,
+}
+
+/// Gets the replies to a release when no more are awaited.
+pub(crate) trait ReleaseObserver: Send + Sync {
+    fn on_finished(&self, replies: &Replies, pending: &PendingRelease);
 }
 
 impl Release {
@@ -146,8 +150,13 @@ impl Release {
             own: own.clone(),
             command,
             pending,
+            observer: None,
         };
         Self { replies, progress }
+    }
+
+    pub(crate) fn set_observer(&mut self, observer: Arc<dyn ReleaseObserver>) {
+        self.progress.observer = Some(observer);
     }
 
     pub(crate) fn replies(&self) -> &Replies {
@@ -271,6 +280,9 @@ impl Progress {
                 command,
                 pending,
             ));
+        }
+        if let Some(observer) = &self.observer {
+            observer.on_finished(replies, &self.pending);
         }
     }
 

@@ -53,6 +53,16 @@ impl Clock {
         )
     }
 
+    /// A simulation must be repeatable, so no other thread may touch what uses its clock.
+    #[cfg(feature = "metrics")]
+    pub(crate) fn is_simulated(self) -> bool {
+        match self {
+            Clock::System => false,
+            #[cfg(feature = "testing")]
+            Clock::Tokio { is_simulated, .. } => is_simulated,
+        }
+    }
+
     /// Whether the masters are real, but the caller's timers are paused, as with `start_paused`.
     pub(crate) fn is_tokio_paused(self) -> bool {
         if !matches!(self, Clock::System) || tokio::runtime::Handle::try_current().is_err() {

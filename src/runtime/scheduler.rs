@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::Waker;
 
@@ -18,6 +19,12 @@ use crate::timing::SUSPENSION_POLL;
 
 /// When a timer is due, and a number that identifies its owner.
 pub(crate) type Timer = (Moment, u64);
+
+/// A number above 0, and above all earlier ones.
+pub(crate) fn new_timer_id() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
 
 pub(crate) struct Scheduler {
     clock: Clock,

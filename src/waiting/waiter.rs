@@ -31,7 +31,7 @@ pub(super) struct Waiter<'a> {
     joiner: Joiner<'a>,
     is_poller: bool,
     #[cfg(feature = "metrics")]
-    _counted: crate::metrics::Waiting,
+    _counted: crate::metrics::Counted,
 }
 
 impl<'a> Waiter<'a> {
@@ -41,7 +41,7 @@ impl<'a> Waiter<'a> {
             joiner: Joiner::new(masters, key, access),
             is_poller: false,
             #[cfg(feature = "metrics")]
-            _counted: crate::metrics::Waiting::begin(),
+            _counted: crate::metrics::Counted::waiting(),
         }
     }
 

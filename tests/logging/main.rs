@@ -4,6 +4,7 @@
 mod incidents;
 mod locks;
 mod log;
+mod long_holds;
 mod losses;
 mod outage;
 mod rounds;

@@ -17,7 +17,8 @@ const LONGEST_OWNER: usize = 64;
 
 impl Builder {
     /// Checks the configuration and the files that it names. It opens no connection, so it succeeds even if all masters are down;
-    /// the first request finds that out. Needs no runtime.
+    /// the first request finds that out. Needs no runtime. With the feature `metrics`, the first
+    /// call starts the thread that [updates gauges](crate::guide::monitoring#metrics-and-traces).
     ///
     /// # Errors
     ///

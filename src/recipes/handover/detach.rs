@@ -98,6 +98,7 @@ impl Guard {
             let report = RoundReport::default();
             return Err(DetachError::Lost { report });
         }
+        lease.mark_detached();
         // Dropping the guard then deletes the old token from masters that missed the swap.
         claim.keep_taken_for(Duration::ZERO);
         let (key, pending) = (&claim.key, TicketId::random());
@@ -108,8 +109,10 @@ impl Guard {
             swaps.ask_skipped(swaps.silent());
             (swaps, Cleanup::new(claim, key, to.token(), terms.ttl()))
         };
-        let lost = |swaps: &Replies| DetachError::Lost {
-            report: swaps.report(),
+        let lost = |swaps: &Replies| {
+            let report = swaps.report();
+            lease.report_release(Some(report.clone()));
+            DetachError::Lost { report }
         };
         // The grace counts from the verdict, because one round trip may be longer than a tenth of a short ticket.
         let with_grace =

@@ -1,0 +1,111 @@
+//! The thread that reports what no event does: the age of locks, the lack of a quorum, and the
+//! zeros for a recorder that is installed late.
+//!
+//! It is no task of the library's runtime, because programs fork after `build()`, and a runtime
+//! would leave their children with tokio's shared signal pipe.
+
+use std::sync::{Arc, Mutex, Once, Weak, mpsc};
+use std::thread;
+use std::time::{Duration, UNIX_EPOCH};
+
+use crate::runtime::mutex::lock;
+use crate::runtime::per_process::PerProcess;
+use crate::timing::SAMPLE_INTERVAL;
+
+/// The state of all `Redlock`s of the process.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) struct Sample {
+    pub(crate) oldest_lock: Duration,
+    pub(crate) lacks_quorum: bool,
+}
+
+/// A lock, or a set of connections.
+pub(crate) trait Sampled: Send + Sync {
+    fn add_to(&self, sample: &mut Sample);
+}
+
+pub(crate) struct Sampler {
+    /// Since the Unix epoch.
+    pub(super) started_at: Duration,
+    thread: Once,
+    sources: Mutex<Vec<Weak<dyn Sampled>>>,
+}
+
+impl Sampler {
+    /// The first call in each process starts the thread.
+    pub(crate) fn of_process() -> &'static Self {
+        static SAMPLER: PerProcess<Sampler> = PerProcess::new();
+        let sampler = SAMPLER.get_or_init(|_| Self {
+            started_at: UNIX_EPOCH.elapsed().unwrap_or_default(),
+            thread: Once::new(),
+            sources: Mutex::default(),
+        });
+        sampler.thread.call_once(|| sampler.start());
+        sampler
+    }
+
+    /// Samples `source` until it is dropped.
+    pub(crate) fn add(&self, source: &Arc<impl Sampled + 'static>) {
+        let mut sources = lock(&self.sources);
+        // A dead entry keeps its allocation, and there can be very many in a second.
+        if sources.len() == sources.capacity() {
+            sources.retain(|source| source.strong_count() > 0);
+            let alive = sources.len();
+            sources.reserve(alive);
+            sources.shrink_to(4 * (alive + 1));
+        }
+        sources.push(Arc::downgrade(source) as Weak<dyn Sampled>);
+    }
+
+    /// A fork copies the locks that other threads hold, such as a recorder's. So this waits until
+    /// the thread is idle, and the thread calls a recorder only when something has changed.
+    fn start(&'static self) {
+        let (starting, started) = mpsc::channel::<()>();
+        let thread = thread::Builder::new().name("redquorum-metrics".into());
+        let spawned = thread.spawn(move || {
+            let mut reported = Reported::default();
+            self.report(&mut reported);
+            drop(starting);
+            loop {
+                thread::sleep(SAMPLE_INTERVAL);
+                self.report(&mut reported);
+            }
+        });
+        match spawned {
+            Ok(_) => _ = started.recv(),
+            Err(error) => tracing::warn!(%error, "without a thread, some gauges are not reported"),
+        }
+    }
+
+    fn report(&self, reported: &mut Reported) {
+        let sample = self.sample();
+        let recorders = super::recorder_addresses();
+        let has_new_recorder = recorders != reported.recorders;
+        if has_new_recorder || sample != reported.sample {
+            super::set_sampled(sample);
+        }
+        if has_new_recorder {
+            super::set_all_connected();
+            super::register(self.started_at);
+        }
+        *reported = Reported { recorders, sample };
+    }
+
+    fn sample(&self) -> Sample {
+        let mut sources = lock(&self.sources);
+        sources.retain(|source| source.strong_count() > 0);
+        let alive = sources.clone();
+        drop(sources);
+        let mut sample = Sample::default();
+        for source in alive.iter().filter_map(Weak::upgrade) {
+            source.add_to(&mut sample);
+        }
+        sample
+    }
+}
+
+#[derive(Default)]
+struct Reported {
+    recorders: (usize, usize),
+    sample: Sample,
+}

@@ -1,0 +1,79 @@
+//! A holder names a lock that it has held for a minute.
+
+use redquorum::Wait;
+use tokio::time::sleep;
+
+use crate::log::Log;
+use crate::setup::{masters, ms, redlock};
+use crate::support::kind::{DAY, Kind};
+
+const WARNING: &str = "held for a minute";
+
+#[tokio::test(start_paused = true)]
+async fn each_kind_but_a_leader_is_named_once_after_exactly_a_minute() {
+    for kind in Kind::all_but(&[Kind::Blocking]) {
+        let (log, _logging) = Log::of_thread();
+        let call = kind.call(&redlock(&masters::<3>()), "stock").auto_extend();
+        let held = call.acquire(Wait::Forever).await.unwrap();
+        sleep(ms(59_999)).await;
+        assert_eq!(log.lines(), [""; 0], "{kind:?}");
+        let expected = usize::from(kind != Kind::Election);
+        for pause in [2, 130_000] {
+            sleep(ms(pause)).await;
+            let lines = log.lines_with("a lock has been held for a minute");
+            assert_eq!(lines.len(), expected, "{kind:?}: {lines:?}");
+        }
+        assert_eq!(
+            log.lines_with(&format!("{:?}", kind.key("stock"))).len(),
+            expected,
+            "{kind:?}: {:?}",
+            log.lines()
+        );
+        held.release().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_ttl_and_manual_extensions_count_too() {
+    for ttl in [ms(10_000), ms(100_000)] {
+        let (log, _logging) = Log::of_thread();
+        let redlock = redlock(&masters::<1>());
+        let guard = redlock.lock("stock").ttl(ttl).await.unwrap();
+        for _ in 0..9 {
+            sleep(ms(7_000)).await;
+            if guard.remaining() < ms(7_000) {
+                guard.extend(ttl).await.unwrap();
+            }
+        }
+        assert_eq!(log.lines_with(WARNING).len(), 1, "{ttl:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_that_nobody_works_under_are_not_named() {
+    let (log, _logging) = Log::of_thread();
+    let redlock = redlock(&masters::<3>());
+    drop(redlock.lock("minimum").min_hold(DAY).await.unwrap());
+    let detached = redlock.lock("ticket").ttl(ms(100_000)).await.unwrap();
+    let _ticket = detached.detach(DAY).await.unwrap();
+    let _expired = redlock.lock("expired").await.unwrap();
+    let released = redlock.lock("released").auto_extend().await.unwrap();
+    let shortened = redlock.lock("shortened").ttl(ms(100_000)).await.unwrap();
+    shortened.extend(ms(1_000)).await.unwrap();
+    sleep(ms(59_000)).await;
+    released.release().await.unwrap();
+    sleep(ms(120_000)).await;
+    assert_eq!(log.lines_with(WARNING), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_thousand_hung_locks_take_two_lines() {
+    let (log, _logging) = Log::of_thread();
+    let redlock = redlock(&masters::<1>());
+    let names = (0..1_000).map(|number| format!("order:{number}"));
+    let _held = redlock.lock_all(names).ttl(ms(600_000)).await.unwrap();
+    sleep(ms(300_000)).await;
+    let lines = log.lines_with(WARNING);
+    assert_eq!(lines.len(), 2, "{lines:?}");
+    assert!(lines[1].contains("count=1000"), "{lines:?}");
+}
