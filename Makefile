@@ -28,6 +28,7 @@ build-hosts: ## Build the host applications against the packaged crate; LATEST=1
 
 test-hosts: build-hosts ## Build the host applications, and run them on local masters; HOSTS=tls picks one
 	@scripts/need redis-server openssl
+	$(if $(filter metrics,$(or $(HOSTS),metrics)),scripts/install-prometheus)
 	cargo build --locked --examples
 	scripts/test-matching --test examples -- --ignored --skip=::timed:: $(or $(HOSTS:%=hosts::%),hosts::)
 	$(if $(filter pool,$(or $(HOSTS),pool)),scripts/test-matching --test examples -- --ignored hosts::pool::timed::)

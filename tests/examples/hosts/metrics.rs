@@ -1,5 +1,8 @@
 //! A program with the Prometheus exporters for `metrics` 0.24 and 0.25, and with `env_logger`.
 
+mod alerts;
+mod prometheus;
+
 use tokio::process::Command;
 
 use super::host;
@@ -48,6 +51,55 @@ async fn each_exporter_shows_all_series_alone_and_beside_the_other() {
 async fn nothing_counts_twice_if_one_version_forwards_to_the_other() {
     assert_exported(&["0.25", "0.24-to-0.25"], 1).await;
     assert_exported(&["0.24", "0.25-to-0.24"], 1).await;
+}
+
+#[tokio::test]
+#[ignore = "make test-hosts"]
+async fn an_idle_process_shows_the_manuals_series_at_zero_to_a_late_recorder() {
+    let server = Server::start().await;
+    let manual = include_str!("../../../docs/monitoring.md");
+    for version in ["0.24", "0.25"] {
+        let mut command = Command::from(host("metrics"));
+        command
+            .arg(version)
+            .env("URL", server.url())
+            .env("IDLE", "1");
+        let output = finished(command.kill_on_drop(true).output()).await.unwrap();
+        let page = String::from_utf8(output.stdout).unwrap();
+        let mut series = Vec::new();
+        for row in manual
+            .lines()
+            .filter(|row| row.starts_with("| `redquorum_"))
+        {
+            let cells = row.split('|').take(3);
+            let quoted: Vec<_> = cells
+                .flat_map(|cell| cell.split('`').skip(1).step_by(2))
+                .collect();
+            match quoted[..] {
+                ["redquorum_master_connected", _] => continue,
+                ["redquorum_start_time_seconds"] => {}
+                [name] => series.push(name.to_owned()),
+                [name, label, ref values @ ..] => {
+                    let name = name.replace("_seconds", "_seconds_count");
+                    series.extend(
+                        values
+                            .iter()
+                            .map(|value| format!("{name}{{{label}={value:?}}}")),
+                    );
+                }
+                [] => unreachable!("the row begins with a name"),
+            }
+            assert!(
+                page.contains(&format!("# HELP {} ", quoted[0])),
+                "{row}\n{page}"
+            );
+        }
+        series.push(r#"redquorum_wait_seconds_count{outcome="no_quorum"}"#.into());
+        assert_eq!(series.len(), 23);
+        for one in series {
+            assert!(page.contains(&format!("\n{one} 0\n")), "{one}\n{page}");
+        }
+    }
 }
 
 #[tokio::test]

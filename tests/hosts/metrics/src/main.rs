@@ -1,16 +1,23 @@
 //! A program with Prometheus exporters and `env_logger`. It installs the recorders that its
 //! arguments name, uses a lock, and prints the page of each exporter.
+//!
+//! With `IDLE` set, it builds its client before the recorders, and uses no lock.
 
 mod bridge;
 
 use std::env;
 use std::time::Duration;
 
+use metrics_exporter_prometheus as exporter_025;
 use redquorum::Redlock;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     env_logger::init();
+    let builder = Redlock::builder()
+        .masters([env::var("URL")?])
+        .key_prefix("lock:");
+    let idle_client = env::var_os("IDLE").map(|_| builder.clone().build());
     let mut pages: Vec<Box<dyn Fn() -> String>> = Vec::new();
     for recorder in env::args().skip(1) {
         match recorder.as_str() {
@@ -28,10 +35,18 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     }
 
-    let redlock = Redlock::builder()
-        .masters([env::var("URL")?])
-        .key_prefix("lock:")
-        .build()?;
+    if let Some(_client) = idle_client.transpose()? {
+        for page in pages {
+            // This series is registered last.
+            while !page().contains("redquorum_start_time_seconds") {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+            println!("{}", page());
+        }
+        return Ok(());
+    }
+
+    let redlock = builder.build()?;
     redlock.lock("job").await?.release().await?;
     let guard = redlock.lock("job").await?;
     guard.extend(Duration::from_secs(10)).await?;
