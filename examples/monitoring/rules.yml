@@ -9,8 +9,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has held a lock for {{ $value | humanizeDuration }}."
           description: >-
-            Run `redquorum top`, or search this instance's log for "held for a minute", to get the
-            lock's name. If its work hangs, restart the instance.
+            Search this instance's log for "held for a minute", to get the lock's name.
+            `redquorum top` shows whether others wait. If the work hangs, restart the instance.
 
       - alert: RedquorumLockLost
         # `increase` misses a loss before the first scrape, so in a new process any loss counts.
