@@ -1,5 +1,6 @@
-//! `list` without a key prefix, on one master that also holds an application's data: how long it takes, and for how
-//! long it blocks the server. All data expires, so no key can be skipped for lack of an expiry.
+//! `list` on one master that also holds an application's data, or markers: how long it takes, and
+//! for how long it blocks the server. All data expires, so no key can be skipped for lack of an
+//! expiry.
 //!
 //! `cargo bench -p redquorum-benches --bench listing`, or `make bench`.
 
@@ -7,18 +8,22 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use redis::{Value, cmd};
+use redquorum::overview::Markers;
 use redquorum_benches::Counts::{Less, Worst};
 use redquorum_benches::support::inspect::ask;
 use redquorum_benches::support::server::Server;
 use redquorum_benches::{Bar, Reading, Subject, program, support, take_turns};
 
 const LOCKS: usize = 100;
+const MARKERS: usize = 200_000;
+const CACHE_ENTRY: &str = "redis.call('SETEX', 'cache:' .. n, 3600, 'data')";
 const HOUR: Duration = Duration::from_secs(3600);
 
 #[tokio::main]
 async fn main() -> ExitCode {
     let rows = [
         ("keys", "100 locks beside 100 000 and a million keys"),
+        ("markers", "100 locks beside 200 000 markers, or other keys"),
         ("values", "100 locks beside 500 values of 1 MB"),
         (
             "sets",
@@ -28,6 +33,7 @@ async fn main() -> ExitCode {
     program::run("listing", &rows, ["3", "0"], async |row, options| {
         let measure = async |_| match row {
             "keys" => keys().await,
+            "markers" => markers().await,
             "values" => values().await,
             _ => sets().await,
         };
@@ -37,12 +43,42 @@ async fn main() -> ExitCode {
 }
 
 async fn keys() -> Vec<Reading> {
-    let fill = "redis.call('SETEX', 'cache:' .. n, 3600, 'data')";
-    let [few, few_longest] = list_beside(100_000, fill).await;
-    let [mut many, many_longest] = list_beside(1_000_000, fill).await;
+    let [few, few_longest] = list_beside(100_000, CACHE_ENTRY).await;
+    let [mut many, many_longest] = list_beside(1_000_000, CACHE_ENTRY).await;
     many.compare("100000", &few);
     // Linear is 10. The rest is room for the cache misses of a larger database.
     vec![few, few_longest, many.bar(Bar::Ratio(15.0)), many_longest]
+}
+
+/// `Counted` is `redquorum list`, and `Listed` is `Redlock::list`.
+async fn markers() -> Vec<Reading> {
+    let server = server_with(MARKERS, CACHE_ENTRY).await;
+    let others = time_list("other keys", &server, "", Markers::Counted, 0).await;
+    let mut outside = time_list(
+        "keys outside the prefix",
+        &server,
+        "lock:",
+        Markers::Counted,
+        0,
+    )
+    .await;
+    outside.compare("other keys", &others);
+    let mut readings = vec![others.clone(), outside];
+    for (jobs, name) in [
+        ("one job", "{charge}:once:%d:run"),
+        ("a job each", "{order:%d}:once:charge:run"),
+    ] {
+        let value = "web-1:0123456789ab0f8fad5bd9cb469fa16570867728950e-kept";
+        let fill = format!("redis.call('SETEX', string.format('{name}', n), 3600, '{value}')");
+        let server = server_with(MARKERS, &fill).await;
+        for markers in [Markers::Counted, Markers::CountedByName, Markers::Listed] {
+            let name = format!("{jobs}: {markers:?}");
+            let mut reading = time_list(&name, &server, "", markers, MARKERS).await;
+            reading.compare("other keys", &others);
+            readings.push(reading.bar((markers != Markers::Listed).then_some(Bar::Ratio(2.0))));
+        }
+    }
+    readings
 }
 
 async fn values() -> Vec<Reading> {
@@ -63,9 +99,19 @@ async fn sets() -> Vec<Reading> {
     list_beside(300_000, fill).await.to_vec()
 }
 
-/// Runs the Lua code `fill` for each `n` below `count` on a new server. Returns the time of `list`, and that of its
-/// longest command.
+/// The time of `list`, and that of its longest command.
 async fn list_beside(count: usize, fill: &str) -> [Reading; 2] {
+    let server = server_with(count, fill).await;
+    server.run("CONFIG SET slowlog-log-slower-than 100").await;
+    server.run("CONFIG SET slowlog-max-len 1000000").await;
+    let time = time_list(&format!("{count}: list"), &server, "", Markers::Listed, 0).await;
+    let longest = Ok(longest_command(&server).await);
+    let longest = Reading::new(format!("{count}: longest command"), Worst("ms"), longest);
+    [time, longest.bar(Bar::Value(10.0))]
+}
+
+/// Runs the Lua code `fill` for each `n` below `count` on a new server.
+async fn server_with(count: usize, fill: &str) -> Server {
     let server = Server::start().await;
     let script = format!("for n = ARGV[1], ARGV[2] - 1 do {fill} end");
     for first in (0..count).step_by(10_000) {
@@ -76,29 +122,44 @@ async fn list_beside(count: usize, fill: &str) -> [Reading; 2] {
         )
         .await;
     }
-    let builder = support::builder().masters([server.url()]);
+    server
+}
+
+/// Takes the locks, and times a listing. That must find them all, and the stored markers.
+async fn time_list(
+    name: &str,
+    server: &Server,
+    key_prefix: &str,
+    markers: Markers,
+    stored_markers: usize,
+) -> Reading {
+    let builder = support::builder()
+        .masters([server.url()])
+        .key_prefix(key_prefix);
     let redlock = builder.max_ttl(HOUR).ttl(HOUR).build().expect("a master");
     let mut locks = Vec::new();
     for number in 0..LOCKS {
         let lock = redlock.lock(format!("job:{number}")).await;
         locks.push(lock.expect("nobody else asks"));
     }
-    server.run("CONFIG SET slowlog-log-slower-than 100").await;
-    server.run("CONFIG SET slowlog-max-len 1000000").await;
     server.run("SLOWLOG RESET").await;
 
     let start = Instant::now();
-    let time = match redlock.list("").await {
-        Ok(listed) if listed.len() == LOCKS => Ok(start.elapsed().as_secs_f64()),
-        Ok(listed) => Err(format!("{} locks are listed", listed.len())),
+    let overview = redlock.overview("", markers, |_| {}).await;
+    let elapsed = start.elapsed();
+    for lock in locks {
+        lock.release().await.expect("it is still held");
+    }
+    let found = overview.map(|overview| {
+        let counted: usize = overview.jobs.iter().map(|job| job.count).sum();
+        overview.locks.len() + counted
+    });
+    let time = match found {
+        Ok(found) if found == LOCKS + stored_markers => Ok(elapsed.as_secs_f64()),
+        Ok(found) => Err(format!("{found} locks and markers were found")),
         Err(error) => Err(error.to_string()),
     };
-    let longest = Ok(longest_command(&server).await);
-    [
-        Reading::new(format!("{count}: list"), Less("s"), time),
-        Reading::new(format!("{count}: longest command"), Worst("ms"), longest)
-            .bar(Bar::Value(10.0)),
-    ]
+    Reading::new(name, Less("s"), time)
 }
 
 /// In milliseconds; 0 if the slow log is empty.
