@@ -102,6 +102,7 @@ bench: ## Compare with the baseline and other libraries (20 minutes); OUT=dir fo
 	cargo bench --locked -p redquorum-benches --bench contention -- $(if $(OUT),--out $(abspath $(OUT)))
 	cargo bench --locked -p redquorum-benches --bench leases -- $(if $(OUT),--out $(abspath $(OUT)))
 	cargo bench --locked -p redquorum-benches --bench listing -- $(if $(OUT),--out $(abspath $(OUT)))
+	cargo bench --locked -p redquorum-benches --bench costs -- $(if $(OUT),--out $(abspath $(OUT)))
 
 bench-regression: ## Compare with the last release (2 minutes); ARGS=--check fails if over 5 % slower
 	@scripts/need redis-server cc git

@@ -7,7 +7,8 @@
 //! | `contention/` | waiting for a busy lock, in several processes |
 //! | `leases.rs` | keeping many locks |
 //! | `regression/` | the working tree beside the last release |
-//! | `listing.rs` | listing locks beside an application's data |
+//! | `listing.rs` | listing locks beside an application's data, or beside markers |
+//! | `costs.rs` | commands, connections and memory on a server |
 //! | `core.rs` | the decisions of the pure core, in nanoseconds |
 //! | `instructions.rs` | instructions and allocations of one lock |
 //!
