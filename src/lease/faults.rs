@@ -88,7 +88,9 @@ impl LeaseState {
         let mut reports = Vec::new();
         for (master, latest) in masters.all.iter().zip(&unrenewed.masters) {
             let silence = latest.unanswered_since.map(|asked| now.since(asked));
-            let silence = silence.filter(|silence| *silence >= timeout);
+            // A short lease can run out before the timeout.
+            let has_missed_all = state.loss.is_some() && latest.vote.is_none();
+            let silence = silence.filter(|silence| *silence >= timeout || has_missed_all);
             let fault = silence.map(|since| Fault::Silent { since });
             let fault = fault.or_else(|| latest.fault.clone());
             reports.push(MasterReport {

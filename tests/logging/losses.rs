@@ -83,6 +83,17 @@ async fn faults_that_a_lock_has_survived_are_not_blamed_for_a_pause() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_lease_that_is_shorter_than_a_timeout_names_the_silent_master() {
+    let masters = masters::<1>();
+    let request = redlock(&masters).lock(KEY).ttl(ms(75));
+    let guard = request.auto_extend().await.unwrap();
+    masters[0].stall();
+    guard.lost().await;
+    let faults = guard.extension_faults().unwrap().to_string();
+    assert!(faults.starts_with("no answer for"), "{faults}");
+}
+
 #[tokio::test]
 async fn the_faults_of_real_servers_are_named() {
     let log = Log::of_process();

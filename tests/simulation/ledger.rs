@@ -169,9 +169,13 @@ pub(crate) fn look(world: &World, client: usize) {
         if remaining.is_zero() {
             let reason = holding.handle.loss().unwrap_or(LossReason::Expired);
             (holding.lease.until, holding.auto_extends) = (Duration::ZERO, false);
+            let handle = holding.handle.clone();
             drop(ledger);
             if auto_extends {
                 holding::lost(world, &before, &reason);
+            }
+            if auto_extends && reason == LossReason::Expired {
+                crate::losses::check_faults(world, &before, &handle);
             }
         } else {
             (holding.lease.since, holding.lease.until) = (now(), now() + remaining);

@@ -15,6 +15,7 @@ mod late_writes;
 mod ledger;
 mod leftovers;
 mod liveness;
+mod losses;
 mod master;
 mod max_pause;
 mod nemesis;
@@ -59,6 +60,7 @@ use setting::{Planted, Setting};
 const WANTED: &[&str] = &[
     "a client was paused",
     "a leader was elected",
+    "a loss named its faults",
     "a run was skipped",
     "a shutdown was confirmed",
     "a ticket was resumed",

@@ -26,6 +26,8 @@ pub(crate) struct Network {
     /// By client: the servers to which the endpoint leads new connections.
     endpoints: Vec<Vec<usize>>,
     clients: Vec<Health>,
+    /// When each client last ended a pause.
+    resumed_at: Vec<Option<Duration>>,
     /// When each client's present process started.
     pub(crate) started_at: Vec<Duration>,
     /// When each client's present runtime began.
@@ -139,6 +141,7 @@ impl Network {
             connections: Vec::new(),
             endpoints: vec![vec![0]; setting.clients],
             clients: vec![Health::Down; setting.clients],
+            resumed_at: vec![None; setting.clients],
             started_at: vec![Duration::ZERO; setting.clients],
             runtime_started_at: vec![Duration::ZERO; setting.clients],
             masters: vec![Health::Up; setting.masters],
@@ -326,6 +329,9 @@ impl Network {
     }
 
     pub(crate) fn set_client(&mut self, client: usize, health: Health) {
+        if self.is_paused(client) {
+            self.resumed_at[client] = Some(now());
+        }
         self.clients[client] = health;
         self.stale_at = now();
     }
@@ -336,6 +342,10 @@ impl Network {
 
     pub(crate) fn is_paused(&self, client: usize) -> bool {
         self.clients[client] == Health::Stalled
+    }
+
+    pub(crate) fn has_been_paused(&self, client: usize, since: Duration) -> bool {
+        self.is_paused(client) || self.resumed_at[client] >= Some(since)
     }
 
     pub(crate) fn set_master(&mut self, master: usize, health: Health) {

@@ -1,0 +1,46 @@
+//! A lease that runs out despite automatic extension says why.
+
+use redquorum::core::Vote;
+use redquorum::{Fault, LeaseHandle};
+
+use crate::clock::now;
+use crate::ledger::Lease;
+use crate::network::Set;
+use crate::world::World;
+
+/// The masters that are blamed leave no quorum, and none is blamed for an outage that it never had.
+pub(crate) fn check_faults(world: &World, lease: &Lease, handle: &LeaseHandle) {
+    let Lease { client, key, .. } = lease;
+    if world.network().has_been_paused(*client, lease.start()) {
+        return;
+    }
+    let Some(faults) = handle.extension_faults() else {
+        return world.breaks(format!("c{client} lost {key}, and names no fault"));
+    };
+    world.saw("a loss named its faults");
+    // A primary and its replicas are one master to the client.
+    if world.setting.group.is_some() {
+        return;
+    }
+    let reports = faults.report.masters();
+    let unblamed =
+        world.quorum(|master| matches!(reports[master.index].vote, None | Some(Vote::Yes)));
+    if let Some(quorum) = unblamed {
+        world.breaks(format!(
+            "c{client} lost {key}, and names no fault of {quorum:?}: {}",
+            faults.report
+        ));
+    }
+    let view = world.view(*client, lease.ttl).over(Set::Library);
+    for (master, report) in world.masters.iter().zip(reports) {
+        let is_outage = matches!(
+            report.fault,
+            Some(Fault::Silent { .. } | Fault::Unreachable { .. } | Fault::Broken { .. })
+        );
+        if is_outage && view.is_prompt(master, lease.start(), now()) {
+            world.breaks(format!(
+                "c{client} lost {key}, and blames the healthy {report}"
+            ));
+        }
+    }
+}
