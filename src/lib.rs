@@ -63,8 +63,6 @@ mod format;
 #[cfg(feature = "redis")]
 pub mod guide;
 #[cfg(feature = "redis")]
-mod incident;
-#[cfg(feature = "redis")]
 mod kinds;
 #[cfg(feature = "redis")]
 mod lease;

@@ -6,9 +6,9 @@ use std::{mem, thread};
 
 use crate::api::guard::Guard;
 use crate::error::as_text;
-use crate::incident::IncidentKind;
 use crate::lease::LeaseState;
 use crate::runtime::ending;
+use crate::runtime::incident::IncidentKind;
 
 /// Reports a section that is dropped halfway. It borrows the guard, so a drain, which waits for
 /// guards, can't miss the report.
@@ -97,7 +97,7 @@ impl<T, E> Unread<T, E> {
 impl<T, E> Drop for Unread<T, E> {
     fn drop(&mut self) {
         // The error's type need not be printable.
-        if matches!(self.result, Some(Err(_))) && !ending::is_thread_ending() {
+        if matches!(self.result, Some(Err(_))) {
             self.lease.warn(
                 IncidentKind("sections that failed without a caller"),
                 "a section failed after its caller had gone; to see why, log errors inside it",

@@ -1,22 +1,32 @@
-//! Passes warnings about requests and locks to the [log of incidents](crate::incident).
+//! Passes warnings about requests and locks to the [log of incidents](crate::runtime::incident).
+
+use std::sync::Arc;
 
 use tokio::runtime::Handle;
 
 use super::Coordinator;
 use crate::error::LockError;
-use crate::incident::{Incidents, NO_QUORUM, Occurrence};
-use crate::runtime::background;
+use crate::runtime::incident::{Incidents, NO_QUORUM, Occurrence};
+use crate::runtime::{background, ending};
 
 impl Coordinator {
     /// Logs a warning if it begins an incident, and otherwise counts it.
-    pub(crate) fn warn(&self, occurrence: Occurrence) {
+    pub(crate) fn warn(self: &Arc<Self>, occurrence: Occurrence) {
+        // A subscriber panics without its thread-locals, which would abort the process.
+        if ending::is_thread_ending() {
+            let coordinator = self.clone();
+            if let Some(elsewhere) = background::runtime() {
+                elsewhere.spawn(async move { coordinator.warn(occurrence) });
+            }
+            return;
+        }
         let incidents = &self.activity().incidents;
         incidents.record(occurrence, self.clock.now());
         self.start_reporter();
     }
 
     /// Warns if a request has failed for lack of a quorum, and otherwise notes that there was one.
-    pub(crate) fn log_outcome(&self, incidents: &Incidents, error: Option<&LockError>) {
+    pub(crate) fn log_outcome(self: &Arc<Self>, incidents: &Incidents, error: Option<&LockError>) {
         match error.map(LockError::cause) {
             Some(error @ LockError::NoQuorum { resource, .. }) => self.warn(Occurrence {
                 kind: NO_QUORUM,

@@ -11,7 +11,6 @@ use crate::core::{AcquireRound, MasterSet, Refusal, Ttl, Vote};
 use crate::error::LockError;
 use crate::format::swap::{Swap, TicketId};
 use crate::format::token::Token;
-use crate::incident::IncidentKind;
 use crate::lease::LeaseState;
 use crate::master::{Action, Command, Fault};
 use crate::report::RoundReport;
@@ -21,6 +20,7 @@ use crate::round::explain::explain;
 use crate::round::marker::{Marker, limit_for_all, restore, set};
 use crate::round::replies::Replies;
 use crate::round::{self, acquire};
+use crate::runtime::incident::IncidentKind;
 use crate::timing::{NEEDED_RECONNECT, PAGE_TIMEOUT};
 use crate::waiting::limits::WaitLimits;
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 use super::{LeaseState, LossReason, State};
 use crate::core::record::{PendingRelease, ReleaseOutcome};
 use crate::core::{Moment, ReleaseVerdict};
-use crate::incident::IncidentKind;
 #[cfg(feature = "metrics")]
 use crate::metrics::{self, Sample, Sampled, Sampler};
 use crate::report::RoundReport;
@@ -16,6 +15,7 @@ use crate::round::release::ReleaseObserver;
 use crate::round::replies::Replies;
 #[cfg(feature = "metrics")]
 use crate::runtime::clock::Clock;
+use crate::runtime::incident::IncidentKind;
 use crate::runtime::scheduler::{Timer, new_timer_id};
 use crate::timing::LONG_HOLD;
 

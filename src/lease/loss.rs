@@ -5,9 +5,9 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::LeaseState;
-use crate::incident::IncidentKind;
 use crate::report::{LeaseEnd, RoundReport};
 use crate::rounded::Rounded;
+use crate::runtime::incident::IncidentKind;
 use crate::timing::SUSPENSION_POLL;
 
 /// Why a lock is no longer held. Once a loss is reported, [`Guard::is_valid`](crate::Guard::is_valid) is false.

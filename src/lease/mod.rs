@@ -37,9 +37,9 @@ use crate::coordinator::Masters;
 use crate::core::record::{Extension, LockRecord};
 use crate::core::{Lease, MasterSet, Moment, Terms};
 use crate::error::{LeaseTooShort, as_text};
-use crate::incident::{IncidentKind, Occurrence};
 use crate::round::claim::Claim;
 use crate::round::release::Release;
+use crate::runtime::incident::{IncidentKind, Occurrence};
 use crate::runtime::mutex::lock;
 use crate::timing::LOSS_MARGIN;
 

@@ -263,8 +263,6 @@ impl Progress {
         self.note_wake_up(replies);
         let retries = self.update(replies).retries();
         if !retries.all().is_empty() {
-            let verdict = "repeated in the background, as a master may still have the key";
-            replies.log_verdict("release", &self.command.key, verdict);
             self.retry(retries);
         }
         if let Some(pending) = self.pending.follow_up() {

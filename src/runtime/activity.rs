@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicUsize;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::incident::Incidents;
+use crate::runtime::incident::Incidents;
 
 /// Shared by all clones of one `Redlock` in one process.
 #[derive(Default)]

@@ -5,6 +5,7 @@ pub(crate) mod background;
 pub(crate) mod clock;
 pub(crate) mod ending;
 pub(crate) mod gate;
+pub(crate) mod incident;
 pub(crate) mod mutex;
 pub(crate) mod offload;
 pub(crate) mod passes;

@@ -15,10 +15,10 @@ use crate::coordinator::{Coordinator, Masters};
 use crate::core::Backoff;
 use crate::error::{InvalidRequest, LockError, as_text};
 use crate::events::Event;
-use crate::incident::{IncidentKind, NO_QUORUM, Occurrence};
 use crate::master::Fault;
 use crate::round::claim::Claim;
 use crate::rounded::Rounded;
+use crate::runtime::incident::{IncidentKind, NO_QUORUM, Occurrence};
 use crate::runtime::mutex::lock;
 use crate::runtime::passes::Pass;
 use crate::runtime::random;
@@ -335,7 +335,7 @@ impl Refusals {
     }
 
     /// Logs a refusal after which the request waits on.
-    fn log(&self, refused: &LockError, coordinator: &Coordinator) {
+    fn log(&self, refused: &LockError, coordinator: &Arc<Coordinator>) {
         tracing::trace!(%refused, attempts = self.attempts, "trying again");
         match refused {
             LockError::NoQuorum {
