@@ -421,10 +421,12 @@ fn signal_own_group(signal: Signal) {
 }
 
 fn why_not_extended(lease: &LeaseHandle) -> String {
-    match lease.extension_faults() {
-        Some(faults) => format!("it could not be extended: {faults}"),
-        None => {
-            "it could not be extended in time; check whether this process was paused".to_owned()
-        }
+    let cause = match lease.extension_faults() {
+        Some(faults) => faults.to_string(),
+        None => "no master has failed, so check whether this process was paused".to_owned(),
+    };
+    match lease.remaining() {
+        Duration::ZERO => format!("its lease ran out: {cause}"),
+        left => format!("it could not be extended, and expires in {left:.1?}: {cause}"),
     }
 }
