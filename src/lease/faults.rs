@@ -1,6 +1,7 @@
 //! Remembers why extensions have failed, so that a loss can say why. No decision depends on it.
 
 use std::fmt;
+use std::time::Duration;
 
 use super::LeaseState;
 use crate::core::{Moment, Vote};
@@ -14,7 +15,8 @@ use crate::round::replies::Replies;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExtensionFaults {
-    /// The latest reply of each master, without latencies. A no means that it lacks the lock.
+    /// Each master's last failure, or its yes if it had none. A no means that it lacked the lock.
+    /// There are no latencies.
     pub report: RoundReport,
 }
 
@@ -27,16 +29,40 @@ impl fmt::Display for ExtensionFaults {
 /// The masters' replies to the extensions of a lease that none of them has renewed yet.
 pub(super) struct Unrenewed {
     deadline: Moment,
-    masters: Vec<LatestReply>,
+    masters: Vec<History>,
 }
 
+/// A yes erases no failure, because masters that agree in different rounds are no quorum.
 #[derive(Clone, Default)]
-struct LatestReply {
-    vote: Option<Vote>,
+struct History {
+    has_agreed: bool,
+    lacked_lock: bool,
+    /// The last fault other than a timeout. The last rounds of a lease are too short for any
+    /// master, so their timeouts would hide the cause.
     fault: Option<Fault>,
-    /// When the first extension after that reply was sent. Timeouts are not kept as faults, because
-    /// the last rounds of a lease are too short for any master, and would hide the cause.
+    /// When the first extension after the last reply was sent.
     unanswered_since: Option<Moment>,
+    /// The longest silence that a reply has ended.
+    earlier_silence: Duration,
+}
+
+impl History {
+    fn record(&mut self, vote: Vote, fault: Option<Fault>, replies: &Replies) {
+        match (vote, fault) {
+            (Vote::Absent, None | Some(Fault::TimedOut { .. } | Fault::Silent { .. })) => {
+                self.unanswered_since.get_or_insert(replies.started());
+                return;
+            }
+            (Vote::Yes, _) => self.has_agreed = true,
+            (_, fault) => {
+                self.lacked_lock = fault.is_none();
+                self.fault = fault;
+            }
+        }
+        if let Some(asked) = self.unanswered_since.take() {
+            self.earlier_silence = self.earlier_silence.max(replies.started().since(asked));
+        }
+    }
 }
 
 impl LeaseState {
@@ -55,22 +81,19 @@ impl LeaseState {
         }
         let deadline = state.lease.deadline();
         let unrenewed = state.unrenewed.get_or_insert_with(|| {
-            let masters = vec![LatestReply::default(); faults.len()];
+            let masters = vec![History::default(); faults.len()];
             Box::new(Unrenewed { deadline, masters })
         });
         for (master, fault) in faults.into_iter().enumerate() {
-            let latest = &mut unrenewed.masters[master];
-            match (replies.vote(master), fault) {
-                (Vote::Absent, None | Some(Fault::TimedOut { .. } | Fault::Silent { .. })) => {
-                    latest.unanswered_since.get_or_insert(replies.started());
-                }
-                (vote, fault) => {
-                    *latest = LatestReply {
-                        vote: Some(vote),
-                        fault,
-                        unanswered_since: None,
-                    };
-                }
+            unrenewed.masters[master].record(replies.vote(master), fault, replies);
+        }
+    }
+
+    /// Called after a pause of this process, in which it could hear no reply.
+    pub(super) fn forget_silence(&self) {
+        if let Some(unrenewed) = &mut self.state().unrenewed {
+            for history in &mut unrenewed.masters {
+                history.unanswered_since = None;
             }
         }
     }
@@ -81,21 +104,34 @@ impl LeaseState {
         if masters.is_forked() {
             return None;
         }
-        let timeout = masters.short_timeout();
+        let short = masters.short_timeout();
+        let long = masters.verdict_timeout(self.claim.ttl().as_duration());
         let state = self.state();
         let unrenewed = state.unrenewed.as_ref()?;
         let now = self.now().min(unrenewed.deadline);
         let mut reports = Vec::new();
-        for (master, latest) in masters.all.iter().zip(&unrenewed.masters) {
-            let silence = latest.unanswered_since.map(|asked| now.since(asked));
-            // A short lease can run out before the timeout.
-            let has_missed_all = state.loss.is_some() && latest.vote.is_none();
-            let silence = silence.filter(|silence| *silence >= timeout || has_missed_all);
-            let fault = silence.map(|since| Fault::Silent { since });
-            let fault = fault.or_else(|| latest.fault.clone());
+        for (master, history) in masters.all.iter().zip(&unrenewed.masters) {
+            let silence = history.unanswered_since.map(|asked| now.since(asked));
+            let silence = silence.unwrap_or_default();
+            let longest = silence.max(history.earlier_silence);
+            // A short lease can run out before any timeout.
+            let has_missed_all = state.loss.is_some() && !history.has_agreed && !longest.is_zero();
+            let fault = if silence >= long {
+                Some(Fault::Silent { since: silence })
+            } else if history.fault.is_some() || history.lacked_lock {
+                // It may seem silent for a moment, while the client reconnects.
+                history.fault.clone()
+            } else {
+                (longest >= short || has_missed_all).then_some(Fault::Silent { since: longest })
+            };
+            let vote = match fault {
+                Some(_) => Some(Vote::Absent),
+                None if history.lacked_lock => Some(Vote::No),
+                None => history.has_agreed.then_some(Vote::Yes),
+            };
             reports.push(MasterReport {
                 address: master.address().clone(),
-                vote: fault.as_ref().map_or(latest.vote, |_| Some(Vote::Absent)),
+                vote,
                 latency: None,
                 fault,
             });

@@ -65,13 +65,17 @@ impl LossReason {
 impl LeaseState {
     /// Logs a loss that was noticed this long after the deadline.
     pub(crate) fn log_loss(&self, reason: &LossReason, late_by: Duration) {
-        let faults = self.extension_faults();
         let is_auto_extended = self.state().is_auto_extended;
+        let was_paused = is_auto_extended && late_by > SUSPENSION_POLL;
+        if was_paused {
+            self.forget_silence();
+        }
+        let faults = self.extension_faults();
         let also = faults
             .as_ref()
             .map_or_else(String::new, |faults| format!("; also, {faults}"));
         let (counted, text) = match (reason, faults) {
-            (LossReason::Expired, _) if is_auto_extended && late_by > SUSPENSION_POLL => (
+            (LossReason::Expired, _) if was_paused => (
                 "locks lost in a pause",
                 format!(
                     "its lease ran out {} ago, while this process was paused or overloaded{also}",

@@ -192,6 +192,10 @@ impl<'a> Collector<'a> {
     async fn take_turn(&self, limits: &WaitLimits) -> Result<Vec<Guard>, Failure> {
         let turnstile = match waiting::acquire(&self.turnstile, limits).await {
             Ok(lease) => Guard::new(lease),
+            // The turnstile's holder is only the waiter ahead, so name a holder of the permits.
+            Err(error) if !limits.is_immediate() => {
+                return Err(explain_refusal(&self.semaphore, limits, error).await.into());
+            }
             Err(error) => return Err(explain_refusal(&self.turnstile, limits, error).await.into()),
         };
         let held = Held::default();

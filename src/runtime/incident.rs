@@ -188,7 +188,10 @@ impl Incident {
         if self.kind == NO_QUORUM {
             self.log(format_args!("a quorum is back; {counted} in all"));
         } else if self.count > 1 {
-            self.log(format_args!("no more {counted}; in all"));
+            self.log(format_args!(
+                "{counted} in all, and no new one for {}",
+                Rounded(INCIDENT_QUIET)
+            ));
         }
     }
 
@@ -198,7 +201,7 @@ impl Incident {
         tracing::warn!(
             target: TARGET,
             count = self.count,
-            within = %Rounded(self.latest.since(self.began)),
+            first_to_last = %Rounded(self.latest.since(self.began)),
             including = resources.map(tracing::field::debug),
             last_reason = self.latest_reason.as_ref().map(tracing::field::display),
             "{text}"

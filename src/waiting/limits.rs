@@ -347,7 +347,7 @@ impl Refusals {
                 } else {
                     // The error's text advises a longer wait, but this wait is long enough.
                     let rest = Rounded(self.no_quorum_for);
-                    format!("a quarantine of another {rest}, after a start or failover")
+                    format!("a quarantine of at least another {rest}, after a start or failover")
                 };
                 coordinator.warn(Occurrence {
                     kind: NO_QUORUM,

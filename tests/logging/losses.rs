@@ -94,6 +94,42 @@ async fn a_lease_that_is_shorter_than_a_timeout_names_the_silent_master() {
     assert!(faults.starts_with("no answer for"), "{faults}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_slow_last_reply_does_not_hide_the_fault() {
+    let masters = masters::<1>();
+    let guard = redlock(&masters).lock(KEY).auto_extend().await.unwrap();
+    masters[0].reject(true);
+    guard.expiring(ms(500)).await;
+    masters[0].stall();
+    guard.lost().await;
+    let faults = guard.extension_faults().unwrap().to_string();
+    assert!(faults.starts_with("the server refused"), "{faults}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_during_a_round_is_not_the_silence_of_a_master() {
+    let masters = masters::<3>();
+    let guard = redlock(&masters).lock(KEY).auto_extend().await.unwrap();
+    delay(&masters, &[400; 3]);
+    sleep(ms(3500)).await;
+    advance(ms(11_000)).await;
+    guard.lost().await;
+    assert_eq!(guard.extension_faults(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn masters_that_fail_in_turns_are_all_named() {
+    let masters = masters::<2>();
+    let guard = redlock(&masters).lock(KEY).auto_extend().await.unwrap();
+    masters[0].reject(true);
+    sleep(ms(6000)).await;
+    masters[0].reject(false);
+    masters[1].reject(true);
+    guard.lost().await;
+    let faults = guard.extension_faults().unwrap().to_string();
+    assert!(faults.ends_with("[m1, m2]"), "{faults}");
+}
+
 #[tokio::test]
 async fn the_faults_of_real_servers_are_named() {
     let log = Log::of_process();

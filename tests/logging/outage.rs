@@ -82,7 +82,8 @@ async fn run(case: &str) {
             _ => server.run("CONFIG SET min-replicas-to-write 0").await,
         }
     }
-    let has_ended = || count("a quorum is back") > 0 && count("no more locks lost") > 0;
+    let has_ended =
+        || count("a quorum is back") > 0 && count("locks lost without a quorum in all") > 0;
     eventually("the end is logged", async || has_ended() && all_vote()).await;
 
     let lines = &log.lines()[before..];

@@ -136,3 +136,21 @@ async fn a_permission_that_a_script_lacks_is_logged_once() {
         assert_eq!(lines().await, 1, "{denied}");
     }
 }
+
+#[tokio::test]
+async fn an_outage_during_a_quarantine_is_logged() {
+    let log = Log::of_process();
+    let mut server = Server::start().await;
+    let address = server.addr();
+    let builder = redquorum::Redlock::builder().masters([server.url()]);
+    let redlock = client::cold(builder.ttl(LONG_TTL));
+    redlock.masters().await;
+    let count = |words| log.count(address, words);
+    eventually("the quarantine is logged", async || {
+        count("in quarantine") > 0
+    })
+    .await;
+    let before = count("no vote");
+    server.kill();
+    eventually("the outage is logged", async || count("no vote") > before).await;
+}

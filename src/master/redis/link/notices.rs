@@ -5,10 +5,14 @@ use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
+use tokio::time::Instant;
+
 use crate::events::{Event, Observer, Topic};
 use crate::master::{Eligibility, Fault};
+use crate::rounded::Rounded;
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::{Inherited, PerProcess};
+use crate::timing::INCIDENT_QUIET;
 
 pub(crate) struct Notices {
     master: Arc<str>,
@@ -23,9 +27,44 @@ pub(crate) struct Notices {
 struct Vote {
     /// On how many connections the master has no vote.
     failing: usize,
-    is_logged_as_lost: bool,
-    /// Whether it has been in quarantine since it last voted.
-    was_quarantined: bool,
+    /// `None` while the log says that it votes.
+    last_failure: Option<Instant>,
+    /// What it has been through since the log last said that it votes.
+    had_outage: bool,
+    had_quarantine: bool,
+}
+
+/// What is worth a line.
+#[derive(Debug, PartialEq)]
+enum Change {
+    Lost,
+    QuarantineAfterOutage,
+    Back,
+}
+
+impl Vote {
+    /// A vote that comes and goes, as under overload, counts as lost until it has been steady.
+    fn update(&mut self, fault: Option<&Fault>, now: Instant) -> Option<Change> {
+        if self.failing > 0 {
+            self.last_failure = Some(now);
+        }
+        match fault {
+            Some(Fault::Quarantined { .. }) => {
+                let change = if self.had_outage {
+                    Change::QuarantineAfterOutage
+                } else {
+                    Change::Lost
+                };
+                (!mem::replace(&mut self.had_quarantine, true)).then_some(change)
+            }
+            Some(_) => (!mem::replace(&mut self.had_outage, true)).then_some(Change::Lost),
+            None if now - self.last_failure? >= INCIDENT_QUIET => {
+                *self = Self::default();
+                Some(Change::Back)
+            }
+            None => None,
+        }
+    }
 }
 
 impl Notices {
@@ -86,26 +125,23 @@ impl VoteLog<'_> {
         vote.failing -= usize::from(self.is_failing);
         self.is_failing = fault.is_some();
         vote.failing += usize::from(self.is_failing);
-        let is_lost = vote.failing > 0;
-        let was_lost = mem::replace(&mut vote.is_logged_as_lost, is_lost);
-        let is_new_quarantine = matches!(fault, Some(Fault::Quarantined { .. }))
-            && !mem::replace(&mut vote.was_quarantined, true);
+        let change = vote.update(fault, Instant::now());
+        let fault = fault.map(tracing::field::display);
         let Notices {
             master,
             is_quarantine_logged,
             ..
         } = self.notices;
-        match fault {
-            Some(fault) if !was_lost => tracing::warn!(%master, %fault, "the master has no vote"),
+        match change {
+            Some(Change::Lost) => tracing::warn!(%master, fault, "the master has no vote"),
             // Without a line, a quarantine would look like more of the outage before it. Masters
             // that fail together return together, so one line stands for all.
-            Some(fault) if is_new_quarantine && !is_quarantine_logged.swap(true, Relaxed) => {
-                tracing::warn!(%master, %fault, "a first master is back, but may not vote yet");
+            Some(Change::QuarantineAfterOutage) if !is_quarantine_logged.swap(true, Relaxed) => {
+                tracing::warn!(%master, fault, "a first master is back, but may not vote yet");
             }
-            None if was_lost && !is_lost => {
-                vote.was_quarantined = false;
+            Some(Change::Back) => {
                 is_quarantine_logged.store(false, Relaxed);
-                tracing::info!(%master, "the master votes again");
+                tracing::info!(%master, "the master votes again, and has done so for {}", Rounded(INCIDENT_QUIET));
             }
             _ => {}
         }
@@ -115,5 +151,26 @@ impl VoteLog<'_> {
 impl Drop for VoteLog<'_> {
     fn drop(&mut self) {
         lock(&self.notices.vote).failing -= usize::from(self.is_failing);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_vote_that_comes_and_goes_is_lost_once_and_back_once() {
+        let start = Instant::now();
+        let mut vote = Vote::default();
+        let mut changes = Vec::new();
+        for second in 0..100 {
+            let fault = (second <= 60 && second % 2 == 0).then_some(&Fault::Replica);
+            vote.failing = usize::from(fault.is_some());
+            let change = vote.update(fault, start + Duration::from_secs(second));
+            changes.extend(change.map(|change| (second, change)));
+        }
+        assert_eq!(changes, [(0, Change::Lost), (70, Change::Back)]);
     }
 }
