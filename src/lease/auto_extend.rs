@@ -123,8 +123,11 @@ impl AutoExtend {
         if !taken_suspects.is_empty() {
             lease.clone().suspect(taken_suspects);
         }
+        // An extension that the release has cancelled has no outcome.
         #[cfg(feature = "metrics")]
-        crate::metrics::extended(ExtendError::label(&extended));
+        if extended.is_ok() || lease.loss() != Some(super::LossReason::Released) {
+            crate::metrics::extended(ExtendError::label(&extended));
+        }
         // A loss needs no handling here: it has ended the lease and was logged.
         if let Err(ExtendError::Unknown { .. }) = extended {
             let left = lease.remaining();

@@ -185,3 +185,32 @@ async fn a_lock_from_before_the_recorder_does_not_make_the_gauge_negative() {
     let held = all.find(|(key, ..)| key.key().name() == "redquorum_locks_held");
     assert_eq!(held.unwrap().3, DebugValue::Gauge(1.0.into()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_extension_that_a_release_cancels_is_not_lost() {
+    let recorder = DebuggingRecorder::new();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    for held_for in (3_200..3_500).step_by(10) {
+        let masters = masters::<3>();
+        let guard = redlock(&masters).lock("a").auto_extend().await.unwrap();
+        delay(&masters, &[20; 3]);
+        sleep(ms(held_for)).await;
+        guard.release().await.unwrap();
+    }
+    let recorded = recorded(&recorder);
+    assert!((1..30).contains(&recorded["redquorum_extensions_total renewed"]));
+    assert_eq!(recorded["redquorum_extensions_total lost"], 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unlock_is_a_loss_for_the_holder() {
+    let recorder = DebuggingRecorder::new();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    let masters = masters::<3>();
+    let guard = redlock(&masters).lock("a").auto_extend().await.unwrap();
+    let operator = redlock(&masters);
+    let found = operator.find("a").await.unwrap();
+    operator.unlock(&found[0]).await.unwrap();
+    guard.lost().await;
+    assert_eq!(ends(&recorder).await, [0, 1]);
+}
