@@ -101,18 +101,35 @@ impl LeaseState {
     /// Reports the end of a released lock: as a loss, if there are replies that show one. Only the
     /// first call has an effect.
     pub(crate) fn report_release(&self, loss: Option<RoundReport>) {
-        if !mem::take(&mut self.state().hold.awaits_replies) {
-            return;
+        let end = loss.map_or(LossReason::Released, |report| LossReason::Gone { report });
+        if self.count_release(&end) && end != LossReason::Released {
+            self.log_loss(&end, Duration::ZERO);
         }
-        let loss = loss.map(|report| LossReason::Gone { report });
-        if let Some(loss) = &loss {
-            self.log_loss(loss, Duration::ZERO);
+    }
+
+    /// Reports the loss of a lock whose token these swaps have failed to replace with a ticket.
+    pub(crate) fn report_failed_detach(&self, swaps: &Replies) {
+        let quorum = swaps.masters().settings.quorum;
+        if quorum.is_blocked_by(swaps.refused().len()) {
+            self.report_release(Some(swaps.report()));
+        } else if self.count_release(&LossReason::Expired) {
+            let faults = swaps.report().extension_faults();
+            let reason = format!("no quorum confirmed its ticket in time: {faults}");
+            let kind = IncidentKind("locks lost in `detach`");
+            self.warn(kind, "a lock was lost", Some(reason));
         }
+    }
+
+    /// Counts how a released lock has ended. Returns `false` if its end was counted before.
+    #[cfg_attr(not(feature = "metrics"), expect(unused_variables))]
+    fn count_release(&self, end: &LossReason) -> bool {
+        let is_first = mem::take(&mut self.state().hold.awaits_replies);
         #[cfg(feature = "metrics")]
-        {
+        if is_first {
             let lasted = self.state().hold.lasted;
-            metrics::ended(loss.unwrap_or(LossReason::Released).label(), lasted);
+            metrics::ended(end.label(), lasted);
         }
+        is_first
     }
 }
 

@@ -110,8 +110,8 @@ impl Guard {
             (swaps, Cleanup::new(claim, key, to.token(), terms.ttl()))
         };
         let lost = |swaps: &Replies| {
+            lease.report_failed_detach(swaps);
             let report = swaps.report();
-            lease.report_release(Some(report.clone()));
             DetachError::Lost { report }
         };
         // The grace counts from the verdict, because one round trip may be longer than a tenth of a short ticket.
