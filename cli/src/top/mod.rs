@@ -65,7 +65,8 @@ impl Top {
             leaders: self.leader.clone(),
         };
         let sampler = Sampler::new(&redlock, prefix, self.interval, rules);
-        let view = View::new(config.key_prefix.as_deref().unwrap_or_default(), prefix);
+        let key_prefix = config.key_prefix.as_deref().unwrap_or_default();
+        let view = View::new(key_prefix, prefix, &self.leader);
         match signals {
             Some(signals) => live::show(&redlock, sampler, view, signals).await,
             None => self.print(&redlock, sampler, view, output).await,

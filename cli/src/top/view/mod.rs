@@ -97,6 +97,8 @@ impl Health {
 pub struct View {
     /// Where it looks for locks, in words.
     scope: String,
+    /// The values of `--leader`.
+    leaders: Vec<String>,
     pub health: Option<Health>,
     /// From the last sample that succeeded.
     pub table: Option<Table>,
@@ -105,7 +107,7 @@ pub struct View {
 }
 
 impl View {
-    pub fn new(key_prefix: &str, prefix: &str) -> Self {
+    pub fn new(key_prefix: &str, prefix: &str, leaders: &[String]) -> Self {
         let mut scope = match key_prefix {
             "" => "without a key prefix".to_owned(),
             _ => format!("under the key prefix {key_prefix:?}"),
@@ -115,6 +117,7 @@ impl View {
         }
         Self {
             scope,
+            leaders: leaders.to_vec(),
             health: None,
             table: None,
             fault: None,
@@ -182,9 +185,10 @@ impl View {
             (Some(table), None) => {
                 let period = table.period.as_secs_f64();
                 format!(
-                    "{}; sampled {} ago, every {period:.1}s",
+                    "{}; sampled {} ago, every {period:.1}s{}",
                     self.counts(),
-                    age(table)
+                    age(table),
+                    self.unmatched_leaders()
                 )
             }
         };
@@ -197,6 +201,16 @@ impl View {
             [] => format!("none {}", self.scope),
             rows => count_states(&Vec::from_iter(rows)),
         }
+    }
+
+    /// A note on each `--leader` that has no effect, as when the key prefix was forgotten.
+    fn unmatched_leaders(&self) -> String {
+        let names = || self.rows().iter().map(|row| &row.name);
+        self.leaders
+            .iter()
+            .filter(|prefix| !names().any(|name| name.starts_with(prefix.as_bytes())))
+            .map(|prefix| format!("; --leader {prefix:?} matches no lock {}", self.scope))
+            .collect()
     }
 
     /// The titles, the rows that fit, and a count of the others.
@@ -225,11 +239,8 @@ impl View {
 
     fn footer(&self, width: usize) -> Vec<Line> {
         let mut hints = vec!["", "q quits. Ages and changes are lower bounds."];
-        if self
-            .rows()
-            .first()
-            .is_some_and(|row| row.state == State::Stuck)
-        {
+        let has_stuck = self.rows().iter().any(|row| row.state == State::Stuck);
+        if has_stuck && self.leaders.is_empty() {
             hints.push("A healthy leader looks stuck too: name its lock with --leader.");
         }
         hints.retain(|hint| hint.len() <= width);

@@ -24,7 +24,7 @@ fn row(state: State, name: impl Into<Vec<u8>>, holder: &str) -> Row {
 }
 
 fn view(rows: Vec<Row>) -> View {
-    let mut view = View::new("", "");
+    let mut view = View::new("", "", &[]);
     view.table = Some(Table {
         rows,
         sampled_at: Instant::now(),
@@ -69,6 +69,21 @@ fn a_small_screen_keeps_the_holder_and_both_ends_of_the_name() {
     ]);
     assert_eq!(screen(&view, 30, 4)[3], "stuck  tenant:..x:4711  web-2");
     assert!(view.plain(Instant::now()).contains(&name));
+}
+
+#[test]
+fn the_hints_on_leaders_end_when_one_is_named_correctly() {
+    let mut view = view(vec![
+        row(State::Stuck, "order", "web-2"),
+        row(State::Leader, "lock:leader", "web-1"),
+    ]);
+    let mut hints = |leader: Option<&str>| {
+        view.leaders = Vec::from_iter(leader.map(str::to_owned));
+        screen(&view, 120, 24).concat()
+    };
+    assert!(hints(None).contains("name its lock"));
+    assert!(!hints(Some("lock:lead")).contains("--leader"));
+    assert!(hints(Some("leader")).contains("matches no lock"));
 }
 
 #[test]

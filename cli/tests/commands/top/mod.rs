@@ -121,6 +121,20 @@ async fn a_leader_looks_stuck_unless_it_is_named() {
 }
 
 #[tokio::test]
+async fn a_leader_prefix_that_matches_no_lock_is_pointed_out() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let _guard = hang(&fleet, b"lock:leader").await;
+    for (options, matches) in [("", false), ("--key-prefix lock:", true)] {
+        let mut top = host.command(&format!("{QUICK_TOP} -n 1 --leader leader {options}"));
+        let output = finished(top.output()).await.unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        let note = r#"--leader "leader" matches no lock without a key prefix"#;
+        assert_eq!(text.contains(note), !matches, "{text}");
+        assert_eq!(text.contains("locks: 1 leader"), matches, "{text}");
+    }
+}
+
+#[tokio::test]
 async fn an_extension_and_a_minimum_hold_are_no_change_of_holder() {
     let (host, fleet) = Host::with_masters(1).await;
     let redlock = fleet.client().await;
