@@ -22,6 +22,7 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const WARM_UP: Duration = Duration::from_millis(2600);
 
 const CYCLES: usize = 1000;
+const SECTIONS: usize = 40;
 const KEYS: usize = 50_000;
 
 /// What a process does all the time.
@@ -47,6 +48,7 @@ async fn main() -> ExitCode {
     let rows = [
         ("standing", "commands a minute, and connections"),
         ("cycles", "commands to acquire and release a new lock"),
+        ("sections", "commands for each section of one lock"),
         ("memory", "bytes for each of 50 000 keys"),
     ];
     program::run("costs", &rows, ["1", "60"], async |row, options| {
@@ -55,6 +57,7 @@ async fn main() -> ExitCode {
             "cycles" => join_all([Cycle::Plain, Cycle::Fenced, Cycle::Once].map(cycles))
                 .await
                 .concat(),
+            "sections" => all_sections().await,
             _ => memory().await,
         };
         take_turns(&[Subject::Redquorum], options, measure).await
@@ -100,6 +103,38 @@ async fn cycles(cycle: Cycle) -> Vec<Reading> {
     let redlock = connect(&server).await;
     let work = cycle.repeat(&redlock, CYCLES);
     count_commands(&server, &format!("{cycle:?}"), CYCLES as f64, work).await
+}
+
+async fn all_sections() -> Vec<Reading> {
+    let cases = [
+        (1, 50),
+        (1, 300),
+        (1, 700),
+        (2, 50),
+        (2, 300),
+        (2, 700),
+        (4, 300),
+    ];
+    let cases = cases.map(|(processes, millis)| sections(processes, Duration::from_millis(millis)));
+    join_all(cases).await.concat()
+}
+
+/// The processes take turns on one lock. The counts include their polls.
+async fn sections(processes: usize, length: Duration) -> Vec<Reading> {
+    let server = Server::start().await;
+    let clients = join_all((0..processes).map(|_| connect(&server))).await;
+    let repeat = async |redlock: &Redlock| {
+        for _ in 0..SECTIONS / processes {
+            let request = redlock.lock("stock").wait(Wait::Forever);
+            let section = request.hold(async |_| sleep(length).await);
+            section.await.expect("the lock is kept");
+        }
+    };
+    let work = async {
+        join_all(clients.iter().map(repeat)).await;
+    };
+    let name = format!("{length:?}, {processes} in turn");
+    count_commands(&server, &name, SECTIONS as f64, work).await
 }
 
 async fn memory() -> Vec<Reading> {
