@@ -19,6 +19,7 @@ const HOLD: &str = "redquorum_hold_seconds";
 const HELD: &str = "redquorum_locks_held";
 const WAITING: &str = "redquorum_requests_waiting";
 const CONNECTED: &str = "redquorum_master_connected";
+const DOWN: &str = "redquorum_master_down";
 const OLDEST: &str = "redquorum_oldest_lock_age_seconds";
 const NO_QUORUM: &str = "redquorum_no_quorum";
 const START: &str = "redquorum_start_time_seconds";
@@ -109,6 +110,7 @@ fn describe() {
         describe_gauge!(HELD, "Locks acquired and not yet released or found lost");
         describe_gauge!(WAITING, "Requests that are waiting for a lock");
         describe_gauge!(CONNECTED, "1 if the master is connected, else 0");
+        describe_gauge!(DOWN, "1 if the master does not answer or refuses writes");
         describe_gauge!(
             OLDEST,
             Unit::Seconds,
@@ -119,10 +121,13 @@ fn describe() {
     });
 }
 
-fn set_sampled(sample: Sample) {
+fn set_sampled(sample: &Sample) {
     in_each_version!({
         gauge!(OLDEST).set(sample.oldest_lock);
         gauge!(NO_QUORUM).set(u8::from(sample.lacks_quorum));
+        for (master, &is_down) in &sample.masters_down {
+            gauge!(DOWN, "master" => master.to_string()).set(u8::from(is_down));
+        }
     });
 }
 

@@ -54,12 +54,12 @@ groups:
             "quorum" to see what they answered.
 
       - alert: RedquorumMasterDown
-        expr: count by (job, master) (redquorum_master_connected == 0)
+        expr: count by (job, master) (redquorum_master_down == 1)
         for: 30s
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.master }} does not answer {{ $value }} of the instances of {{ $labels.job }}."
+          summary: "{{ $labels.master }} is unreachable or refuses writes for {{ $value }} of the instances of {{ $labels.job }}."
           description: >-
             Run `redquorum status`, to see the cause and how many more masters may fail. Restart no
             other master until this one votes again.

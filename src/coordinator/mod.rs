@@ -307,12 +307,21 @@ impl Masters {
 #[cfg(feature = "metrics")]
 impl Sampled for Masters {
     fn add_to(&self, sample: &mut Sample) {
+        if self.have_ended() {
+            return;
+        }
+        for master in &self.all {
+            let is_down = sample
+                .masters_down
+                .entry(master.address().clone())
+                .or_default();
+            *is_down |= master.outage().is_some() || master.write_refusal().is_some();
+        }
         let voters = self
             .all
             .iter()
             .filter(|master| master.can_vote() && master.write_refusal().is_none());
-        let has_quorum = self.settings.quorum.is_met_by(voters.count());
-        sample.lacks_quorum |= !has_quorum && !self.have_ended();
+        sample.lacks_quorum |= !self.settings.quorum.is_met_by(voters.count());
     }
 }
 

@@ -1,9 +1,10 @@
-//! The thread that reports what no event does: the age of locks, the lack of a quorum, and the
+//! The thread that reports what no event does: the age of locks, the state of the masters, and the
 //! zeros for a recorder that is installed late.
 //!
 //! It is no task of the library's runtime, because programs fork after `build()`, and a runtime
 //! would leave their children with tokio's shared signal pipe.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Once, Weak, mpsc};
 use std::thread;
 use std::time::{Duration, UNIX_EPOCH};
@@ -13,10 +14,12 @@ use crate::runtime::per_process::PerProcess;
 use crate::timing::SAMPLE_INTERVAL;
 
 /// The state of all `Redlock`s of the process.
-#[derive(Clone, Copy, Default, PartialEq)]
+#[derive(Default, PartialEq)]
 pub(crate) struct Sample {
     pub(crate) oldest_lock: Duration,
     pub(crate) lacks_quorum: bool,
+    /// By address. A quarantine does not count, because it ends by itself.
+    pub(crate) masters_down: BTreeMap<Arc<str>, bool>,
 }
 
 /// A lock, or a set of connections.
@@ -78,11 +81,15 @@ impl Sampler {
     }
 
     fn report(&self, reported: &mut Reported) {
-        let sample = self.sample();
+        let mut sample = self.sample();
+        // A series can't be removed, so that of a master that nobody uses any more returns to 0.
+        for master in reported.sample.masters_down.keys() {
+            sample.masters_down.entry(master.clone()).or_default();
+        }
         let recorders = super::recorder_addresses();
         let has_new_recorder = recorders != reported.recorders;
         if has_new_recorder || sample != reported.sample {
-            super::set_sampled(sample);
+            super::set_sampled(&sample);
         }
         if has_new_recorder {
             super::set_all_connected();

@@ -1,22 +1,24 @@
-//! `redquorum_master_connected` with several clients of one master in a process.
+//! The gauges of a master that has several clients in a process.
 #![cfg(feature = "metrics")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
+use redquorum::Wait;
 
 use crate::support::fleet::Fleet;
 use crate::support::wait::eventually;
 use crate::support::{self, client};
 
-/// Records only that gauge of one master, so it costs the other tests of this process next to nothing.
-struct Connected {
+/// Records only the gauges of one master, so it costs the other tests of this process next to nothing.
+struct Gauges {
     master: String,
-    value: Arc<AtomicU64>,
+    connected: Arc<AtomicU64>,
+    down: Arc<AtomicU64>,
 }
 
-impl Recorder for Connected {
+impl Recorder for Gauges {
     fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
     fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
     fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
@@ -28,7 +30,8 @@ impl Recorder for Connected {
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
         let is_ours = || key.labels().any(|label| label.value() == self.master);
         match key.name() {
-            "redquorum_master_connected" if is_ours() => Gauge::from_arc(self.value.clone()),
+            "redquorum_master_connected" if is_ours() => Gauge::from_arc(self.connected.clone()),
+            "redquorum_master_down" if is_ours() => Gauge::from_arc(self.down.clone()),
             _ => Gauge::noop(),
         }
     }
@@ -39,30 +42,42 @@ impl Recorder for Connected {
 }
 
 #[tokio::test]
-async fn p4_a_master_counts_as_connected_after_a_second_client_is_dropped() {
+async fn p4_the_gauges_of_a_master_follow_its_state_and_its_clients() {
     let mut fleet = Fleet::start(1).await;
     let proxy = fleet.proxies().await.remove(0);
-    let value = Arc::new(AtomicU64::new(0));
-    let recorder = Connected {
+    let connected = Arc::new(AtomicU64::new(0));
+    let down = Arc::new(AtomicU64::new(0));
+    let recorder = Gauges {
         master: proxy.addr().to_string(),
-        value: value.clone(),
+        connected: connected.clone(),
+        down: down.clone(),
     };
     // Global, because the library's own thread sets the gauge.
     metrics::set_global_recorder(recorder).unwrap();
-    let gauge = || f64::from_bits(value.load(Ordering::SeqCst));
+    let gauge = |value: &AtomicU64| f64::from_bits(value.load(Ordering::SeqCst));
     let builder = support::builder().masters([proxy.url()]);
-    let _first = client::connect(builder.clone()).await;
+    let first = client::connect(builder.clone()).await;
     let of_first = proxy.open_connections();
     let second = client::connect(builder.clone()).await;
-    assert_eq!(gauge(), 1.0);
+    assert_eq!(gauge(&connected), 1.0);
 
     drop(second);
     eventually("the second client disconnects", async || {
         proxy.open_connections() == of_first
     })
     .await;
-    assert_eq!(gauge(), 1.0);
+    assert_eq!(gauge(&connected), 1.0);
+
+    fleet[0].run("CONFIG SET min-replicas-to-write 1").await;
+    first.lock("a").wait(Wait::No).await.unwrap_err();
+    eventually("it is down", async || gauge(&down) == 1.0).await;
+    fleet[0].run("CONFIG SET min-replicas-to-write 0").await;
+    eventually("it is up", async || gauge(&down) == 0.0).await;
 
     fleet[0].kill();
-    eventually("the gauge falls to 0", async || gauge() == 0.0).await;
+    eventually("the gauge falls to 0", async || gauge(&connected) == 0.0).await;
+    eventually("it is down again", async || gauge(&down) == 1.0).await;
+
+    drop(first);
+    eventually("nobody misses it", async || gauge(&down) == 0.0).await;
 }

@@ -29,12 +29,14 @@ const HUNG: Settings = &[("WORK_SECONDS", "3600")];
 const PATIENT: Settings = &[("WAIT_SECONDS", "3600")];
 
 /// Each job, and all alerts that it must raise. Without a quorum, the leader loses its lock.
-const JOBS: [(&str, Settings, &[&str]); 12] = [
+const JOBS: [(&str, Settings, &[&str]); 14] = [
     ("healthy", &[], &[]),
     ("restarted", &[], &[]),
     ("first loss", SLOW, &["LockLost"]),
     ("early loss", SLOW, &["LockLost"]),
     ("hung", HUNG, &["LockStuck"]),
+    ("one restarted", &[], &[]),
+    ("one refuses", &[], &["MasterDown"]),
     ("one killed", &[], &["MasterDown"]),
     ("one stopped", &[], &["MasterDown"]),
     (
@@ -47,7 +49,11 @@ const JOBS: [(&str, Settings, &[&str]); 12] = [
         PATIENT,
         &["NoQuorum", "MasterDown", "LockLost"],
     ),
-    ("no writes", PATIENT, &["NoQuorum", "LockLost"]),
+    (
+        "no writes",
+        PATIENT,
+        &["NoQuorum", "MasterDown", "LockLost"],
+    ),
     ("second is down", &[], &["NoMetrics"]),
     ("second lacks series", &[], &["NoMetrics"]),
 ];
@@ -116,6 +122,12 @@ impl Job {
         match name {
             "restarted" => self.leader.restart().await,
             "first loss" => self.lose_lock().await,
+            "one restarted" => self.fleet[0].restart().await,
+            "one refuses" => {
+                self.fleet[0]
+                    .run("CONFIG SET min-replicas-to-write 1")
+                    .await
+            }
             "one killed" => masters.take(1).for_each(|master| master.kill()),
             "one stopped" => masters.take(1).for_each(|master| master.stop()),
             "two killed" => masters.take(2).for_each(|master| master.kill()),

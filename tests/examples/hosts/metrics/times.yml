@@ -95,10 +95,10 @@ tests:
   - name: two instances miss one master
     interval: 5s
     input_series:
-      - series: redquorum_master_connected{instance="a", master="m"}
-        values: 0x6 1
-      - series: redquorum_master_connected{instance="b", master="m"}
-        values: 0x6 1
+      - series: redquorum_master_down{instance="a", master="m"}
+        values: 1x6 0
+      - series: redquorum_master_down{instance="b", master="m"}
+        values: 1x6 0
     promql_expr_test:
       - expr: &MasterDown count(ALERTS{alertname="RedquorumMasterDown", alertstate="firing"})
         eval_time: 25s
