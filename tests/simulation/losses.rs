@@ -33,10 +33,12 @@ pub(crate) fn check_faults(world: &World, lease: &Lease, handle: &LeaseHandle) {
     }
     let view = world.view(*client, lease.ttl).over(Set::Library);
     for (master, report) in world.masters.iter().zip(reports) {
-        let is_outage = matches!(
-            report.fault,
-            Some(Fault::Silent { .. } | Fault::Unreachable { .. } | Fault::Broken { .. })
-        );
+        let is_outage = match report.fault {
+            // One round trip can be too long for a short lease.
+            Some(Fault::Silent { since }) => since > view.longest_round_trip(master, lease.start()),
+            Some(Fault::Unreachable { .. } | Fault::Broken { .. }) => true,
+            _ => false,
+        };
         if is_outage && view.is_prompt(master, lease.start(), now()) {
             world.breaks(format!(
                 "c{client} lost {key}, and blames the healthy {report}"

@@ -218,6 +218,10 @@ impl View<'_> {
         (!span.fails(exempt) && slowest <= self.timeout()).then_some(span)
     }
 
+    pub(crate) fn longest_round_trip(self, master: &Master, since: Duration) -> Duration {
+        self.span(master, since, now()).worst.round_trip
+    }
+
     /// Whether the master answers without a stall all that time, and no connection to it fails.
     pub(crate) fn is_steady(self, master: &Master, from: Duration, to: Duration) -> bool {
         self.answers(master, from, to, &Exemptions::all())
