@@ -10,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::clock::{ms, now};
+use super::drain::Running;
 use super::job::{Failure, Job, Schedule};
 use super::ledger::{self, Relied};
 use super::liveness::{LATENCY, healthy};
@@ -120,6 +121,7 @@ impl Tie {
         });
         let hold = async |lease: LeaseHandle| {
             self.end(&world, index, Outcome::Won);
+            let _section = self.job.is_some().then(|| Running::begin(&world, client));
             let _relied = Relied::on(&world, client, &self.wish, lease.clone());
             ledger::check_quarantine(&world, &lease, self.attempts.borrow()[index].began);
             sleep(world.setting.timeout(self.wish.ttl)).await;
