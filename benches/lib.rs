@@ -1,5 +1,6 @@
-//! redquorum beside the baseline (the redis crate alone) and beside other libraries: a package of its
-//! own, so that neither its users nor `cargo test` compile these. `make help` lists the targets.
+//! redquorum beside the baseline (the redis crate alone) and beside other libraries: a package of
+//! its own, so that neither its users nor `cargo test` compile these. `make help` lists the
+//! targets.
 //!
 //! | program | what it measures |
 //! |---|---|

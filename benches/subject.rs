@@ -20,7 +20,8 @@ pub const TTL: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Subject {
-    /// The same commands by the redis crate alone, with `nodelay`. In a figure, the better of this and the next.
+    /// The same commands by the redis crate alone, with `nodelay`. In a figure, the better of this
+    /// and the next.
     #[value(alias = "floor")]
     Baseline,
     /// The same without `nodelay`, which is the crate's default.
@@ -80,7 +81,8 @@ impl fmt::Display for Subject {
 }
 
 impl Subject {
-    /// The subjects that take turns for this one. Which `nodelay` setting is faster depends on the load, so the baseline has both.
+    /// The subjects that take turns for this one. Which `nodelay` setting is faster depends on the
+    /// load, so the baseline has both.
     pub fn variants(self) -> Vec<Subject> {
         match self {
             Subject::Baseline => vec![Subject::Baseline, Subject::BaselineNagle],

@@ -6,12 +6,13 @@ use crate::figure::{Figure, Reading, cost};
 use crate::program::Options;
 use crate::subject::Subject;
 
-/// Subjects take turns, so that the machine's noise hits them alike. Every other turn goes backwards,
-/// so that what a subject leaves behind is not always left to the same one. The others are compared
-/// with the first.
+/// Subjects take turns, so that the machine's noise hits them alike. Every other turn goes
+/// backwards, so that what a subject leaves behind is not always left to the same one. The others
+/// are compared with the first.
 ///
-/// Each [variant](Subject::variants) of a subject has its own turns, and each figure is that of the better variant. It is
-/// chosen after all turns: the better one of each turn would turn noise into speed.
+/// Each [variant](Subject::variants) of a subject has its own turns, and each figure is that of the
+/// better variant. It is chosen after all turns: the better one of each turn would turn noise into
+/// speed.
 pub async fn take_turns(
     subjects: &[Subject],
     options: &Options,
@@ -48,7 +49,8 @@ pub async fn take_turns(
     figures
 }
 
-/// The subject's variant that did best in the reading with this number, and that reading of each of its turns.
+/// The subject's variant that did best in the reading with this number, and that reading of each of
+/// its turns.
 fn best(
     subject: Subject,
     number: usize,

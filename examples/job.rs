@@ -1,12 +1,14 @@
-//! A daily job that cron starts on any number of hosts. One of them runs it; if that one fails or dies, another takes over. Each
-//! host exits with 0 only once some host has written that day's report. It is not async.
+//! A daily job that cron starts on any number of hosts. One of them runs it; if that one fails or
+//! dies, another takes over. Each host exits with 0 only once some host has written that day's
+//! report. It is not async.
 //!
 //!     redis-server --port 7001 --dir "$(mktemp -d)" --appendonly yes &
 //!     REDQUORUM_MASTERS=redis://127.0.0.1:7001 cargo run --example job -- /tmp/report.txt
 //!
-//! Start it twice. On a server that has just started, the job begins after 11 s. To try again on the same day, start a new server.
-//! `redis-cli -p 7001 shutdown` stops this one. In production, list three or five masters, and keep their append-only file on: it is
-//! where they remember the run.
+//! Start it twice. On a server that has just started, the job begins after 11 s. To try again on
+//! the same day, start a new server. `redis-cli -p 7001 shutdown` stops this one. In production,
+//! list three or five masters, and keep their append-only file on: it is where they remember the
+//! run.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -42,7 +44,8 @@ fn daily(redlock: &Redlock, path: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The lock is extended while this blocks. A run may stop anywhere and be repeated, so it publishes its result in one last step.
+/// The lock is extended while this blocks. A run may stop anywhere and be repeated, so it publishes
+/// its result in one last step.
 fn write_report(run: &RunHandle, path: &Path) -> anyhow::Result<()> {
     let mut report = String::new();
     for page in 1..=3 {

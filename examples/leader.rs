@@ -1,11 +1,11 @@
-//! A worker of which only the leader works. Start it in several terminals. Then kill the leader, stop the server for a while, or
-//! press Ctrl-C, which lets the leader finish its batch.
+//! A worker of which only the leader works. Start it in several terminals. Then kill the leader,
+//! stop the server for a while, or press Ctrl-C, which lets the leader finish its batch.
 //!
 //!     redis-server --port 7001 --dir "$(mktemp -d)" --appendonly yes &
 //!     REDQUORUM_MASTERS=redis://127.0.0.1:7001 cargo run --example leader -- worker-1
 //!
-//! On a server that has just started, the first leader is elected after 11 s. `redis-cli -p 7001 shutdown` stops the server.
-//! In production, list three or five masters.
+//! On a server that has just started, the first leader is elected after 11 s.
+//! `redis-cli -p 7001 shutdown` stops the server. In production, list three or five masters.
 
 use std::time::Duration;
 

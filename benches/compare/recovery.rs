@@ -15,7 +15,8 @@ use crate::clients::{ALL, USUAL};
 
 const REQUESTS: usize = 100;
 
-/// Drops requests after their first poll, and others while they hold the lock. Counts the locks that have a key a second later.
+/// Drops requests after their first poll, and others while they hold the lock. Counts the locks
+/// that have a key a second later.
 pub async fn cancelled(options: &Options) -> Vec<Figure> {
     take_turns(&ALL[1..], &options.with_turns(1), async |subject| {
         let fleet = Fleet::start(5).await;

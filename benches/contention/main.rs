@@ -1,7 +1,8 @@
 //! Waiting for a busy lock on five real masters, beside rslock.
 //!
 //! `cargo bench -p redquorum-benches --bench contention`, or `make bench`. Single rows, quickly:
-//! `cargo bench -p redquorum-benches --bench contention -- 3 4 --seconds 2 --turns 3 --only redquorum`
+//! `cargo bench -p redquorum-benches --bench contention -- 3 4 --seconds 2 --turns 3 --only
+//! redquorum`
 //!
 //! | file | what it has |
 //! |---|---|

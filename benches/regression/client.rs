@@ -1,6 +1,6 @@
-//! The load that `scripts/build-released --bench` compiles against the last release and against the working tree.
-//! Its arguments are the masters. For each line `[operation, tasks, seconds]` it answers with the operations a second,
-//! or the first error.
+//! The load that `scripts/build-released --bench` compiles against the last release and against the
+//! working tree. Its arguments are the masters. For each line `[operation, tasks, seconds]` it
+//! answers with the operations a second, or the first error.
 
 use std::error::Error;
 use std::time::{Duration, Instant};

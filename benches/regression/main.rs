@@ -1,4 +1,5 @@
-//! The working tree beside the last release, with default settings on five masters. Each is a process of `client.rs`.
+//! The working tree beside the last release, with default settings on five masters. Each is a
+//! process of `client.rs`.
 //!
 //! `make bench-regression`. Single rows, quickly: `make bench-regression ARGS="hung --turns 5"`
 
@@ -86,7 +87,8 @@ async fn warm_up(clients: &mut [Process], operation: &str) {
     }
 }
 
-/// Takes a lock for each task for an hour. No holder stays connected, so none works during the turns.
+/// Takes a lock for each task for an hour. No holder stays connected, so none works during the
+/// turns.
 async fn leave_locks(fleet: &Fleet) {
     for task in 0..MOST_TASKS {
         // The format of a token: 12 digits for the process, and 32 for the holder.

@@ -11,8 +11,9 @@ use crate::kinds::exclusive::Exclusive;
 use crate::kinds::shared::Reader;
 use crate::waiting::limits::WaitLimits;
 
-/// What a request asks for: [`Plain`], [`Fenced`], [`Shared`], [`OneOf`](crate::OneOf), [`SomeOf`](crate::SomeOf),
-/// [`Resume`](crate::Resume) or [`AllOf`](crate::AllOf), and nothing else.
+/// What a request asks for: [`Plain`], [`Fenced`], [`Shared`], [`OneOf`](crate::OneOf),
+/// [`SomeOf`](crate::SomeOf), [`Resume`](crate::Resume) or [`AllOf`](crate::AllOf), and nothing
+/// else.
 pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'static {
     /// The guard that the request returns.
     type Guard: sealed::Held;
@@ -147,8 +148,8 @@ impl FencedGuard {
     /// of this resource, by whatever client. It is no time and no count of
     /// anything, and stays below 2^53, so that it is exact in JSON and Lua.
     ///
-    /// Send it with each write, and with each read that a write depends on. Have the protected resource refuse a
-    /// write whose token is lower than the highest that it has seen: then an
+    /// Send it with each write, and with each read that a write depends on. Have the protected
+    /// resource refuse a write whose token is lower than the highest that it has seen: then an
     /// owner that slept through its lease can't overwrite what a later owner wrote.
     pub fn fencing_token(&self) -> u64 {
         self.fence

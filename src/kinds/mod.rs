@@ -1,4 +1,5 @@
-//! The kinds of locks, one file each. A kind says how one attempt is made; [`waiting`](crate::waiting) says when.
+//! The kinds of locks, one file each. A kind says how one attempt is made;
+//! [`waiting`](crate::waiting) says when.
 
 pub(crate) mod exclusive;
 pub(crate) mod marker;

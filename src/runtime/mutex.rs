@@ -2,7 +2,8 @@
 
 use std::sync::{Mutex, MutexGuard};
 
-/// Locks the mutex, even if another holder has panicked. That is safe because no holder leaves the data half changed.
+/// Locks the mutex, even if another holder has panicked. That is safe because no holder leaves the
+/// data half changed.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex
         .lock()

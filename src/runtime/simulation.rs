@@ -1,4 +1,5 @@
-//! Hooks for this library's simulation tests: custom streams, runtimes that the simulation schedules, and seeded randomness.
+//! Hooks for this library's simulation tests: custom streams, runtimes that the simulation
+//! schedules, and seeded randomness.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -46,7 +47,8 @@ thread_local! {
     static RUNTIMES: RefCell<Option<Runtimes>> = const { RefCell::new(None) };
 }
 
-/// Sets the runtimes that clients of simulated masters use on this thread. With `None`, the current runtime is both.
+/// Sets the runtimes that clients of simulated masters use on this thread. With `None`, the current
+/// runtime is both.
 #[doc(hidden)]
 pub fn set_runtimes(runtimes: Option<Runtimes>) {
     RUNTIMES.set(runtimes);

@@ -1,8 +1,8 @@
 //! A lock that a task has, as it is told to the parent.
 //!
 //! Whatever the process is stopped for in between, what is told is never more than what the library
-//! said: the moment is read before the library is asked how much is left, so that the lock was valid
-//! from then until that much later, at the least.
+//! said: the moment is read before the library is asked how much is left, so that the lock was
+//! valid from then until that much later, at the least.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;

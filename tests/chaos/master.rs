@@ -10,9 +10,9 @@ use crate::support::compose;
 use crate::support::proxy::{Flow, Proxy};
 use crate::support::server::Server;
 
-/// Keys expire this much earlier, as if the server's clock had gone ahead: by a hundredth of what is
-/// left of them and a millisecond, which is less than the usual drift, a hundredth and 2 ms. It must
-/// not come late: two of them in the life of one key are more than that.
+/// Keys expire this much earlier, as if the server's clock had gone ahead: by a hundredth of what
+/// is left of them and a millisecond, which is less than the usual drift, a hundredth and 2 ms. It
+/// must not come late: two of them in the life of one key are more than that.
 const CLOCK_AHEAD: &str = "
 local time = redis.call('TIME')
 if time[1] * 1000000 + time[2] >= tonumber(ARGV[1]) then return 0 end
@@ -133,7 +133,8 @@ impl Master {
         proxy.both(Flow::Pass);
         match cut {
             Cut::Refuse => proxy.accept().await,
-            // Connections that have lost something stay silent. (So does one that ended at one side.)
+            // Connections that have lost something stay silent. (So does one that ended at one
+            // side.)
             Cut::BlackHole | Cut::Deaf | Cut::HalfOpen => proxy.reset(),
             _ => {}
         }

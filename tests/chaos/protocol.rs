@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::rule::Rule;
 
-/// What a worker is told first. It works until its next line, ends its errands then, takes its leave
-/// at the line after, and exits at the end of its input.
+/// What a worker is told first. It works until its next line, ends its errands then, takes its
+/// leave at the line after, and exits at the end of its input.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Job {
     pub seed: u64,

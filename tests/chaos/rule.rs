@@ -13,8 +13,8 @@ pub enum Rule {
     Drift,
     /// S4: a process uses one token for all its rounds.
     FreshTokens,
-    /// No rule of the library's, but of its users: who writes looks at the lease, and what is written
-    /// to refuses what is late.
+    /// No rule of the library's, but of its users: who writes looks at the lease, and what is
+    /// written to refuses what is late.
     Check,
 }
 

@@ -20,7 +20,8 @@ const WAITS: [Wait; 3] = [Wait::No, Wait::For(ms(200)), Wait::Forever];
 enum Slowness {
     /// In each direction.
     Delay(Duration),
-    /// It has been stopped for long enough that the client takes it for silent, and goes on after this time.
+    /// It has been stopped for long enough that the client takes it for silent, and goes on after
+    /// this time.
     Stall(Duration),
 }
 

@@ -1,6 +1,8 @@
-//! One contract for every way to get a lock. Each file is one clause, and each of its tests runs on every [`Kind`].
+//! One contract for every way to get a lock. Each file is one clause, and each of its tests runs on
+//! every [`Kind`].
 //!
-//! Sweeps over the moment of a fault use in-process masters, where time is exact. Queues and threads need real servers.
+//! Sweeps over the moment of a fault use in-process masters, where time is exact. Queues and
+//! threads need real servers.
 #![allow(unreachable_pub)]
 
 mod busy;

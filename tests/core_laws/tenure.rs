@@ -1,4 +1,5 @@
-//! Who is the same server on another connection, and since when it counts (S13). `Tenure` is a `History` without overlaps.
+//! Who is the same server on another connection, and since when it counts (S13). `Tenure` is a
+//! `History` without overlaps.
 #![allow(deprecated)]
 
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The manual shows the examples' own code. Its other samples are run in `tests/memory/api/samples.rs`, or as doctests.
+//! The manual shows the examples' own code. Its other samples are run in
+//! `tests/memory/api/samples.rs`, or as doctests.
 
 const BASIC: &str = include_str!("../../examples/basic.rs");
 const CHECKOUT: &str = include_str!("../../examples/checkout/shop.rs");
@@ -7,7 +8,8 @@ const JOB: &str = include_str!("../../examples/job.rs");
 const LEADER: &str = include_str!("../../examples/leader.rs");
 const MONITORED: &str = include_str!("../../examples/monitoring/service.rs");
 
-/// The samples of the page that rustdoc does not run are whole items of these examples, in this order.
+/// The samples of the page that rustdoc does not run are whole items of these examples, in this
+/// order.
 #[track_caller]
 fn assert_shows(page: &str, examples: &[&str]) {
     let samples: Vec<_> = page

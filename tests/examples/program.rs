@@ -51,7 +51,8 @@ impl Drop for Program {
     }
 }
 
-/// Programs append their lines to one file, which therefore has them in the order in which they were printed.
+/// Programs append their lines to one file, which therefore has them in the order in which they
+/// were printed.
 pub(crate) struct Log(NamedTempFile);
 
 impl Log {

@@ -1,4 +1,5 @@
-//! In-process masters, with time that is paused: what is sent when, and the order of events, are exact.
+//! In-process masters, with time that is paused: what is sent when, and the order of events, are
+//! exact.
 //!
 //! `cargo test --test memory waiting::` runs the tests of one feature.
 #![cfg(feature = "testing")]

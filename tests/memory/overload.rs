@@ -1,4 +1,5 @@
-//! More requests than the masters can serve: held locks come first, and new requests wait or are refused.
+//! More requests than the masters can serve: held locks come first, and new requests wait or are
+//! refused.
 
 use futures::FutureExt;
 use futures::future::join_all;

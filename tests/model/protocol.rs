@@ -161,7 +161,8 @@ impl<const N: usize, const C: usize> Protocol<N, C> {
         }
     }
 
-    /// Whether masters accept an extension to `ttl` of a lease with so much left. One that all refuse changes nothing.
+    /// Whether masters accept an extension to `ttl` of a lease with so much left. One that all
+    /// refuse changes nothing.
     fn can_extend(&self, ttl: u8, left: u8) -> bool {
         let (ttl, left) = match self.setting.mutation {
             Some(Mutation::FixedBelowLease) => (ttl, 0),

@@ -22,8 +22,8 @@ pub(crate) struct Setting<const C: usize = 2> {
     pub(crate) ttl: [u8; C],
     /// By how much the TTL of each client's first extension is shorter.
     pub(crate) shorter: u8,
-    /// Masters can't compare TTLs: every extension gives the key this one. A round or an extension with a longer TTL stands for
-    /// a lease that was extended where masters could compare.
+    /// Masters can't compare TTLs: every extension gives the key this one. A round or an extension
+    /// with a longer TTL stands for a lease that was extended where masters could compare.
     pub(crate) fixed_ttl: Option<u8>,
     pub(crate) drift: u8,
     /// For how long a master that lost its memory has no vote.

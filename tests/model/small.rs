@@ -65,7 +65,8 @@ pub(crate) trait Explore:
         checker.assert_no_discovery(property);
     }
 
-    /// Asserts that this property has a counterexample, and prints it up to the first state that breaks the property.
+    /// Asserts that this property has a counterexample, and prints it up to the first state that
+    /// breaks the property.
     fn violates(self, property: &'static str) {
         let checker = self.explore(HasDiscoveries::AnyOf([property].into()));
         let holds = checker.model().property(property).condition;

@@ -1,4 +1,5 @@
-//! Locks on the masters of the compose files while containers are frozen, killed, and cut off their network.
+//! Locks on the masters of the compose files while containers are frozen, killed, and cut off their
+//! network.
 
 use crate::support;
 

@@ -11,7 +11,8 @@ use crate::support::fleet::Fleet;
 use crate::support::wait::eventually;
 use crate::support::{self, client};
 
-/// Records only the gauges of one master, so it costs the other tests of this process next to nothing.
+/// Records only the gauges of one master, so it costs the other tests of this process next to
+/// nothing.
 struct Gauges {
     master: String,
     connected: Arc<AtomicU64>,

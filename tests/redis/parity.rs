@@ -1,4 +1,5 @@
-//! What the test of a service can see, on real servers and on in-memory masters, with the clock running and paused.
+//! What the test of a service can see, on real servers and on in-memory masters, with the clock
+//! running and paused.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -15,7 +16,8 @@ use crate::support::fleet::Fleet;
 use crate::support::wait::{LIMIT, finished};
 use crate::support::{self, client};
 
-/// With this TTL or backoff, no extension, expiry or retry comes in time to pass a test that needs a notification.
+/// With this TTL or backoff, no extension, expiry or retry comes in time to pass a test that needs
+/// a notification.
 const HOUR: Duration = Duration::from_secs(3_600);
 const DEFAULT_TTL: Duration = Duration::from_secs(10);
 const KEY: &str = "stock";
@@ -42,7 +44,8 @@ impl Masters {
         Self::Memory(["a", "b", "c"].map(MemoryMaster::new))
     }
 
-    /// Another instance of the service. It is connected to all masters, so that it queues on the same one as the others.
+    /// Another instance of the service. It is connected to all masters, so that it queues on the
+    /// same one as the others.
     async fn redlock(&self) -> Redlock {
         let builder = match self {
             Self::Real(fleet) => fleet.builder(),

@@ -10,7 +10,8 @@ use crate::support::shards::Shards;
 use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
 use crate::support::{self, client};
 
-/// Resumes each ticket and answers with the fencing token. It keeps the guard until it reads an empty line.
+/// Resumes each ticket and answers with the fencing token. It keeps the guard until it reads an
+/// empty line.
 #[tokio::test]
 #[ignore = "a child process of other tests"]
 async fn resumer() {

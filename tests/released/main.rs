@@ -1,10 +1,12 @@
 //! Programs written against a release still compile.
 //!
-//! `api.rs` calls every released function with its released types, matches every field and variant, and requires every
-//! trait that a type had. A compile error there is a breaking change: restore the item, and deprecate it if need be.
+//! `api.rs` calls every released function with its released types, matches every field and variant,
+//! and requires every trait that a type had. A compile error there is a breaking change: restore
+//! the item, and deprecate it if need be.
 //!
-//! Where the first two releases contradict each other, the record has 9b23a16's form: `ReleaseRound::vote` and `close` take the
-//! time, `LockError::Taken` has a `holder`, and code that is generic over a `Request<K>` needs bounds on `K`.
+//! Where the first two releases contradict each other, the record has 9b23a16's form:
+//! `ReleaseRound::vote` and `close` take the time, `LockError::Taken` has a `holder`, and code that
+//! is generic over a `Request<K>` needs bounds on `K`.
 #![allow(deprecated)]
 
 #[allow(unused, drop_bounds, clippy::all)]

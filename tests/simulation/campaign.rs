@@ -109,7 +109,8 @@ impl Campaign {
         );
     }
 
-    /// A rule that never applies can't fail. Each must have applied, during a fault, in a fifth of its seeds.
+    /// A rule that never applies can't fail. Each must have applied, during a fault, in a fifth of
+    /// its seeds.
     pub(crate) fn assert_rules_applied(&self) {
         let ordinary = RULES.into_iter().chain(runs::RULES);
         let ordinary = ordinary.map(|rule| (rule, self.runs - self.failovers));

@@ -1,4 +1,5 @@
-//! A client's process: it runs its workers during the faults, unless it is told to shut down, and then shows that it has recovered.
+//! A client's process: it runs its workers during the faults, unless it is told to shut down, and
+//! then shows that it has recovered.
 
 use std::cell::{Cell, OnceCell};
 use std::future::pending;
@@ -22,7 +23,8 @@ use super::worker::{Shelf, Worker};
 use super::world::World;
 use crate::support::rng::Rng;
 
-/// The number of the worker whose guards outlive runtimes. Those that resume tickets count up towards it.
+/// The number of the worker whose guards outlive runtimes. Those that resume tickets count up
+/// towards it.
 const SURVIVOR: usize = 999;
 
 pub(crate) fn redlock(world: &World, client: usize) -> Redlock {

@@ -1,4 +1,5 @@
-//! A drain grants no more locks, and lets sections run until shortly before its limit. `Ok` means that all have finished.
+//! A drain grants no more locks, and lets sections run until shortly before its limit. `Ok` means
+//! that all have finished.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -103,7 +104,8 @@ pub(crate) async fn run(
     result
 }
 
-/// A job whose marker is being committed has been granted, though its section starts later. So has a ticket that is being swapped.
+/// A job whose marker is being committed has been granted, though its section starts later. So has
+/// a ticket that is being swapped.
 pub(crate) fn granted(
     world: &World,
     Lease {

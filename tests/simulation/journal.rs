@@ -1,4 +1,5 @@
-//! What happened in a run, in order. Since a seed replays exactly, it is written only when somebody will read it.
+//! What happened in a run, in order. Since a seed replays exactly, it is written only when somebody
+//! will read it.
 
 use std::fmt;
 

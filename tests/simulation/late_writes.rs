@@ -1,7 +1,7 @@
 //! The release has the last word (S7, S12, S20).
 //!
-//! Over one set of connections, no write follows its release. A release over the other set may overtake a write. If that write
-//! sets the key, one more release must follow it.
+//! Over one set of connections, no write follows its release. A release over the other set may
+//! overtake a write. If that write sets the key, one more release must follow it.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;

@@ -54,7 +54,8 @@ impl Sim {
     }
 
     pub(crate) fn kill(&mut self, client: usize) {
-        // A runtime drops its tasks in an order that no seed decides, so neither the network nor the random numbers may depend on it.
+        // A runtime drops its tasks in an order that no seed decides, so neither the network nor
+        // the random numbers may depend on it.
         self.world.network().stop_client(client);
         self.processes[client] = None;
         let seed = self.world.setting.seed ^ ((now().as_millis() as u64 + 1) << 32);

@@ -75,7 +75,8 @@ impl Fleet {
         guard
     }
 
-    /// Waits until all masters have the keys of a lease of any kind, whose client has no key prefix.
+    /// Waits until all masters have the keys of a lease of any kind, whose client has no key
+    /// prefix.
     pub async fn until_held(&self, lease: &LeaseHandle) {
         inspect::until_held(&self.urls(), "", lease).await;
     }
@@ -140,8 +141,8 @@ impl Fleet {
         processes
     }
 
-    /// Waits until so many processes wait in the queue of a lock. A new one may queue on one master before it is connected to the
-    /// first, and then has two entries.
+    /// Waits until so many processes wait in the queue of a lock. A new one may queue on one master
+    /// before it is connected to the first, and then has two entries.
     pub async fn wait_until_queued(&self, resource: &str, processes: usize) {
         let limit = wait::LIMIT;
         let mut members = redis::cmd("ZRANGE");

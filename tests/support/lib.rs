@@ -1,4 +1,5 @@
-//! What the tests stand on: real servers, a proxy that breaks connections, child processes, seeded chance, and waiting.
+//! What the tests stand on: real servers, a proxy that breaks connections, child processes, seeded
+//! chance, and waiting.
 
 pub mod authority;
 pub mod bus;
@@ -34,13 +35,15 @@ pub fn builder() -> Builder {
     Redlock::builder().restart_quarantine(false)
 }
 
-/// Pins the master timeout to the second that the default TTL has. This is only for tests that would otherwise need a reply
-/// within 50 to 200 ms, which a busy machine exceeds: as a rule, because they shorten a TTL or a wait to be quick.
+/// Pins the master timeout to the second that the default TTL has. This is only for tests that
+/// would otherwise need a reply within 50 to 200 ms, which a busy machine exceeds: as a rule,
+/// because they shorten a TTL or a wait to be quick.
 pub fn pin_timeout(builder: Builder) -> Builder {
     builder.master_timeout(Duration::from_secs(1))
 }
 
-/// Limits a request that may wait to exactly one round. `try_once` repeats a round that decided nothing.
+/// Limits a request that may wait to exactly one round. `try_once` repeats a round that decided
+/// nothing.
 pub fn single_round() -> Retry {
     Retry::default().attempts(1)
 }

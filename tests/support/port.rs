@@ -4,10 +4,11 @@ use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 
 use super::rng::random;
 
-/// A TCP port that stays reserved while nothing listens on it. Otherwise the clients of a killed server could find another
-/// test's server at its address.
+/// A TCP port that stays reserved while nothing listens on it. Otherwise the clients of a killed
+/// server could find another test's server at its address.
 ///
-/// The reservation is a UDP socket with the same number: all processes see it, and it ends with this one.
+/// The reservation is a UDP socket with the same number: all processes see it, and it ends with
+/// this one.
 pub struct Port(UdpSocket);
 
 impl Port {

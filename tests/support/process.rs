@@ -1,7 +1,7 @@
 //! Child processes, which are told values and answer with values: a line of JSON each.
 //!
-//! A child is another program, or this one again. In a test program it is an ignored test, which returns at once if it has no
-//! [`argument`].
+//! A child is another program, or this one again. In a test program it is an ignored test, which
+//! returns at once if it has no [`argument`].
 
 use std::ffi::OsStr;
 use std::io::{self, Write};

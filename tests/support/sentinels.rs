@@ -24,7 +24,8 @@ pub struct Group {
 }
 
 impl Group {
-    /// Starts all of them, with the settings that the operations guide names, and sentinels that are quick to act.
+    /// Starts all of them, with the settings that the operations guide names, and sentinels that
+    /// are quick to act.
     pub async fn start() -> Self {
         let group = Self::start_with(NEEDS_REPLICA).await;
         group
@@ -146,7 +147,8 @@ pub async fn answer<T: redis::FromRedisValue>(server: &Server, command: &redis::
     command.query_async(&mut connection).await.ok()
 }
 
-/// A sentinel that names the server at this port as the primary, and never reaches its quorum for a failover.
+/// A sentinel that names the server at this port as the primary, and never reaches its quorum for a
+/// failover.
 pub async fn watching(port: u16, args: &[&str]) -> Server {
     let sentinel = Server::start_with(&[args, &["--sentinel"]].concat()).await;
     sentinel

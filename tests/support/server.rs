@@ -143,8 +143,8 @@ impl Server {
         }
     }
 
-    /// Leaves the mark that a client with this key prefix would have left an hour ago, if the server
-    /// is [`DURABLE`]: it had its data then.
+    /// Leaves the mark that a client with this key prefix would have left an hour ago, if the
+    /// server is [`DURABLE`]: it had its data then.
     pub async fn mark_data(&self, prefix: &str) {
         let now = inspect::info(&self.url(), "server", "server_time_usec").await;
         let now: u64 = now.and_then(|now| now.parse().ok()).expect("a time");
@@ -153,7 +153,8 @@ impl Server {
         inspect::ask::<()>(&self.url(), set.arg(now - 3_600_000_000)).await;
     }
 
-    /// Sends a command whose words are separated by spaces; `_` is a space within a word. Panics if it fails.
+    /// Sends a command whose words are separated by spaces; `_` is a space within a word. Panics if
+    /// it fails.
     pub async fn ask<T: redis::FromRedisValue>(&self, line: &str) -> T {
         let words: Vec<_> = line.split(' ').map(|word| word.replace('_', " ")).collect();
         inspect::ask(&self.url(), redis::Cmd::new().arg(words)).await

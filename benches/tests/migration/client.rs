@@ -65,7 +65,8 @@ impl Client {
             }
         };
         match sold {
-            // A busy machine can use up the wait. The rollout checks that every worker gets the lock.
+            // A busy machine can use up the wait. The rollout checks that every worker gets the
+            // lock.
             Ok(()) | Err(HoldError::Lock(_)) => {}
             Err(error) => panic!("{error}"),
         }

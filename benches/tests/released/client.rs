@@ -1,7 +1,8 @@
-//! A client that `scripts/build-released` compiles against every release. Its arguments are a resource and the masters.
-//! A number before the masters turns the restart quarantine on, and is the TTL in seconds.
-//! It reads one order a line, and answers with the fencing token (0 for a plain lock), or `null` if it holds no lock.
-//! The answer to `detach` is the ticket, and `recipes` has the orders that came with 544a5b4.
+//! A client that `scripts/build-released` compiles against every release. Its arguments are a
+//! resource and the masters. A number before the masters turns the restart quarantine on, and is
+//! the TTL in seconds. It reads one order a line, and answers with the fencing token (0 for a plain
+//! lock), or `null` if it holds no lock. The answer to `detach` is the ticket, and `recipes` has
+//! the orders that came with 544a5b4.
 
 #[cfg(feature = "recipes")]
 #[path = "client/recipes.rs"]

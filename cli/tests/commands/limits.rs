@@ -1,4 +1,5 @@
-//! `--time-limit` and `max-hold`. `Host::run` reads the job's output to its end, so it returns only if no process is left.
+//! `--time-limit` and `max-hold`. `Host::run` reads the job's output to its end, so it returns only
+//! if no process is left.
 
 use std::time::{Duration, Instant};
 

@@ -7,7 +7,8 @@ use tokio::process::Command;
 use crate::shell::Host;
 use crate::support::fleet::Fleet;
 
-/// Runs a shell line in which `rq` is the command and `$URL` the master. Returns the exit status, stdout and stderr.
+/// Runs a shell line in which `rq` is the command and `$URL` the master. Returns the exit status,
+/// stdout and stderr.
 async fn shell(fleet: &Fleet, line: &str) -> (i32, String, String) {
     let folder = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_redquorum"), folder.path().join("rq")).unwrap();

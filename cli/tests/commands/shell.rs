@@ -14,8 +14,8 @@ use crate::support::wait::{LIMIT, finished, until};
 
 pub const APPEND_ONLY: &[&str] = &["--appendonly", "yes"];
 
-/// A working directory with `config.toml`, and `idle`: `sh idle NAME` writes its pid to NAME and waits until
-/// the file `stop` appears or the directory is removed.
+/// A working directory with `config.toml`, and `idle`: `sh idle NAME` writes its pid to NAME and
+/// waits until the file `stop` appears or the directory is removed.
 pub struct Host(TempDir);
 
 #[derive(Debug)]

@@ -7,7 +7,8 @@ use crate::shell::Host;
 use crate::support::process::is_running;
 use crate::support::wait::eventually;
 
-/// A pipeline, a child in its own process group, and a daemon in its own session. Only on Linux are those two a part of the job.
+/// A pipeline, a child in its own process group, and a daemon in its own session. Only on Linux are
+/// those two a part of the job.
 const FAMILY: &str = if cfg!(target_os = "linux") {
     "(setsid sh idle p0 &); timeout 600 sh idle p1 & sh idle p2 | sh idle p3"
 } else {
@@ -192,7 +193,8 @@ async fn as_root_it_works_as_process_1_without_proc() {
 #[ignore = "needs root on Linux"]
 async fn as_root_a_job_that_cannot_be_killed_is_reported_with_its_pid() {
     let (host, fleet) = Host::with_masters(1).await;
-    // Without CAP_KILL, root can't signal another user's process, just as a user can't signal sudo's child.
+    // Without CAP_KILL, root can't signal another user's process, just as a user can't signal
+    // sudo's child.
     let weak = "setpriv --bounding-set -kill --inh-caps -kill";
     let other_user = "setpriv --reuid 65534";
     host.run(&format!("chmod -R a+rwX . && {weak} {other_user} true"))

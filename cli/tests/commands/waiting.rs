@@ -98,7 +98,8 @@ async fn a_refused_or_cancelled_run_leaves_no_key() {
         let run = host.start(&format!(
             "redquorum run {name} {flags} -- true 2>err{number}"
         ));
-        // Half of the masters stall. On the others only one connection does, which the command replaces.
+        // Half of the masters stall. On the others only one connection does, which the command
+        // replaces.
         if number % 2 == 0 {
             eventually("the take is held", async || proxy.requests_waiting() > 0).await;
             proxy.hold_requests();

@@ -10,7 +10,8 @@ use crate::support::wait::eventually;
 use crate::target::Target;
 use crate::trial::Trial;
 
-/// The old primaries can't resync, so no client can prove that nothing was lost, and the locks have to outlast the overlap.
+/// The old primaries can't resync, so no client can prove that nothing was lost, and the locks have
+/// to outlast the overlap.
 async fn fail_over(shards: &Shards, seconds_apart: u32) {
     let mut replicas = Vec::new();
     for primary in &shards.nodes[..3] {

@@ -44,7 +44,8 @@ pub async fn replicated_by(program: &Program) -> (Server, Server, Proxy) {
     (primary, replica, endpoint)
 }
 
-/// As a managed service's DNS name: open connections stay on the old primary, which is a replica then.
+/// As a managed service's DNS name: open connections stay on the old primary, which is a replica
+/// then.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: make test-long"]
 async fn long_s22_default_locks_survive_a_failover_that_the_endpoint_follows_late() {
@@ -78,8 +79,8 @@ async fn long_s22_default_locks_follow_the_endpoint_away_from_a_full_primary() {
         .assert_unnoticed();
 }
 
-/// The lock changes hands on the old primary after the promotion, so the new one has the first holder's key. By then a third request
-/// has used up more of its wait than the pause leaves over.
+/// The lock changes hands on the old primary after the promotion, so the new one has the first
+/// holder's key. By then a third request has used up more of its wait than the pause leaves over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn s24_a_lock_that_changes_hands_during_a_failover_is_kept_and_waited_for() {
     let (primary, replica, endpoint) = replicated().await;
@@ -146,7 +147,8 @@ impl Haproxy {
     }
 }
 
-/// The old primary serves its connections until Sentinel demotes it. The contender is on the new one from the start.
+/// The old primary serves its connections until Sentinel demotes it. The contender is on the new
+/// one from the start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: make test-long"]
 async fn long_s13_a_proxy_in_front_of_a_sentinel_group_never_makes_two_holders() {

@@ -1,4 +1,5 @@
-//! What a service does during a maintenance: short requests, plain guards, and one lock that two clients share.
+//! What a service does during a maintenance: short requests, plain guards, and one lock that two
+//! clients share.
 
 use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
@@ -96,7 +97,8 @@ pub async fn repeated_jobs(redlock: &Redlock, requests: &[(Kind, Request)]) -> V
     repeated
 }
 
-/// Holds a lock that is not auto-extended for most of its lease, while the rival tries to get it. Also returns why it was lost.
+/// Holds a lock that is not auto-extended for most of its lease, while the rival tries to get it.
+/// Also returns why it was lost.
 pub async fn plain_guard(
     redlock: Redlock,
     rival: Redlock,

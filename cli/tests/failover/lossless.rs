@@ -37,7 +37,8 @@ async fn long_s27_two_failovers_three_seconds_apart_are_no_outage() {
     there_and_back(3 * SECOND).await.assert_no_outage();
 }
 
-/// The first may not be proved when the second begins. Then the full pause follows, and a lock that was not extended in between ends.
+/// The first may not be proved when the second begins. Then the full pause follows, and a lock that
+/// was not extended in between ends.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: make test-long"]
 async fn long_s27_two_failovers_without_a_break_never_make_two_holders() {

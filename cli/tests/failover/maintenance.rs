@@ -69,7 +69,8 @@ impl<'a> Maintenance<'a> {
         }
     }
 
-    /// Panics if a lock has two holders, if a fencing token does not rise, or if a contender doesn't get all locks in the end.
+    /// Panics if a lock has two holders, if a fencing token does not rise, or if a contender
+    /// doesn't get all locks in the end.
     pub async fn run(self, event: impl Future<Output = ()>) -> Report {
         until_new_clients_vote(self.target).await;
         let traffic = TRAFFIC.lock().await;
@@ -116,7 +117,8 @@ impl<'a> Maintenance<'a> {
         report
     }
 
-    /// The load begins 3 s before the event. It outlasts `aftermath`, and the time that Sentinel takes to demote a primary.
+    /// The load begins 3 s before the event. It outlasts `aftermath`, and the time that Sentinel
+    /// takes to demote a primary.
     async fn measure(
         &self,
         service: &Redlock,

@@ -1,4 +1,5 @@
-//! `max_pause` shortens the pause after an incident that may have lost locks, and holders keep theirs.
+//! `max_pause` shortens the pause after an incident that may have lost locks, and holders keep
+//! theirs.
 
 use futures::future::join_all;
 use redquorum::Wait;

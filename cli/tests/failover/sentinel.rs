@@ -110,8 +110,8 @@ async fn long_s22_default_locks_survive_a_restart_of_the_primary() {
     .await;
 }
 
-/// A group in which the first sentinel and some servers log in as `near`, and the rest as `far`. Deleting the other side's user
-/// cuts all links between the two, for clients as well.
+/// A group in which the first sentinel and some servers log in as `near`, and the rest as `far`.
+/// Deleting the other side's user cuts all links between the two, for clients as well.
 struct Sides {
     group: Group,
     near_servers: usize,

@@ -18,7 +18,8 @@ pub async fn behind(endpoint: &Proxy, old: &Server, new: &Server) {
     follow(endpoint, new).await;
 }
 
-/// `REPLICAOF` on both servers while writes are paused. In between, the old primary executes `last_write` and nothing else.
+/// `REPLICAOF` on both servers while writes are paused. In between, the old primary executes
+/// `last_write` and nothing else.
 pub async fn manually(
     endpoint: &Proxy,
     old: &Server,
@@ -53,7 +54,8 @@ pub async fn manually(
     follow(endpoint, new).await;
 }
 
-/// The endpoint leads to the new primary half a second after its promotion, so some processes start in between.
+/// The endpoint leads to the new primary half a second after its promotion, so some processes start
+/// in between.
 async fn follow(endpoint: &Proxy, new: &Server) {
     until_replication(new, "role", "master").await;
     sleep(SECOND / 2).await;

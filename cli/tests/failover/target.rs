@@ -96,7 +96,8 @@ impl Target {
     }
 }
 
-/// Waits until the servers are out of the quarantine that follows their start, for a new client too.
+/// Waits until the servers are out of the quarantine that follows their start, for a new client
+/// too.
 pub async fn until_new_clients_vote(target: &Target) {
     eventually("all masters vote for a new client", async || {
         sleep(SECOND).await;

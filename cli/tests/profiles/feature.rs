@@ -104,7 +104,8 @@ async fn take_turns(kind: Kind, [first, second]: &[Redlock; 2], name: &str) -> R
     tokio::try_join!(holding, waiting).map(drop)
 }
 
-/// Lists locks in different slots, one with a reader and a waiter, as far as they can be had. Then it unlocks one.
+/// Lists locks in different slots, one with a reader and a waiter, as far as they can be had. Then
+/// it unlocks one.
 async fn list(host: &Host, [redlock, other]: &[Redlock; 2], name: &str) -> Result<(), Failure> {
     let names = [format!("{name}a"), format!("{name}b")];
     let held = tokio::join!(

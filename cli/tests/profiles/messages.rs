@@ -15,7 +15,8 @@ use crate::support::{self, client};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Replaces each time and port by `0`, and a server's own words, which differ between versions, by `…`.
+/// Replaces each time and port by `0`, and a server's own words, which differ between versions, by
+/// `…`.
 fn normalised(message: &str) -> String {
     let mut words = Vec::from_iter(message.trim().trim_start_matches("redquorum: ").split(' '));
     if let Some(code) = words

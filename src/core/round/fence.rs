@@ -1,19 +1,21 @@
 use super::{Acquire, AcquireVerdict, Operation, Round};
 use crate::core::{Moment, Quorum, Tally, Terms, Vote};
 
-/// The second phase of a fenced acquisition: a quorum must store the fencing token before the lock is held.
+/// The second phase of a fenced acquisition: a quorum must store the fencing token before the lock
+/// is held.
 ///
-/// Each master that granted the lock has incremented its own counter, and the fencing token is the highest count. The quorum of any
-/// later acquisition shares a master with the quorum that stores this token, so its token is higher. If the counters differ, they
-/// are first raised to the token on every master that has the lock.
+/// Each master that granted the lock has incremented its own counter, and the fencing token is the
+/// highest count. The quorum of any later acquisition shares a master with the quorum that stores
+/// this token, so its token is higher. If the counters differ, they are first raised to the token
+/// on every master that has the lock.
 ///
-/// A master whose counter is already above the token granted the lock to another client first, so it votes no. Even two simultaneous
-/// holders, as after a clock jump, therefore never share a token: on a master in both quorums, one was granted the lock after the
-/// other's token was stored.
+/// A master whose counter is already above the token granted the lock to another client first, so
+/// it votes no. Even two simultaneous holders, as after a clock jump, therefore never share a
+/// token: on a master in both quorums, one was granted the lock after the other's token was stored.
 pub type FenceRound = Round<Fence>;
 
-/// The operation that stores a fencing token on a quorum. A master votes yes if it still has the lock, and its counter equals the
-/// token.
+/// The operation that stores a fencing token on a quorum. A master votes yes if it still has the
+/// lock, and its counter equals the token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fence {
     token: u64,
@@ -21,10 +23,12 @@ pub struct Fence {
 }
 
 impl FenceRound {
-    /// Starts the round for a lock that was requested at `started`, and granted by a quorum. `counts` has the index and the counter
-    /// of each master that granted it. Returns `None` if it is empty.
+    /// Starts the round for a lock that was requested at `started`, and granted by a quorum.
+    /// `counts` has the index and the counter of each master that granted it. Returns `None` if it
+    /// is empty.
     ///
-    /// Masters whose counter already equals the token vote yes at once. They are not asked again, and their later votes are ignored.
+    /// Masters whose counter already equals the token vote yes at once. They are not asked again,
+    /// and their later votes are ignored.
     ///
     /// # Panics
     ///

@@ -292,7 +292,8 @@ async fn s06_its_own_key_of_a_lost_round_does_not_block_the_next() {
     let redlock = redlock(&masters);
     take_elsewhere(&masters[1..2], None);
     masters[2].lose_replies(1);
-    // The first round has one grant, one refusal and one silence. Nobody holds the lock, so there is another.
+    // The first round has one grant, one refusal and one silence. Nobody holds the lock, so there
+    // is another.
     let second = redlock.lock(KEY).try_once().await.unwrap();
     assert_eq!(second.granted(), 2);
 }

@@ -1,4 +1,5 @@
-//! What `docs/one-server.md` and `docs/migrating.md` say of handlers, drains, long work and of `max_ttl`.
+//! What `docs/one-server.md` and `docs/migrating.md` say of handlers, drains, long work and of
+//! `max_ttl`.
 
 mod handler;
 #[path = "../../hosts/pool/src/ported.rs"]

@@ -1,4 +1,5 @@
-//! Runs the samples of `docs/tutorial.md` and `docs/guide.md`. Those that come from the examples are tested in `tests/examples/`.
+//! Runs the samples of `docs/tutorial.md` and `docs/guide.md`. Those that come from the examples
+//! are tested in `tests/examples/`.
 
 use crate::setup::{masters, redlock};
 

@@ -1,4 +1,5 @@
-//! URLs and settings are understood, or refused with the cause and without secrets. Nothing here connects.
+//! URLs and settings are understood, or refused with the cause and without secrets. Nothing here
+//! connects.
 
 use std::time::Duration;
 

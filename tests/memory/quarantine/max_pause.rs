@@ -85,7 +85,8 @@ async fn s24_a_holder_that_comes_too_late_loses_to_the_new_one() {
     let other = redlock.lock("other").await.unwrap();
     let late = redlock.lock(KEY).await.unwrap();
     sleep(PAUSE).await;
-    // This is what a holder finds that has missed the restart and the whole pause: its own count of the pause has only begun.
+    // This is what a holder finds that has missed the restart and the whole pause: its own count of
+    // the pause has only begun.
     restart(&masters);
     let newer = other.token();
     masters[0].set(KEY, newer, Some(QUARANTINE));

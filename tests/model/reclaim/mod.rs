@@ -1,11 +1,13 @@
 //! Reclaim (S20, S22): one master's vote never belongs to two rivals at once.
 //!
-//! A valid lease rests on unexpired grants from a quorum, and two quorums share a master. So this property of one master
-//! gives mutual exclusion on any number of them. The other masters are left arbitrary: a client may extend and restore at
-//! any time, as if they kept its lease alive. Restarts, failovers, acquisitions and extensions are unbounded.
+//! A valid lease rests on unexpired grants from a quorum, and two quorums share a master. So this
+//! property of one master gives mutual exclusion on any number of them. The other masters are left
+//! arbitrary: a client may extend and restore at any time, as if they kept its lease alive.
+//! Restarts, failovers, acquisitions and extensions are unbounded.
 //!
-//! Clients know each server's true age, and the overlap that it inherits. A real client may take it for younger, and then counts
-//! fewer votes. A release reaches every server; a key that it misses could only refuse more. `stale.rs` adds such keys.
+//! Clients know each server's true age, and the overlap that it inherits. A real client may take it
+//! for younger, and then counts fewer votes. A release reaches every server; a key that it misses
+//! could only refuse more. `stale.rs` adds such keys.
 
 mod client;
 mod margin;
@@ -62,7 +64,8 @@ struct Reclaim {
     snapshots: bool,
     /// The second client's release may reach only the old primary.
     missed_releases: bool,
-    /// The first client releases the stale tokens that it reads (S24), if these checks pass when the answer arrives.
+    /// The first client releases the stale tokens that it reads (S24), if these checks pass when
+    /// the answer arrives.
     cleanup: Option<Checks>,
     mistake: Option<Mistake>,
 }

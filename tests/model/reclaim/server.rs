@@ -1,4 +1,5 @@
-//! What servers do: execute commands, and take each other's place. Overlaps and quarantines come from the core's `History`.
+//! What servers do: execute commands, and take each other's place. Overlaps and quarantines come
+//! from the core's `History`.
 
 use redquorum::core::Overlaps;
 

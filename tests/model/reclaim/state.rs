@@ -30,7 +30,8 @@ pub(super) struct State {
     pub saved: [u8; TOKENS],
     /// The first client's read of the key (S24).
     pub read: Option<Read>,
-    /// The tokens for which it has sent a release. That may reach any server, at any time, and more than once.
+    /// The tokens for which it has sent a release. That may reach any server, at any time, and more
+    /// than once.
     pub targets: [bool; TOKENS],
 }
 
@@ -50,7 +51,8 @@ pub(super) struct Server {
     pub lingers: u8,
     /// The ticks left of each token's key or share.
     pub keys: [u8; TOKENS],
-    /// Whether its fencing counter has reached every token so far; `None` if it has not counted yet.
+    /// Whether its fencing counter has reached every token so far; `None` if it has not counted
+    /// yet.
     pub counter_is_ahead: Option<bool>,
 }
 
@@ -64,7 +66,8 @@ pub(super) struct Client {
     pub vote: u8,
     /// Whether it ever had a grant. Only the mistake that relies on this tracks it.
     pub had_grant: bool,
-    /// The ticks for which its acquisition may still be won on the other masters. Only S24 tracks it.
+    /// The ticks for which its acquisition may still be won on the other masters. Only S24 tracks
+    /// it.
     pub undecided: u8,
     pub requests: [Option<Request>; 2],
 }

@@ -1,4 +1,5 @@
-//! The state of three masters, and of what the clients know of them. Times are the ticks left, unless they say otherwise.
+//! The state of three masters, and of what the clients know of them. Times are the ticks left,
+//! unless they say otherwise.
 
 use super::Faults;
 use crate::grant::StoredGrant;

@@ -13,7 +13,8 @@ use crate::support::shards::Shards;
 use crate::support::wait::{LONG_TTL, eventually, finished};
 use crate::support::{self, client, inspect};
 
-/// Runs a test on the only worker thread. The task that sends can't run beside it, so all that it asks for at once queues up.
+/// Runs a test on the only worker thread. The task that sends can't run beside it, so all that it
+/// asks for at once queues up.
 async fn on_the_worker(test: impl Future<Output = ()> + Send + 'static) {
     tokio::spawn(unconstrained(test)).await.unwrap();
 }

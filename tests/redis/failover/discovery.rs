@@ -25,7 +25,8 @@ async fn both_acquire(running: &Redlock, builder: &Builder) {
     }
 }
 
-/// A primary, and three sentinels behind proxies. They can't use the channel on which they would meet, so the listed ones decide.
+/// A primary, and three sentinels behind proxies. They can't use the channel on which they would
+/// meet, so the listed ones decide.
 async fn watched() -> (Server, Vec<Server>, Vec<Proxy>, Builder) {
     let acl = "--user default on nopass ~* resetchannels &redquorum:* +@all";
     let primary = Server::start_with(&Vec::from_iter(acl.split(' '))).await;

@@ -138,7 +138,8 @@ async fn the_forecast_of_a_crash_names_the_sentinels_timeout_although_no_replica
     );
 }
 
-/// `SENTINEL REPLICAS` omits it, but the other sentinels can promote it. The second client may not ask for the number of replicas.
+/// `SENTINEL REPLICAS` omits it, but the other sentinels can promote it. The second client may not
+/// ask for the number of replicas.
 #[tokio::test]
 async fn s23_a_replica_that_is_not_announced_is_not_heard() {
     let mut group = Watched::with_hidden_replica().await;

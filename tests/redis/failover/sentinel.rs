@@ -26,7 +26,8 @@ fn builder(sentinels: &[String]) -> Builder {
 /// The owner before, and the greatest fencing token so far.
 pub type Last = Arc<Mutex<(Option<LeaseHandle>, u64)>>;
 
-/// Takes the lock again and again, every other time with a fencing token; no two may have it at a time.
+/// Takes the lock again and again, every other time with a fencing token; no two may have it at a
+/// time.
 pub fn works(redlock: Redlock, last: Last) -> JoinHandle<()> {
     tokio::spawn(async move {
         for turn in 0.. {
@@ -68,7 +69,8 @@ impl Failure {
     pub const ALL: [Self; 3] = [Self::Killed, Self::Stopped, Self::CutOff];
 }
 
-/// Waits until this server grants the lock. It may have the key of an owner before, from the primary before.
+/// Waits until this server grants the lock. It may have the key of an owner before, from the
+/// primary before.
 async fn until_granted(primary: &Server) {
     let owner = async || -> Option<String> {
         let owner: Option<Option<String>> = answer(primary, redis::cmd("GET").arg("a")).await;
@@ -139,8 +141,8 @@ async fn s13_after_a_failover_there_is_a_pause_and_never_a_second_owner() {
     fail_over(&[Failure::Stopped]).await;
 }
 
-/// As if both were cut off from the sentinels and the other replica: the old primary misses nothing, and grants locks for
-/// ever.
+/// As if both were cut off from the sentinels and the other replica: the old primary misses
+/// nothing, and grants locks for ever.
 #[tokio::test]
 async fn s13_an_old_primary_that_keeps_a_replica_is_not_asked_any_more() {
     let group = Group::start().await;

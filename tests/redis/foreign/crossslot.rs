@@ -1,4 +1,5 @@
-//! A sharded service behind one address, which answers `CROSSSLOT`. A cluster node with all slots imitates it.
+//! A sharded service behind one address, which answers `CROSSSLOT`. A cluster node with all slots
+//! imitates it.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::support::kind::Kind;
 use crate::support::shards::Shards;
 use crate::support::wait::LIMIT;
 
-/// Every request has one attempt. That after a dropped guard succeeds only if it does not overtake the release.
+/// Every request has one attempt. That after a dropped guard succeeds only if it does not overtake
+/// the release.
 async fn acquire_repeatedly(redlock: &Redlock, kind: Kind, name: String) {
     for turn in 0..6 {
         let (kind, name) = match kind {

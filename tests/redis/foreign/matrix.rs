@@ -1,6 +1,7 @@
 //! Every operation, with every type of data at every key that it touches.
 //!
-//! A seed decides which cases run side by side, and which masters have the data. `SEED=7` sets another.
+//! A seed decides which cases run side by side, and which masters have the data. `SEED=7` sets
+//! another.
 
 use std::collections::HashSet;
 use std::panic::AssertUnwindSafe;
@@ -30,7 +31,8 @@ const CONCURRENCY: usize = 24;
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s21_no_operation_changes_or_shows_data() {
     let log = tempfile::NamedTempFile::new().unwrap();
-    // While there is only one dispatcher, tracing disables the events that another thread reaches first.
+    // While there is only one dispatcher, tracing disables the events that another thread reaches
+    // first.
     let _second = tracing::Dispatch::new(NoSubscriber::new());
     let subscriber = tracing_subscriber::fmt().with_max_level(LevelFilter::TRACE);
     let _logging = set_default(subscriber.with_writer(log.reopen().unwrap()).finish());
@@ -72,7 +74,8 @@ pub fn cases(select: impl Fn(Kind, Operation) -> bool) -> Vec<(Kind, Operation, 
     cases
 }
 
-/// Runs the cases on three masters, which clients reach at `urls`. Panics with a list of all that failed.
+/// Runs the cases on three masters, which clients reach at `urls`. Panics with a list of all that
+/// failed.
 pub async fn run(
     fleet: &Fleet,
     urls: &[String],

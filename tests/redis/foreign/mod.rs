@@ -1,6 +1,7 @@
 //! Locks beside an application's own data (S21).
 //!
-//! The tests have multi-thread runtimes. On any other, their connections would load the library's one thread, which all tests share.
+//! The tests have multi-thread runtimes. On any other, their connections would load the library's
+//! one thread, which all tests share.
 
 mod acl;
 mod case;

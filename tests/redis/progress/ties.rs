@@ -46,7 +46,8 @@ async fn each_tie_has_one_winner(ties: usize, clients: Clients) {
     });
     let old = join_all(zones.clone().map(client::connect)).await;
     fleet[0].stop();
-    // One thread serves all clients and proxies. The handshakes of ten ties would keep it busy for half of a round's timeout.
+    // One thread serves all clients and proxies. The handshakes of ten ties would keep it busy for
+    // half of a round's timeout.
     let concurrent = match clients {
         Clients::New => 1,
         Clients::Old => 10,

@@ -129,7 +129,8 @@ async fn s20_a_long_lock_keeps_out_a_client_with_a_shorter_quarantine_until_it_i
 async fn keeps_out_a_shorter_quarantine(count: usize) {
     let mut fleet = Fleet::start(count).await;
     let builder = short_quarantine(fleet.urls());
-    // So the extension returns only when each master has granted it. On one that has not, a missing key is repaired and is no loss.
+    // So the extension returns only when each master has granted it. On one that has not, a missing
+    // key is repaired and is no loss.
     let holder = connect(builder.clone().quorum(count)).await;
     let lock = long_lock(&holder).await;
     for master in fleet.iter_mut().take(count / 2 + 1) {
@@ -139,7 +140,8 @@ async fn keeps_out_a_shorter_quarantine(count: usize) {
     let other = connect(builder).await.lock("a").try_once().await;
     assert!(matches!(other, Err(LockError::Taken { .. })), "{other:?}");
 
-    // The replies to this follow those to the reclaims. For this lock's TTL the master is still in quarantine.
+    // The replies to this follow those to the reclaims. For this lock's TTL the master is still in
+    // quarantine.
     until_all_vote(&holder).await;
     fleet[0].run("DEL a").await;
     let loss = finished(lock.lost()).await;

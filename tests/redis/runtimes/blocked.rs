@@ -57,7 +57,8 @@ fn s09_a_master_is_given_the_key_back_while_the_holders_runtime_stands_still() {
     idle.block_on(lock.release()).unwrap();
 }
 
-/// What is to be given back waits in the connection of a runtime that is idle, and the release goes another way.
+/// What is to be given back waits in the connection of a runtime that is idle, and the release goes
+/// another way.
 #[test]
 fn s07_no_key_is_given_back_after_its_release() {
     let (lasting, fleet) = masters();

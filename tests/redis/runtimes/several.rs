@@ -1,5 +1,6 @@
-//! One `Redlock` in several runtimes. Each multi-thread runtime has connections of its own, and what must go on runs on
-//! the library's own thread: so it makes no difference to a lock which runtimes are idle, or have ended.
+//! One `Redlock` in several runtimes. Each multi-thread runtime has connections of its own, and
+//! what must go on runs on the library's own thread: so it makes no difference to a lock which
+//! runtimes are idle, or have ended.
 
 use std::thread;
 use std::time::Duration;

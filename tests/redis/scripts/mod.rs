@@ -120,7 +120,8 @@ async fn s09_s10_an_extension_needs_its_token_and_never_shortens_the_key() {
     assert!(tracked);
 }
 
-/// The first process in the queue that is there is woken, and is not woken again if it does not react.
+/// The first process in the queue that is there is woken, and is not woken again if it does not
+/// react.
 #[tokio::test]
 async fn a_release_wakes_the_first_live_process_once() {
     let server = Server::start().await;

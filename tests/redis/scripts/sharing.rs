@@ -59,8 +59,8 @@ async fn readers_share_a_key_and_give_way_to_writers() {
     assert!(is_bounded);
 }
 
-/// A share is given back by the script that takes one. By the time that it arrives, the share may be there,
-/// and have been extended to more.
+/// A share is given back by the script that takes one. By the time that it arrives, the share may
+/// be there, and have been extended to more.
 #[tokio::test]
 async fn s10_a_share_that_is_given_back_late_is_not_shortened() {
     let server = Server::start().await;

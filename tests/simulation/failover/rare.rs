@@ -31,7 +31,8 @@ fn p1_a_demoted_primary_syncs_at_once() {
     });
 }
 
-/// The first failover may fall into an extension, which then can't tell on which server its margin is.
+/// The first failover may fall into an extension, which then can't tell on which server its margin
+/// is.
 #[test]
 fn p1_an_extension_spans_the_first_of_two_failovers() {
     run_first(4, |plan| match &*plan.failovers {

@@ -47,7 +47,8 @@ pub(crate) fn reply(world: &World, node: usize, words: &[Vec<u8>]) -> Reply {
     }
 }
 
-/// For how long a sentinel has not heard from a node that it hears once in a period, until a crash or a partition.
+/// For how long a sentinel has not heard from a node that it hears once in a period, until a crash
+/// or a partition.
 fn silence(world: &World, sentinel: usize, other: usize, period: Duration) -> Duration {
     let last = Plan::of_world(world).last();
     let is_cut_off = |node| node == last.old || node == SENTINELS[0];

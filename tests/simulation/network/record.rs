@@ -7,8 +7,8 @@ use crate::clock::now;
 use crate::setting::ENDPOINT_OVERLAP;
 use crate::timeline::Timeline;
 
-/// The most round trips that a connection needs before its first command: TCP, `HELLO`, `INFO`, `CONFIG`, the marker, and
-/// releases that are owed.
+/// The most round trips that a connection needs before its first command: TCP, `HELLO`, `INFO`,
+/// `CONFIG`, the marker, and releases that are owed.
 pub(crate) const HANDSHAKE_TRIPS: u32 = 6;
 
 /// How one master works for one client, over one set of connections.
@@ -33,7 +33,8 @@ impl Network {
         &self.paths[client][master].history[set as usize]
     }
 
-    /// Since when this set of a client's connections exists. It has none of those of an earlier process or runtime.
+    /// Since when this set of a client's connections exists. It has none of those of an earlier
+    /// process or runtime.
     pub(crate) fn set_started_at(&self, client: usize, set: Set) -> Duration {
         match set {
             Set::Caller => self.started_at[client].max(self.runtime_started_at[client]),

@@ -1,4 +1,5 @@
-//! A runtime without a clock. Its tasks take their timers from another runtime, and spawn on that one.
+//! A runtime without a clock. Its tasks take their timers from another runtime, and spawn on that
+//! one.
 
 use std::future::poll_fn;
 use std::mem;

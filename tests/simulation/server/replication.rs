@@ -18,7 +18,8 @@ const WRITES: [&str; 8] = [
 ];
 
 pub(crate) struct Replication {
-    /// `master_replid`: new in each process, and after each promotion. A replica has that of its primary.
+    /// `master_replid`: new in each process, and after each promotion. A replica has that of its
+    /// primary.
     pub(crate) id: String,
     /// The id before that and the offset at which it ended, after a promotion or a partial resync.
     pub(crate) previous: Option<(String, u64)>,
@@ -56,7 +57,8 @@ impl Server {
         };
     }
 
-    /// Takes a primary's keys in place of its own, and notifies the clients that track those that change.
+    /// Takes a primary's keys in place of its own, and notifies the clients that track those that
+    /// change.
     pub(crate) fn replace_keys(&mut self, mut keys: BTreeMap<Vec<u8>, Entry>, now: u64) {
         let own = self.store.living(now).map(|(key, _)| key.clone());
         for key in own

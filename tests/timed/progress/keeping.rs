@@ -22,7 +22,8 @@ const TTL: Duration = Duration::from_secs(10);
 /// When the masters fail, in milliseconds: just after the second extension of the oldest locks.
 const FAULT: u32 = 6_800;
 
-/// When locks are requested. The fault comes around their second extension, their first, and their grant.
+/// When locks are requested. The fault comes around their second extension, their first, and their
+/// grant.
 const REQUESTS: [u32; 12] = [
     0, 130, 1_800, 3_400, 3_465, 5_000, 6_700, 6_780, 6_795, 6_799, 6_801, 6_900,
 ];

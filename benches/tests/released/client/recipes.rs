@@ -62,7 +62,8 @@ impl<'a> Recipes<'a> {
     }
 }
 
-/// Answers whether the section ran. `mode` is `from-start` or `until-success`, and `result` is `ok` or `fail`.
+/// Answers whether the section ran. `mode` is `from-start` or `until-success`, and `result` is `ok`
+/// or `fail`.
 async fn run(once: Once, mode: &str, result: &str) -> Value {
     let once = match mode {
         "from-start" => once,

@@ -23,7 +23,8 @@ async fn run(host: &Host, arguments: &str) -> Ran {
     host.run(&format!("redquorum run {arguments}")).await
 }
 
-/// Runs the case for each mode at the same time, on a job of its own: its arguments are the job's name and flags, and its name.
+/// Runs the case for each mode at the same time, on a job of its own: its arguments are the job's
+/// name and flags, and its name.
 async fn in_each_mode(case: impl AsyncFn(&str, &str)) {
     join_all(MODES.iter().enumerate().map(async |(number, mode)| {
         let name = format!("job{number}");
@@ -204,7 +205,8 @@ async fn quiet_reports_a_job_that_an_earlier_run_blocks() {
         host.wait_for(&format!("{name}.err"), text).await;
     })
     .await;
-    // The commands poll their own few keys, and not the 1 024 permits that a semaphore of that name could have.
+    // The commands poll their own few keys, and not the 1 024 permits that a semaphore of that name
+    // could have.
     let reads = fleet[0].commandstats("pttl").await;
     assert!((1..10_000).contains(&reads), "{reads}");
 }
@@ -228,7 +230,8 @@ async fn quiet_reports_a_run_for_the_same_name_that_began_long_ago() {
     }
 }
 
-/// The `unlock` line is for the name that the command computes, so this also checks that against the library's.
+/// The `unlock` line is for the name that the command computes, so this also checks that against
+/// the library's.
 #[tokio::test]
 async fn quiet_reports_a_half_written_marker_with_the_command_that_removes_it() {
     let (host, fleet) = Host::with_masters(1).await;
@@ -253,7 +256,8 @@ async fn quiet_reports_a_half_written_marker_with_the_command_that_removes_it() 
     .await;
 }
 
-/// A waiter for the same run takes the job's lock again and again, only to be refused by the marker.
+/// A waiter for the same run takes the job's lock again and again, only to be refused by the
+/// marker.
 #[tokio::test]
 async fn quiet_reports_a_half_written_marker_while_another_host_has_the_lock() {
     let (host, fleet) = Host::with_masters(1).await;

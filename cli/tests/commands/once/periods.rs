@@ -1,4 +1,5 @@
-//! Six hosts start a job in each of many periods, while up to two of five masters are killed or stopped.
+//! Six hosts start a job in each of many periods, while up to two of five masters are killed or
+//! stopped.
 
 use std::time::{Duration, Instant};
 
@@ -37,7 +38,8 @@ struct Period {
     starts: Vec<usize>,
 }
 
-/// Each period has its own length and so its own marker. With the wall clock, a slow host would slip into the next period unseen.
+/// Each period has its own length and so its own marker. With the wall clock, a slow host would
+/// slip into the next period unseen.
 fn once_per(period: usize) -> String {
     format!("--once-per {}s", 300 * 86_400 + period)
 }
@@ -47,7 +49,8 @@ fn command(program: &str, period: usize, flags: &str, host: usize) -> String {
     format!("exec {program} run job{job} {flags} --ttl 2s -q -- sh job {period} {host}")
 }
 
-/// A third of the runs fail or are killed. The first periods have one of each, so that a short test has them too.
+/// A third of the runs fail or are killed. The first periods have one of each, so that a short test
+/// has them too.
 fn plan(period: usize) -> String {
     let fates = (0..HOSTS).map(|run| match (period, run, random() % 6) {
         (0, 0, _) => "kill\n",
@@ -91,7 +94,8 @@ async fn disturb(fleet: &mut Fleet, faults: &mut usize) {
     }
 }
 
-/// Runs `line(period, host)` on all hosts at once. After the last period, one host asks for each of them again.
+/// Runs `line(period, host)` on all hosts at once. After the last period, one host asks for each of
+/// them again.
 async fn run_periods(count: usize, line: impl Fn(usize, usize) -> String) -> Vec<Period> {
     // Markers outlive a restart only on masters that keep their data.
     let mut fleet = Fleet::start_with(MASTERS, DURABLE).await;

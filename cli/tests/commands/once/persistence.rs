@@ -1,4 +1,5 @@
-//! What `status` and `run` say about the markers of runs, beside what becomes of the markers on real servers.
+//! What `status` and `run` say about the markers of runs, beside what becomes of the markers on
+//! real servers.
 
 use futures::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
@@ -59,7 +60,8 @@ async fn end(server: &Server, signal: Signal) {
     eventually("the server ends", async || !is_running(pid)).await;
 }
 
-/// Compares the forecasts with `expected`, and with what happens when the servers restart in turn, and together.
+/// Compares the forecasts with `expected`, and with what happens when the servers restart in turn,
+/// and together.
 async fn check(setups: [&[&str]; 3], expected: [&str; 2]) {
     let (host, mut servers) = start(setups).await;
     let forecasts = forecasts(&host).await;
