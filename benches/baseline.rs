@@ -57,7 +57,8 @@ impl Baseline {
 
         let mut takes = self.to_all(&set);
         let quorum = self.masters.len() / 2 + 1;
-        let (mut grants, mut others) = (0, 0);
+        let mut grants = 0;
+        let mut others = 0;
         while grants < quorum {
             match takes.next().await {
                 Some(Ok(Value::Okay)) => grants += 1,

@@ -127,7 +127,8 @@ impl Figure {
 
 impl fmt::Display for Figure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, subject) = (&self.name, self.subject.to_string());
+        let name = &self.name;
+        let subject = self.subject.to_string();
         write!(f, "  {name:<24} {subject:<22} {:>10.3} ", self.value)?;
         write!(f, "{}", self.unit)?;
         if let (Some(base), Some([least, ratio, greatest])) = (&self.base, self.ratio) {
@@ -140,7 +141,8 @@ impl fmt::Display for Figure {
             write!(f, " [{bar}: {}]", if *reached { "pass" } else { "MISS" })?;
         }
         if let Some(failure) = self.failures.first() {
-            let (failed, turns) = (self.failures.len(), self.turns);
+            let failed = self.failures.len();
+            let turns = self.turns;
             write!(f, " [nothing in {failed} of {turns} turns: {failure}]")?;
         }
         Ok(())

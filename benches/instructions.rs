@@ -57,7 +57,8 @@ async fn main() {
 /// Each task has a resource of its own.
 async fn run(client: &Client, tasks: usize, cycles: usize) {
     let tasks = (0..tasks).map(|task| {
-        let (client, resource) = (client.clone(), format!("bench:instructions:{task}"));
+        let client = client.clone();
+        let resource = format!("bench:instructions:{task}");
         async move {
             for _ in 0..cycles {
                 let cycle = client.hold(&resource, TTL, async {}).await;

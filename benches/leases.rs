@@ -1,4 +1,5 @@
-//! Many locks in one process, on five real masters with the default settings: what kept leases cost, and what overload does.
+//! Many locks in one process, on five real masters with the default settings: what kept leases
+//! cost, and what overload does.
 //!
 //! `cargo bench -p redquorum-benches --bench leases`, or `make bench`.
 
@@ -51,8 +52,8 @@ async fn main() -> ExitCode {
             match row {
                 "overload" => overload(&client(&fleet), options.length() / 3).await,
                 "waiters" => {
-                    let (few, mut many) =
-                        (waiters(&fleet, 5_000).await, waiters(&fleet, 50_000).await);
+                    let few = waiters(&fleet, 5_000).await;
+                    let mut many = waiters(&fleet, 50_000).await;
                     many.iter_mut()
                         .zip(&few)
                         .for_each(|(many, few)| many.compare("5000", few));
@@ -133,9 +134,11 @@ async fn cycle(redlock: Redlock, number: usize, served: Arc<AtomicUsize>) {
 
 /// Cycles a second of 512 tasks.
 async fn peak_rate(redlock: &Redlock) -> f64 {
-    let (began, served) = (Instant::now(), Arc::new(AtomicUsize::new(0)));
+    let began = Instant::now();
+    let served = Arc::new(AtomicUsize::new(0));
     let tasks = (0..512).map(|number| {
-        let (redlock, served) = (redlock.clone(), served.clone());
+        let redlock = redlock.clone();
+        let served = served.clone();
         async move {
             while began.elapsed() < 3 * SECOND {
                 cycle(redlock.clone(), number, served.clone()).await;
@@ -150,8 +153,12 @@ async fn peak_rate(redlock: &Redlock) -> f64 {
 async fn overload(redlock: &Redlock, length: Duration) -> Vec<Reading> {
     let leases = leases(redlock, 1_000).await;
     let peak = peak_rate(redlock).await;
-    let (began, served, heap_before) = (Instant::now(), Arc::new(AtomicUsize::new(0)), heap());
-    let (mut offered, mut most_heap, mut tasks) = (0, 0.0_f64, JoinSet::new());
+    let began = Instant::now();
+    let served = Arc::new(AtomicUsize::new(0));
+    let heap_before = heap();
+    let mut offered = 0;
+    let mut most_heap = 0.0_f64;
+    let mut tasks = JoinSet::new();
     while began.elapsed() < length {
         let due = (10.0 * peak * began.elapsed().as_secs_f64()) as usize;
         for number in (offered..due).take(20_000) {
@@ -191,7 +198,8 @@ async fn waiters(fleet: &Fleet, count: usize) -> Vec<Reading> {
     let holder = Redlock::builder()
         .masters(fleet.urls())
         .restart_quarantine(false);
-    let (holder, waiter) = (holder.build().expect("five masters"), client(fleet));
+    let holder = holder.build().expect("five masters");
+    let waiter = client(fleet);
     let name = |number: usize| format!("waited:{count}:{number}");
     let held = (0..count).map(|number| holder.lock(name(number)).ttl(300 * SECOND).into_future());
     let held = stream::iter(held).buffer_unordered(256);
@@ -203,7 +211,8 @@ async fn waiters(fleet: &Fleet, count: usize) -> Vec<Reading> {
     });
     let tasks: JoinSet<bool> = tasks.collect();
     sleep(5 * SECOND).await;
-    let (heap, released) = (heap() - heap_before, Instant::now());
+    let heap = heap() - heap_before;
+    let released = Instant::now();
     drop(held);
     let served = tasks
         .join_all()

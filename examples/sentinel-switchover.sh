@@ -6,6 +6,22 @@
 # The logins come from REDIS_USER and REDIS_PASSWORD, and SENTINEL_USER and SENTINEL_PASSWORD.
 # It needs bash 5, timeout, and Redis 6.2 or later. See "Redis Sentinel" in docs/runbook.md.
 #
+# It logs in as an administrator, pauses all writes, and waits until every replica has caught up.
+# Then it lets the sentinel promote one, and makes the other servers follow it. It gives up if the
+# failover has not begun after a second of that pause. The key sentinel-switchover:<primary> keeps a
+# second script out for 5 s. If the script stalls for 2 s after it has asked for the failover, it
+# exits with 2, and new locks pause for the full 20 s.
+#
+# While it changes the roles, it ignores Ctrl-C and SIGTERM. After a SIGKILL, the pause ends within
+# 3 s, and the sentinels may carry out a plain failover. Then use CONFIG SET and CONFIG REWRITE to
+# restore repl-ping-replica-period on the old primary, which the script raises during the pause.
+#
+# In 30 runs at random moments, none had the full pause, lost a lock or repeated a job. In every
+# second run, a replica lagged by 0.3 s. That was Redis 7.0 with two replicas on loopback and two
+# cores, under 20 requests a second:
+#
+#     cargo test --test failover thirty -- --ignored --nocapture
+#
 # Exit status: 0 done, 1 refused, 2 the failover was requested and the group needs a look.
 set -uo pipefail
 

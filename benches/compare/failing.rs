@@ -10,10 +10,11 @@ use redquorum_benches::{Figure, Masters, Options, take_turns};
 use crate::clients::{ALL, USUAL, connect};
 use crate::sample::Sample;
 
-/// None to three of the masters fail. With three, no quorum is left: how soon does a subject say so?
-/// The baseline awaits the release by all masters, and fails as soon as one of them does.
+/// None to three of the masters fail. With three, no quorum is left: how soon does a subject say
+/// so? The baseline awaits the release by all masters, and fails as soon as one of them does.
 pub async fn measure(fail: fn(&mut Server), options: &Options) -> Vec<Figure> {
-    let (mut fleets, mut clients) = (Vec::new(), Vec::new());
+    let mut fleets = Vec::new();
+    let mut clients = Vec::new();
     for failing in 0..=3 {
         let mut fleet = Fleet::start(5).await;
         let wait = if failing < 3 { USUAL } else { Wait::No };

@@ -26,7 +26,8 @@ impl Sample {
         let began = Instant::now();
         let tasks = (0..tasks).map(|task| cycles(client.clone(), task, length));
         let mut running: JoinSet<_> = tasks.collect();
-        let (mut times, mut failures) = (Vec::new(), Vec::new());
+        let mut times = Vec::new();
+        let mut failures = Vec::new();
         while let Some(task) = running.join_next().await {
             match task {
                 Ok((of_task, failed)) => {
@@ -71,7 +72,8 @@ impl Sample {
 /// How long cycles took, and how long it took until others failed, with the reasons.
 async fn cycles(client: Client, task: usize, length: Duration) -> (Vec<f64>, Vec<(f64, String)>) {
     let mut resource = format!("bench:{}:{task}", client.subject);
-    let (mut times, mut failures) = (Vec::new(), Vec::new());
+    let mut times = Vec::new();
+    let mut failures = Vec::new();
     let began = Instant::now();
     loop {
         if client.subject == Subject::DistributedLockRedis {

@@ -147,9 +147,10 @@ async fn contend(client: Client, task: usize, job: Job, term: Term) -> Vec<Tenur
         };
         let section = async {
             tenure.granted = Some(clock::now());
-            match job.blocks {
-                true => thread::sleep(length),
-                false => sleep(length).await,
+            if job.blocks {
+                thread::sleep(length);
+            } else {
+                sleep(length).await;
             }
             tenure.left = clock::now();
         };

@@ -1,4 +1,5 @@
-//! Permits and several resources beside the plain lock, and one lock that is shared with another library.
+//! Permits and several resources beside the plain lock, and one lock that is shared with another
+//! library.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -206,7 +207,8 @@ impl Outcome {
         100.0 * held / permits as f64 / (self.term.until - self.term.from)
     }
 
-    /// The longest wait of the same tasks at an ideal semaphore that serves them in order of arrival, in milliseconds.
+    /// The longest wait of the same tasks at an ideal semaphore that serves them in order of
+    /// arrival, in milliseconds.
     fn longest_wait_in_order(&self, permits: usize) -> f64 {
         let tenures = self.tenures.iter().flatten();
         let sections: BTreeMap<_, _> = tenures
@@ -216,7 +218,9 @@ impl Outcome {
             .into_values()
             .map(|section| (0.0, section))
             .collect();
-        let (mut holding, mut now, mut longest) = (Vec::new(), 0.0, 0.0_f64);
+        let mut holding = Vec::new();
+        let mut now = 0.0;
+        let mut longest = 0.0_f64;
         while now < self.term.until - self.term.from {
             while holding.len() < permits
                 && let Some((asked, section)) = waiting.pop_front()

@@ -39,7 +39,8 @@ pub async fn for_a_release(options: &Options) -> Vec<Figure> {
         let masters = Masters::Healthy;
         // When one process releases the lock, the other waits. The first one pauses for longer than
         // rslock does between two attempts, so that it does not have the lock again.
-        let (two, one) = (Contest(&[1, 1], 250, 220), Contest(&[1], 0, 10));
+        let two = Contest(&[1, 1], 250, 220);
+        let one = Contest(&[1], 0, 10);
         let gaps = two.hold(subject, masters, options).await.gaps();
         let free = one.hold(subject, masters, options).await.waits();
         let free = Reading::new("free acquire", Less("ms"), Ok(median(&free)));
@@ -65,7 +66,8 @@ pub async fn for_an_expiry(options: &Options) -> Vec<Figure> {
 
 async fn connect(subject: Subject) -> (Fleet, Client) {
     let fleet = Fleet::start(5).await;
-    let (urls, masters) = (fleet.urls(), Masters::Healthy);
+    let urls = fleet.urls();
+    let masters = Masters::Healthy;
     (fleet, subject.connect(&urls, masters, Wait::Forever).await)
 }
 
@@ -83,12 +85,14 @@ async fn wait(tasks: usize, locks: usize, subject: Subject, options: &Options) -
     let _waiting: JoinSet<_> = waiting.collect();
     sleep(SETTLING).await;
 
-    let (commands_before, cpu_before) = (commands(&fleet).await, clock::cpu());
+    let commands_before = commands(&fleet).await;
+    let cpu_before = clock::cpu();
     sleep(options.length()).await;
     let cpu = (clock::cpu() - cpu_before) / options.seconds;
     let commands = commands(&fleet).await.into_iter().zip(commands_before);
     let commands = sorted(commands.map(|(after, before)| (after - before) / options.seconds));
-    let (busiest, all) = (commands[commands.len() - 1], commands.iter().sum::<f64>());
+    let busiest = commands[commands.len() - 1];
+    let all = commands.iter().sum::<f64>();
     let mut another = time_of_another(&client).await;
     another.compare("before", &before);
     [
@@ -111,8 +115,9 @@ async fn abandon(locks: &[String], ttl: u64, fleet: &Fleet) {
     }
 }
 
-/// How many commands clients have sent to each master so far. The server also counts what scripts call. Clients send `PTTL`
-/// alone, and the script that joins a queue calls `PTTL` and `TIME` once. Each `CLIENT CACHING` comes with a `GET`.
+/// How many commands clients have sent to each master so far. The server also counts what scripts
+/// call. Clients send `PTTL` alone, and the script that joins a queue calls `PTTL` and `TIME` once.
+/// Each `CLIENT CACHING` comes with a `GET`.
 async fn commands(fleet: &Fleet) -> Vec<f64> {
     let mut counts = Vec::new();
     for master in fleet.iter() {
@@ -130,7 +135,8 @@ async fn commands(fleet: &Fleet) -> Vec<f64> {
 
 /// The mean time in which a lock is taken and released that nobody else wants.
 async fn time_of_another(client: &Client) -> Reading {
-    let (began, mut cycles) = (clock::now(), 0.0);
+    let began = clock::now();
+    let mut cycles = 0.0;
     // Beside thousands of waiters that poll, a cycle can take seconds.
     let _ = timeout(Duration::from_secs(2), async {
         while cycles < 100.0 {

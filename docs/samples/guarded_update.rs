@@ -17,7 +17,8 @@ pub const READ: &str = "UPDATE stock SET fence = :token
 pub const UPDATE: &str = "UPDATE stock SET amount = :amount, fence = :token
     WHERE id = :id AND fence <= :token";
 
-/// Reads the amount. From then on, former holders can't change it. `None` if there is a later holder, or no such row.
+/// Reads the amount. From then on, former holders can't change it. `None` if there is a later
+/// holder, or no such row.
 pub fn amount(db: &Connection, id: &str, fencing_token: u64) -> Result<Option<i64>> {
     let token = i64::try_from(fencing_token).expect("a fencing token is below 2^53");
     let params = named_params! { ":id": id, ":token": token };

@@ -76,7 +76,7 @@ async fn checkout(mut shop: Shop, order: u64) -> Result<String, CheckoutError> {
             return Ok(receipt);
         }
         lease.reserve(CHARGE_TIMEOUT).await?;
-        // If the process dies before the write below, a retry gets the same charge from the provider.
+        // If the process dies before the write below, the provider won't charge a retry again.
         let idempotency_key = format!("order-{order}");
         let receipt = shop.provider.charge(order, idempotency_key).await?;
         // The customer has paid, so keep trying until the store knows.

@@ -11,6 +11,7 @@ groups:
           description: >-
             Search this instance's log for "held for a minute", to get the lock's name.
             `redquorum top` shows whether others wait. If the work hangs, restart the instance.
+            A drain keeps the hung lock until shortly before its limit.
 
       - alert: RedquorumLockLost
         # `increase` misses a loss before the first scrape, so in a new process any loss counts.

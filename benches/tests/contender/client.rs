@@ -1,5 +1,6 @@
-//! A released client with default settings, for the tests in `cli/tests/failover/`. Its arguments are `sentinel`, `cluster` or
-//! `masters`, their URLs, and the locks to wait for. It prints the name of each lock that it gets, and releases it.
+//! A released client with default settings, for the tests in `cli/tests/failover/`. Its arguments
+//! are `sentinel`, `cluster` or `masters`, their URLs, and the locks to wait for. It prints the
+//! name of each lock that it gets, and releases it.
 
 use redquorum::{Redlock, Wait};
 use tokio::task::JoinSet;
@@ -7,7 +8,8 @@ use tokio::task::JoinSet;
 #[tokio::main(worker_threads = 1)]
 async fn main() {
     let mut arguments = std::env::args().skip(1);
-    let (topology, urls) = (arguments.next().unwrap(), arguments.next().unwrap());
+    let topology = arguments.next().unwrap();
+    let urls = arguments.next().unwrap();
     let builder = match topology.as_str() {
         "sentinel" => Redlock::builder().sentinel("redis://mymaster", urls.split(',')),
         "cluster" => Redlock::builder().cluster(urls.split(','), 3),

@@ -23,7 +23,8 @@ const WORKERS: usize = 4;
 /// How often every worker must get the lock before the next one is replaced.
 const SALES_PER_STAGE: usize = 10;
 
-/// From reading the counter to writing it. With the pauses, the lock is held for about half of the time.
+/// From reading the counter to writing it. With the pauses, the lock is held for about half of the
+/// time.
 const WORK: Duration = Duration::from_millis(10);
 
 /// The pauses between sales are random, so that workers without a common lock can't fall into step.
@@ -121,7 +122,9 @@ impl Worker {
         let sales = Arc::new(AtomicUsize::new(0));
         let is_stopped = Arc::new(AtomicBool::new(false));
         let task = tokio::spawn({
-            let (shop, sales, is_stopped) = (shop.clone(), sales.clone(), is_stopped.clone());
+            let shop = shop.clone();
+            let sales = sales.clone();
+            let is_stopped = is_stopped.clone();
             async move {
                 while !is_stopped.load(SeqCst) {
                     let work = async {

@@ -92,7 +92,8 @@ async fn a_read_lock_and_a_released_writer_exclude_each_other() {
     }
 }
 
-/// Consecutive tokens show that each version continues the stored counter instead of starting from the clock.
+/// Consecutive tokens show that each version continues the stored counter instead of starting from
+/// the clock.
 #[tokio::test]
 async fn s16_all_versions_continue_one_fencing_counter() {
     let fleet = Fleet::start(1).await;
@@ -113,7 +114,8 @@ async fn on_a_busy_lock_tokens_increase_and_no_version_starves() {
     const GRANTS: usize = 600;
     for release in RELEASES {
         let fleet = Fleet::start(3).await;
-        let (is_held, tokens) = (Cell::new(false), RefCell::new(Vec::new()));
+        let is_held = Cell::new(false);
+        let tokens = RefCell::new(Vec::new());
         let contend = async |version| {
             let mut client = Client::start(version, &fleet);
             let mut grants = 0;

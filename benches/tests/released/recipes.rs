@@ -1,4 +1,5 @@
-//! What 544a5b4 was the first to store: named markers, the turnstile, tickets that count their copies, and labels with colons.
+//! What 544a5b4 was the first to store: named markers, the turnstile, tickets that count their
+//! copies, and labels with colons.
 
 use futures::future::join_all;
 use redquorum_benches::support::fleet::Fleet;
@@ -34,10 +35,8 @@ async fn s25_a_run_that_counts_makes_the_other_version_skip_and_no_other_run_doe
             for (other_mode, days) in MODES.into_iter().zip(&mut days) {
                 // The name has both characters that a marker's key escapes.
                 for job in [format!("once 5%:{days}"), format!("every {days}")] {
-                    let (own, other) = (
-                        format!("{job} {mode} {result}"),
-                        format!("{job} {other_mode} ok"),
-                    );
+                    let own = format!("{job} {mode} {result}");
+                    let other = format!("{job} {other_mode} ok");
                     let runs: [bool; 3] = [
                         first.answers(&own).await,
                         second.answers(&other).await,
@@ -125,7 +124,8 @@ async fn requests_for_several_permits_of_both_versions_share_one_turnstile() {
     }
 }
 
-/// After a restart, a resumer trusts a long ticket only by the TTL and the number of copies at the start of its UUID.
+/// After a restart, a resumer trusts a long ticket only by the TTL and the number of copies at the
+/// start of its UUID.
 #[tokio::test]
 async fn s26_both_versions_write_a_long_ticket_alike_and_resume_it_without_one_master() {
     for versions in both_ways() {

@@ -23,7 +23,8 @@ pub async fn under_a_held_lock(masters: &mut Fleet) -> Result<(), AnyError> {
             .ttl(TTL)
             .build()
     };
-    let (holder, contender) = (client()?, client()?);
+    let holder = client()?;
+    let contender = client()?;
     let guard = holder.lock(RESOURCE).wait(5 * TTL).auto_extend().await?;
 
     println!(
@@ -46,7 +47,8 @@ pub async fn under_a_held_lock(masters: &mut Fleet) -> Result<(), AnyError> {
     Ok(())
 }
 
-/// Tries until the quarantine is over and the masters say that the lock is taken. Returns the number of attempts.
+/// Tries until the quarantine is over and the masters say that the lock is taken. Returns the
+/// number of attempts.
 async fn contend(contender: &Redlock) -> Result<u32, AnyError> {
     let mut attempts = 0;
     loop {
