@@ -2,6 +2,8 @@
 .PHONY: help demo test test-root test-long build-hosts test-hosts check-install interop tls model mutants simulate chaos test-compose test-servers test-valkey lint docs features msrv licences platforms bench bench-regression bench-core bench-instructions bench-life ci
 
 UNOPTIMISED = --config .cargo/unoptimised.toml
+# Keeps the library's debug assertions in a release build.
+ASSERTIONS = --config profile.release.package.redquorum.debug-assertions=true
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 20
@@ -54,7 +56,7 @@ mutants: ## Run mutation tests on the pure core
 	scripts/mutants
 
 simulate: ## Run the simulation (SEEDS=10000), or replay one seed (SEED=123)
-	SEED=$(SEED) SEEDS=$(SEEDS) FROM=$(FROM) cargo test --locked -p redquorum --release --test simulation simulate -- --exact --ignored --nocapture
+	SEED=$(SEED) SEEDS=$(SEEDS) FROM=$(FROM) cargo test --locked -p redquorum --release $(ASSERTIONS) --test simulation simulate -- --exact --ignored --nocapture
 
 # BREAK switches a rule off, some rules in a build of its own.
 BROKEN_BUILD = RUSTFLAGS="--cfg redquorum_break" CARGO_TARGET_DIR=target/break

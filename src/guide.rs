@@ -1,10 +1,12 @@
 //! The manual: the pages of `docs/`, and the changelog.
 //!
-//! Start with the [short tutorial](crate::guide::tutorial), then copy one of the [recipes](crate::guide::jobs), and go through the
-//! [production checklist](crate::guide::production). The other pages are for looking things up.
+//! Start with the [short tutorial](crate::guide::tutorial), then copy one of the
+//! [recipes](crate::guide::jobs), and go through the [production
+//! checklist](crate::guide::production). The other pages are for looking things up.
 
-/// Makes a module of each page. A page's link references lead to files. The definitions of `guide/links.md` come first, so in
-/// rustdoc the same references lead to the modules. A new reference to a page or a section needs a line there.
+/// Makes a module of each page. A page's link references lead to files. The definitions of
+/// `guide/links.md` come first, so in rustdoc the same references lead to the modules. A new
+/// reference to a page or a section needs a line there.
 macro_rules! pages {
     ($($name:ident, $file:literal, $summary:literal $(, $appendix:expr)*;)+) => {$(
         #[doc = $summary]
@@ -18,7 +20,7 @@ macro_rules! pages {
 }
 
 pages! {
-    algorithm, "docs/algorithm.md", "How locks are acquired, held, released and waited for.";
+    algorithm, "docs/algorithm.md", "How locks are acquired, held and waited for.";
     // rustdoc copies no image files, so the chart is inlined below the page.
     benchmarks, "docs/benchmarks.md", "Measured speed, and how to reproduce it.",
         "\n## Chart of free locks\n\n<style>img[src='throughput.svg'] { display: none }</style>\n",
@@ -30,7 +32,7 @@ pages! {
     fencing, "docs/fencing.md", "Tokens with which a resource rejects the late writes of former holders.";
     jobs, "docs/jobs.md", "Recipes: a checkout, a scheduled job, and a worker with a leader.";
     migrating, "docs/migrating.md", "Moving from rslock or a hand-written `SET NX`, while old and new clients run side by side.";
-    monitoring, "docs/monitoring.md", "Alerts, metrics and logs, and how to find a stuck lock.";
+    monitoring, "docs/monitoring.md", "Alerts, metrics and logs.";
     one_server, "docs/one-server.md", "Porting a service that has one Redis, `SET NX` and a long TTL.";
     operations, "docs/operations.md", "Deploying the masters.";
     permissions, "docs/permissions.md", "The ACL rules that each feature needs.";

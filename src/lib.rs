@@ -33,10 +33,47 @@
 //! Locks are taken in a tokio runtime of any kind, with its timer and I/O enabled.
 //! A [`Redlock`] can be built, cloned and dropped anywhere.
 //!
-//! The library has its own thread (`redquorum`) with its own connections. That thread extends locks, detects their loss, and retries
-//! unconfirmed releases. So a lock is kept while the caller's runtime is idle or a section blocks its thread, and a guard can be
-//! dropped outside of any runtime. Each multi-thread runtime also has its own connections, over which it acquires and releases locks.
-//! The thread and its connections are created on first use.
+//! The library has its own thread (`redquorum`) with its own connections. That thread extends
+//! locks, detects their loss, and retries unconfirmed releases. So a lock is kept while the
+//! caller's runtime is idle or a section blocks its thread, and a guard can be dropped outside of
+//! any runtime. Each multi-thread runtime also has its own connections, over which it acquires and
+//! releases locks. The thread and its connections are created on first use.
+//!
+//! A program that is not async gets a second thread, and the feature `metrics` adds a third. DNS,
+//! files, credentials and TLS handshakes use temporary threads. The library installs no signal
+//! handler, panic hook, logger or recorder, and sets no environment variable.
+//!
+//! A process may fork after `build()`. The child opens its own connections. Its copies of the
+//! parent's guards are never valid, and dropping them releases nothing. Pass a future that was
+//! pending at the fork to [`std::mem::forget`]: to drop its tokio timers can hang the child.
+//!
+//! # Cargo features
+//!
+//! Cargo enables a dependency's features for the whole program, so some of these affect your own
+//! code too. The manual says [which TLS feature to choose](guide::operations#tls-and-credentials).
+//!
+//! - `redis` is the default; without it, only [`core`] is left. It makes rustix call the kernel
+//!   through libc, and makes redis 1.x prefer tokio to smol inside a tokio runtime.
+//! - `metrics` reports [counters, gauges and histograms](guide::monitoring), which start at zero. A
+//!   recorder that you install after `build()` gets them within a second, without the earlier
+//!   counts. In a forked child, that second begins at its first request.
+//! - `serde` adds `Config`, for settings from a file.
+//! - `testing` adds in-memory masters.
+//! - `tls-native-tls` trusts the system's authorities, and with OpenSSL also those in
+//!   `SSL_CERT_FILE`.
+//! - `tls-rustls-no-provider` trusts the system's authorities, or those in `SSL_CERT_FILE`. It uses
+//!   the crypto provider that you install before the first TLS connection, or else the only one
+//!   that rustls was built with. Otherwise requests fail with a permanent error. TLS 1.2 needs the
+//!   feature `tls12` of rustls. Mozilla's authorities and `#insecure` need the features
+//!   `tls-rustls-webpki-roots` and `tls-rustls-insecure` of redis 1.x.
+//! - `tls-rustls` also makes `ring` the default provider, unless you install one first. It enables
+//!   TLS 1.2 in rustls, and `#insecure` in all URLs of redis 1.x.
+//! - `tls-rustls-webpki-roots` does the same, and makes all connections of redis 1.x trust
+//!   Mozilla's authorities as of the build, instead of the system's.
+//!
+//! If the program aborts on panics, install a provider whenever rustls has the feature
+//! `custom-provider` or overrides `tls-native-tls`. In those builds, the library notices a missing
+//! provider only by catching the panic of rustls.
 
 // The links above point to items that need the `redis` feature.
 #![cfg_attr(not(feature = "redis"), allow(rustdoc::broken_intra_doc_links))]
@@ -48,20 +85,17 @@ pub mod core;
 #[cfg(feature = "redis")]
 mod api;
 #[cfg(feature = "redis")]
-pub mod blocking;
-#[cfg(redquorum_break)]
-mod broken;
+mod attempt;
 #[cfg(feature = "redis")]
 mod coordinator;
 #[cfg(feature = "redis")]
 mod error;
 #[cfg(feature = "redis")]
-#[doc(hidden)]
-pub mod events;
-#[cfg(feature = "redis")]
 mod format;
 #[cfg(feature = "redis")]
 pub mod guide;
+#[cfg(feature = "redis")]
+mod health;
 #[cfg(feature = "redis")]
 mod kinds;
 #[cfg(feature = "redis")]
@@ -73,17 +107,11 @@ mod metrics;
 #[cfg(feature = "redis")]
 mod recipes;
 #[cfg(feature = "redis")]
-mod report;
-#[cfg(feature = "redis")]
 mod round;
-#[cfg(feature = "redis")]
-mod rounded;
 #[cfg(feature = "redis")]
 mod runtime;
 #[cfg(feature = "redis")]
 mod settings;
-#[cfg(feature = "redis")]
-mod timing;
 #[cfg(feature = "redis")]
 mod waiting;
 
@@ -96,6 +124,12 @@ pub use tokio_util::sync::CancellationToken;
 pub use crate::api::admin::overview;
 #[cfg(feature = "serde")]
 pub use crate::api::config::{Cluster, Config, Sentinel};
+#[cfg(feature = "redis")]
+#[doc(hidden)]
+pub use crate::coordinator::events;
+#[cfg(feature = "redis")]
+#[doc(hidden)]
+pub use crate::format::marker;
 #[cfg(feature = "testing")]
 pub use crate::master::MemoryMaster;
 /// The version of the redis crate whose clients [`Builder::redis_clients`] takes.
@@ -112,6 +146,7 @@ pub use crate::runtime::simulation;
 pub use crate::{
     api::{
         admin::{AdminError, HolderInfo, HolderState, LockInfo, LockKind},
+        blocking,
         builder::{Builder, ConfigError},
         guard::{Guard, Released},
         handle::LeaseHandle,
@@ -125,18 +160,16 @@ pub use crate::{
         shutdown::ShutdownError,
     },
     core::Vote,
+    error::report::{MasterReport, RoundReport},
     error::{ExtendError, InvalidRequest, LeaseTooShort, LockError, ReleaseError},
+    health::{Forecast, Incident, MarkerIncident, MasterStates, Survives},
     lease::{ExtensionFaults, LossReason},
-    master::{
-        Credentials, CredentialsRequest, Fault, Forecast, Incident, InvalidUrl, MarkerIncident,
-        MasterState, MasterStates, Survives,
-    },
+    master::{Credentials, CredentialsRequest, Fault, InvalidUrl, MasterState},
     recipes::{
         election::{Election, LeaderWatch, Leadership},
         handover::{DetachError, InvalidTicket, Resume, Ticket},
         once::{Once, Outcome, RunHandle},
         permits::{Permits, SomeOf},
     },
-    report::{MasterReport, RoundReport},
     settings::{InvalidRetry, InvalidTime, Retry, Wait},
 };

@@ -5,6 +5,7 @@
 //! The tests run on the main thread: a process should be forked that has no other.
 
 use std::collections::HashSet;
+use std::fs;
 use std::future::IntoFuture;
 use std::io::{PipeWriter, Read, Write, pipe};
 use std::os::unix::net::UnixStream;
@@ -48,6 +49,10 @@ fn main() {
         }),
         Trial::test("s17_a_worker_leaves_the_lock_of_its_parent", || {
             a_worker_drops_its_copies();
+            Ok(())
+        }),
+        Trial::test("s17_a_worker_leaves_the_release_of_its_parent", || {
+            a_worker_drops_a_pending_release();
             Ok(())
         }),
     ];
@@ -120,6 +125,28 @@ fn a_worker_drops_its_copies() {
     assert_eq!(held.count(), 3, "{values:?}");
 }
 
+/// To go on with the release, the worker would have to start the library's thread.
+fn a_worker_drops_a_pending_release() {
+    let runtime = single_threaded();
+    let mut fleet = runtime.block_on(Fleet::start(1));
+    let redlock = fleet.cold_client();
+    let lock = runtime.block_on(fleet.hold(redlock.lock("parent").ttl(LONG_TTL)));
+    fleet[0].stop();
+    let mut release = Box::pin(lock.release());
+    let early = runtime.block_on(async { (&mut release).now_or_never() });
+    assert!(early.is_none());
+    let mut copied = Some(release);
+    let worker = in_a_fork(|| {
+        drop(copied.take());
+        let threads = fs::read_dir("/proc/self/task").unwrap().count();
+        assert_eq!(threads, 1);
+    });
+    assert_eq!(waitpid(worker).unwrap(), 0, "the worker failed");
+    fleet[0].cont();
+    drop(copied);
+    runtime.block_on(fleet.wait_until_no_keys(LIMIT)).unwrap();
+}
+
 /// The thread spends much of its time under the library's mutexes, which a fork copies as locked.
 fn workers_are_forked_beside_a_busy_thread() {
     let fleet = single_threaded().block_on(Fleet::start(1));
@@ -135,7 +162,8 @@ fn workers_are_forked_beside_a_busy_thread() {
     };
     let failure = thread::scope(|scope| {
         let (start, started) = mpsc::channel();
-        let (redlock, is_done) = (&redlock, &is_done);
+        let redlock = &redlock;
+        let is_done = &is_done;
         scope.spawn(move || {
             // A thread that is just starting holds locks of the standard library.
             blocking::block_on(async { tokio::spawn(async {}).await.unwrap() });

@@ -48,7 +48,8 @@ async fn fault(builder: Builder) -> String {
 
 #[tokio::test]
 async fn a_lock_is_taken_and_released_with_the_client_certificate_that_a_server_demands() {
-    let (server, authority) = (Server::start().await, Authority::new());
+    let server = Server::start().await;
+    let authority = Authority::new();
     let url = authority
         .serve(&server, "here", &["tls-auth-clients", "yes"])
         .await;
@@ -76,7 +77,8 @@ async fn a_lock_is_taken_and_released_with_the_client_certificate_that_a_server_
 
 #[tokio::test]
 async fn a_server_may_be_too_old_for_tls_1_3() {
-    let (server, authority) = (Server::start().await, Authority::new());
+    let server = Server::start().await;
+    let authority = Authority::new();
     let old = ["tls-protocols", "TLSv1.2"];
     let url = authority
         .serve(&server, "here", &[NO_CLIENTS, old].concat())
@@ -86,7 +88,8 @@ async fn a_server_may_be_too_old_for_tls_1_3() {
 
 #[tokio::test]
 async fn a_certificate_that_is_not_trusted_is_named_as_the_cause() {
-    let (server, authority) = (Server::start().await, Authority::new());
+    let server = Server::start().await;
+    let authority = Authority::new();
     let url = authority.serve(&server, "here", &NO_CLIENTS).await;
     let unknown = fault(support::builder().masters([&url])).await;
     assert!(
@@ -113,7 +116,8 @@ fn openssl(authority: &Authority, arguments: &str) -> bool {
 #[cfg(feature = "tls-rustls")]
 #[tokio::test]
 async fn a_refused_certificate_comes_with_the_remedy() {
-    let (server, authority) = (Server::start().await, Authority::new());
+    let server = Server::start().await;
+    let authority = Authority::new();
     let openssl = |arguments: &str| openssl(&authority, arguments);
     let request = "req -config config -key here.key -subj /CN=127.0.0.1";
     let signed = format!("{request} -x509 -CA authority.pem -CAkey authority.key");
@@ -147,7 +151,8 @@ async fn a_refused_certificate_comes_with_the_remedy() {
         ("v1", "v1", "reissue the client certificate"),
         ("here", "elsewhere", "tls-key-file"),
     ] {
-        let (certificate, key) = (authority.certificate(certificate), authority.key(key));
+        let certificate = authority.certificate(certificate);
+        let key = authority.key(key);
         let builder = trusting.clone().tls_client_certificate(certificate, key);
         let fault = fault(builder.masters(&url)).await;
         assert!(fault.contains(remedy), "{fault}");
@@ -175,12 +180,11 @@ async fn a_stale_variable_beside_a_ca_file_is_ignored_or_named() {
         }
         return;
     }
-    let (server, authority) = (Server::start().await, Authority::new());
+    let server = Server::start().await;
+    let authority = Authority::new();
     let url = authority.serve(&server, "here", &NO_CLIENTS).await;
-    let (missing, invalid) = (
-        authority.certificate("missing"),
-        authority.certificate("invalid"),
-    );
+    let missing = authority.certificate("missing");
+    let invalid = authority.certificate("invalid");
     let pem = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
     std::fs::write(&invalid, pem).unwrap();
     for (variable, path) in [
@@ -206,7 +210,8 @@ async fn ssl_cert_file_names_an_authority_for_urls_but_not_beside_those_of_mozil
         }
         return;
     }
-    let (server, authority) = (Server::start().await, Authority::new());
+    let server = Server::start().await;
+    let authority = Authority::new();
     let url = authority.serve(&server, "here", &NO_CLIENTS).await;
     let file = authority.certificate("authority");
     process::assert_passes(process::test(NAME, &url).env("SSL_CERT_FILE", file)).await;
@@ -225,7 +230,8 @@ async fn the_crypto_provider_of_the_program_is_used() {
         assert!(fault.contains("HandshakeFailure"), "{fault}");
         return;
     }
-    let (server, authority) = (Server::start().await, Authority::new());
+    let server = Server::start().await;
+    let authority = Authority::new();
     let other = ["tls-ciphersuites", "TLS_AES_256_GCM_SHA384"];
     let url = authority
         .serve(&server, "here", &[NO_CLIENTS, other].concat())
@@ -247,8 +253,8 @@ fn tls_args(authority: &Authority, name: &str) -> (Vec<String>, u16) {
     (args, port)
 }
 
-/// Each topology runs in a process of its own, where no other connection has installed a crypto provider. All
-/// servers are announced by IP address, while their certificates name the host.
+/// Each topology runs in a process of its own, where no other connection has installed a crypto
+/// provider. All servers are announced by IP address, while their certificates name the host.
 #[tokio::test]
 async fn masters_sentinels_and_clusters_work_with_certificate_files() {
     const NAME: &str = "masters_sentinels_and_clusters_work_with_certificate_files";
@@ -306,9 +312,11 @@ async fn masters_sentinels_and_clusters_work_with_certificate_files() {
 
 #[tokio::test]
 async fn certificate_files_are_checked_at_once_and_read_again_when_replaced() {
-    let (server, authority) = (Server::start().await, Authority::new());
+    let server = Server::start().await;
+    let authority = Authority::new();
     let builder = support::builder().masters([authority.serve(&server, "here", &NO_CLIENTS).await]);
-    let (certificate, key) = (authority.certificate("here"), authority.key("here"));
+    let certificate = authority.certificate("here");
+    let key = authority.key("here");
     for wrong in [
         builder.clone().tls_ca_file(&key),
         builder.clone().tls_client_certificate(&key, &certificate),

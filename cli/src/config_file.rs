@@ -1,4 +1,5 @@
-//! Reads the config file. An error names the line and the setting, and quotes no value: it may be a password.
+//! Reads the config file. An error names the line and the setting, and quotes no value: it may be a
+//! password.
 
 use std::fs::File;
 use std::io::Read;
@@ -51,9 +52,11 @@ fn parse(text: &str) -> Result<Config, String> {
             .span()
             .and_then(|span| text.get(..span.start))
             .unwrap_or_default();
-        let number = repeated_key(text, error.message()).unwrap_or(before.split('\n').count());
+        let number =
+            line_of_duplicate_key(text, error.message()).unwrap_or(before.split('\n').count());
         let line = text.split('\n').nth(number - 1).unwrap_or_default();
-        let cause = paste_damage(line).unwrap_or_else(|| without_odd_key(error.message()));
+        let cause =
+            diagnose_paste_error(line).unwrap_or_else(|| redact_unknown_key(error.message()));
         match key_of(line) {
             Some(key) => format!("line {number}, `{key}`: {cause}"),
             None => format!("line {number}: {cause}"),
@@ -61,8 +64,9 @@ fn parse(text: &str) -> Result<Config, String> {
     })
 }
 
-/// The line that sets a field again under its other spelling. serde blames the first line of the table.
-fn repeated_key(text: &str, message: &str) -> Option<usize> {
+/// The line that sets a field again under its other spelling. serde blames the first line of the
+/// table.
+fn line_of_duplicate_key(text: &str, message: &str) -> Option<usize> {
     let field = message
         .strip_prefix("duplicate field `")?
         .split('`')
@@ -75,8 +79,9 @@ fn repeated_key(text: &str, message: &str) -> Option<usize> {
     Some(numbers.nth(1)?.1)
 }
 
-/// What copying from a web page, a chat or a word processor does to a line.
-fn paste_damage(line: &str) -> Option<String> {
+/// Returns a remedy if the line has characters that come from pasting formatted text, such as curly
+/// quotes or no-break spaces.
+fn diagnose_paste_error(line: &str) -> Option<String> {
     let code = line.split('#').next().unwrap_or_default();
     if code.trim_start().starts_with("```") {
         return Some("remove the Markdown code fence".to_owned());
@@ -97,7 +102,7 @@ fn paste_damage(line: &str) -> Option<String> {
 }
 
 /// serde quotes an unknown key, which may be a misplaced URL.
-fn without_odd_key(message: &str) -> String {
+fn redact_unknown_key(message: &str) -> String {
     let unknown = message.strip_prefix("unknown field `");
     match unknown.and_then(|rest| rest.rsplit_once("`, expected")) {
         Some((key, known)) if !is_key(key) => format!("unknown field, expected{known}"),
@@ -108,7 +113,7 @@ fn without_odd_key(message: &str) -> String {
 /// The key of `key = value`, `[key]` or `[[key]]`.
 fn key_of(line: &str) -> Option<&str> {
     let key = match line.split_once('=') {
-        // Not the padding of a secret in Base64.
+        // A line that only ends in `=` may be a Base64 secret, and must not be quoted as a key.
         Some((key, value)) if !value.trim().trim_matches('=').is_empty() || key.ends_with(' ') => {
             key
         }

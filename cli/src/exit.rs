@@ -26,7 +26,8 @@ Exit status:
 pub const UNAVAILABLE: u8 = 69;
 pub const TAKEN: u8 = 75;
 
-/// The `reason` in JSON of a job that has no committed marker, and that no other host has just started.
+/// The `reason` in JSON of a job that has no committed marker, and that no other host has just
+/// started.
 pub const BLOCKED: &str = "blocked";
 
 #[derive(Debug, Error)]
@@ -41,10 +42,10 @@ pub enum Exit {
         "{0:?} is held by the `redquorum run` that started this one, so waiting would deadlock; locks are not reentrant"
     )]
     Nested(String),
-    /// The lock, and which run.
+    /// The lock's name, and a description of the run.
     #[error("{0:?} has already run {1}, or is running; `redquorum who` shows its marker")]
     AlreadyRan(String, String),
-    /// The lock, which run, and its owner.
+    /// The lock's name, a description of the run, and the label of the host that is running it.
     #[error("{0:?} is running {1} on {2}, and has not succeeded yet")]
     Running(String, String, String),
     #[error("{0}")]
@@ -53,7 +54,7 @@ pub enum Exit {
     Admin(#[from] AdminError),
     #[error("nothing was removed: not confirmed (--yes skips the question)")]
     Unconfirmed,
-    #[error("the lock was lost, and {}: {reason}", fate(survivors))]
+    #[error("the lock was lost, and {}: {reason}", describe_survivors(survivors))]
     Lost { reason: String, survivors: Vec<Pid> },
     #[error("the job reached its --time-limit of {}, and was ended", humantime::format_duration(*.0))]
     TimeLimit(Duration),
@@ -71,7 +72,8 @@ impl Exit {
         Exit::Program { program, error }
     }
 
-    /// Why a job with `--once` or `--once-per` exits with 75, or that 124 is not the program's own status, for JSON.
+    /// The `reason` field in JSON. It distinguishes the causes of exit status 75, and the time
+    /// limit from a program that itself exits with 124.
     pub fn reason(&self) -> Option<&'static str> {
         match self {
             Exit::AlreadyRan(..) => Some("already_ran"),
@@ -116,7 +118,7 @@ pub fn describe(error: &LockError) -> String {
     message
 }
 
-fn fate(survivors: &[Pid]) -> String {
+fn describe_survivors(survivors: &[Pid]) -> String {
     if survivors.is_empty() {
         return "the program was ended".to_owned();
     }

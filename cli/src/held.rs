@@ -2,14 +2,14 @@
 
 use redquorum::{AdminError, Guard, LeaseHandle, Redlock, ReleaseError};
 
-use crate::job::Ending;
-use crate::once::Started;
+use crate::job::ProgramEnd;
+use crate::once::StartedRun;
 use crate::output::Output;
 use crate::settings::Settings;
 
 pub enum Held<'a> {
     Lock(Guard),
-    Once(Started<'a>),
+    Once(StartedRun<'a>),
 }
 
 impl Held<'_> {
@@ -20,11 +20,12 @@ impl Held<'_> {
         }
     }
 
-    /// Releases the lock. `min_hold` is its name if it has a minimum hold. A program that did not start leaves neither that nor a
-    /// marker. Returns advice on a key that stays.
+    /// Releases the lock. `min_hold` is the lock's name if it has a minimum hold. If the program
+    /// never started, the minimum hold or marker is removed too. Returns advice for the user if an
+    /// unwanted key stays.
     pub async fn release(
         self,
-        ending: Ending,
+        ending: ProgramEnd,
         min_hold: Option<&str>,
         redlock: &Redlock,
         settings: &Settings,
@@ -35,13 +36,16 @@ impl Held<'_> {
             Held::Lock(guard) => guard,
         };
         let lease = guard.lease();
-        // The program has done its work, so its status stands. At worst the key stays until it expires.
+        // A failed release does not change the program's exit status. At worst the key stays until
+        // it expires.
         match (guard.release().await, ending) {
-            (Err(error @ ReleaseError::NotHeld { .. }), Ending::Exited(_)) => output.notice(error),
+            (Err(error @ ReleaseError::NotHeld { .. }), ProgramEnd::Exited(_)) => {
+                output.notice(error)
+            }
             (Err(error), _) => tracing::debug!(%error, "release"),
             (Ok(_), _) => {}
         }
-        let name = min_hold.filter(|_| ending == Ending::NotStarted)?;
+        let name = min_hold.filter(|_| ending == ProgramEnd::NotStarted)?;
         let error = remove_hold(redlock, name, lease.token()).await.err()?;
         let command = settings.unlock_command(name.as_bytes());
         Some(format!(

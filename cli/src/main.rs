@@ -44,15 +44,18 @@ struct Arguments {
 enum Command {
     /// Run a program while holding a lock.
     ///
-    /// The lock is extended until the program exits. If the lock is lost or can't be extended, the program and its
-    /// descendants get SIGTERM, then SIGKILL.
+    /// The lock is extended until the program exits. If the lock is lost or can't be extended, the
+    /// program and its descendants get SIGTERM, then SIGKILL.
     ///
-    /// The program gets the lock's name in REDQUORUM_LOCK, the fencing token of an exclusive lock in
-    /// REDQUORUM_FENCING_TOKEN, and the number of a permit in REDQUORUM_PERMIT. On masters that
+    /// The program gets the lock's name in REDQUORUM_LOCK, the fencing token of an exclusive lock
+    /// in REDQUORUM_FENCING_TOKEN, and the number of a permit in REDQUORUM_PERMIT. On masters that
     /// forbid INFO there is no fencing token.
     #[command(after_long_help = exit::HELP)]
     Run(Run),
     /// Check the masters. Exits with 0 if a lock can be acquired, otherwise 69.
+    ///
+    /// The times that it gives are for the library's locks. `run` stops its job when a quarter of
+    /// the TTL is left, so it tolerates that much less: 2.5 s by default.
     Status,
     /// Show who holds a lock or its permits, and the markers of its --once and --once-per runs.
     Who(locks::Who),
@@ -63,14 +66,17 @@ enum Command {
     List(locks::List),
     /// Remove a lock's holders or its minimum hold, and wake the next waiter.
     ///
-    /// Shows the holders and asks for confirmation. A holder may still be working, so stop it first if you can.
-    /// The markers of a job's runs stay; --once removes one.
+    /// Shows the holders and asks for confirmation. A holder may still be working, so stop it first
+    /// if you can. The markers of a job's runs stay; --once removes one.
     Unlock(locks::Unlock),
     /// Watch the locks in a live table, with the stuck ones first.
     ///
     /// Samples the locks as `list` does, and shows for how long each has had the same holder and
     /// how often that changed. Both are lower bounds. The key q quits. In a pipe, it prints each
     /// sample as plain lines.
+    ///
+    /// A holder is shown by its `owner` setting, or else by a random id such as #3fa1c09b77e2. Of
+    /// several holders, the oldest is shown.
     Top(top::Top),
     /// Print a shell completion script.
     Completions {
@@ -87,10 +93,10 @@ enum Command {
 
 fn main() -> ExitCode {
     let arguments = Arguments::try_parse()
-        .unwrap_or_else(|error| without_urls(without_internals(error)).exit());
+        .unwrap_or_else(|error| without_urls(without_hidden_subcommands(error)).exit());
     arguments.output.start_log();
     ExitCode::from(arguments.execute().unwrap_or_else(|exit| {
-        if !matches!(&arguments.command, Command::Run(run) if run.silences(&exit)) {
+        if !matches!(&arguments.command, Command::Run(run) if run.is_hidden_by_quiet(&exit)) {
             let output = arguments.output;
             output.message_with_reason("error", &exit, exit.reason());
         }
@@ -124,20 +130,21 @@ impl Arguments {
     }
 }
 
-/// On the main thread: a child's parent-death signal is sent when the thread that started it exits.
+/// Runs the command on the main thread. Linux sends a child its parent-death signal when the thread
+/// that spawned it exits, so that thread must live as long as the process.
 fn block_on<F: Future>(command: F) -> F::Output {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
     let runtime = runtime.expect("there is room for a runtime");
     let output = runtime.block_on(command);
-    // Dropping it would wait for a name lookup or a file read that hangs.
+    // Dropping the runtime would wait for a DNS lookup or a file read that hangs.
     runtime.shutdown_background();
     output
 }
 
 /// clap lists hidden subcommands too, if none is given.
-fn without_internals(mut error: clap::Error) -> clap::Error {
+fn without_hidden_subcommands(mut error: clap::Error) -> clap::Error {
     if error.kind() == ErrorKind::MissingSubcommand {
         let command = Arguments::command();
         let shown = command

@@ -25,9 +25,10 @@ pub struct Output {
 impl Output {
     /// Without `--verbose`, only warnings about URLs are shown: cron mails all output.
     pub fn start_log(self) {
-        let (target, level) = match self.verbose {
-            true => ("redquorum", LevelFilter::DEBUG),
-            false => ("redquorum::master::redis::url", LevelFilter::WARN),
+        let (target, level) = if self.verbose {
+            ("redquorum", LevelFilter::DEBUG)
+        } else {
+            ("redquorum::master::redis::url", LevelFilter::WARN)
         };
         let lines = tracing_subscriber::fmt::layer()
             .with_ansi(false)
@@ -44,17 +45,19 @@ impl Output {
         json: Value,
         lines: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<(), Exit> {
-        let text = match self.json {
-            true => json_line(&json),
-            false => lines
+        let text = if self.json {
+            json_line(&json)
+        } else {
+            lines
                 .into_iter()
                 .map(|line| escape(line.as_ref()) + "\n")
-                .collect(),
+                .collect()
         };
         print(text.as_bytes())
     }
 
-    /// With `--json`, programs expect one object on stderr, the error. So notices need `--verbose` there.
+    /// With `--json`, programs expect one object on stderr, the error. So notices need `--verbose`
+    /// there.
     pub fn notice(self, text: impl Display) {
         if !self.json || self.verbose {
             self.message("notice", text);
@@ -72,9 +75,10 @@ impl Output {
         if let Some(reason) = reason {
             json["reason"] = reason.into();
         }
-        let line = match self.json {
-            true => json_line(&json),
-            false => format!("redquorum: {}\n", escape(&text.to_string())),
+        let line = if self.json {
+            json_line(&json)
+        } else {
+            format!("redquorum: {}\n", escape(&text.to_string()))
         };
         // There is nowhere left to report a failure.
         let _ = io::stderr().write_all(line.as_bytes());
@@ -99,9 +103,10 @@ fn is_unsafe(character: char) -> bool {
 fn replace_unsafe(text: &str, by: fn(char) -> String) -> String {
     let mut safe = String::with_capacity(text.len());
     for character in text.chars() {
-        match is_unsafe(character) {
-            true => safe.push_str(&by(character)),
-            false => safe.push(character),
+        if is_unsafe(character) {
+            safe.push_str(&by(character))
+        } else {
+            safe.push(character)
         }
     }
     safe
@@ -117,7 +122,7 @@ pub fn json_line(value: &Value) -> String {
     }) + "\n"
 }
 
-/// Receives each log event in one write.
+/// Prints tracing events as notices. Each event arrives in one `write`.
 struct Log(Output);
 
 impl Write for Log {

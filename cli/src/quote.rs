@@ -2,16 +2,20 @@
 
 use crate::output::escape;
 
-/// One shell word. What can't be printed safely is written as `$'\ooo'`, which bash, zsh and ksh understand.
+/// One shell word. What can't be printed safely is written as `$'\ooo'`, which bash, zsh and ksh
+/// understand.
 pub fn quote(bytes: &[u8]) -> String {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-./:,".contains(byte);
     match str::from_utf8(bytes) {
         Ok(text) if !text.is_empty() && bytes.iter().all(is_plain) => text.to_owned(),
         Ok(text) if escape(text) == text => format!("'{}'", text.replace('\'', r"'\''")),
         _ => {
-            let escaped = bytes.iter().map(|byte| match is_plain(byte) {
-                true => char::from(*byte).to_string(),
-                false => format!("\\{byte:03o}"),
+            let escaped = bytes.iter().map(|byte| {
+                if is_plain(byte) {
+                    char::from(*byte).to_string()
+                } else {
+                    format!("\\{byte:03o}")
+                }
             });
             format!("$'{}'", escaped.collect::<String>())
         }

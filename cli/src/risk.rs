@@ -50,9 +50,9 @@ impl Risk {
 
 /// The risks that get no warning.
 #[derive(Clone, Default)]
-pub struct Accepted(BTreeSet<Risk>);
+pub struct AcceptedRisks(BTreeSet<Risk>);
 
-impl Accepted {
+impl AcceptedRisks {
     /// Parses names that are separated by commas or spaces.
     pub fn parse(list: &str) -> Result<Self, String> {
         let names = list.split(',').flat_map(str::split_whitespace);

@@ -11,25 +11,26 @@ use redquorum::{
 use crate::events::{self, Warning};
 use crate::exit::{Exit, TAKEN};
 use crate::held::Held;
-use crate::job::{self, Ending, FENCING_TOKEN, Finished, Job, Limits, PERMIT};
+use crate::job::{self, FENCING_TOKEN, FinishedJob, Job, Limits, PERMIT, ProgramEnd};
 use crate::once::blocked::is_refusal;
 use crate::once::{OnceFlags, OnceJob};
 use crate::output::Output;
-use crate::risk::{Accepted, Risk};
+use crate::risk::{AcceptedRisks, Risk};
 use crate::settings::{Settings, duration, limit, time_limit};
 use crate::signals::Signals;
-use crate::waiting::{self, Wanted};
+use crate::waiting::{self, WantedLock};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// How long the exit waits for a quorum to confirm the releases.
-const RELEASE_TIME: Duration = Duration::from_secs(1);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Args)]
 pub struct Run {
     /// Name of the lock.
     name: String,
-    /// How long to wait for the lock, such as 0s, 30s or 5m. Default: `wait` in the config file, or forever.
+    /// How long to wait for the lock, such as 0s, 30s or 5m. Default: `wait` in the config file, or
+    /// forever.
     #[arg(long, short, value_name = "DURATION", value_parser = limit)]
     wait: Option<Duration>,
     /// How long the lock outlives a crash of this host. Default: `ttl` in the config file, or 10s.
@@ -41,15 +42,18 @@ pub struct Run {
     ttl: Option<Duration>,
     /// Keep the lock through a planned failover. Default: on, unless a TTL is set.
     ///
-    /// On masters that can fail over, the lock then outlives a crash of this host by another 10 to 15 s.
+    /// On masters that can fail over, the lock then outlives a crash of this host by another 10 to
+    /// 15 s.
     #[arg(long)]
     survive_failover: bool,
     /// Keep the lock for at least this long, even if the program exits earlier.
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
     min_hold: Duration,
-    /// End the job if it runs for this long, and exit with 124. The wait for the lock does not count.
+    /// End the job if it runs for this long, and exit with 124. The wait for the lock does not
+    /// count.
     ///
-    /// The program and its descendants get SIGTERM, and SIGKILL 10s later. The lock is held until they have ended.
+    /// The program and its descendants get SIGTERM, and SIGKILL 10s later. The lock is held until
+    /// they have ended.
     #[arg(long, value_name = "DURATION", default_value = "forever", value_parser = time_limit)]
     time_limit: Duration,
     #[command(flatten)]
@@ -60,10 +64,14 @@ pub struct Run {
     /// Allow up to N concurrent holders (a semaphore).
     #[arg(long, value_name = "N")]
     permits: Option<usize>,
-    /// Print nothing if the lock is held or the job already ran. Faults are still reported, and so is a job with --once or
-    /// --once-per that an earlier run blocks.
+    /// Print nothing if the lock is held or the job already ran. Faults are still reported, and so
+    /// is a job with --once or --once-per that an earlier run blocks.
     ///
-    /// Also hides warnings, except those that a job may run twice. --accept-risk hides those too.
+    /// Also hides warnings of risks, except for three that the host which runs the job still
+    /// prints. Eviction: a master can evict the key of --once, --once-per or --min-hold. Calendar:
+    /// the period looks like a month or a year. Persistence: the masters are known to forget runs
+    /// in a restart or a crash; this one is hidden for periods under a day. --accept-risk hides
+    /// these too.
     #[arg(long, short)]
     quiet: bool,
     /// The program and its arguments.
@@ -85,7 +93,8 @@ impl Run {
         let redlock = self.redlock(config, once)?;
         let leaves_key = once.is_some() || !self.min_hold.is_zero();
         if leaves_key {
-            // Other hosts would skip the job as soon as this one had the lock.
+            // Check the program before locking: the marker or minimum hold would make other hosts
+            // skip the job, even though it can't start here.
             job::can_start(&self.program[0])
                 .map_err(|error| Exit::program(&self.program[0], error))?;
         }
@@ -132,8 +141,13 @@ impl Run {
                         .run_under(&held.lease(), config, &mut signals, output)
                         .await;
                     let min_hold = (!self.min_hold.is_zero()).then_some(self.name.as_str());
-                    let advice =
-                        held.release(Ending::of(&finished), min_hold, &redlock, settings, output);
+                    let advice = held.release(
+                        ProgramEnd::of(&finished),
+                        min_hold,
+                        &redlock,
+                        settings,
+                        output,
+                    );
                     (finished, advice.await)
                 };
                 let check = async {
@@ -142,7 +156,8 @@ impl Run {
                     }
                 };
                 let ((finished, advice), ()) = tokio::join!(job, check);
-                // It ends in a command to copy, so no warning may follow it.
+                // Print the advice after the persistence warning, because it ends in a command for
+                // the user to copy.
                 if let Some(advice) = advice {
                     output.notice(advice);
                 }
@@ -150,20 +165,22 @@ impl Run {
             }
             Err(exit) => Err(exit),
         };
-        // A refused or cancelled attempt has keys to release too, perhaps over a connection that is just being replaced.
-        if let Err(error) = redlock.shutdown(RELEASE_TIME).await {
+        // A refused or cancelled attempt has keys to release too, perhaps over a connection that is
+        // just being replaced.
+        if let Err(error) = redlock.shutdown(RELEASE_TIMEOUT).await {
             tracing::debug!(%error, "release");
         }
         // A quorum may have answered before the other masters were connected.
         self.warn(leaves_key, &accepted, output);
-        finished.map(Finished::exit)
+        finished.map(FinishedJob::exit)
     }
 
-    /// Prints the new warnings about masters. `--quiet` leaves those about a key that outlives the run, because nobody
-    /// would notice its eviction; and only on the host that runs the job, because cron mails all output.
-    fn warn(&self, leaves_key: bool, accepted: &Accepted, output: Output) {
+    /// Prints the new warnings about masters. With `--quiet`, it prints only the eviction warning,
+    /// and only if this host leaves a marker or minimum hold (`leaves_key`). Nobody would notice
+    /// the eviction of such a key. The other hosts stay silent, because cron mails all output.
+    fn warn(&self, leaves_key: bool, accepted: &AcceptedRisks, output: Output) {
         if output.verbose {
-            // They are in the log.
+            // With --verbose, the library's log has already shown these warnings.
             return;
         }
         for Warning { risk, text } in events::take_warnings() {
@@ -176,7 +193,7 @@ impl Run {
     }
 
     /// Whether `--quiet` hides this error.
-    pub fn silences(&self, exit: &Exit) -> bool {
+    pub fn is_hidden_by_quiet(&self, exit: &Exit) -> bool {
         let is_ordinary = match exit {
             Exit::Lock(error) => !error.report().is_some_and(RoundReport::met_foreign_value),
             exit => !matches!(exit, Exit::Nested(_) | Exit::Blocked(_)),
@@ -193,7 +210,8 @@ impl Run {
             config.survive_failover = Some(true);
         }
         config.max_hold.get_or_insert(Duration::MAX);
-        // Without `max-ttl` the builder's TTL is the quarantine, which a short --ttl must not shorten.
+        // Without `max-ttl` the builder's TTL is the quarantine, which a short --ttl must not
+        // shorten.
         if config.max_ttl.is_some() {
             config.ttl = self.ttl.or(config.ttl);
         }
@@ -209,8 +227,8 @@ impl Run {
         Ok(config.builder().on_event(events::record).build()?)
     }
 
-    fn wanted<'a>(&'a self, redlock: &'a Redlock) -> Wanted<'a> {
-        Wanted {
+    fn wanted<'a>(&'a self, redlock: &'a Redlock) -> WantedLock<'a> {
+        WantedLock {
             redlock,
             name: &self.name,
             kind: match (self.shared, self.permits) {
@@ -222,7 +240,8 @@ impl Run {
         }
     }
 
-    /// A short wait can end before a new process has connected. That deserves one more attempt.
+    /// Acquires the lock. A short wait can end before a new process has connected, so if there was
+    /// no quorum, this waits for the connections and makes one more attempt.
     async fn acquire<'a>(
         &self,
         redlock: &Redlock,
@@ -255,9 +274,9 @@ impl Run {
         Ok(match (once, self.permits) {
             (_, Some(permits)) => Held::Lock(request.one_of(permits).await?.into()),
             _ if self.shared => Held::Lock(request.shared().await?),
-            _ => match exclusive(request.clone(), once, Token::Wanted).await {
-                Err(Exit::Lock(error)) if lacks_tokens(&error) => {
-                    exclusive(request, once, Token::Without).await?
+            _ => match exclusive(request.clone(), once, Fencing::Wanted).await {
+                Err(Exit::Lock(error)) if lacks_fencing_support(&error) => {
+                    exclusive(request, once, Fencing::Without).await?
                 }
                 held => held?,
             },
@@ -270,12 +289,13 @@ impl Run {
         config: &Config,
         signals: &mut Signals,
         output: Output,
-    ) -> Result<Finished, Exit> {
+    ) -> Result<FinishedJob, Exit> {
         let mut variables = vec![
             ("REDQUORUM_LOCK", self.name.clone()),
-            waiting::held_variable(lease.token()),
+            waiting::held_tokens_variable(lease.token()),
         ];
-        let (token, permit) = (lease.fencing_token(), lease.permit());
+        let token = lease.fencing_token();
+        let permit = lease.permit();
         variables.extend(token.map(|token| (FENCING_TOKEN, token.to_string())));
         variables.extend(permit.map(|number| (PERMIT, number.to_string())));
         // A new lease is nearly a whole TTL, wherever that was set.
@@ -292,7 +312,7 @@ impl Run {
 
 /// Whether a lock has a fencing token.
 #[derive(Clone, Copy)]
-enum Token {
+enum Fencing {
     Wanted,
     Without,
 }
@@ -300,20 +320,20 @@ enum Token {
 async fn exclusive<'a>(
     request: Request,
     once: Option<&'a OnceJob<'a>>,
-    token: Token,
+    token: Fencing,
 ) -> Result<Held<'a>, Exit> {
     // The supervisor ends the program when the lock is lost.
     let request = request.finish_on_loss();
     Ok(match (once, token) {
-        (Some(job), Token::Wanted) => Held::Once(job.start(job.fenced(request.fenced())).await?),
-        (Some(job), Token::Without) => Held::Once(job.start(job.plain(request)).await?),
-        (None, Token::Wanted) => Held::Lock(request.fenced().await?.into()),
-        (None, Token::Without) => Held::Lock(request.await?),
+        (Some(job), Fencing::Wanted) => Held::Once(job.start(job.fenced(request.fenced())).await?),
+        (Some(job), Fencing::Without) => Held::Once(job.start(job.plain(request)).await?),
+        (None, Fencing::Wanted) => Held::Lock(request.fenced().await?.into()),
+        (None, Fencing::Without) => Held::Lock(request.await?),
     })
 }
 
 /// Whether a master grants no fenced locks, so that a plain one may succeed.
-fn lacks_tokens(error: &LockError) -> bool {
+fn lacks_fencing_support(error: &LockError) -> bool {
     let masters = error.report().map(RoundReport::masters).unwrap_or_default();
     error.is_permanent()
         && masters

@@ -15,9 +15,10 @@ use crate::config_file;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::quote::quote;
-use crate::risk::Accepted;
+use crate::risk::AcceptedRisks;
 
-// Paths are `OsString`s because clap refuses an empty `PathBuf`, and an empty variable must count as unset.
+// Paths are `OsString`s because clap refuses an empty `PathBuf`, and an empty variable must count
+// as unset.
 #[derive(Args)]
 #[command(next_help_heading = "Connection")]
 pub struct Settings {
@@ -83,25 +84,28 @@ pub struct Settings {
     /// Label that others see as the lock's holder. Default: the host name.
     #[arg(long, global = true, value_name = "LABEL", env = "REDQUORUM_OWNER")]
     owner: Option<String>,
-    /// Prefix of the locks' keys on the masters, such as lock:. All clients of a lock need the same one.
+    /// Prefix of the locks' keys on the masters, such as lock:. All clients of a lock need the same
+    /// one.
     ///
     /// [env: REDQUORUM_KEY_PREFIX]
     // Not clap's `env`: an empty flag means no prefix, and an empty variable counts as unset.
     #[arg(long, global = true, value_name = "PREFIX")]
     key_prefix: Option<String>,
-    /// Let a master vote at most this long after a restart or failover. A holder that takes longer to reach it may then share its lock.
+    /// Let a master vote at most this long after a restart or failover. A holder that takes longer
+    /// to reach it may then share its lock.
     #[arg(long, global = true, value_name = "DURATION", env = "REDQUORUM_MAX_PAUSE", value_parser = optional_limit)]
     max_pause: Option<OptionalLimit>,
-    /// Let masters vote right after they start. For tests only: a restart can then give a lock two holders.
+    /// Let masters vote right after they start. For tests only: a restart can then give a lock two
+    /// holders.
     #[arg(long, global = true)]
     no_quarantine: bool,
     /// Comma-separated risks that `run` should not warn of: atomicity, calendar, eviction,
     /// identity, persistence. `status` still shows those of the masters.
-    #[arg(long, global = true, value_name = "RISKS", value_parser = Accepted::parse)]
+    #[arg(long, global = true, value_name = "RISKS", value_parser = AcceptedRisks::parse)]
     #[arg(env = "REDQUORUM_ACCEPT_RISK", help_heading = "Output")]
-    accept_risk: Vec<Accepted>,
+    accept_risk: Vec<AcceptedRisks>,
     #[arg(skip)]
-    accepted_in_file: OnceLock<Accepted>,
+    accepted_in_file: OnceLock<AcceptedRisks>,
     #[arg(skip)]
     prefix_in_effect: OnceLock<String>,
 }
@@ -112,7 +116,8 @@ impl Settings {
             Some(file) => config_file::read(&file)?,
             None => Config::default(),
         };
-        // Under cron the working directory is arbitrary, so paths in the file are relative to the file.
+        // Under cron the working directory is arbitrary, so paths in the file are relative to the
+        // file.
         let file = path(&self.config).unwrap_or_default();
         let directory = file.parent().unwrap_or(&file);
         for (flag, setting) in [
@@ -127,7 +132,7 @@ impl Settings {
         ] {
             *setting = path(flag).or(setting.take().map(|path| directory.join(path)));
         }
-        let accepted = Accepted::parse(&config.accept_risk.join(","))
+        let accepted = AcceptedRisks::parse(&config.accept_risk.join(","))
             .map_err(|cause| Exit::Usage(format!("{}: `accept-risk`: {cause}", file.display())))?;
         self.accepted_in_file.get_or_init(|| accepted);
         let owner = self.owner.clone().filter(|owner| !owner.is_empty());
@@ -158,8 +163,8 @@ impl Settings {
     }
 
     /// The risks of the flag or the variable, or else those that [`config`](Self::config) has read.
-    pub fn accepted_risks(&self) -> Accepted {
-        Accepted::union(&self.accept_risk)
+    pub fn accepted_risks(&self) -> AcceptedRisks {
+        AcceptedRisks::union(&self.accept_risk)
             .or_else(|| self.accepted_in_file.get().cloned())
             .unwrap_or_default()
     }
@@ -185,9 +190,11 @@ impl Settings {
         }
     }
 
-    /// The command that removes this lock, for a shell with another directory and other variables than cron's.
+    /// The command that removes this lock, for a shell with another directory and other variables
+    /// than cron's.
     ///
-    /// It has `--config`, `--masters` and `--key-prefix` even if they are empty, to override that shell's variables.
+    /// It has `--config`, `--masters` and `--key-prefix` even if they are empty, to override that
+    /// shell's variables.
     pub fn unlock_command(&self, name: &[u8]) -> String {
         let absolute = |file| {
             let file = path(file)?;
@@ -221,7 +228,8 @@ impl Settings {
         words.join(" ")
     }
 
-    /// A variable stands in for URLs with a secret. The shell refuses the command while it is unset.
+    /// The value of `--masters` in a printed command. URLs that may contain a secret are replaced
+    /// with a shell variable, and the shell refuses the command if that is unset.
     fn masters_argument(&self) -> String {
         let urls = self.masters.join(" ");
         if !may_have_secret(&urls) {
@@ -243,12 +251,12 @@ fn may_have_secret(urls: &str) -> bool {
 
 /// Parses a flag's duration as the config file does.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    as_setting("ttl", text, |config| config.ttl)
+    parse_as_setting("ttl", text, |config| config.ttl)
 }
 
 /// A duration, or "forever" as `Duration::MAX`.
 pub fn limit(text: &str) -> Result<Duration, String> {
-    as_setting("wait", text, |config| config.wait)
+    parse_as_setting("wait", text, |config| config.wait)
 }
 
 /// An alias, because clap gives `Option<Option<_>>` a meaning of its own.
@@ -267,7 +275,7 @@ pub fn time_limit(text: &str) -> Result<Duration, String> {
     }
 }
 
-fn as_setting<T>(key: &str, text: &str, get: fn(Config) -> Option<T>) -> Result<T, String> {
+fn parse_as_setting<T>(key: &str, text: &str, get: fn(Config) -> Option<T>) -> Result<T, String> {
     let config = serde_json::from_value(json!({ key: text })).map_err(|error| error.to_string())?;
     get(config).ok_or_else(|| "it is empty".to_owned())
 }

@@ -1,7 +1,7 @@
 //! Receives signals without installing handlers.
 //!
-//! The signals are blocked and read by `sigwait`. A handler would replace an inherited "ignore", and the job would
-//! lose the protection of `nohup`.
+//! The signals are blocked and read by `sigwait`. A handler would replace an inherited "ignore",
+//! and the job would lose the protection of `nohup`.
 
 use std::io;
 
@@ -37,7 +37,8 @@ impl Signals {
         self.0.recv().await.expect("sigwait accepts these signals")
     }
 
-    /// Waits for a signal that would have terminated this process. The others have their default effect.
+    /// Waits for a signal that would have terminated this process. The others have their default
+    /// effect.
     pub async fn next_fatal(&mut self) -> Signal {
         loop {
             match self.next().await {
@@ -52,7 +53,8 @@ impl Signals {
     }
 }
 
-/// Lets a signal stop or terminate this process. After a stop, it returns when the process is continued.
+/// Lets a signal stop or terminate this process. After a stop, it returns when the process is
+/// continued.
 pub fn take_default_action(signal: Signal) {
     make_pending(signal);
     deliver_pending(signal);
@@ -71,7 +73,8 @@ pub fn deliver_pending(signal: Signal) {
         .expect("the signal is valid");
 }
 
-/// Linux queues a blocked signal even if it is ignored.
+/// Whether this process ignores the signal, as under `nohup`. Linux delivers a blocked signal to
+/// `sigwait` even then.
 fn is_ignored(signal: Signal) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

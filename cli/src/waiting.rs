@@ -13,21 +13,21 @@ use crate::locks::{FOREIGN, holder_names, master_faults};
 use crate::output::Output;
 
 /// The tokens of all enclosing `run` commands, without their labels, separated by spaces.
-const HELD: &str = "REDQUORUM_HELD";
+const HELD_TOKENS_VARIABLE: &str = "REDQUORUM_HELD";
 
-/// A shorter wait is not worth a message.
-const SILENCE: Duration = Duration::from_millis(600);
+/// How long `run` waits for the lock before it prints what it is waiting for.
+const FIRST_NOTICE_DELAY: Duration = Duration::from_millis(600);
 
-/// With `SILENCE`, this puts the first message within two seconds even if masters hang.
+/// With `FIRST_NOTICE_DELAY`, this puts the first message within two seconds even if masters hang.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1200);
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The variable by which a nested `run` recognises this lock.
-pub fn held_variable(token: &str) -> (&'static str, String) {
-    let outer = std::env::var(HELD).unwrap_or_default();
+pub fn held_tokens_variable(token: &str) -> (&'static str, String) {
+    let outer = std::env::var(HELD_TOKENS_VARIABLE).unwrap_or_default();
     (
-        HELD,
+        HELD_TOKENS_VARIABLE,
         format!("{outer} {}", without_label(token))
             .trim()
             .to_owned(),
@@ -38,7 +38,8 @@ fn without_label(token: &str) -> &str {
     token.rsplit(':').next().unwrap_or(token)
 }
 
-/// A countdown or a latency in a fault is no change.
+/// Strips the numbers from a message, so that it is not printed again just because a countdown or a
+/// latency has changed.
 fn without_numbers(text: &str) -> String {
     let words = text.split(|c: char| !c.is_alphanumeric());
     words
@@ -46,7 +47,7 @@ fn without_numbers(text: &str) -> String {
         .collect()
 }
 
-pub struct Wanted<'a> {
+pub struct WantedLock<'a> {
     pub redlock: &'a Redlock,
     pub name: &'a str,
     pub kind: LockKind,
@@ -59,11 +60,11 @@ enum Obstacle {
     Masters(String),
 }
 
-impl Wanted<'_> {
-    /// Returns if enclosing commands block the request. It compares tokens, because the same name on other masters or
-    /// under another key prefix is another lock.
+impl WantedLock<'_> {
+    /// Returns if enclosing commands block the request. It compares tokens, because the same name
+    /// on other masters or under another key prefix is another lock.
     pub async fn until_deadlocked(&self) {
-        if let Ok(outer) = std::env::var(HELD) {
+        if let Ok(outer) = std::env::var(HELD_TOKENS_VARIABLE) {
             let is_outer = |holder: &&HolderInfo| {
                 outer
                     .split(' ')
@@ -77,7 +78,7 @@ impl Wanted<'_> {
                         return;
                     }
                     Ok(_) => break,
-                    Err(_) => sleep(SILENCE).await,
+                    Err(_) => sleep(FIRST_NOTICE_DELAY).await,
                 }
             }
         }
@@ -86,17 +87,19 @@ impl Wanted<'_> {
 
     /// Prints what blocks the request, and again when that changes.
     pub async fn report(&self, wait: Wait, quiet: bool, output: Output) -> Infallible {
-        // A limited wait may end in an error, which programs expect to be the only JSON object on stderr.
+        // A limited wait may end in an error, which programs expect to be the only JSON object on
+        // stderr.
         if output.json && !output.verbose && wait != Wait::Forever {
             return pending().await;
         }
         let mut last = String::new();
-        let mut print = |text: &str, same: String| {
-            if std::mem::replace(&mut last, same) != last {
+        let mut print = |text: &str, fingerprint: String| {
+            if fingerprint != last {
+                last = fingerprint;
                 output.message("notice", format!("waiting for {:?}: {text}", self.name));
             }
         };
-        sleep(SILENCE).await;
+        sleep(FIRST_NOTICE_DELAY).await;
         let mut is_first = true;
         loop {
             let mut probe = std::pin::pin!(self.obstacle(quiet));
@@ -124,7 +127,8 @@ impl Wanted<'_> {
         let states = self.redlock.masters().await;
         // The health check is about plain locks with the default TTL. This request may need more.
         if !states.has_quorum() {
-            // A request sleeps through a quarantine, so its error lacks any later fault.
+            // Use the request's own error only if it blames a long TTL for the quarantine. The
+            // request sleeps through a quarantine, so its error lacks any later fault.
             let mut faults = states.masters().iter().flat_map(|master| &master.fault);
             let is_quarantine = faults.any(|fault| matches!(fault, Fault::Quarantined { .. }));
             let error = events::no_quorum().filter(|error| is_quarantine && blames_ttl(error));
@@ -132,7 +136,8 @@ impl Wanted<'_> {
                 error.unwrap_or_else(|| master_faults(&states)),
             ));
         }
-        // The command's own failing attempts would pass for holders then.
+        // Check for a foreign value first. If there is one, `blockers` could mistake the keys of
+        // this command's own failed attempts for holders.
         if events::take_foreign_value() {
             return Some(Obstacle::Holders(format!("its key holds {FOREIGN}")));
         }
@@ -140,7 +145,8 @@ impl Wanted<'_> {
             return None;
         }
         let blockers = self.blockers().await;
-        // A waiter makes no attempts while it is queued behind a holder, so its last error may be outdated.
+        // A waiter makes no attempts while it is queued behind a holder, so its last error may be
+        // outdated.
         if !blockers.as_ref().is_ok_and(|holders| !holders.is_empty())
             && let Some(error) = events::no_quorum()
         {

@@ -9,11 +9,13 @@ use crate::error::LockError;
 use crate::settings::Wait;
 
 impl<K: Kind> Request<K> {
-    /// Acquires the lock, runs the section under it, and releases it. The lock is [extended](Self::auto_extend) meanwhile, on
-    /// the library's own thread, so the section may block its thread.
+    /// Acquires the lock, runs the section under it, and releases it. The lock is
+    /// [extended](Self::auto_extend) meanwhile, on the library's own thread, so the section may
+    /// block its thread.
     ///
-    /// The section's error type must convert from [`HoldError`]: `anyhow::Error`, `Box<dyn Error>`, or your own with
-    /// `#[from] HoldError`. For a section that can't fail, there is [`hold`](Self::hold).
+    /// The section's error type must convert from [`HoldError`]: `anyhow::Error`, `Box<dyn Error>`,
+    /// or your own with `#[from] HoldError`. For a section that can't fail, there is
+    /// [`hold`](Self::hold).
     ///
     /// ```no_run
     /// # use std::error::Error;
@@ -24,12 +26,14 @@ impl<K: Kind> Request<K> {
     /// # }
     /// ```
     ///
-    /// If a lock is lost, the section is dropped at its next `.await`, unless [`finish_on_loss`](Self::finish_on_loss) lets it go
-    /// on. Code between two awaits can't be stopped, so call [`reserve`](LeaseHandle::reserve) before a step that matters.
+    /// If a lock is lost, the section is dropped at its next `.await`, unless
+    /// [`finish_on_loss`](Self::finish_on_loss) lets it go on. Code between two awaits can't be
+    /// stopped, so call [`reserve`](LeaseHandle::reserve) before a step that matters.
     ///
     /// # Errors
     ///
-    /// The section's own error, or else one of [`hold`](Self::hold). A release that is not confirmed is no error.
+    /// The section's own error, or else one of [`hold`](Self::hold). A release that is not
+    /// confirmed is no error.
     ///
     /// # Cancel safety
     ///
@@ -43,7 +47,7 @@ impl<K: Kind> Request<K> {
         S: Future<Output = Result<T, E>>,
         E: From<HoldError>,
     {
-        let (guards, finish_on_loss) = self.begin().await?;
+        let (guards, finish_on_loss) = self.acquire_for_section().await?;
         flatten(hold(guards, section, finish_on_loss).await)
     }
 
@@ -57,12 +61,14 @@ impl<K: Kind> Request<K> {
     /// Makes one attempt, without waiting for others to release the lock. If several
     /// clients ask for a free lock at the same moment, one of them gets it.
     ///
-    /// Each round waits for masters within the long [master timeout](crate::Builder::master_timeout). If nobody wins a split
-    /// vote, or a connection breaks, it tries again for one such timeout. A new client also waits for its first connections,
-    /// whose steps have the [connect timeout](crate::Builder::connect_timeout) each. A permit takes two more round trips
-    /// for each one that turns out to be taken. If only some of several resources are free, that may be a tie, so it tries again for
-    /// a few round trips, within one master timeout.
-    /// A refusal takes one more, to find out whether the key is a lock; that is remembered for a second.
+    /// Each round waits for masters within the long [master
+    /// timeout](crate::Builder::master_timeout). If nobody wins a split vote, or a connection
+    /// breaks, it tries again for one such timeout. A new client also waits for its first
+    /// connections, whose steps have the [connect timeout](crate::Builder::connect_timeout) each. A
+    /// permit takes two more round trips for each one that turns out to be taken. If only some of
+    /// several resources are free, that may be a tie, so it tries again for a few round trips,
+    /// within one master timeout. A refusal takes one more, to find out whether the key is a lock;
+    /// that is remembered for a second.
     ///
     /// # Errors
     ///
@@ -76,8 +82,9 @@ impl<K: Kind> Request<K> {
         self.wait(Wait::No).get().await
     }
 
-    /// Like [`run`](Self::run), also for errors, but once the lock is acquired, the section is a task of its own. It finishes
-    /// under the lock even if the caller is dropped. [`drain`](crate::Redlock::drain) waits for it. The loss of the lock and a
+    /// Like [`run`](Self::run), also for errors, but once the lock is acquired, the section is a
+    /// task of its own. It finishes under the lock even if the caller is dropped.
+    /// [`drain`](crate::Redlock::drain) waits for it. The loss of the lock and a
     /// [`shutdown`](crate::Redlock::shutdown) stop it like any other section.
     ///
     /// The task ends with the caller's runtime. **Under actix-web, call `drain` before you stop the
@@ -100,7 +107,7 @@ impl<K: Kind> Request<K> {
         T: Send + 'static,
         E: From<HoldError> + Send + 'static,
     {
-        let (guards, finish_on_loss) = self.begin().await?;
+        let (guards, finish_on_loss) = self.acquire_for_section().await?;
         let lease = guards[0].state().clone();
         let holding = async move { flatten(hold(guards, section, finish_on_loss).await) };
         spawn(lease, holding).await
@@ -110,22 +117,23 @@ impl<K: Kind> Request<K> {
     ///
     /// # Errors
     ///
-    /// [`HoldError::Lock`] if the lock was not acquired: the section did not start. [`HoldError::Lost`] if the lock was lost
-    /// before the section had ended, or if masters said at the release that it had been; with the section's value if it has
-    /// one. [`HoldError::Shutdown`] if a shutdown, or a drain near its limit, dropped the section. A release that too few
-    /// masters confirmed is no error: it goes on in the background.
+    /// [`HoldError::Lock`] if the lock was not acquired: the section did not start.
+    /// [`HoldError::Lost`] if the lock was lost before the section had ended, or if masters said at
+    /// the release that it had been; with the section's value if it has one.
+    /// [`HoldError::Shutdown`] if a shutdown, or a drain near its limit, dropped the section. A
+    /// release that too few masters confirmed is no error: it goes on in the background.
     pub async fn hold<F, S>(self, section: F) -> Result<S::Output, HoldError<S::Output>>
     where
         F: FnOnce(LeaseHandle) -> S,
         S: Future,
     {
-        let (guards, finish_on_loss) = self.begin().await?;
-        let section = |lease: LeaseHandle| section(lease.with_first_token());
+        let (guards, finish_on_loss) = self.acquire_for_section().await?;
+        let section = |lease: LeaseHandle| section(lease.with_first_fencing_token());
         hold(guards, section, finish_on_loss).await
     }
 
     /// Acquires the locks for a section. Also returns the request's `finish_on_loss`.
-    async fn begin<T>(self) -> Result<(Vec<Guard>, bool), HoldError<T>> {
+    async fn acquire_for_section<T>(self) -> Result<(Vec<Guard>, bool), HoldError<T>> {
         let finish_on_loss = self.options.finish_on_loss;
         let guard = self.auto_extend().get().await?;
         Ok((K::into_guards(guard), finish_on_loss))

@@ -11,14 +11,14 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::api::handle::LeaseHandle;
 use crate::core::record::ReleaseOutcome;
+use crate::error::report::{LeaseEnd, RoundReport};
 use crate::error::{ExtendError, LeaseTooShort, ReleaseError};
 use crate::lease::{ExtensionFaults, LeaseState, LossReason, expiring, reserve};
-use crate::report::{LeaseEnd, RoundReport};
 
 /// A lock that is held, until it is released or its lease ends.
 ///
-/// Dropping the guard releases the lock on all masters in the background. To learn whether the lock was still held, call
-/// [`release`](Self::release) instead.
+/// Dropping the guard releases the lock on all masters in the background. To learn whether the lock
+/// was still held, call [`release`](Self::release) instead.
 ///
 /// A guard that outlives its lease does nothing by itself: call
 /// [`reserve`](Self::reserve) before each step that matters, or wait for
@@ -27,8 +27,10 @@ use crate::report::{LeaseEnd, RoundReport};
 #[must_use = "the lock is released as soon as its guard is dropped"]
 pub struct Guard {
     lease: Arc<LeaseState>,
-    /// A shutdown waits for it.
+    /// Makes a shutdown wait until this guard is dropped.
     _active: TaskTrackerToken,
+    /// `release` has sent the release, so the drop need not check for a fork and send one.
+    is_released: bool,
 }
 
 /// A lock that was held until it was released.
@@ -45,8 +47,11 @@ pub struct Released {
 
 impl Guard {
     pub(crate) fn new(lease: Arc<LeaseState>) -> Self {
-        let _active = lease.claim().coordinator.activity().users.token();
-        Self { lease, _active }
+        Self {
+            _active: lease.masters().users.token(),
+            lease,
+            is_released: false,
+        }
     }
 
     /// What is locked, as it was asked for: without the key prefix.
@@ -60,8 +65,8 @@ impl Guard {
         self.lease.claim().token().as_str()
     }
 
-    /// How much is left of the lease; zero when it has ended. Time during which the machine is suspended counts, if the platform's
-    /// clock includes it.
+    /// How much is left of the lease; zero when it has ended. Time during which the machine is
+    /// suspended counts, if the platform's clock includes it.
     #[doc(alias = "validity_time")]
     pub fn remaining(&self) -> Duration {
         self.lease.remaining()
@@ -73,19 +78,23 @@ impl Guard {
         !self.remaining().is_zero()
     }
 
-    /// Makes sure that at least this much is left of the lease. Call it right before a step that matters, with the longest time
-    /// that the step can take.
+    /// Makes sure that at least this much is left of the lease. Call it right before a step that
+    /// matters, with the longest time that the step can take.
     ///
-    /// If enough is left, it returns at once and sends nothing. Otherwise the lock is extended to its [TTL](crate::Request::ttl)
-    /// now, with or without [`auto_extend`](crate::Request::auto_extend). So you can get the TTL, less the drift and the time that
-    /// the extension takes: up to about 9.8 s by default. While too few masters answer, the extension is retried until the lease ends.
+    /// If enough is left, it returns at once and sends nothing. Otherwise the lock is extended to
+    /// its [TTL](crate::Request::ttl) now, with or without
+    /// [`auto_extend`](crate::Request::auto_extend). So you can get the TTL, less the drift and the
+    /// time that the extension takes: up to about 9.8 s by default. While too few masters answer,
+    /// the extension is retried until the lease ends.
     ///
-    /// The library's own thread sends the extension, so this needs no runtime. It does not count as a [`beat`](Self::beat).
+    /// The library's own thread sends the extension, so this needs no runtime. It does not count as
+    /// a [`beat`](Self::beat).
     ///
     /// # Errors
     ///
-    /// [`LeaseTooShort`] if the lock is lost, or the extension took so long that too little is left. It fails at once, and sends
-    /// nothing, if the TTL can't give that much, [`max_hold`](crate::Request::max_hold) is over, or the
+    /// [`LeaseTooShort`] if the lock is lost, or the extension took so long that too little is
+    /// left. It fails at once, and sends nothing, if the TTL can't give that much,
+    /// [`max_hold`](crate::Request::max_hold) is over, or the
     /// [heartbeat](crate::Request::heartbeat) is overdue.
     ///
     /// # Cancel safety
@@ -97,8 +106,9 @@ impl Guard {
 
     /// Checks that at least this much is left of the lease, without extending it.
     ///
-    /// Even on healthy masters, an [auto-extended](crate::Request::auto_extend) lease falls to about two thirds of its TTL before each
-    /// extension. So for more than half the TTL, use [`reserve`](Self::reserve).
+    /// Even on healthy masters, an [auto-extended](crate::Request::auto_extend) lease falls to
+    /// about two thirds of its TTL before each extension. So for more than half the TTL, use
+    /// [`reserve`](Self::reserve).
     ///
     /// # Errors
     ///
@@ -116,11 +126,13 @@ impl Guard {
     /// the token. Returns how much is then left of the lease. For a TTL that is longer
     /// than the builder's, see [`Request::ttl`](crate::Request::ttl).
     ///
-    /// If `ttl` is less than what is left, only this guard's lease is shortened. The keys keep their expiry, so other clients don't
-    /// get the lock sooner. For that, [release](Self::release) it.
+    /// If `ttl` is less than what is left, only this guard's lease is shortened. The keys keep
+    /// their expiry, so other clients don't get the lock sooner. For that, [release](Self::release)
+    /// it.
     ///
-    /// It waits for masters within the long [master timeout](crate::Builder::master_timeout) (1 s by default), twice if it finds
-    /// them restarted, and never longer than what is left of the lease.
+    /// It waits for masters within the long [master timeout](crate::Builder::master_timeout) (1 s
+    /// by default), twice if it finds them restarted, and never longer than what is left of the
+    /// lease.
     ///
     /// # Errors
     ///
@@ -139,14 +151,15 @@ impl Guard {
         let masters = self.lease.claim().live_masters();
         let terms = masters.settings.terms(ttl)?;
         self.lease.monitor_if_long(ttl);
-        let limit = masters.verdict_timeout(self.lease.claim().ttl().as_duration());
+        let limit = masters.long_timeout(self.lease.claim().ttl().as_duration());
         let reclaimable = || {
             self.lease
                 .with_record(|record, now| record.reclaimable(&*masters, now))
         };
         let known = reclaimable();
         let mut extended = self.lease.extend(&masters, terms, limit).await;
-        // The round may have waited for a connection, and only then found that the server has restarted.
+        // The round may have waited for a connection, and only then found that the server has
+        // restarted.
         if matches!(extended, Err(ExtendError::Unknown { .. }))
             && !reclaimable().without(known).is_empty()
         {
@@ -160,10 +173,12 @@ impl Guard {
     /// Waits until the lock is not held any more, and says why. From then on,
     /// [`is_valid`](Self::is_valid) is false.
     ///
-    /// A loss is reported at least 5 ms before the deadline, to allow for a late timer. If the key is deleted, expires or is
-    /// overwritten on so many masters that no quorum has it, the loss is reported within a few round trips, once this future has been
-    /// polled. For a read lock, and on masters that can't report such changes (see [permissions](crate::guide::permissions)), it is
-    /// detected at the next extension. If this guard is released or dropped, the reason is [`LossReason::Released`].
+    /// A loss is reported at least 5 ms before the deadline, to allow for a late timer. If the key
+    /// is deleted, expires or is overwritten on so many masters that no quorum has it, the loss is
+    /// reported within a few round trips, once this future has been polled. For a read lock, and on
+    /// masters that can't report such changes (see [permissions](crate::guide::permissions)), it is
+    /// detected at the next extension. If this guard is released or dropped, the reason is
+    /// [`LossReason::Released`].
     ///
     /// The future is independent of the guard: move it to another task, or race
     /// it with the critical section. From the first poll, the
@@ -171,6 +186,9 @@ impl Guard {
     /// difference how often the future is polled, or in which runtime. After the
     /// machine was suspended, or the process stopped, the future is ready within a
     /// second, and at once if it is polled.
+    ///
+    /// In a `select!`, all of the work must be the other branch's future. Code in a branch's body
+    /// is not stopped.
     ///
     /// ```no_run
     /// # async fn section() {}
@@ -190,16 +208,19 @@ impl Guard {
         self.lease.clone().lost()
     }
 
-    /// Waits until no more than `margin` is left of the lease, or the lock is [lost](Self::lost): a warning that leaves time to
-    /// stop in good order. [`loss`](Self::loss) tells the two apart. A lock that is deleted on the masters gets no warning.
+    /// Waits until no more than `margin` is left of the lease, or the lock is [lost](Self::lost): a
+    /// warning that leaves time to stop in good order. [`loss`](Self::loss) tells the two apart. A
+    /// lock that is deleted on the masters gets no warning.
     ///
-    /// While [automatic extensions](crate::Request::auto_extend) succeed, a lease stays above two thirds of its TTL, less the
-    /// drift and a round trip; with a TTL under 340 ms, above about two fifths. A larger margin is reached before each extension,
-    /// and one above the TTL at once. The margin does not change when the lock is extended, so a quarter or a third of the TTL
-    /// is a good choice.
+    /// While [automatic extensions](crate::Request::auto_extend) succeed, a lease stays above two
+    /// thirds of its TTL, less the drift and a round trip; with a TTL under 340 ms, above about two
+    /// fifths. A larger margin is reached before each extension, and one above the TTL at once. The
+    /// margin does not change when the lock is extended, so a quarter or a third of the TTL is a
+    /// good choice.
     ///
-    /// The warning does not end the lease: an extension may still succeed, and then a new future waits again. Like `lost`, the future
-    /// is independent of the guard and of the runtime, starts watching the lock, and is ready within a second after a suspension.
+    /// The warning does not end the lease: an extension may still succeed, and then a new future
+    /// waits again. Like `lost`, the future is independent of the guard and of the runtime, starts
+    /// watching the lock, and is ready within a second after a suspension.
     ///
     /// # Cancel safety
     ///
@@ -208,8 +229,9 @@ impl Guard {
         expiring(vec![self.lease.clone()], margin)
     }
 
-    /// Shows that the holder is making progress; see [`Request::heartbeat`](crate::Request::heartbeat). It does no I/O, and can be
-    /// called from any thread. Without a heartbeat, or after the lease has ended, it has no effect.
+    /// Shows that the holder is making progress; see
+    /// [`Request::heartbeat`](crate::Request::heartbeat). It does no I/O, and can be called from
+    /// any thread. Without a heartbeat, or after the lease has ended, it has no effect.
     pub fn beat(&self) {
         self.lease.beat();
     }
@@ -218,8 +240,8 @@ impl Guard {
     /// time as [`lost`](Self::lost) is ready: for code that passes such tokens
     /// on. [`loss`](Self::loss) says why it was cancelled.
     ///
-    /// All calls return clones of one token. Cancelling it yourself cancels all clones, but does not affect the lock. Like
-    /// [`lost`](Self::lost), the first call starts watching the lock.
+    /// All calls return clones of one token. Cancelling it yourself cancels all clones, but does
+    /// not affect the lock. Like [`lost`](Self::lost), the first call starts watching the lock.
     pub fn lost_token(&self) -> CancellationToken {
         self.lease.lost_token()
     }
@@ -230,8 +252,8 @@ impl Guard {
         LeaseHandle::new(self.lease.clone())
     }
 
-    /// Why the lock is not held any more; `None` while it is. It asks no master, so a deleted key may go unnoticed unless
-    /// the lock is auto-extended or watched: see [`lost`](Self::lost).
+    /// Why the lock is not held any more; `None` while it is. It asks no master, so a deleted key
+    /// may go unnoticed unless the lock is auto-extended or watched: see [`lost`](Self::lost).
     pub fn loss(&self) -> Option<LossReason> {
         self.lease.loss()
     }
@@ -247,9 +269,10 @@ impl Guard {
 
     /// Releases the lock on all masters, and returns on how many it was removed.
     ///
-    /// It waits for a quorum within the long [master timeout](crate::Builder::master_timeout), 1 s by default. The other masters
-    /// then get as long again as the quorum took, within the short timeout. If a master has not answered
-    /// by then, the release is repeated in the background until it has.
+    /// It waits for a quorum within the long [master timeout](crate::Builder::master_timeout), 1 s
+    /// by default. The other masters then get as long again as the quorum took, within the short
+    /// timeout. If a master has not answered by then, the release is repeated in the background
+    /// until it has.
     ///
     /// # Errors
     ///
@@ -266,7 +289,7 @@ impl Guard {
     /// If the future is dropped, even before its first poll, the lock is released in
     /// the background.
     #[doc(alias = "unlock")]
-    pub async fn release(self) -> Result<Released, ReleaseError> {
+    pub async fn release(mut self) -> Result<Released, ReleaseError> {
         let was_over = !self.is_valid();
         if was_over && self.lease.masters().is_forked() {
             // The lock belongs to the parent process.
@@ -275,8 +298,10 @@ impl Guard {
         }
         let loss = was_over.then(|| self.lease.loss()).flatten();
         let mut release = self.lease.release();
+        self.is_released = true;
         let verdict = release.confirm().await;
-        let (pending, replies) = (*release.pending(), release.replies());
+        let pending = *release.pending();
+        let replies = release.replies();
         let outcome = self.lease.with_record(|record, now| {
             let times = (replies.started(), now);
             record.release_outcome(&**replies.masters(), times, &pending, verdict, !was_over)
@@ -317,7 +342,9 @@ impl Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.lease.abandon();
+        if !self.is_released {
+            self.lease.abandon();
+        }
     }
 }
 

@@ -20,18 +20,20 @@ use crate::lease::{ExtensionFaults, LeaseState, LossReason, expiring, reserve};
 /// Clones see the same lease. A handle can outlive the lock, and then says that
 /// it was [released](LossReason::Released).
 ///
-/// Under [several locks](crate::Redlock::lock_all), it is valid while all of them are. Its resource and token are those of
-/// the first; [`each`](Self::each) gives the others. Ask for a fencing token [by resource](Self::fencing_token_of).
+/// Under [several locks](crate::Redlock::lock_all), it is valid while all of them are. Its resource
+/// and token are those of the first; [`each`](Self::each) gives the others. Ask for a fencing token
+/// [by resource](Self::fencing_token_of).
 #[derive(Clone)]
 pub struct LeaseHandle {
     lease: Arc<LeaseState>,
-    group: Option<Arc<Group>>,
-    /// Whether `fencing_token` returns the first lock's token for a group, as it does under [`hold`](crate::Request::hold).
-    gives_first_token: bool,
+    group: Option<Arc<LeaseGroup>>,
+    /// Whether `fencing_token` returns the first lock's token for a group, as it does under
+    /// [`hold`](crate::Request::hold).
+    uses_first_fencing_token: bool,
 }
 
 /// The leases of a section that holds more than one lock.
-struct Group {
+struct LeaseGroup {
     leases: Vec<Arc<LeaseState>>,
     lost_token: OnceLock<CancellationToken>,
 }
@@ -41,24 +43,24 @@ impl LeaseHandle {
         Self {
             lease,
             group: None,
-            gives_first_token: false,
+            uses_first_fencing_token: false,
         }
     }
 
     pub(super) fn of_all(guards: &[Guard]) -> Self {
-        let group = || Group {
+        let group = || LeaseGroup {
             leases: guards.iter().map(Guard::state).cloned().collect(),
             lost_token: OnceLock::new(),
         };
         Self {
             lease: guards[0].state().clone(),
             group: (guards.len() > 1).then(group).map(Arc::new),
-            gives_first_token: false,
+            uses_first_fencing_token: false,
         }
     }
 
-    pub(super) fn with_first_token(mut self) -> Self {
-        self.gives_first_token = true;
+    pub(super) fn with_first_fencing_token(mut self) -> Self {
+        self.uses_first_fencing_token = true;
         self
     }
 
@@ -88,8 +90,9 @@ impl LeaseHandle {
     /// [`fenced`](crate::Request::fenced); see
     /// [`FencedGuard::fencing_token`](crate::FencedGuard::fencing_token).
     ///
-    /// Several locks have no common token, so this is `None` for them: use [`fencing_token_of`](Self::fencing_token_of). Only
-    /// under [`hold`](crate::Request::hold) is it that of the first resource, and logs a warning.
+    /// Several locks have no common token, so this is `None` for them: use
+    /// [`fencing_token_of`](Self::fencing_token_of). Only under [`hold`](crate::Request::hold) is
+    /// it that of the first resource, and logs a warning.
     pub fn fencing_token(&self) -> Option<u64> {
         static WARNING: Once = Once::new();
         let token = self.lease.fence()?;
@@ -101,10 +104,11 @@ impl LeaseHandle {
                 "each of several locks has its own fencing token; use `fencing_token_of(resource)`"
             );
         });
-        self.gives_first_token.then_some(token)
+        self.uses_first_fencing_token.then_some(token)
     }
 
-    /// The fencing token of one resource. `None` if the request was not fenced, or did not name the resource.
+    /// The fencing token of one resource. `None` if the request was not fenced, or did not name the
+    /// resource.
     pub fn fencing_token_of(&self, resource: impl AsRef<[u8]>) -> Option<u64> {
         let mut leases = self.leases();
         leases
@@ -132,15 +136,16 @@ impl LeaseHandle {
         !self.remaining().is_zero()
     }
 
-    /// Makes sure that at least this much is left of the lease, and extends it at once if less is. Call it right before a step
-    /// that matters, with the longest time that the step can take; see [`Guard::reserve`], also for errors and cancel safety.
+    /// Makes sure that at least this much is left of the lease, and extends it at once if less is.
+    /// Call it right before a step that matters, with the longest time that the step can take; see
+    /// [`Guard::reserve`], also for errors and cancel safety.
     #[doc(alias = "renew")]
     pub async fn reserve(&self, wanted: Duration) -> Result<(), LeaseTooShort> {
         reserve(self.leases().as_slice(), wanted).await
     }
 
-    /// Checks that at least this much is left of the lease, without extending it; see [`Guard::ensure`]. For more than half the
-    /// TTL, use [`reserve`](Self::reserve).
+    /// Checks that at least this much is left of the lease, without extending it; see
+    /// [`Guard::ensure`]. For more than half the TTL, use [`reserve`](Self::reserve).
     ///
     /// # Errors
     ///
@@ -163,7 +168,8 @@ impl LeaseHandle {
             self.leases().cloned().map(LeaseState::lost).collect();
         let handle = self.clone();
         Either::Right(std::future::poll_fn(move |context| match handle.loss() {
-            // After a pause of the process, the clock shows the expiry before any timer task has run.
+            // After a pause of the process, the clock shows the expiry before any timer task has
+            // run.
             Some(reason) => std::task::Poll::Ready(reason),
             None => losses
                 .poll_next_unpin(context)
@@ -171,7 +177,8 @@ impl LeaseHandle {
         }))
     }
 
-    /// Waits until no more than `margin` is left of the lease, or the lock is lost; see [`Guard::expiring`], also for cancel safety.
+    /// Waits until no more than `margin` is left of the lease, or the lock is lost; see
+    /// [`Guard::expiring`], also for cancel safety.
     pub fn expiring(&self, margin: Duration) -> impl Future<Output = ()> + Send + use<> {
         expiring(self.leases().cloned().collect(), margin)
     }
@@ -189,7 +196,8 @@ impl LeaseHandle {
         };
         let token = group.lost_token.get_or_init(|| {
             let token = CancellationToken::new();
-            let (lost, cancelled) = (self.lost(), token.clone());
+            let lost = self.lost();
+            let cancelled = token.clone();
             self.lease.claim().background_runtime().spawn(async move {
                 lost.await;
                 cancelled.cancel();

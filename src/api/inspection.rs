@@ -19,10 +19,11 @@ pub enum Inspection {
     Free,
     /// This owner has it, or these owners share it.
     Held(Vec<Holder>),
-    /// No quorum of masters agrees: it is being taken or released just now, or masters have no vote (see
-    /// [`Redlock::masters`](crate::Redlock::masters)).
+    /// No quorum of masters agrees: it is being taken or released just now, or masters have no vote
+    /// (see [`Redlock::masters`](crate::Redlock::masters)).
     Unclear,
-    /// The key holds an application's data; see [`LockError::NotALock`](crate::LockError::NotALock).
+    /// The key holds an application's data; see
+    /// [`LockError::NotALock`](crate::LockError::NotALock).
     NotALock,
 }
 
@@ -32,8 +33,8 @@ pub enum Inspection {
 pub struct Holder {
     /// The owner's label, if the owner has one; see [`Builder::owner`](crate::Builder::owner).
     pub owner: Option<String>,
-    /// The value that the lock has on its masters; that of its [guard](crate::Guard::token). Don't display a
-    /// [foreign](Self::is_foreign) one; `Debug` hides it.
+    /// The value that the lock has on its masters; that of its [guard](crate::Guard::token). Don't
+    /// display a [foreign](Self::is_foreign) one; `Debug` hides it.
     pub token: String,
     /// For how long a quorum of masters will have the lock at least, unless it is released.
     pub remaining: Duration,
@@ -49,7 +50,7 @@ impl Coordinator {
             keys: &keys,
             all_members: true,
             voting_on: Some(ttl),
-            timeout: masters.verdict_timeout(self.settings.ttl),
+            timeout: masters.long_timeout(self.settings.ttl),
         };
         let mut reading = Reading::new(&masters, masters.every(), query);
         reading.decide(Reading::is_decided).await;
@@ -74,8 +75,8 @@ impl Holder {
         }
     }
 
-    /// Whether the value may not be this library's. Another library's lock, a token of the first release, and an application's
-    /// short string with an expiry all look alike.
+    /// Whether the value may not be this library's. Another library's lock, a token of the first
+    /// release, and an application's short string with an expiry all look alike.
     pub fn is_foreign(&self) -> bool {
         Value::is_foreign(&self.token)
     }

@@ -1,10 +1,12 @@
 //! What users call: from the configuration to the lock that is held.
 
-// rustdoc shows a type's methods in the order of the modules that define them, so the common calls come first and those for
-// operators last. The blank lines keep rustfmt from sorting the groups together.
+// rustdoc shows a type's methods in the order of the modules that define them, so the common calls
+// come first and those for operators last. The blank lines keep rustfmt from sorting the groups
+// together.
 mod acquire;
 pub(crate) mod redlock;
 
+pub mod blocking;
 pub(crate) mod builder;
 #[cfg(feature = "serde")]
 pub(crate) mod config;

@@ -7,7 +7,7 @@ use crate::api::guard::{Guard, Released};
 use crate::api::kind::{Kind, sealed};
 use crate::api::request::Request;
 use crate::error::{InvalidRequest, LockError, ReleaseError};
-use crate::format::permits::{self, MOST};
+use crate::format::permits::{self, MAX_PERMITS};
 use crate::kinds::permit::Semaphore;
 use crate::waiting::limits::WaitLimits;
 
@@ -23,7 +23,7 @@ impl Kind for OneOf {
     type Guard = Permit;
 
     async fn acquire(request: &Request<Self>, limits: &WaitLimits) -> Result<Permit, LockError> {
-        let permits = check_count(request.kind.permits)?;
+        let permits = check_permit_count(request.kind.permits)?;
         let guard = request
             .acquire(&semaphore(request, permits)?, limits)
             .await?;
@@ -42,12 +42,12 @@ pub(crate) fn semaphore<K>(request: &Request<K>, permits: u16) -> Result<Semapho
     Ok(Semaphore { target, permits })
 }
 
-pub(crate) fn check_count(permits: usize) -> Result<u16, InvalidRequest> {
+pub(crate) fn check_permit_count(permits: usize) -> Result<u16, InvalidRequest> {
     match permits {
-        1..=MOST => Ok(permits as u16),
+        1..=MAX_PERMITS => Ok(permits as u16),
         _ => Err(InvalidRequest::Permits {
             permits,
-            most: MOST,
+            most: MAX_PERMITS,
         }),
     }
 }
@@ -60,7 +60,8 @@ pub struct Permit {
 }
 
 impl Permit {
-    /// The number of the permit, from 0. Nobody else has a permit with this number as long as this one is valid.
+    /// The number of the permit, from 0. Nobody else has a permit with this number as long as this
+    /// one is valid.
     pub fn number(&self) -> usize {
         self.number
     }

@@ -8,21 +8,27 @@ use tokio::runtime::Handle;
 
 use crate::api::builder::Builder;
 use crate::api::inspection::Inspection;
-use crate::api::permit::check_count;
+use crate::api::permit::check_permit_count;
 use crate::api::request::Request;
 use crate::api::several::AllOf;
 use crate::coordinator::Coordinator;
+use crate::coordinator::events::Observer;
 use crate::error::InvalidRequest;
 use crate::format::permits;
-use crate::master::{MasterStates, Opener, Policy};
+use crate::health::{ForecastSettings, MasterStates};
+use crate::master::Opener;
 use crate::runtime::clock::Clock;
 use crate::settings::Settings;
 
-/// A coordinator of locks over N independent masters. Make one with the [`builder`](Self::builder) at start-up, and request
-/// locks with [`lock`](Self::lock).
+/// A coordinator of locks over N independent masters. Make one with the [`builder`](Self::builder)
+/// at start-up, and request locks with [`lock`](Self::lock).
 ///
-/// You need no connection pool: clones are cheap, and all their tasks share the same few connections to each master, which
-/// are reopened when they break.
+/// You need no connection pool: clones are cheap, and all their tasks share the same few
+/// connections to each master, which are reopened when they break.
+///
+/// It can't use your own pool either. A release must reach the server after the `SET` that it
+/// undoes, so both need the same connection. Extensions must also go on while your pool is
+/// exhausted or your runtime is blocked.
 #[doc(alias("LockManager", "pool"))]
 #[derive(Clone)]
 pub struct Redlock {
@@ -45,12 +51,13 @@ impl Redlock {
     pub(super) fn assemble(
         sources: Vec<(Arc<str>, Opener)>,
         settings: Settings,
+        observer: Observer,
         clock: Clock,
     ) -> Self {
         #[cfg(feature = "metrics")]
         crate::metrics::start();
         Self {
-            coordinator: Arc::new(Coordinator::new(sources, settings, clock)),
+            coordinator: Arc::new(Coordinator::new(sources, settings, observer, clock)),
         }
     }
 
@@ -68,12 +75,15 @@ impl Redlock {
         Request::new(self.coordinator.clone(), resource.as_ref())
     }
 
-    /// Asks for the locks of several resources: for all of them or none. A resource that is named twice counts once.
+    /// Asks for the locks of several resources: for all of them or none. A resource that is named
+    /// twice counts once.
     ///
-    /// There may be 1 to 10 000 resources; otherwise the request is [invalid](InvalidRequest::TooManyResources).
+    /// There may be 1 to 10 000 resources; otherwise the request is
+    /// [invalid](InvalidRequest::TooManyResources).
     ///
-    /// Each is an ordinary lock. Busy ones are waited for in sorted order, and the earlier ones are kept meanwhile. After half a
-    /// second without progress (later twice the longest wait) those are released, so there is no deadlock, whatever order others use.
+    /// Each is an ordinary lock. Busy ones are waited for in sorted order, and the earlier ones are
+    /// kept meanwhile. After half a second without progress (later twice the longest wait) those
+    /// are released, so there is no deadlock, whatever order others use.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
@@ -94,11 +104,12 @@ impl Redlock {
         self.lock([]).of_kind(AllOf::new(names))
     }
 
-    /// Who has the lock of a resource just now, and for how long at least: for people who look for the reason why
-    /// something waits. All masters are asked, and only what a quorum says counts. Connections that are being made are awaited,
-    /// as by [`masters`](Self::masters).
+    /// Who has the lock of a resource just now, and for how long at least: for people who look for
+    /// the reason why something waits. All masters are asked, and only what a quorum says counts.
+    /// Connections that are being made are awaited, as by [`masters`](Self::masters).
     ///
-    /// Don't base decisions on it: by the time you read the answer, somebody else may have the lock.
+    /// Don't base decisions on it: by the time you read the answer, somebody else may have the
+    /// lock.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) {
@@ -123,7 +134,8 @@ impl Redlock {
         found.pop().expect("one was asked for")
     }
 
-    /// [Inspects](Self::inspect) each of several resources, in the given order. Panics and cancel safety are the same.
+    /// [Inspects](Self::inspect) each of several resources, in the given order. Panics and cancel
+    /// safety are the same.
     pub async fn inspect_all<R: AsRef<[u8]>>(
         &self,
         resources: impl IntoIterator<Item = R>,
@@ -140,7 +152,8 @@ impl Redlock {
         found
     }
 
-    /// [Inspects](Self::inspect) each [permit](Request::one_of) of a resource, by number. Panics and cancel safety are the same.
+    /// [Inspects](Self::inspect) each [permit](Request::one_of) of a resource, by number. Panics
+    /// and cancel safety are the same.
     ///
     /// # Errors
     ///
@@ -151,7 +164,8 @@ impl Redlock {
         permits: usize,
     ) -> Result<Vec<Inspection>, InvalidRequest> {
         let semaphore = permits::semaphore(resource.as_ref());
-        let names = (0..check_count(permits)?).map(|number| permits::permit(&semaphore, number));
+        let names =
+            (0..check_permit_count(permits)?).map(|number| permits::permit(&semaphore, number));
         Ok(self.inspect_all(names).await)
     }
 
@@ -172,11 +186,11 @@ impl Redlock {
         self.coordinator.background().unsettled.closed().await;
     }
 
-    /// How each master is just now: whether it is connected, whether it would
-    /// have a vote on a lock with the default TTL and why not, and how long it
-    /// takes to answer. Each is sent a write that changes nothing, over this runtime's connection and over the one that
-    /// extends locks. Connections that are being made are awaited, for six connect timeouts at most.
-    /// It displays as a table, followed by what locks [survive](MasterStates::forecast) there:
+    /// How each master is just now: whether it is connected, whether it would have a vote on a lock
+    /// with the default TTL and why not, and how long it takes to answer. Each is sent a write that
+    /// changes nothing, over this runtime's connection and over the one that extends locks.
+    /// Connections that are being made are awaited, for six connect timeouts at most. It displays
+    /// as a table, followed by what locks [survive](MasterStates::forecast) there:
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) {
@@ -202,7 +216,8 @@ impl Redlock {
         let masters = self.coordinator.masters(&Handle::current());
         let background = self.coordinator.background_masters(&masters);
         let states = (0..masters.all.len()).map(|master| {
-            let (own, background) = (&masters.all[master], &background.all[master]);
+            let own = &masters.all[master];
+            let background = &background.all[master];
             async move {
                 if Arc::ptr_eq(own, background) {
                     return own.state(ttl).await;
@@ -212,7 +227,7 @@ impl Redlock {
             }
         });
         let states = join_all(states).await;
-        let policy = Policy {
+        let forecast_settings = ForecastSettings {
             terms,
             drift: settings.drift,
             quarantine: settings.quarantine(),
@@ -221,7 +236,7 @@ impl Redlock {
                 .wait
                 .unwrap_or_else(|| settings.longest_overlap.default_wait().into()),
         };
-        MasterStates::new(states, settings.quorum.needed(), policy)
+        MasterStates::new(states, settings.quorum.needed(), forecast_settings)
     }
 
     /// The masters' addresses, without credentials, in the order of the

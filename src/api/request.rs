@@ -18,19 +18,20 @@ use crate::coordinator::Coordinator;
 use crate::core::{Refusal, Terms, Ttl, is_helper_key};
 use crate::error::{InvalidRequest, LockError, as_text};
 use crate::lease::target::Target;
+use crate::settings::timing::SHORTEST_HEARTBEAT;
 use crate::settings::{InvalidTime, Retry, SurviveFailover, Wait};
-use crate::timing::SHORTEST_HEARTBEAT;
 use crate::waiting::limits::{Failure, WaitLimits};
 use crate::waiting::{self, Contender, explain_refusal};
 
-/// The maximum length of a key in bytes. All commands to a master share one connection, so a name of 16 MiB makes nine of ten
-/// other locks fail for seconds.
+/// The maximum length of a key in bytes. All commands to a master share one connection, so a name
+/// of 16 MiB makes nine of ten other locks fail for seconds.
 const LONGEST_KEY: usize = 8 * 1024;
 
 /// A request for a lock, made by [`Redlock::lock`](crate::Redlock::lock).
 ///
-/// Call [`run`](Self::run) or [`run_spawned`](Self::run_spawned) with a section, or await it for a guard. It waits for the lock
-/// within its [wait](Self::wait) and [retry](Self::retry); [`try_once`](Self::try_once) does not wait.
+/// Call [`run`](Self::run) or [`run_spawned`](Self::run_spawned) with a section, or await it for a
+/// guard. It waits for the lock within its [wait](Self::wait) and [retry](Self::retry);
+/// [`try_once`](Self::try_once) does not wait.
 ///
 /// # Errors
 ///
@@ -69,7 +70,7 @@ pub(crate) struct Options {
     max_outage: Option<Duration>,
     auto_extend: bool,
     max_hold: Duration,
-    /// [`Duration::MAX`] if none is needed.
+    /// The heartbeat timeout, or [`Duration::MAX`] if the request needs no heartbeat.
     heartbeat: Duration,
     pub(crate) min_hold: Duration,
     pub(crate) finish_on_loss: bool,
@@ -100,18 +101,20 @@ impl Request {
         }
     }
 
-    /// Asks for a share of the lock: any number of clients can have one at the same time, and nobody can have the
-    /// lock [alone](crate::Redlock::lock) meanwhile. It is the read side of a read-write lock; a plain lock is the
-    /// write side.
+    /// Asks for a share of the lock: any number of clients can have one at the same time, and
+    /// nobody can have the lock [alone](crate::Redlock::lock) meanwhile. It is the read side of a
+    /// read-write lock; a plain lock is the write side.
     ///
-    /// A share is a lock of its own: it has its own TTL, and is extended, lost and released by itself. If others wait for
-    /// the lock, new requests for a share wait behind them. So nobody has to wait for ever while shares come and go.
+    /// A share is a lock of its own: it has its own TTL, and is extended, lost and released by
+    /// itself. If others wait for the lock, new requests for a share wait behind them. So nobody
+    /// has to wait for ever while shares come and go.
     ///
-    /// Before the deadline, the loss of a share is noticed only when it is next extended. A share can't be turned into a
-    /// lock of one's own. A task that has a share and asks for another one may wait for ever, if somebody who
-    /// wants the lock alone waits in between.
+    /// Before the deadline, the loss of a share is noticed only when it is next extended. A share
+    /// can't be turned into a lock of one's own. A task that has a share and asks for another one
+    /// may wait for ever, if somebody who wants the lock alone waits in between.
     ///
-    /// Other Redlock libraries know no shares. They exclude them and are excluded, because both use the same key.
+    /// Other Redlock libraries know no shares. They exclude them and are excluded, because both use
+    /// the same key.
     #[doc(alias("rwlock", "read_lock"))]
     pub fn shared(self) -> Request<Shared> {
         self.of_kind(Shared)
@@ -120,10 +123,11 @@ impl Request {
     /// Asks for one of `permits` permits: at most that many clients have one at the same time. The
     /// [`Permit`](crate::Permit) has a number, which nobody else has meanwhile.
     ///
-    /// Each permit is a lock of its own. Permit 3 of `gpu` is the lock `{gpu}:permit:3`. All clients must ask for the same
-    /// number of permits. There may be 1 to 1 024.
+    /// Each permit is a lock of its own. Permit 3 of `gpu` is the lock `{gpu}:permit:3`. All
+    /// clients must ask for the same number of permits. There may be 1 to 1 024.
     ///
-    /// If all permits are taken, requests wait in order of arrival, and any release wakes the first of them.
+    /// If all permits are taken, requests wait in order of arrival, and any release wakes the first
+    /// of them.
     #[doc(alias = "semaphore")]
     pub fn one_of(self, permits: usize) -> Request<OneOf> {
         self.of_kind(OneOf { permits })
@@ -145,7 +149,11 @@ impl<K: Fenceable> Request<K> {
     /// All clients that write to the resource must ask for it: a lock that is not
     /// fenced is not counted.
     ///
-    /// Of [several resources](crate::Redlock::lock_all), each has a [token of its own](crate::Guards::fencing_token).
+    /// Of [several resources](crate::Redlock::lock_all), each has a [token of its
+    /// own](crate::Guards::fencing_token).
+    ///
+    /// On a sharded server under [`masters`](crate::Builder::masters), a name with a `}` but no
+    /// hash tag can't be fenced.
     pub fn fenced(self) -> Request<K::Fenced> {
         let kind = self.kind.fenced();
         self.of_kind(kind)
@@ -158,11 +166,12 @@ impl<K: Kind> Request<K> {
     /// the lock, less the drift.
     ///
     /// **For "my work may take this long", use [`auto_extend`](Self::auto_extend) with
-    /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks others
-    /// for an hour, and so does a server that has just started.
+    /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks
+    /// others for an hour, and so does a server that has just started.
     ///
-    /// If it is longer than the TTL of any client's builder, [set `max_ttl`](crate::guide::operations#different-ttls). A lock with a
-    /// TTL above 10 s is watched on the library's thread after 250 ms, so that it is reclaimed after a master's restart.
+    /// If it is longer than the TTL of any client's builder, [set
+    /// `max_ttl`](crate::guide::operations#different-ttls). A lock with a TTL above 10 s is watched
+    /// on the library's thread after 250 ms, so that it is reclaimed after a master's restart.
     ///
     /// Setting a TTL turns the default of [`survive_failover`](Self::survive_failover) off.
     #[doc(alias("expiry", "lease_time"))]
@@ -178,18 +187,39 @@ impl<K: Kind> Request<K> {
         self
     }
 
-    /// Gives up with [`LockError::NoQuorum`] once no quorum of masters has voted for this long. The request still waits for a
-    /// holder within its [wait](Self::wait). By default it waits through an outage too.
+    /// Gives up with [`LockError::NoQuorum`] once no quorum of masters has voted for this long. The
+    /// request still waits for a holder within its [wait](Self::wait). By default it waits through
+    /// an outage too.
     ///
-    /// In an outage, too many masters are unreachable, don't answer, refuse writes, or are in quarantine. It lasts from the start
-    /// of an attempt that finds no quorum until one finds a quorum, so outages less than 2 s apart may count as one. If a
-    /// quarantine will outlast the limit, the request fails at once.
+    /// In an outage, too many masters are unreachable, don't answer, refuse writes, or are in
+    /// quarantine. It lasts from the start of an attempt that finds no quorum until one finds a
+    /// quorum, so outages less than 2 s apart may count as one. If a quarantine will outlast the
+    /// limit, the request fails at once.
     ///
     /// Any time is allowed. Even with zero, an attempt waits for slow masters within the long
-    /// [master timeout](crate::Builder::master_timeout), 1 s by default, and is repeated once if its connection breaks.
+    /// [master timeout](crate::Builder::master_timeout), 1 s by default, and is repeated once if
+    /// its connection breaks.
     ///
-    /// The attempt that is under way at the limit is finished. A request that is waiting for a holder may take 2 s and another
-    /// attempt to notice the outage. For that, a process makes one more attempt a second for each lock that such requests wait for.
+    /// The attempt that is under way at the limit is finished. A request that is waiting for a
+    /// holder may take 2 s and another attempt to notice the outage. For that, a process makes one
+    /// more attempt a second for each lock that such requests wait for.
+    ///
+    /// **Work without the lock can overlap with a holder's**, because other clients may still reach
+    /// the masters.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use redquorum::{Guard, LockError, Redlock};
+    ///
+    /// /// Returns `None` if the caller is to rebuild the cache without the lock.
+    /// async fn lock_cache(redlock: &Redlock) -> Result<Option<Guard>, LockError> {
+    ///     match redlock.lock("cache").auto_extend().max_outage(Duration::from_millis(200)).await {
+    ///         Ok(guard) => Ok(Some(guard)),
+    ///         Err(error) if matches!(error.cause(), LockError::NoQuorum { .. }) => Ok(None),
+    ///         Err(error) => Err(error),
+    ///     }
+    /// }
+    /// ```
     pub fn max_outage(mut self, longest: Duration) -> Self {
         self.options.max_outage = Some(longest);
         self
@@ -232,28 +262,35 @@ impl<K: Kind> Request<K> {
         self
     }
 
-    /// Extends the lock [automatically](Self::auto_extend), but only while the last [`beat`](Guard::beat) is less than `timeout`
-    /// ago. The acquisition is the first beat. The timeout must be at least 10 ms; by default no beat is needed.
+    /// Extends the lock [automatically](Self::auto_extend), but only while the last
+    /// [`beat`](Guard::beat) is less than `timeout` ago. The acquisition is the first beat. The
+    /// timeout must be at least 10 ms; by default no beat is needed.
     ///
-    /// Extensions run on the library's own thread, so a holder that hangs, or whose whole runtime is blocked, would keep its lock
-    /// until [`max_hold`](Self::max_hold). With a heartbeat, its lease ends within `timeout` plus one TTL of the last beat, with
-    /// the reason [`MissedHeartbeat`](crate::LossReason::MissedHeartbeat). Beat from the work itself, not from a separate timer.
+    /// Extensions run on the library's own thread, so a holder that hangs, or whose whole runtime
+    /// is blocked, would keep its lock until [`max_hold`](Self::max_hold). With a heartbeat, its
+    /// lease ends within `timeout` plus one TTL of the last beat, with the reason
+    /// [`MissedHeartbeat`](crate::LossReason::MissedHeartbeat). Beat from the work itself, not from
+    /// a separate timer.
     ///
-    /// A late beat resumes the extensions if the lease is still valid. No beat revives a lost lock, or moves `max_hold`.
+    /// A late beat resumes the extensions if the lease is still valid. No beat revives a lost lock,
+    /// or moves `max_hold`.
     pub fn heartbeat(mut self, timeout: Duration) -> Self {
         self.options.heartbeat = timeout;
         self.auto_extend()
     }
 
-    /// Keeps the lock taken for at least this time, even if it is released earlier. Use it for a job that ten hosts start
-    /// at the same time and only one should run. By default there is no minimum hold.
+    /// Keeps the lock taken for at least this time, even if it is released earlier. Use it for a
+    /// job that ten hosts start at the same time and only one should run. By default there is no
+    /// minimum hold.
     ///
-    /// It may be longer than the TTL and `max_ttl`, up to 2^62 ms. That costs one more round trip, which waits up to the short
-    /// master timeout for slow masters, and the attempt fails if no quorum confirms it. It does not lengthen the lease or the
-    /// quarantine. So masters that restart without persistence after the release forget the hold.
+    /// It may be longer than the TTL and `max_ttl`, up to 2^62 ms. That costs one more round trip,
+    /// which waits up to the short master timeout for slow masters, and the attempt fails if no
+    /// quorum confirms it. It does not lengthen the lease or the quarantine. So masters that
+    /// restart without persistence after the release forget the hold.
     ///
-    /// The release says that the lock is given up, as usual, and the masters keep it until the time is over. The first
-    /// waiter retries then. With [`once`](Request::once), only a run that starts has the hold.
+    /// The release says that the lock is given up, as usual, and the masters keep it until the time
+    /// is over. The first waiter retries then. With [`once`](Request::once), only a run that starts
+    /// has the hold.
     pub fn min_hold(mut self, least: Duration) -> Self {
         self.options.min_hold = least;
         self
@@ -268,15 +305,19 @@ impl<K: Kind> Request<K> {
 
     /// Acquires the lock within the request's limits.
     pub(super) async fn get(&self) -> Result<K::Guard, LockError> {
-        self.serve(|| async {
+        self.run_tracked(|| async {
             let limits = self.limits()?;
             K::acquire(self, &limits).await
         })
         .await
     }
 
-    /// Runs one request under one tracing span, cancels it at a shutdown, and records its outcome in the metrics.
-    pub(crate) async fn serve<T, F>(&self, acquire: impl FnOnce() -> F) -> Result<T, LockError>
+    /// Runs one request under one tracing span, cancels it at a shutdown, and records its outcome
+    /// in the metrics.
+    pub(crate) async fn run_tracked<T, F>(
+        &self,
+        acquire: impl FnOnce() -> F,
+    ) -> Result<T, LockError>
     where
         F: Future<Output = Result<T, LockError>>,
     {
@@ -284,12 +325,14 @@ impl<K: Kind> Request<K> {
             tracing::debug_span!("lock", resource = as_text(&self.resource), kind = ?self.kind);
         #[cfg(feature = "metrics")]
         let began = std::time::Instant::now();
-        // The token outlives the acquisition, so that a shutdown also waits for the releases of an attempt that it cancels.
+        // `_active` is dropped after the acquisition's future, so that a shutdown also waits for
+        // the releases of an attempt that it cancels.
         let activity = self.coordinator.activity();
         let _active = activity.users.token();
-        let ending = match K::HANDLES_DRAIN {
-            true => &activity.stopping,
-            false => &activity.closing,
+        let ending = if K::HANDLES_DRAIN {
+            &activity.stopping
+        } else {
+            &activity.closing
         };
         let result = tokio::select! {
             biased;
@@ -342,10 +385,11 @@ impl<K> Request<K> {
                     return Err(explained.await.into());
                 }
             };
-            self.keep(slice::from_ref(&guard), limits).await?;
+            self.apply_hold_options(slice::from_ref(&guard), limits)
+                .await?;
             Ok(guard)
         };
-        limits.retry(run).await
+        limits.run_with_restarts(run).await
     }
 
     /// Whether its keys outlive their lease on masters that can fail over (S22).
@@ -364,13 +408,18 @@ impl<K> Request<K> {
         WaitLimits::begin(wait, retry, max_outage, &self.coordinator)
     }
 
-    /// Applies the minimum hold to newly acquired locks, and starts their automatic extension or monitoring. After an error the
-    /// caller drops the guards, which leaves no key.
-    pub(crate) async fn keep(&self, guards: &[Guard], limits: &WaitLimits) -> Result<(), Failure> {
+    /// Applies the minimum hold to newly acquired locks, and starts their automatic extension or
+    /// monitoring. After an error the caller drops the guards, which leaves no key.
+    pub(crate) async fn apply_hold_options(
+        &self,
+        guards: &[Guard],
+        limits: &WaitLimits,
+    ) -> Result<(), Failure> {
         let Options { ttl, min_hold, .. } = self.options;
         let terms = || self.terms().map_err(LockError::from);
         if min_hold > ttl {
-            let (terms, wait) = (terms()?, limits.attempt_timeout());
+            let terms = terms()?;
+            let wait = limits.attempt_timeout();
             let lengthened: Vec<_> = guards
                 .iter()
                 .map(|guard| guard.state().lengthen(min_hold, terms, wait))
@@ -378,16 +427,14 @@ impl<K> Request<K> {
             try_join_all(lengthened).await.map_err(Failure::Retry)?;
         }
         for lease in guards.iter().map(Guard::state) {
-            match self.options.auto_extend {
-                true => lease.extend_automatically(
-                    terms()?,
-                    self.options.max_hold,
-                    self.options.heartbeat,
-                ),
-                false => lease.monitor_if_long(ttl.max(min_hold)),
+            if self.options.auto_extend {
+                lease.extend_automatically(terms()?, self.options.max_hold, self.options.heartbeat);
+            } else {
+                lease.monitor_if_long(ttl.max(min_hold));
             }
-            // A monitor ends a lease at once if it was granted just before its deadline (S2).
-            if lease.remaining().is_zero() {
+            // Starting the monitor ends a lease that was granted just before its deadline. The
+            // caller must not get such a lock, so retry (S2).
+            if lease.validity().is_zero() {
                 let claim = lease.claim();
                 let report = claim.report();
                 let error = claim.refused(Refusal::TooLate, report, lease.resource(), terms()?);
@@ -397,7 +444,7 @@ impl<K> Request<K> {
         for guard in guards {
             guard.state().claim().keep_taken_for(min_hold);
             if !self.options.is_leader {
-                guard.state().start_ageing();
+                guard.state().start_hold_timer();
             }
         }
         Ok(())

@@ -12,10 +12,10 @@ use tracing::Instrument;
 use crate::api::guard::Guard;
 use crate::api::handle::LeaseHandle;
 use crate::api::several::release_all;
-use crate::api::unfinished::{Unfinished, Unread};
+use crate::api::unfinished::{UnfinishedSection, UnreadResult};
+use crate::error::report::RoundReport;
 use crate::error::{LockError, ReleaseError};
 use crate::lease::{LeaseState, LossReason};
-use crate::report::RoundReport;
 
 /// Spawns a section whose locks are already held on the caller's runtime, and awaits it.
 pub(crate) async fn spawn<T, E>(
@@ -26,7 +26,7 @@ where
     T: Send + 'static,
     E: From<HoldError> + Send + 'static,
 {
-    let section = section.map(|result| Unread::new(lease, result));
+    let section = section.map(|result| UnreadResult::new(lease, result));
     match tokio::spawn(section.in_current_span()).await {
         Ok(result) => result.read(),
         Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
@@ -37,7 +37,8 @@ where
 
 /// Runs the section while the lock is held, then releases it.
 ///
-/// On every exit path the section is dropped before the guards, so none of its code runs after the release.
+/// On every exit path the section is dropped before the guards, so none of its code runs after the
+/// release.
 pub(crate) async fn hold<F, S>(
     guards: Vec<Guard>,
     section: F,
@@ -63,14 +64,15 @@ where
 {
     let lease = LeaseHandle::of_all(guards);
     let activity = guards[0].state().claim().coordinator.activity();
-    let unfinished = Unfinished::new(&guards[0]);
+    let unfinished = UnfinishedSection::new(&guards[0]);
     let ended = {
         let mut section = pin!(section(lease.clone()));
         tokio::select! {
             biased;
-            reason = lease.lost() => match finish_on_loss {
-                true => Err((reason, Some(section.await))),
-                false => Err((reason, None)),
+            reason = lease.lost() => if finish_on_loss {
+                Err((reason, Some(section.await)))
+            } else {
+                Err((reason, None))
             },
             value = &mut section => match lease.loss() {
                 Some(reason) => Err((reason, Some(value))),
@@ -86,7 +88,8 @@ where
     ended.map_err(|(reason, value)| HoldError::Lost { reason, value })
 }
 
-/// Merges the lock's error into the section's. If both have failed, the section's error wins; the loss is logged anyway.
+/// Merges the lock's error into the section's. If both have failed, the section's error wins; the
+/// loss is logged anyway.
 pub(crate) fn flatten<T, E: From<HoldError>>(
     held: Result<Result<T, E>, HoldError<Result<T, E>>>,
 ) -> Result<T, E> {
@@ -103,7 +106,8 @@ pub(crate) fn flatten<T, E: From<HoldError>>(
     Err(error.into())
 }
 
-/// Releases the locks. Returns `HoldError::Lost` if the replies show that one was lost before the section ended.
+/// Releases the locks. Returns `HoldError::Lost` if the replies show that one was lost before the
+/// section ended.
 pub(crate) async fn release<T>(guards: Vec<Guard>, value: T) -> Result<T, HoldError<T>> {
     for error in release_all(guards).await {
         match error {
@@ -119,7 +123,8 @@ pub(crate) async fn release<T>(guards: Vec<Guard>, value: T) -> Result<T, HoldEr
     Ok(value)
 }
 
-/// Why a section did not run to its end under its lock. `T` is the value of a section of [`Request::hold`](crate::Request::hold).
+/// Why a section did not run to its end under its lock. `T` is the value of a section of
+/// [`Request::hold`](crate::Request::hold).
 ///
 /// To get it back from an `anyhow::Error` or a `Box<dyn Error>`, name that type: after a `hold`
 /// that returns a `u64`, only `downcast_ref::<HoldError<u64>>()` finds it. The error of
@@ -139,14 +144,16 @@ pub enum HoldError<T = ()> {
     Lost {
         /// Why.
         reason: LossReason,
-        /// What the section returned; `None` if it was dropped. From [`Request::run`](crate::Request::run), `Some(())` means that it returned `Ok`.
+        /// What the section returned; `None` if it was dropped. From
+        /// [`Request::run`](crate::Request::run), `Some(())` means that it returned `Ok`.
         value: Option<T>,
     },
-    /// A [shutdown](crate::Redlock::shutdown), or a [drain](crate::Redlock::drain) near its limit, dropped the section, and then released its lock.
+    /// A [shutdown](crate::Redlock::shutdown), or a [drain](crate::Redlock::drain) near its limit,
+    /// dropped the section, and then released its lock.
     #[error("the section was stopped by a shutdown")]
     Shutdown,
-    /// A run [`until_success`](crate::Once::until_success) has succeeded, but no quorum confirmed its marker within one TTL, or
-    /// before the lock was lost.
+    /// A run [`until_success`](crate::Once::until_success) has succeeded, but no quorum confirmed
+    /// its marker within one TTL, or before the lock was lost.
     #[error("the job has succeeded, but no quorum recorded that, so it may run again: {}", report.faults())]
     #[non_exhaustive]
     Unrecorded {

@@ -18,11 +18,12 @@ use crate::error::{ExtendError, InvalidRequest, LeaseTooShort, LockError, Releas
 use crate::kinds::exclusive::Exclusive;
 use crate::kinds::several;
 use crate::lease::LossReason;
-use crate::lease::target::BATCH;
+use crate::lease::target::MAX_CONCURRENT_ROUNDS;
 use crate::waiting::limits::WaitLimits;
 
-/// The most resources of one request. Acquiring many more would use up a good part of the default TTL.
-const MOST: usize = 10_000;
+/// The most resources of one request. Acquiring many more would use up a good part of the default
+/// TTL.
+const MAX_RESOURCES: usize = 10_000;
 
 /// Several locks at once; see [`Redlock::lock_all`](crate::Redlock::lock_all).
 #[derive(Clone, Debug)]
@@ -37,7 +38,7 @@ impl AllOf {
         let mut seen = HashSet::new();
         let distinct = resources.filter(|name| seen.insert(name.clone()));
         Self {
-            resources: distinct.take(MOST + 1).collect(),
+            resources: distinct.take(MAX_RESOURCES + 1).collect(),
             is_fenced: false,
         }
     }
@@ -66,32 +67,45 @@ impl Kind for AllOf {
         } = &request.kind;
         match resources.len() {
             0 => return Err(InvalidRequest::NoResources.into()),
-            1..=MOST => {}
-            _ => return Err(InvalidRequest::TooManyResources { most: MOST }.into()),
+            1..=MAX_RESOURCES => {}
+            _ => {
+                return Err(InvalidRequest::TooManyResources {
+                    most: MAX_RESOURCES,
+                }
+                .into());
+            }
         }
         let mut locks = Vec::with_capacity(resources.len());
         for resource in resources.iter() {
             let target = request.target(resource)?;
-            locks.push(match is_fenced {
-                true => Exclusive::fenced(target)?,
-                false => Exclusive::new(target),
+            locks.push(if *is_fenced {
+                Exclusive::fenced(target)?
+            } else {
+                Exclusive::new(target)
             });
         }
         let locks = &locks;
         let run = || async move {
             let leases = several::acquire(locks, limits).await?;
             let guards: Vec<Guard> = leases.into_iter().map(Guard::new).collect();
-            request.keep(&guards, limits).await?;
+            request.apply_hold_options(&guards, limits).await?;
             Ok(Guards::new(guards))
         };
-        limits.retry(run).await
+        limits.run_with_restarts(run).await
     }
 }
 
 pub(super) async fn release_all(guards: Vec<Guard>) -> Vec<ReleaseError> {
-    let (mut guards, mut errors) = (guards.into_iter(), Vec::new());
+    let mut guards = guards.into_iter();
+    let mut errors = Vec::new();
     while guards.len() > 0 {
-        let released = join_all(guards.by_ref().take(BATCH).map(Guard::release)).await;
+        let released = join_all(
+            guards
+                .by_ref()
+                .take(MAX_CONCURRENT_ROUNDS)
+                .map(Guard::release),
+        )
+        .await;
         errors.extend(released.into_iter().filter_map(Result::err));
     }
     errors
@@ -99,7 +113,8 @@ pub(super) async fn release_all(guards: Vec<Guard>) -> Vec<ReleaseError> {
 
 /// Several locks that are held. Dropping them releases them all in the background.
 ///
-/// It gives access to the [`Guard`] of each lock, in the order in which the resources were named, each once.
+/// It gives access to the [`Guard`] of each lock, in the order in which the resources were named,
+/// each once.
 #[must_use = "the locks are released as soon as their guards are dropped"]
 pub struct Guards {
     guards: Vec<Guard>,
@@ -123,18 +138,20 @@ impl Guards {
         self.lease.loss()
     }
 
-    /// A token that is cancelled when one of the locks is not held any more: see [`Guard::lost_token`].
+    /// A token that is cancelled when one of the locks is not held any more: see
+    /// [`Guard::lost_token`].
     pub fn lost_token(&self) -> CancellationToken {
         self.lease.lost_token()
     }
 
-    /// The [fencing token](crate::FencedGuard::fencing_token) of one resource. `None` if the request was not
-    /// [fenced](Request::fenced), or did not name the resource.
+    /// The [fencing token](crate::FencedGuard::fencing_token) of one resource. `None` if the
+    /// request was not [fenced](Request::fenced), or did not name the resource.
     pub fn fencing_token(&self, resource: impl AsRef<[u8]>) -> Option<u64> {
         self.lease.fencing_token_of(resource)
     }
 
-    /// An alias of [`fencing_token`](Self::fencing_token), named as in a [section](LeaseHandle::fencing_token_of).
+    /// An alias of [`fencing_token`](Self::fencing_token), named as in a
+    /// [section](LeaseHandle::fencing_token_of).
     pub fn fencing_token_of(&self, resource: impl AsRef<[u8]>) -> Option<u64> {
         self.fencing_token(resource)
     }
@@ -149,13 +166,14 @@ impl Guards {
         !self.remaining().is_zero()
     }
 
-    /// Makes sure that at least this much is left of each lease, and extends all if one has less: see [`Guard::reserve`], also for
-    /// errors and cancel safety.
+    /// Makes sure that at least this much is left of each lease, and extends all if one has less:
+    /// see [`Guard::reserve`], also for errors and cancel safety.
     pub async fn reserve(&self, wanted: Duration) -> Result<(), LeaseTooShort> {
         self.lease.reserve(wanted).await
     }
 
-    /// Checks that at least this much is left of each lease, without extending it: see [`Guard::ensure`].
+    /// Checks that at least this much is left of each lease, without extending it: see
+    /// [`Guard::ensure`].
     ///
     /// # Errors
     ///
@@ -173,7 +191,8 @@ impl Guards {
         self.lease.lost()
     }
 
-    /// Waits until no more than `margin` is left of one of the leases, or one is lost: see [`Guard::expiring`], also for cancel safety.
+    /// Waits until no more than `margin` is left of one of the leases, or one is lost: see
+    /// [`Guard::expiring`], also for cancel safety.
     pub fn expiring(&self, margin: Duration) -> impl Future<Output = ()> + Send + use<> {
         self.lease.expiring(margin)
     }
@@ -183,15 +202,15 @@ impl Guards {
         self.lease.beat();
     }
 
-    /// Extends all leases to this TTL from now: see [`Guard::extend`], also for panics and cancel safety. Returns how
-    /// much is then left of the one that ends first.
+    /// Extends all leases to this TTL from now: see [`Guard::extend`], also for panics and cancel
+    /// safety. Returns how much is then left of the one that ends first.
     ///
     /// # Errors
     ///
     /// The error of the first lock that was not extended. Others may have been.
     pub async fn extend(&self, ttl: Duration) -> Result<Duration, ExtendError> {
         let mut extended = Vec::new();
-        for batch in self.guards.chunks(BATCH) {
+        for batch in self.guards.chunks(MAX_CONCURRENT_ROUNDS) {
             extended.extend(join_all(batch.iter().map(|guard| guard.extend(ttl))).await);
         }
         extended.into_iter().collect::<Result<Vec<_>, _>>()?;

@@ -1,5 +1,5 @@
-//! An orderly end of the program. Only the owner of a guard ever releases its lock; a shutdown makes requests
-//! and sections drop theirs, and waits for the rest.
+//! An orderly end of the program. Only the owner of a guard ever releases its lock; a shutdown
+//! makes requests and sections drop theirs, and waits for the rest.
 
 use std::fmt;
 use std::sync::atomic::Ordering;
@@ -9,8 +9,8 @@ use thiserror::Error;
 use tokio::time::timeout;
 
 use crate::Redlock;
-use crate::rounded::Rounded;
-use crate::timing::drain_reserve;
+use crate::runtime::rounded::Rounded;
+use crate::settings::timing::drain_reserve;
 
 /// [`Redlock::shutdown`] or [`Redlock::drain`] reached its time limit, or a drain found that
 /// sections were dropped.
@@ -21,7 +21,8 @@ pub struct ShutdownError {
     pub limit: Duration,
     /// The guards that were not dropped, and the requests that were not polled.
     pub active: usize,
-    /// The sections that were dropped unfinished during a drain. Always 0 from `shutdown`, which is meant to drop them.
+    /// The sections that were dropped unfinished during a drain. Always 0 from `shutdown`, which is
+    /// meant to drop them.
     pub stopped: usize,
     /// The sections that were dropped unfinished because their runtime ended, before or during a
     /// drain. A later drain does not count them again. Always 0 from `shutdown`.
@@ -66,18 +67,19 @@ impl fmt::Display for ShutdownError {
 }
 
 impl Redlock {
-    /// Ends all locking through this `Redlock` and its clones, and waits up to `limit` for the releases. To let running
-    /// sections finish, use [`drain`](Self::drain).
+    /// Ends all locking through this `Redlock` and its clones, and waits up to `limit` for the
+    /// releases. To let running sections finish, use [`drain`](Self::drain).
     ///
     /// 1. New and waiting requests fail with [`LockError::Shutdown`](crate::LockError::Shutdown).
     /// 2. Each [section](crate::Request::run) is dropped at its next `.await`, and then its lock is
     ///    released. A section with [`finish_on_loss`](crate::Request::finish_on_loss) may finish.
-    /// 3. It waits until all guards are released or dropped, and then until a quorum has confirmed each release, or the
-    ///    key's TTL has passed. An extension that was held up in the network can keep such a key for one more TTL.
+    /// 3. It waits until all guards are released or dropped, and then until a quorum has confirmed
+    ///    each release, or the key's TTL has passed. An extension that was held up in the network
+    ///    can keep such a key for one more TTL.
     ///
-    /// It never takes a lock from a guard, whose owner may be in the middle of a write. Such owners can watch
-    /// [`shutting_down`](Self::shutting_down). In a forked child, the guards and requests that the parent had at
-    /// the fork don't count.
+    /// It never takes a lock from a guard, whose owner may be in the middle of a write. Such owners
+    /// can watch [`shutting_down`](Self::shutting_down). In a forked child, the guards and requests
+    /// that the parent had at the fork don't count.
     ///
     /// # Errors
     ///
@@ -94,7 +96,7 @@ impl Redlock {
         let activity = self.coordinator.activity();
         activity.close();
         activity.stopping.cancel();
-        let released = timeout(limit, self.released()).await;
+        let released = timeout(limit, self.wait_until_released()).await;
         self.coordinator.flush_warnings();
         released.map_err(|_| ShutdownError {
             limit,
@@ -105,25 +107,29 @@ impl Redlock {
         })
     }
 
-    /// Like [`shutdown`](Self::shutdown), but running sections keep their locks and may finish. It returns as soon as all have,
-    /// and after `limit` at the latest.
+    /// Like [`shutdown`](Self::shutdown), but running sections keep their locks and may finish. It
+    /// returns as soon as all have, and after `limit` at the latest.
     ///
-    /// 1. New and waiting requests fail with [`LockError::Shutdown`](crate::LockError::Shutdown), also those that a running
-    ///    section makes, and [`shutting_down`](Self::shutting_down) is ready. A [job](crate::Once) whose marker is being committed still starts.
-    /// 2. [Sections](crate::Request::run), also those of [`lead`](crate::Election::lead) and [`Once::run`](crate::Once::run), go
-    ///    on. Work that never ends by itself, such as a leader's, should watch `shutting_down` and return.
-    /// 3. One second before the limit, or a quarter of the limit if that is less, the remaining sections are dropped as by
-    ///    `shutdown`. The rest of the time is for their releases. A call of `shutdown` drops them at once.
+    /// 1. New and waiting requests fail with [`LockError::Shutdown`](crate::LockError::Shutdown),
+    ///    also those that a running section makes, and [`shutting_down`](Self::shutting_down) is
+    ///    ready. A [job](crate::Once) whose marker is being committed still starts.
+    /// 2. [Sections](crate::Request::run), also those of [`lead`](crate::Election::lead) and
+    ///    [`Once::run`](crate::Once::run), go on. Work that never ends by itself, such as a
+    ///    leader's, should watch `shutting_down` and return.
+    /// 3. One second before the limit, or a quarter of the limit if that is less, the remaining
+    ///    sections are dropped as by `shutdown`. The rest of the time is for their releases. A call
+    ///    of `shutdown` drops them at once.
     ///
     /// Call it while the runtimes of your sections and guards still run. **Under actix-web, that is
-    /// before you stop the server**; see the [recipe](crate::guide::jobs#stop-without-losing-a-charge).
+    /// before you stop the server**; see the
+    /// [recipe](crate::guide::jobs#stop-without-losing-a-charge).
     ///
     /// # Errors
     ///
     /// [`ShutdownError`] if step 3 dropped a section, or not everything was released at the limit.
-    /// Also if a runtime has ended with an unfinished section, even before this call. A section that
-    /// your own code cancels, by a timeout or an abort that it awaits, is only logged. So is one
-    /// whose `LocalSet` is dropped in the context of a runtime that has not ended.
+    /// Also if a runtime has ended with an unfinished section, even before this call. A section
+    /// that your own code cancels, by a timeout or an abort that it awaits, is only logged. So is
+    /// one whose `LocalSet` is dropped in the context of a runtime that has not ended.
     ///
     /// # Panics
     ///
@@ -131,7 +137,8 @@ impl Redlock {
     ///
     /// # Cancel safety
     ///
-    /// Step 1 happens at the first poll, and can't be undone. If the future is dropped before step 3, the sections go on.
+    /// Step 1 happens at the first poll, and can't be undone. If the future is dropped before step
+    /// 3, the sections go on.
     pub async fn drain(&self, limit: Duration) -> Result<(), ShutdownError> {
         let activity = self.coordinator.activity();
         let stopped_before = activity.stopped.load(Ordering::SeqCst);
@@ -142,7 +149,7 @@ impl Redlock {
             if timeout(grace, activity.users.wait()).await.is_err() {
                 activity.stopping.cancel();
             }
-            self.released().await;
+            self.wait_until_released().await;
         };
         let is_released = timeout(limit, drained).await.is_ok();
         self.coordinator.flush_warnings();
@@ -165,14 +172,14 @@ impl Redlock {
     }
 
     /// Waits until no guard or request is left, and a quorum has confirmed each release.
-    async fn released(&self) {
+    async fn wait_until_released(&self) {
         self.coordinator.activity().users.wait().await;
         self.settled().await;
         self.coordinator.background().unconfirmed.closed().await;
     }
 
-    /// Waits until a [`shutdown`](Self::shutdown) or [`drain`](Self::drain) begins. Race it with work that holds a guard, or
-    /// that should end early in a drain.
+    /// Waits until a [`shutdown`](Self::shutdown) or [`drain`](Self::drain) begins. Race it with
+    /// work that holds a guard, or that should end early in a drain.
     ///
     /// # Cancel safety
     ///

@@ -9,31 +9,31 @@ use crate::runtime::clock::Clock;
 
 /// A master that is yet to be built.
 #[derive(Clone)]
-pub(super) enum Source {
+pub(super) enum MasterSource {
     Redis(Route),
     #[cfg(feature = "testing")]
     Memory(crate::master::MemoryMaster),
 }
 
-impl Source {
+impl MasterSource {
     pub(super) fn address(&self) -> &Arc<str> {
         match self {
-            Source::Redis(source) => source.address(),
+            MasterSource::Redis(source) => source.address(),
             #[cfg(feature = "testing")]
-            Source::Memory(master) => master.address(),
+            MasterSource::Memory(master) => master.address(),
         }
     }
 
     fn route_mut(&mut self) -> Option<&mut Route> {
         match self {
-            Source::Redis(route) => Some(route),
+            MasterSource::Redis(route) => Some(route),
             #[cfg(feature = "testing")]
-            Source::Memory(_) => None,
+            MasterSource::Memory(_) => None,
         }
     }
 
     pub(super) fn uses_tls(&self) -> bool {
-        matches!(self, Source::Redis(route) if route.uses_tls())
+        matches!(self, MasterSource::Redis(route) if route.uses_tls())
     }
 
     /// Returns the function that opens this master for each runtime.
@@ -44,9 +44,9 @@ impl Source {
         eligibility: &Eligibility,
     ) -> Opener {
         match self {
-            Source::Redis(source) => Box::new(network.opener(source, master, eligibility)),
+            MasterSource::Redis(source) => Box::new(network.opener(source, master, eligibility)),
             #[cfg(feature = "testing")]
-            Source::Memory(master) => {
+            MasterSource::Memory(master) => {
                 let eligibility = eligibility.clone();
                 Box::new(move |caller| {
                     let master = master.clone();
@@ -60,10 +60,10 @@ impl Source {
 /// In-process and simulated masters expire their keys by tokio's clock, so that
 /// leases must be measured by it too.
 #[cfg(feature = "testing")]
-pub(super) fn clock_for(sources: &[Source]) -> Result<Clock, ConfigError> {
+pub(super) fn clock_for(sources: &[MasterSource]) -> Result<Clock, ConfigError> {
     let in_process = sources.iter().filter_map(|source| match source {
-        Source::Memory(master) => Some(master.origin()),
-        Source::Redis(source) => source.is_simulated().then(tokio::time::Instant::now),
+        MasterSource::Memory(master) => Some(master.origin()),
+        MasterSource::Redis(source) => source.is_simulated().then(tokio::time::Instant::now),
     });
     let origins: Vec<_> = in_process.collect();
     match origins.first() {
@@ -73,17 +73,17 @@ pub(super) fn clock_for(sources: &[Source]) -> Result<Clock, ConfigError> {
             origin: *origin,
             is_simulated: sources
                 .iter()
-                .any(|source| matches!(source, Source::Redis(_))),
+                .any(|source| matches!(source, MasterSource::Redis(_))),
         }),
     }
 }
 
 #[cfg(not(feature = "testing"))]
-pub(super) fn clock_for(_sources: &[Source]) -> Result<Clock, ConfigError> {
+pub(super) fn clock_for(_sources: &[MasterSource]) -> Result<Clock, ConfigError> {
     Ok(Clock::System)
 }
 
-pub(super) fn check_distinct(sources: &[Source]) -> Result<(), ConfigError> {
+pub(super) fn check_distinct(sources: &[MasterSource]) -> Result<(), ConfigError> {
     let mut seen = HashSet::new();
     for source in sources {
         if !seen.insert(source.address()) {
@@ -94,12 +94,15 @@ pub(super) fn check_distinct(sources: &[Source]) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Gives Sentinel groups with the same name different addresses. If they share a sentinel, they are
-/// one group. Any other duplicate shows when it connects, and has one vote (S14).
-pub(super) fn name_apart(sources: &mut [Source]) -> Result<(), ConfigError> {
+/// Gives Sentinel groups with the same name different addresses. If two of them share a sentinel,
+/// they are the same group, which is an error. Other duplicates are detected when they connect, and
+/// get one vote (S14).
+pub(super) fn disambiguate_sentinel_groups(
+    sources: &mut [MasterSource],
+) -> Result<(), ConfigError> {
     let addresses = Vec::from_iter(sources.iter().map(|source| source.address().clone()));
     let mut seen = HashSet::new();
-    for route in sources.iter_mut().filter_map(Source::route_mut) {
+    for route in sources.iter_mut().filter_map(MasterSource::route_mut) {
         let address = route.address().clone();
         for sentinel in route.sentinels() {
             if !seen.insert((address.clone(), sentinel)) {

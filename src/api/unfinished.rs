@@ -1,4 +1,4 @@
-//! Reports the ends of sections that no caller learns of.
+//! Logs critical sections that are dropped halfway, or that fail after their caller has gone.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,20 +12,21 @@ use crate::runtime::incident::IncidentKind;
 
 /// Reports a section that is dropped halfway. It borrows the guard, so a drain, which waits for
 /// guards, can't miss the report.
-pub(super) struct Unfinished<'a>(&'a Guard);
+pub(super) struct UnfinishedSection<'a>(&'a Guard);
 
-impl<'a> Unfinished<'a> {
+impl<'a> UnfinishedSection<'a> {
     pub(super) fn new(guard: &'a Guard) -> Self {
-        ending::watch_thread();
+        ending::detect_thread_end();
         Self(guard)
     }
 
-    /// The section has returned, or its lease has logged the loss that stopped it.
+    /// Disarms the report, because the section has returned or the loss of its lock is already
+    /// logged.
     pub(super) fn dismiss(self) {
         mem::forget(self);
     }
 
-    /// A shutdown or a drain stops the section.
+    /// Counts and logs a section that a shutdown or a drain has stopped.
     pub(super) fn stop(self) {
         let activity = self.0.state().claim().coordinator.activity();
         activity.stopped.fetch_add(1, Ordering::SeqCst);
@@ -37,10 +38,10 @@ impl<'a> Unfinished<'a> {
     }
 }
 
-impl Drop for Unfinished<'_> {
+impl Drop for UnfinishedSection<'_> {
     fn drop(&mut self) {
         let lease = self.0.state();
-        // The section goes on in the parent.
+        // A forked child drops only its copy. The section keeps running in the parent process.
         if lease.masters().is_forked() {
             return;
         }
@@ -48,10 +49,11 @@ impl Drop for Unfinished<'_> {
         let abandoned = &lease.claim().coordinator.activity().abandoned;
         if ending::is_thread_ending() {
             abandoned.fetch_add(1, Ordering::SeqCst);
-            // A subscriber panics without its thread-locals, which would abort the process.
+            // Log from another thread. A tracing subscriber panics once this thread's thread-locals
+            // are gone, which would abort the process.
             let elsewhere = lease.claim().background_runtime();
             elsewhere.spawn(async move { log_abandoned(&resource) });
-        } else if ending::is_ending() {
+        } else if ending::is_runtime_ending() {
             abandoned.fetch_add(1, Ordering::SeqCst);
             log_abandoned(&resource);
         } else if thread::panicking() {
@@ -76,12 +78,12 @@ fn log_abandoned(resource: &str) {
 }
 
 /// The result of a spawned section. Reports an error that its caller never reads.
-pub(super) struct Unread<T, E> {
+pub(super) struct UnreadResult<T, E> {
     lease: Arc<LeaseState>,
     result: Option<Result<T, E>>,
 }
 
-impl<T, E> Unread<T, E> {
+impl<T, E> UnreadResult<T, E> {
     pub(super) fn new(lease: Arc<LeaseState>, result: Result<T, E>) -> Self {
         Self {
             lease,
@@ -94,9 +96,9 @@ impl<T, E> Unread<T, E> {
     }
 }
 
-impl<T, E> Drop for Unread<T, E> {
+impl<T, E> Drop for UnreadResult<T, E> {
     fn drop(&mut self) {
-        // The error's type need not be printable.
+        // The log omits the error itself, because `E` may not implement `Display`.
         if matches!(self.result, Some(Err(_))) {
             self.lease.warn(
                 IncidentKind("sections that failed without a caller"),

@@ -1,33 +1,83 @@
-//! The first queue: the tasks of this process that want a lock, and the notifications that wake them.
+//! The local queue of one lock: the tasks of this process that want it, in order of arrival.
+//!
+//! Only the first task, the *head*, talks to the masters, so a thousand waiting tasks cost them no
+//! more than one. The queue is a hint (S19): it decides who tries when, never who holds the lock.
+//!
+//! A task that gets an exclusive lock goes through these transitions: [`enter`](LocalQueue::enter),
+//! [`take_turn`](LocalQueue::take_turn), [`become_holder`](LocalQueue::become_holder),
+//! [`choose_successor`](LocalQueue::choose_successor) and [`leave`](LocalQueue::leave).
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU32;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::mem;
+use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::lock_status::LockStatus;
-use super::throttle::Throttle;
-use crate::core::fnv1a;
+use super::lock_status::{LockStatus, RefusalKind};
 use crate::format::permits;
-use crate::format::token::ProcessName;
-use crate::runtime::mutex::lock;
-use crate::timing::{CONTENDED_FOR, POLL_INTERVAL};
+use crate::format::token::ClientName;
+use crate::settings::timing::{LONGEST_LOCAL_STREAK, POLL_INTERVAL, WAKE_REACTION};
 
-/// The number of slots in `State::others_waited`, which is indexed by the hash of the key. A collision costs one more round trip.
-const CONTENTION_SLOTS: usize = 256;
+/// The tasks of this process that want one lock. The queue exists while one of them wants the lock
+/// or holds it exclusively, so it always has a head.
+///
+/// When the head leaves, the waiting task with the lowest arrival number succeeds it. But a task
+/// that wins out of turn becomes the head at once. For example, task 1 is the head, and 2 and 3
+/// wait. The queue becomes overdue, and 3 tries and wins. Now 3 is the head, and 1 and 2 wait. If 1
+/// was the holder, its lease must be over, so it is dropped from the queue and only 2 waits.
+pub(crate) struct LocalQueue {
+    /// The task that talks to the masters, or holds the lock.
+    head: Task,
+    head_holds_lock: bool,
+    /// What [`Self::take_turn`] returns to the head next.
+    head_turn: Turn,
+    /// The other tasks, by arrival number.
+    waiting: BTreeMap<u64, Task>,
+    /// The arrival number of the last task that had the lock, took an offer or forwent its turn.
+    /// Any other task that leaves has given up waiting for a holder.
+    last_served: Option<u64>,
+    /// When a waiting task may try out of turn, in case the head's future is not polled or its
+    /// guard has outlived the lease.
+    overdue_at: Instant,
+    wake_source: WakeSource,
+    /// Another process may be waiting for the lock, or this process is in a master's queue.
+    others_may_wait: bool,
+    /// Since when the tasks of this process have passed the lock among themselves without waking
+    /// another process.
+    streak_began: Option<Instant>,
+    /// The numbers of free permits that were offered to this process, and that no task has tried.
+    offered_permits: Vec<u16>,
+    status: LockStatus,
+}
 
-/// How many can hold a lock at a time.
+/// One request in a local queue.
+#[derive(Clone)]
+pub(crate) struct Task {
+    /// The task's arrival number. Lower numbers are served first.
+    pub(crate) arrival: u64,
+    pub(crate) wake_up: Arc<Notify>,
+    /// Identifies the connections that the task uses. Each runtime has its own.
+    pub(crate) client: ClientName,
+    pub(crate) access: Access,
+}
+
+/// How many requests can hold a lock at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
     Exclusive,
     Shared,
+    /// One permit of a semaphore that has this many.
     OneOf(u16),
 }
 
 impl Access {
-    /// The keys that waiters in the line for `key` can acquire: the key itself, or each permit of the semaphore.
+    /// The keys that waiters in the queue for `key` can acquire: the key itself, or each permit of
+    /// the semaphore.
     pub(crate) fn keys(self, key: &Arc<[u8]>) -> Vec<Arc<[u8]>> {
         match self {
             Self::OneOf(count) => (0..count)
@@ -38,286 +88,402 @@ impl Access {
     }
 }
 
-/// The lines of all locks that tasks of this process want or hold.
-pub(crate) struct LocalQueue {
-    state: Mutex<State>,
-    /// Retries and joins are throttled separately, so that a woken waiter does not wait behind polls.
-    pub(crate) attempts: Throttle,
-    pub(crate) joins: Throttle,
-    /// How many tasks poll a master.
-    pub(crate) pollers: AtomicU32,
-}
-
-pub(crate) struct State {
-    /// Boxed, because the nodes of the map are half empty.
-    pub(crate) lines: BTreeMap<Arc<[u8]>, Box<Line>>,
-    pub(crate) next_ticket: u64,
-    /// When other processes were last seen to wait for a key, by its hash.
-    others_waited: [Option<Instant>; CONTENTION_SLOTS],
-}
-
-/// The tasks of this process that want one lock. It exists while one of them wants the lock, or holds it exclusively.
-///
-/// Invariants:
-/// - There is always a head. When the last task leaves, the line is removed.
-/// - When the head leaves, the waiting task with the lowest ticket succeeds it.
-/// - Only the head can be marked as the holder. A task that wins out of turn becomes the head, so the head need not have the lowest ticket.
-///
-/// Example: the head is 1, and 2 and 3 wait. The line becomes overdue, and 3 tries and wins. Now 3 is the head, and 1 and 2 wait.
-/// If 1 was marked as the holder, its lease must be over, so it is dropped from the line and only 2 waits.
-pub(crate) struct Line {
-    /// The task that talks to the masters, or holds the lock.
-    pub(crate) head: Task,
-    pub(crate) is_held: bool,
-    /// The ticket of the last task that had the lock or took an offer.
-    pub(crate) served: Option<u64>,
-    /// What [`Place::turn`](crate::round::place::Place::turn) returns to the head next.
-    pub(crate) turn: Turn,
-    /// The other tasks, by ticket.
-    pub(crate) waiting: BTreeMap<u64, Task>,
-    /// When a waiting task may try out of turn, in case the head's future is not polled or its guard has outlived the lease.
-    pub(crate) overdue_at: Instant,
-    pub(crate) source: Source,
-    /// Another process may be waiting, or this one is in a master's queue.
-    pub(crate) others_wait: bool,
-    /// Since when the tasks of this process have passed the lock among themselves without waking another process.
-    pub(crate) run_since: Option<Instant>,
-    /// Permits that were offered to this process, and that no task has tried yet.
-    pub(crate) offers: Vec<u16>,
-    pub(crate) status: LockStatus,
-}
-
-#[derive(Clone)]
-pub(crate) struct Task {
-    /// Its position in the order of arrival.
-    pub(crate) ticket: u64,
-    pub(crate) signal: Arc<Notify>,
-    /// Identifies the connections that the task uses. Each runtime has its own.
-    pub(crate) process: ProcessName,
-    pub(crate) access: Access,
-}
-
-/// Why a task's wait in the line has ended.
+/// Why a task's wait in the local queue has ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Turn {
     /// The task was the head already.
     #[default]
-    Kept,
-    /// The previous head handed it the lock, and woke no other process.
-    Handed,
-    /// The task has become the head, and must queue behind other processes.
-    Queue,
-    /// The line has not moved for too long.
+    AlreadyHead,
+    /// The previous head has left without waking another process, so the task tries at once.
+    HandedOver,
+    /// The task has become the head, and must join a master's queue, behind other processes.
+    MustJoin,
+    /// The queue has not moved for too long, so the task may try although it is not the head.
     Overdue,
 }
 
 /// Where the head's wake-up will come from.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Source {
-    /// The head has not joined a queue yet.
-    Undecided,
-    /// The queue on this master.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WakeSource {
+    /// The head has not joined a master's queue yet.
+    NotJoined,
+    /// The queue on the master with this index.
     Queue(u8),
-    /// The queue on this master, or its tracking notification that the key has changed.
+    /// The queue on this master, or its `CLIENT TRACKING` notification that the key has changed.
     Tracking(u8),
-    /// No master: there is no quorum, or none keeps a queue for this client.
+    /// No master will wake the head: there is no quorum, or none keeps a queue for this client.
     Backoff,
 }
 
-impl Source {
+impl WakeSource {
     pub(crate) fn master(self) -> Option<usize> {
         match self {
             Self::Queue(master) | Self::Tracking(master) => Some(master.into()),
-            Self::Undecided | Self::Backoff => None,
+            Self::NotJoined | Self::Backoff => None,
         }
     }
 }
 
-impl Default for LocalQueue {
-    fn default() -> Self {
-        Self {
-            state: Mutex::new(State {
-                lines: BTreeMap::new(),
-                next_ticket: 0,
-                others_waited: [None; CONTENTION_SLOTS],
-            }),
-            attempts: Throttle::default(),
-            joins: Throttle::default(),
-            pollers: AtomicU32::new(0),
-        }
-    }
+/// Who tries next when a lock is released.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Successor {
+    /// A task of this process, whose attempt follows the release on the same connections.
+    LocalTask,
+    /// A waiter that a master has to wake.
+    WokenByMaster,
+    /// Nobody is known to wait in a master's queue.
+    Nobody,
 }
 
+/// The result of [`LocalQueue::leave`].
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Departure {
+    OthersRemain,
+    /// The task was the last, so the caller must remove the queue.
+    WasLast {
+        gave_up: bool,
+    },
+}
+
+/// What the last task of a queue must pass on to other processes.
+#[derive(Default)]
+pub(crate) struct Leftovers {
+    pub(crate) others_may_wait: bool,
+    pub(crate) offered_permits: Vec<u16>,
+}
+
+// Transitions that tasks make.
 impl LocalQueue {
-    pub(crate) fn has_line(&self, key: &[u8]) -> bool {
-        self.lock().lines.contains_key(key)
-    }
-
-    /// Whether a new request has to queue behind tasks of this process, or behind other processes.
-    pub(crate) fn is_contended(&self, key: &[u8]) -> bool {
-        let mut state = self.lock();
-        state.lines.contains_key(key) || is_recent(*state.others_waited(key))
-    }
-
-    /// Whether a task waits for the exclusive lock ahead of this ticket, or at all if there is no ticket.
-    pub(crate) fn has_writer_ahead(&self, key: &[u8], ticket: Option<u64>) -> bool {
-        let state = self.lock();
-        let line = state.lines.get(key);
-        line.filter(|line| Some(line.head.ticket) != ticket)
-            .is_some_and(|line| {
-                let head = (!line.is_held).then_some(&line.head);
-                let others = line.waiting.range(..ticket.unwrap_or(u64::MAX));
-                let mut ahead = head.into_iter().chain(others.map(|(_, task)| task));
-                ahead.any(|task| task.access == Access::Exclusive)
-            })
-    }
-
-    /// Wakes the head of the key's line if `wakes` accepts the line's source. If the key is a permit, offers it to the semaphore's
-    /// line if `offers` accepts that source. Returns whether a head was woken or can use the offer.
-    pub(crate) fn notify(
-        &self,
-        key: &[u8],
-        wakes: impl Fn(Source) -> bool,
-        offers: impl Fn(Source) -> bool,
-    ) -> bool {
-        let permit = permits::of(key);
-        let mut state = self.lock();
-        let mut is_offered = false;
-        if let Some((semaphore, number)) = &permit
-            && let Some(line) = state.lines.get_mut(&**semaphore)
-            && offers(line.source)
-        {
-            is_offered = line.offer(*number);
-        }
-        // A permit's release can be notified before its holder has left the permit's own line. That holder is no waiter.
-        let line = state.lines.get(key).filter(|line| wakes(line.source));
-        let line = line.filter(|line| permit.is_none() || !line.is_held);
-        line.inspect(|line| line.wake()).is_some() || is_offered
-    }
-
-    pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
-    }
-
-    /// Handles a master's notification that a tracked key has changed.
-    pub(crate) fn on_changed(&self, master: usize, key: &[u8]) {
-        let is_tracked = |source| source == Source::Tracking(master as u8);
-        self.notify(key, is_tracked, is_tracked);
-    }
-
-    /// Handles a reconnection: wakes the heads that are in no master's queue.
-    pub(crate) fn on_connected(&self) {
-        let state = self.lock();
-        let lines = state.lines.values();
-        let waiting = lines.filter(|line| !line.is_held && line.source.master().is_none());
-        waiting.for_each(|line| line.wake());
-    }
-
-    /// Handles a master's notification that the lock was released. Returns whether a task waits for it.
-    pub(crate) fn on_woken(&self, master: usize, key: &[u8]) -> bool {
-        // Only offers from the master where this process queues count. Any other comes from a stale entry, and would race with
-        // the process whose turn it is.
-        self.notify(
-            key,
-            |_| true,
-            |source| source.master().is_none_or(|own| own == master),
-        )
-    }
-
-    /// Records that another process waits for a lock that was acquired under the name `holder`. Returns whether a local task will wake it.
-    pub(crate) fn on_wanted(&self, holder: ProcessName, key: &[u8]) -> bool {
-        let mut state = self.lock();
-        let Some(line) = state.lines.get_mut(key) else {
-            *state.others_waited(key) = Some(Instant::now());
-            return false;
-        };
-        line.others_wait = true;
-        // A head on other connections may be the very task that waits: its join overtook the holder's release.
-        line.is_held || line.head.process == holder
-    }
-
-    /// Handles a lost connection, which also loses this process's places in that master's queues.
-    pub(crate) fn on_disconnected(&self, master: usize) {
-        for line in self.lock().lines.values_mut() {
-            // A notice that others wait may have been lost with the connection.
-            line.others_wait = true;
-            if line.source.master() == Some(master) {
-                line.wake();
-            }
-        }
-    }
-
-    /// Wakes local waiters after this process has released a lock that had no place in a line, such as a read lock.
-    pub(crate) fn on_released(&self, key: &[u8]) {
-        self.notify(key, |_| true, |source| source == Source::Backoff);
-    }
-
-    /// Records that a release has woken another process, so that new requests don't overtake it.
-    pub(crate) fn on_woke_another(&self, key: &[u8]) {
-        let mut state = self.lock();
-        let now = Some(Instant::now());
-        *state.others_waited(key) = now;
-        if let Some((semaphore, _)) = permits::of(key) {
-            *state.others_waited(&semaphore) = now;
-        }
-    }
-}
-
-impl State {
-    pub(crate) fn others_waited(&mut self, key: &[u8]) -> &mut Option<Instant> {
-        &mut self.others_waited[fnv1a(key) as usize % CONTENTION_SLOTS]
-    }
-}
-
-pub(crate) fn is_recent(time: Option<Instant>) -> bool {
-    time.is_some_and(|time| time.elapsed() <= CONTENDED_FOR)
-}
-
-impl Line {
-    pub(crate) fn new(head: Task) -> Self {
+    pub(super) fn new(head: Task, others_may_wait: bool) -> Self {
         Self {
             head,
-            is_held: false,
-            served: None,
-            turn: Turn::Kept,
+            head_holds_lock: false,
+            head_turn: Turn::AlreadyHead,
             waiting: BTreeMap::new(),
+            last_served: None,
             overdue_at: Instant::now() + POLL_INTERVAL,
-            source: Source::Undecided,
-            others_wait: false,
-            run_since: None,
-            offers: Vec::new(),
+            wake_source: WakeSource::NotJoined,
+            others_may_wait,
+            streak_began: None,
+            offered_permits: Vec::new(),
             status: LockStatus::default(),
         }
     }
 
-    pub(crate) fn wake(&self) {
-        self.head.signal.notify_one();
+    /// Adds a task. A task that returns with a lower arrival number than the head's becomes the
+    /// head.
+    pub(super) fn enter(&mut self, task: &Task) {
+        let replaced = self.waiting.insert(task.arrival, task.clone());
+        debug_assert!(replaced.is_none(), "a task has entered twice");
+        if task.arrival < self.head.arrival {
+            self.make_head(task);
+        }
+        self.debug_assert_invariants();
     }
 
-    /// Makes this task the head. The old head goes back to waiting, unless it held the lock: then its lease is over, and it is dropped.
-    pub(crate) fn promote(&mut self, task: &Task) {
-        if self.head.ticket != task.ticket {
-            self.waiting.remove(&task.ticket);
-            let old = std::mem::replace(&mut self.head, task.clone());
-            if !std::mem::take(&mut self.is_held) {
-                self.waiting.insert(old.ticket, old);
+    /// Gives the task its turn if it is the head, or the first to ask since the queue became
+    /// overdue. Otherwise returns when to ask again.
+    pub(crate) fn take_turn(&mut self, arrival: u64) -> Result<Turn, Instant> {
+        let now = Instant::now();
+        let turn = if self.is_head(arrival) {
+            Ok(mem::take(&mut self.head_turn))
+        } else if self.overdue_at <= now {
+            self.overdue_at = now + POLL_INTERVAL;
+            Ok(Turn::Overdue)
+        } else {
+            Err(self.overdue_at)
+        };
+        self.debug_assert_invariants();
+        turn
+    }
+
+    /// Records that the head is about to join the queue on this master.
+    pub(crate) fn join_master(&mut self, master: usize, tracks_key: bool) {
+        self.wake_source = if tracks_key {
+            WakeSource::Tracking(master as u8)
+        } else {
+            WakeSource::Queue(master as u8)
+        };
+        self.others_may_wait = true;
+        self.debug_assert_invariants();
+    }
+
+    /// Records that the head is about to sleep without having joined a master's queue.
+    pub(crate) fn begin_backoff(&mut self) {
+        self.wake_source = WakeSource::Backoff;
+        self.debug_assert_invariants();
+    }
+
+    /// Records that the head's future is still being polled, so that no other task tries out of
+    /// turn before the head's next poll of the master.
+    pub(crate) fn confirm_head_is_active(&mut self) {
+        self.overdue_at = Instant::now() + POLL_INTERVAL + WAKE_REACTION;
+        self.debug_assert_invariants();
+    }
+
+    /// Takes an offered permit whose number is below `permits`. Requests may disagree on the size
+    /// of the semaphore, so some offers may be out of this task's range (S18).
+    pub(crate) fn take_offer(&mut self, arrival: u64, permits: u16) -> Option<u16> {
+        let is_in_range = |number: &u16| *number < permits;
+        let index = self.offered_permits.iter().position(is_in_range)?;
+        let number = self.offered_permits.swap_remove(index);
+        self.last_served = Some(arrival);
+        self.debug_assert_invariants();
+        Some(number)
+    }
+
+    /// Records that the task has won the exclusive lock for `validity`, and makes it the head.
+    pub(crate) fn become_holder(&mut self, task: &Task, validity: Duration) {
+        self.make_head(task);
+        self.head_holds_lock = true;
+        self.wake_source = WakeSource::NotJoined;
+        let now = Instant::now();
+        self.streak_began.get_or_insert(now);
+        self.status.record_quorum(now);
+        // The guard may outlive its lease, and must not keep the other tasks waiting then.
+        self.overdue_at = now + validity.min(POLL_INTERVAL);
+        self.debug_assert_invariants();
+    }
+
+    /// Records that the task will leave because of a fault. A fault is no sign that other processes
+    /// wait, so the next request may try at once.
+    pub(crate) fn forgo_turn(&mut self, arrival: u64) {
+        self.last_served = Some(arrival);
+        self.debug_assert_invariants();
+    }
+
+    /// Decides who tries after this task, which has won the lock and is about to leave.
+    pub(crate) fn choose_successor(&mut self, task: &Task) -> Successor {
+        self.last_served = Some(task.arrival);
+        let successor = if self.is_head(task.arrival) {
+            self.choose_successor_of_head()
+        } else {
+            Successor::WokenByMaster
+        };
+        self.debug_assert_invariants();
+        successor
+    }
+
+    /// Prefers the next local task, until this process has kept the lock to itself for
+    /// [`LONGEST_LOCAL_STREAK`].
+    fn choose_successor_of_head(&mut self) -> Successor {
+        if let Some((_, next)) = self.waiting.first_key_value() {
+            if next.client == self.head.client {
+                let streak_began = self.streak_began.get_or_insert_with(Instant::now);
+                if streak_began.elapsed() <= LONGEST_LOCAL_STREAK {
+                    self.head_turn = Turn::HandedOver;
+                    return Successor::LocalTask;
+                }
+            } else {
+                // The next task uses other connections, so an immediate attempt could overtake the
+                // release. A master has to wake that task.
+                self.others_may_wait = true;
             }
+        }
+        self.streak_began = None;
+        self.head_turn = Turn::MustJoin;
+        let others_may_wait = mem::take(&mut self.others_may_wait);
+        if others_may_wait {
+            Successor::WokenByMaster
+        } else {
+            Successor::Nobody
         }
     }
 
-    /// Offers the head a free permit. Returns whether the number is within the head's semaphore size.
+    /// Removes the task. If it was the head, the earliest waiting task becomes the head and is
+    /// woken.
+    pub(super) fn leave(&mut self, arrival: u64) -> Departure {
+        if self.is_head(arrival) {
+            let Some((_, next)) = self.waiting.pop_first() else {
+                let gave_up = !self.head_holds_lock && self.last_served != Some(arrival);
+                return Departure::WasLast { gave_up };
+            };
+            if self.head_turn != Turn::HandedOver {
+                self.head_turn = Turn::MustJoin;
+            }
+            if self.head_holds_lock {
+                self.status.record_released();
+            }
+            self.head = next;
+            self.head_holds_lock = false;
+            self.overdue_at = Instant::now() + POLL_INTERVAL;
+            self.wake_head();
+        } else {
+            self.waiting.remove(&arrival);
+        }
+        self.debug_assert_invariants();
+        Departure::OthersRemain
+    }
+
+    pub(super) fn into_leftovers(self) -> Leftovers {
+        Leftovers {
+            others_may_wait: self.others_may_wait,
+            offered_permits: self.offered_permits,
+        }
+    }
+
+    /// Makes this task the head. The old head goes back to waiting, unless it was the holder: a
+    /// holder waits for nothing, so it is dropped from the queue.
+    fn make_head(&mut self, task: &Task) {
+        if self.is_head(task.arrival) {
+            return;
+        }
+        self.waiting.remove(&task.arrival);
+        let old_head = mem::replace(&mut self.head, task.clone());
+        if !self.head_holds_lock {
+            self.waiting.insert(old_head.arrival, old_head);
+        }
+        self.head_holds_lock = false;
+    }
+
+    /// Shares the result of a refused attempt with the other tasks.
+    pub(crate) fn record_refusal(&mut self, kind: RefusalKind) {
+        self.status.record_refusal(kind);
+        self.debug_assert_invariants();
+    }
+
+    /// Records that a master has told the head to sleep, for at most `next_poll`.
+    pub(crate) fn record_busy(&mut self, next_poll: Duration) {
+        self.status.record_busy(next_poll);
+        self.debug_assert_invariants();
+    }
+
+    /// See [`LockStatus::schedule_outage_check`].
+    pub(crate) fn schedule_outage_check(&mut self, since: Instant) -> Option<Instant> {
+        let ask_again_at = self.status.schedule_outage_check(since);
+        self.debug_assert_invariants();
+        ask_again_at
+    }
+}
+
+// Transitions that the masters' notifications cause.
+impl LocalQueue {
+    pub(super) fn wake_head(&self) {
+        self.head.wake_up.notify_one();
+    }
+
+    /// Offers the head a free permit. Returns whether the number is within the size of the head's
+    /// semaphore.
     pub(crate) fn offer(&mut self, number: u16) -> bool {
         let Access::OneOf(permits) = self.head.access else {
             return false;
         };
         let is_usable = number < permits;
         if !is_usable {
-            // Passing the offer on takes this process out of the queue, so the head joins again.
-            self.wake();
-        } else if !self.offers.contains(&number) {
-            self.offers.push(number);
-            self.wake();
+            // The caller passes the offer on, which takes this process out of the master's queue.
+            // So the head must join again.
+            self.wake_head();
+        } else if !self.offered_permits.contains(&number) {
+            self.offered_permits.push(number);
+            self.wake_head();
         }
+        self.debug_assert_invariants();
         is_usable
+    }
+
+    /// Records that another client waits for the lock, which was acquired under the name `holder`.
+    /// Returns whether a task of this queue will wake that client.
+    pub(super) fn on_wanted(&mut self, holder: ClientName) -> bool {
+        self.others_may_wait = true;
+        self.debug_assert_invariants();
+        // A head on other connections may itself be that waiter, if its join overtook the holder's
+        // release.
+        self.head_holds_lock || self.head.client == holder
+    }
+
+    /// Wakes the head if it was queued on this master, so that it joins again.
+    pub(super) fn on_disconnected(&mut self, master: usize) {
+        // A notice that others wait may have been lost with the connection.
+        self.others_may_wait = true;
+        if self.wake_source.master() == Some(master) {
+            self.wake_head();
+        }
+        self.debug_assert_invariants();
+    }
+
+    /// Wakes the head if it waits outside the masters' queues, because there may be a quorum now.
+    pub(super) fn on_connected(&self) {
+        if !self.head_holds_lock && self.wake_source.master().is_none() {
+            self.wake_head();
+        }
+    }
+}
+
+// Queries.
+impl LocalQueue {
+    pub(crate) fn is_head(&self, arrival: u64) -> bool {
+        self.head.arrival == arrival
+    }
+
+    pub(super) fn head_holds_lock(&self) -> bool {
+        self.head_holds_lock
+    }
+
+    /// The number of tasks, including the head.
+    pub(crate) fn task_count(&self) -> usize {
+        1 + self.waiting.len()
+    }
+
+    pub(crate) fn wake_source(&self) -> WakeSource {
+        self.wake_source
+    }
+
+    pub(crate) fn status(&self) -> LockStatus {
+        self.status
+    }
+
+    /// Whether the lock is known to be busy, and its release is expected to wake this queue.
+    pub(crate) fn expects_wake_up(&self) -> bool {
+        let is_contended = self.others_may_wait || self.status.has_seen_holder();
+        self.wake_source != WakeSource::Backoff && self.status.is_busy(is_contended)
+    }
+
+    /// Whether a task waits for the exclusive lock ahead of the task with this arrival number.
+    /// `None` stands for a task that has not entered, and so is behind all others.
+    pub(super) fn has_writer_ahead(&self, arrival: Option<u64>) -> bool {
+        if arrival == Some(self.head.arrival) {
+            return false;
+        }
+        let head = (!self.head_holds_lock).then_some(&self.head);
+        let others = self.waiting.range(..arrival.unwrap_or(u64::MAX));
+        let mut ahead = head.into_iter().chain(others.map(|(_, task)| task));
+        ahead.any(|task| task.access == Access::Exclusive)
+    }
+
+    /// Checks what holds after every transition. The cost is logarithmic in the number of tasks,
+    /// because only the next task and the newest offer are examined.
+    fn debug_assert_invariants(&self) {
+        debug_assert!(
+            !self.waiting.contains_key(&self.head.arrival),
+            "the head is also among the waiting tasks"
+        );
+        debug_assert!(
+            self.waiting
+                .first_key_value()
+                .is_none_or(|(arrival, task)| *arrival == task.arrival),
+            "the next task is filed under another arrival number"
+        );
+        debug_assert!(
+            !self.head_holds_lock || self.head.access == Access::Exclusive,
+            "only an exclusive holder stays in the queue"
+        );
+        debug_assert!(
+            !self.head_holds_lock || self.status.has_seen_holder(),
+            "the head holds a lock that no quorum has granted"
+        );
+        debug_assert!(
+            self.head_turn != Turn::Overdue,
+            "the head never tries out of turn"
+        );
+        debug_assert!(
+            self.head_turn != Turn::HandedOver || self.streak_began.is_some(),
+            "a local hand-over must count towards a streak, or other processes could starve"
+        );
+        debug_assert!(
+            self.offered_permits
+                .split_last()
+                .is_none_or(|(newest, older)| !older.contains(newest)),
+            "a permit is on offer twice"
+        );
     }
 }

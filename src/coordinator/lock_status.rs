@@ -1,13 +1,13 @@
-//! The last known status of a lock, shared by the tasks in its line.
+//! The last known status of a lock, shared by the tasks in its local queue.
 //!
-//! Only the head of a line talks to the masters. The others learn here whether they are waiting for a holder or through an outage.
+//! Only the head of a local queue talks to the masters. The other tasks learn here whether they are
+//! waiting because the lock is held, or because there is no quorum.
 
-use std::mem;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::timing::POLL_INTERVAL;
+use crate::settings::timing::POLL_INTERVAL;
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct LockStatus {
@@ -18,12 +18,23 @@ pub(crate) struct LockStatus {
     /// When an attempt last found a quorum.
     quorum_at: Option<Instant>,
     /// Since `quorum_at`, one task has started an attempt to check for an outage on behalf of all.
-    is_checking: bool,
+    is_checking_for_outage: bool,
+}
+
+/// What a refused attempt tells the other tasks of the local queue.
+#[derive(Clone, Copy)]
+pub(crate) enum RefusalKind {
+    /// A quorum voted, and the lock is taken.
+    Taken,
+    /// The lock is taken on some masters, but the round ended before a quorum had voted.
+    TakenOnSome,
+    NoQuorum,
 }
 
 impl LockStatus {
-    /// Records that a quorum has granted the lock to a task of this line, or has replied that others hold it.
-    pub(crate) fn note_quorum(&mut self, now: Instant) {
+    /// Records that a quorum has granted the lock to a task of this local queue, or has replied
+    /// that others hold it.
+    pub(super) fn record_quorum(&mut self, now: Instant) {
         *self = Self {
             busy_until: Some(now + 2 * POLL_INTERVAL),
             quorum_at: Some(now),
@@ -31,41 +42,54 @@ impl LockStatus {
         };
     }
 
-    /// Records that the lock is busy, and will be polled again within `next_poll`. The reply may take another poll interval.
-    pub(crate) fn note_busy(&mut self, next_poll: Duration) {
+    /// Records that the lock is busy, and will be polled again within `next_poll`. The reply may
+    /// take another poll interval.
+    pub(super) fn record_busy(&mut self, next_poll: Duration) {
         self.busy_until = Some(Instant::now() + next_poll + POLL_INTERVAL);
         self.lacks_quorum = false;
     }
 
-    /// Records that the holder has left the line.
-    pub(crate) fn note_released(&mut self) {
+    /// Records that the holder has left the local queue.
+    pub(super) fn record_released(&mut self) {
         self.busy_until = None;
     }
 
-    pub(crate) fn note_no_quorum(&mut self) {
-        self.lacks_quorum = true;
-    }
-
-    /// Returns when a task that has waited from `since` must call this again, or `None` if it must check for an outage now.
-    /// One task checks after a poll interval without a quorum's reply, and all do after two.
-    pub(crate) fn next_check(&mut self, since: Instant) -> Option<Instant> {
-        let (now, known) = (Instant::now(), self.quorum_at.unwrap_or(since).max(since));
-        let (one, all) = (known + POLL_INTERVAL, known + 2 * POLL_INTERVAL);
-        if self.lacks_quorum || all <= now {
-            None
-        } else if now < one {
-            Some(one)
-        } else {
-            mem::replace(&mut self.is_checking, true).then_some(all)
+    pub(super) fn record_refusal(&mut self, kind: RefusalKind) {
+        match kind {
+            RefusalKind::Taken => self.record_quorum(Instant::now()),
+            RefusalKind::TakenOnSome => self.record_busy(POLL_INTERVAL),
+            RefusalKind::NoQuorum => self.lacks_quorum = true,
         }
     }
 
-    /// Whether a quorum has granted the lock to a task of this line, or to somebody else.
+    /// Decides whether a task that began to wait at `since` must make an attempt, to check for an
+    /// outage. Returns `None` if it must do so now, and otherwise when to ask again. After one poll
+    /// interval without a reply from a quorum, the first task to ask is chosen. After two
+    /// intervals, every task checks.
+    pub(super) fn schedule_outage_check(&mut self, since: Instant) -> Option<Instant> {
+        let now = Instant::now();
+        let known = self.quorum_at.unwrap_or(since).max(since);
+        let one_checks_at = known + POLL_INTERVAL;
+        let all_check_at = known + 2 * POLL_INTERVAL;
+        if self.lacks_quorum || all_check_at <= now {
+            None
+        } else if now < one_checks_at {
+            Some(one_checks_at)
+        } else if self.is_checking_for_outage {
+            Some(all_check_at)
+        } else {
+            self.is_checking_for_outage = true;
+            None
+        }
+    }
+
+    /// Whether a quorum has granted the lock to a task of this local queue, or to somebody else.
     pub(crate) fn has_seen_holder(self) -> bool {
         self.quorum_at.is_some()
     }
 
-    /// Whether the lock was busy when the masters last replied. `was_taken`: the request's own previous attempt ended in `Taken`.
+    /// Whether the lock was busy when the masters last replied. `was_taken`: the request's own
+    /// previous attempt ended in `Taken`.
     pub(crate) fn is_busy(self, was_taken: bool) -> bool {
         let is_recent = self.busy_until.is_some_and(|until| Instant::now() < until);
         !self.lacks_quorum && (was_taken || is_recent)

@@ -1,6 +1,9 @@
-//! What all locks of one [`Redlock`](crate::Redlock) share, and its masters.
+//! The state that all locks of one [`Redlock`](crate::Redlock) share, and the connections to its
+//! masters.
 
+pub mod events;
 pub(crate) mod local_queue;
+mod local_queues;
 pub(crate) mod lock_status;
 pub(crate) mod marker_waiters;
 mod throttle;
@@ -14,14 +17,16 @@ use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
+use tokio_util::task::TaskTracker;
 
-use self::local_queue::LocalQueue;
+use self::events::Observer;
+use self::local_queues::LocalQueues;
 use self::marker_waiters::MarkerWaiters;
 use self::watches::Watches;
 use crate::core::{MasterSet, lead};
 use crate::format::permits;
-use crate::format::token::ProcessName;
-use crate::master::{Caller, Listener, Master, Opener};
+use crate::format::token::ClientName;
+use crate::master::{ConnectionOwner, Listener, Master, Opener};
 #[cfg(feature = "metrics")]
 use crate::metrics::{Sample, Sampled, Sampler};
 use crate::runtime::activity::Activity;
@@ -30,7 +35,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::gate::Gate;
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::{Inherited, PerProcess};
-use crate::runtime::recent::Recent;
+use crate::runtime::recent::RecentCache;
 use crate::runtime::scheduler::{Driver, Scheduler};
 #[cfg(feature = "testing")]
 use crate::runtime::simulation;
@@ -39,36 +44,40 @@ use crate::settings::Settings;
 /// The coordinator of all locks of one [`Redlock`](crate::Redlock).
 pub(crate) struct Coordinator {
     pub(crate) settings: Arc<Settings>,
+    pub(crate) observer: Observer,
     clock: Clock,
-    /// The masters' addresses, and what connects to them.
-    sources: Vec<(Arc<str>, Opener)>,
-    process: PerProcess<Mutex<Process>>,
+    /// Each master's address, with the function that opens a connection to it.
+    openers: Vec<(Arc<str>, Opener)>,
+    process: PerProcess<Mutex<ProcessState>>,
     activity: PerProcess<Activity>,
-    /// When the latest quarantine ends that has left a request without a quorum.
-    pub(crate) pause_ends: Inherited<Option<tokio::time::Instant>>,
+    /// The end of the latest quarantine that left a request without a quorum. The default wait is
+    /// extended past it.
+    pub(crate) quarantine_ends: Inherited<Option<tokio::time::Instant>>,
 }
 
 /// Per-process state. A forked child starts with a new one.
 #[derive(Default)]
-struct Process {
-    queue: Arc<LocalQueue>,
+struct ProcessState {
+    local_queues: Arc<LocalQueues>,
     background: Arc<Background>,
-    /// One set of connections for each runtime, because acquiring and releasing are fastest in the caller's runtime.
+    /// One set of connections for each runtime, because acquiring and releasing are fastest in the
+    /// caller's runtime.
     runtimes: Vec<Arc<Masters>>,
 }
 
-/// Counts the background work of one process. Each piece of work holds a receiver until it ends.
+/// Counts the background work of one process. The channels carry no messages: each piece of work
+/// holds a receiver until it ends, so `closed()` waits for all of them.
 #[derive(Default)]
 pub(crate) struct Background {
-    /// Releases and markers that wait for replies.
+    /// Releases and writes of markers whose replies are still awaited.
     pub(crate) unsettled: watch::Sender<()>,
-    /// Released locks that may still keep others out.
+    /// Releases that no quorum has confirmed yet, so that their keys may still block other clients.
     pub(crate) unconfirmed: watch::Sender<()>,
     /// Rounds that extend, reclaim or check a held lock.
     pub(crate) upkeep: watch::Sender<()>,
 }
 
-/// The masters, over the connections of one runtime.
+/// One runtime's connections to all masters, and the state that their users share.
 pub(crate) struct Masters {
     pub(crate) settings: Arc<Settings>,
     pub(crate) clock: Clock,
@@ -77,43 +86,53 @@ pub(crate) struct Masters {
     /// The held locks to notify when a master may have lost their key.
     pub(crate) watches: Arc<Watches>,
     /// Where the tasks of this process wait for one another.
-    pub(crate) queue: Arc<LocalQueue>,
+    pub(crate) local_queues: Arc<LocalQueues>,
     pub(crate) marker_waiters: MarkerWaiters,
-    /// The name under which users of these connections join the masters' queues. It is also part of their tokens.
-    pub(crate) name: ProcessName,
+    /// The name under which users of these connections join the masters' queues. It is also part of
+    /// their tokens.
+    pub(crate) name: ClientName,
     pub(crate) background: Arc<Background>,
     /// Wakes the monitors of the locks that were acquired over these connections.
     pub(crate) scheduler: Arc<Scheduler>,
     /// Where new requests wait under overload.
     pub(crate) gate: Arc<Gate>,
     /// The keys that were recently found to hold locks and not other data, with the holder's label.
-    pub(crate) known_locks: Recent<Option<Arc<str>>>,
-    process: u32,
+    pub(crate) known_locks: RecentCache<Option<Arc<str>>>,
+    /// [`Activity::users`] of the process that opened these connections. It is here because
+    /// [`Coordinator::activity`] costs a system call.
+    pub(crate) users: TaskTracker,
+    pid: u32,
 }
 
 impl Coordinator {
-    pub(crate) fn new(sources: Vec<(Arc<str>, Opener)>, settings: Settings, clock: Clock) -> Self {
+    pub(crate) fn new(
+        openers: Vec<(Arc<str>, Opener)>,
+        settings: Settings,
+        observer: Observer,
+        clock: Clock,
+    ) -> Self {
         Self {
             settings: Arc::new(settings),
+            observer,
             clock,
-            sources,
+            openers,
             activity: PerProcess::new(),
-            pause_ends: Inherited::default(),
+            quarantine_ends: Inherited::default(),
             process: PerProcess::new(),
         }
     }
 
     /// The masters' addresses, without credentials.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = &str> {
-        self.sources.iter().map(|(address, _)| &**address)
+        self.openers.iter().map(|(address, _)| &**address)
     }
 
-    /// The masters, for a caller in this runtime. A current-thread runtime runs only while it is entered. So its locks
-    /// are taken over the connections of the library's own thread.
+    /// Returns the connections for a caller in this runtime. A current-thread runtime runs tasks
+    /// only during `block_on`, so its callers get the connections of the library's own thread.
     pub(crate) fn masters(&self, caller: &Handle) -> Arc<Masters> {
         match (self.clock, caller.runtime_flavor()) {
             (Clock::System, RuntimeFlavor::CurrentThread) => {
-                self.masters_over(&background::runtime().unwrap_or_else(|| caller.clone()))
+                self.masters_on_runtime(&background::runtime().unwrap_or_else(|| caller.clone()))
             }
             #[cfg(feature = "testing")]
             (
@@ -121,15 +140,15 @@ impl Coordinator {
                     is_simulated: true, ..
                 },
                 _,
-            ) => self.masters_over(
+            ) => self.masters_on_runtime(
                 &simulation::runtimes().map_or_else(|| caller.clone(), |set| set.caller),
             ),
-            _ => self.masters_over(caller),
+            _ => self.masters_on_runtime(caller),
         }
     }
 
-    /// The masters, over connections of this runtime.
-    fn masters_over(&self, runtime: &Handle) -> Arc<Masters> {
+    /// Returns this runtime's connections to the masters, and opens them on first use.
+    fn masters_on_runtime(&self, runtime: &Handle) -> Arc<Masters> {
         let mut process = lock(&self.process);
         let mut runtimes = process.runtimes.iter();
         if let Some(masters) = runtimes.find(|masters| masters.runtime.id() == runtime.id()) {
@@ -146,7 +165,8 @@ impl Coordinator {
         masters
     }
 
-    /// The runtime for what must outlive the caller's: that of the library's own thread.
+    /// The runtime for work that must outlive the caller's runtime. Outside of tests, it runs on
+    /// the library's own thread.
     pub(crate) fn background_runtime(&self, masters: &Masters) -> Handle {
         self.background_runtime_of(&masters.runtime)
     }
@@ -165,11 +185,12 @@ impl Coordinator {
     }
 
     /// Runs the scheduler of these masters on the background runtime.
-    pub(crate) fn drive(&self, masters: &Masters, driver: Driver) {
+    pub(crate) fn spawn_scheduler(&self, masters: &Masters, driver: Driver) {
         let library = self.background_runtime(masters);
-        // A test may pause time later. Only the caller's runtime has the right time then, and takes over.
+        // A test may pause Tokio's clock later, which affects only the caller's runtime. So the
+        // scheduler runs on both runtimes, and on the library's only while time is real.
         #[cfg(feature = "testing")]
-        if self.clock.is_of_memory_masters() && library.id() != masters.runtime.id() {
+        if self.clock.has_memory_masters() && library.id() != masters.runtime.id() {
             let caller = masters.runtime.clone();
             caller.spawn(driver.clone().run(|| true));
             library.spawn(driver.run(move || crate::runtime::clock::is_real_time(&caller)));
@@ -178,46 +199,47 @@ impl Coordinator {
         library.spawn(driver.run(|| true));
     }
 
-    /// The masters, over connections that outlive the caller's runtime.
+    /// Returns connections to the masters that outlive the caller's runtime.
     pub(crate) fn background_masters(&self, masters: &Masters) -> Arc<Masters> {
         // In-memory masters answer on any thread.
         #[cfg(feature = "testing")]
-        if self.clock.is_of_memory_masters() {
-            return self.masters_over(&masters.runtime);
+        if self.clock.has_memory_masters() {
+            return self.masters_on_runtime(&masters.runtime);
         }
-        self.masters_over(&self.background_runtime(masters))
+        self.masters_on_runtime(&self.background_runtime(masters))
     }
 
-    fn open(&self, runtime: &Handle, process: &Process) -> Masters {
+    fn open(&self, runtime: &Handle, process: &ProcessState) -> Masters {
         let watches = Arc::<Watches>::default();
-        let name = ProcessName::fresh();
+        let name = ClientName::fresh();
         let open = |(master, (_, open)): (usize, &(_, Opener))| {
-            let listener = Dispatcher {
+            let listener = NotificationRouter {
                 master,
                 name,
-                queue: process.queue.clone(),
+                local_queues: process.local_queues.clone(),
                 watches: watches.clone(),
             };
-            open(Caller {
+            open(ConnectionOwner {
                 listener: Box::new(listener),
-                process: name,
+                client_name: name,
                 runtime: runtime.clone(),
             })
         };
         Masters {
             settings: self.settings.clone(),
             clock: self.clock,
-            all: self.sources.iter().enumerate().map(open).collect(),
+            all: self.openers.iter().enumerate().map(open).collect(),
             runtime: runtime.clone(),
             watches,
-            queue: process.queue.clone(),
+            local_queues: process.local_queues.clone(),
             marker_waiters: MarkerWaiters::default(),
             name,
             background: process.background.clone(),
             scheduler: Arc::new(Scheduler::new(self.clock)),
             gate: Arc::default(),
-            known_locks: Recent::default(),
-            process: process::id(),
+            known_locks: RecentCache::default(),
+            users: self.activity().users.clone(),
+            pid: process::id(),
         }
     }
 
@@ -249,9 +271,11 @@ impl Masters {
         self.all.iter().all(|master| master.has_ended())
     }
 
-    /// Whether this process is a forked child of the one that opened these connections.
+    /// Whether this process is a forked child of the one that opened these connections. This costs
+    /// a system call. A `pthread_atfork` handler would be faster, but would miss `_Fork` and
+    /// `clone`, and the child would then release its parent's locks (S17).
     pub(crate) fn is_forked(&self) -> bool {
-        self.process != process::id()
+        self.pid != process::id()
     }
 
     /// Spawns a task on the connections' runtime. A shutdown waits for it.
@@ -263,39 +287,42 @@ impl Masters {
         });
     }
 
+    /// The set of all masters.
     pub(crate) fn every(&self) -> MasterSet {
         MasterSet::first(self.all.len())
     }
 
-    /// The masters that send invalidations.
+    /// The masters that report changed keys through `CLIENT TRACKING`.
     pub(crate) fn with_tracking(&self) -> MasterSet {
-        self.select(|master| self.all[master].tracks())
+        self.select(|master| self.all[master].tracks_keys())
     }
 
-    /// The master that keeps this key's queue and breaks ties: the first of `some`, in an order that all clients share for the key.
-    /// Masters that can't wake this process are left out. All permits of a semaphore have the same order.
-    pub(crate) fn queue_master(&self, key: &[u8], some: MasterSet) -> Option<usize> {
-        let able = some
+    /// The master that keeps this key's queue and breaks ties: the first of `candidates`, in an
+    /// order that all clients share for the key. Masters that can't wake this process are left out.
+    /// All permits of a semaphore have the same order.
+    pub(crate) fn queue_master(&self, key: &[u8], candidates: MasterSet) -> Option<usize> {
+        let with_queues = candidates
             .iter()
-            .filter_map(|index| Some((index, self.all[index].queue_server()?)));
-        match permits::of(key) {
-            Some((semaphore, _)) => lead(able, &semaphore),
-            None => lead(able, key),
+            .filter_map(|index| Some((index, self.all[index].queue_server_id()?)));
+        match permits::parse_key(key) {
+            Some((semaphore, _)) => lead(with_queues, &semaphore),
+            None => lead(with_queues, key),
         }
     }
 
-    /// How long a round waits for masters that its verdict does not need: the longest of their reply timeouts, and at least the
-    /// configured short timeout.
+    /// How long a round waits for masters that its verdict does not need: the longest of their
+    /// reply timeouts, and at least the configured short timeout.
     pub(crate) fn short_timeout(&self) -> Duration {
         let limits = self.all.iter().map(|master| master.reply_timeout());
         limits.fold(self.settings.short_timeout(), Duration::max)
     }
 
     /// How long a round for a lock with this TTL waits for masters that its verdict needs.
-    pub(crate) fn verdict_timeout(&self, ttl: Duration) -> Duration {
-        self.settings.verdict_timeout(ttl).max(self.short_timeout())
+    pub(crate) fn long_timeout(&self, ttl: Duration) -> Duration {
+        self.settings.long_timeout(ttl).max(self.short_timeout())
     }
 
+    /// The set of the masters whose index satisfies `is_wanted`.
     pub(crate) fn select(&self, is_wanted: impl Fn(usize) -> bool) -> MasterSet {
         let wanted = (0..self.all.len()).filter(|master| is_wanted(*master));
         wanted
@@ -326,33 +353,33 @@ impl Sampled for Masters {
 }
 
 /// Forwards one master's notifications to the watched locks and the local queue.
-struct Dispatcher {
+struct NotificationRouter {
     master: usize,
-    name: ProcessName,
-    queue: Arc<LocalQueue>,
+    name: ClientName,
+    local_queues: Arc<LocalQueues>,
     watches: Arc<Watches>,
 }
 
-impl Listener for Dispatcher {
+impl Listener for NotificationRouter {
     fn on_changed(&self, key: &[u8]) {
         self.watches.on_changed(self.master, key);
-        self.queue.on_changed(self.master, key);
+        self.local_queues.on_changed(self.master, key);
     }
 
     fn on_all_changed(&self) {
         self.watches.on_all_changed(self.master);
-        self.queue.on_connected();
+        self.local_queues.on_connected();
     }
 
     fn on_woken(&self, key: &[u8]) -> bool {
-        self.queue.on_woken(self.master, key)
+        self.local_queues.on_woken(self.master, key)
     }
 
     fn on_wanted(&self, key: &[u8]) -> bool {
-        self.queue.on_wanted(self.name, key)
+        self.local_queues.on_wanted(self.name, key)
     }
 
     fn on_disconnected(&self) {
-        self.queue.on_disconnected(self.master);
+        self.local_queues.on_disconnected(self.master);
     }
 }

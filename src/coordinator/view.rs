@@ -1,10 +1,11 @@
-//! Shows the masters of one runtime to the records of locks.
+//! Gives a `LockRecord` the settings and the state of each master, as one runtime's connections
+//! know it.
 
 use super::Masters;
-use crate::core::record::View;
+use crate::core::record::MastersView;
 use crate::core::{Drift, Quarantine, Quorum, Takeover};
 
-impl View for Masters {
+impl MastersView for Masters {
     fn quorum(&self) -> Quorum {
         self.settings.quorum
     }

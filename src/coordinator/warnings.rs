@@ -6,13 +6,14 @@ use tokio::runtime::Handle;
 
 use super::Coordinator;
 use crate::error::LockError;
-use crate::runtime::incident::{Incidents, NO_QUORUM, Occurrence};
+use crate::runtime::incident::{IncidentLog, NO_QUORUM, Occurrence};
 use crate::runtime::{background, ending};
 
 impl Coordinator {
     /// Logs a warning if it begins an incident, and otherwise counts it.
     pub(crate) fn warn(self: &Arc<Self>, occurrence: Occurrence) {
-        // A subscriber panics without its thread-locals, which would abort the process.
+        // This thread's thread-locals are being destroyed. A `tracing` subscriber would panic
+        // without them and abort the process, so log on the library's thread.
         if ending::is_thread_ending() {
             let coordinator = self.clone();
             if let Some(elsewhere) = background::runtime() {
@@ -26,7 +27,11 @@ impl Coordinator {
     }
 
     /// Warns if a request has failed for lack of a quorum, and otherwise notes that there was one.
-    pub(crate) fn log_outcome(self: &Arc<Self>, incidents: &Incidents, error: Option<&LockError>) {
+    pub(crate) fn log_outcome(
+        self: &Arc<Self>,
+        incidents: &IncidentLog,
+        error: Option<&LockError>,
+    ) {
         match error.map(LockError::cause) {
             Some(error @ LockError::NoQuorum { resource, .. }) => self.warn(Occurrence {
                 kind: NO_QUORUM,
@@ -34,14 +39,18 @@ impl Coordinator {
                 resource: resource.clone(),
                 reason: Some(error.to_string()),
             }),
-            None | Some(LockError::Taken { .. }) if incidents.record_quorum() => {
-                self.start_reporter();
+            None | Some(LockError::Taken { .. }) => {
+                let is_quorum_back = incidents.record_quorum();
+                if is_quorum_back {
+                    self.start_reporter();
+                }
             }
             _ => {}
         }
     }
 
-    /// Makes sure that the counts and ends of the open incidents will be logged.
+    /// Starts the task that logs the summaries and the ends of open incidents, unless it is
+    /// running.
     fn start_reporter(&self) {
         if let Some(caller) = Handle::try_current().ok().or_else(background::runtime)
             && let Some(reporter) = self.activity().incidents.reporter(self.clock)
@@ -50,7 +59,7 @@ impl Coordinator {
         }
     }
 
-    /// Logs what was only counted so far.
+    /// Logs a summary of the warnings that have been counted but not logged yet.
     pub(crate) fn flush_warnings(&self) {
         self.activity().incidents.flush(self.clock.now());
     }

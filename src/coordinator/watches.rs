@@ -9,42 +9,43 @@ use crate::core::MasterSet;
 use crate::runtime::mutex::lock;
 
 /// How many rounds the monitors may have in flight; see `lease/upkeep.rs`.
-const IN_FLIGHT: usize = 2_048;
+const MOST_MONITOR_ROUNDS: usize = 2_048;
 
-/// A held lock that receives invalidations.
+/// A held lock that receives the invalidations of `CLIENT TRACKING`.
 pub(crate) trait Watcher: Send + Sync {
-    /// These masters may have lost the key.
+    /// Tells the lock that these masters may have lost its key.
     fn suspect(self: Arc<Self>, masters: MasterSet);
 }
 
 /// All locks that are watched over the connections of one runtime.
 pub(crate) struct Watches {
-    watchers: Mutex<BTreeMap<Entry, Arc<dyn Watcher>>>,
+    watchers: Mutex<BTreeMap<WatchId, Arc<dyn Watcher>>>,
     pub(crate) slots: Semaphore,
 }
 
-/// A key, and a unique id of its watcher. Read locks share a key, and so do a lost lock and its successor.
-type Entry = (Arc<[u8]>, u64);
+/// A key, and a unique id of its watcher. One key can have several watchers: read locks, or a lost
+/// lock and the next holder.
+type WatchId = (Arc<[u8]>, u64);
 
 impl Default for Watches {
     fn default() -> Self {
         Self {
             watchers: Mutex::default(),
-            slots: Semaphore::new(IN_FLIGHT),
+            slots: Semaphore::new(MOST_MONITOR_ROUNDS),
         }
     }
 }
 
 impl Watches {
-    /// Returns how many locks are watched now.
-    pub(crate) fn insert(&self, entry: Entry, watcher: Arc<dyn Watcher>) -> usize {
+    /// Adds a watcher, and returns how many locks are watched now.
+    pub(crate) fn insert(&self, id: WatchId, watcher: Arc<dyn Watcher>) -> usize {
         let mut watchers = lock(&self.watchers);
-        watchers.insert(entry, watcher);
+        watchers.insert(id, watcher);
         watchers.len()
     }
 
-    pub(crate) fn remove(&self, entry: &Entry) {
-        let removed = lock(&self.watchers).remove(entry);
+    pub(crate) fn remove(&self, id: &WatchId) {
+        let removed = lock(&self.watchers).remove(id);
         drop(removed);
     }
 
@@ -60,10 +61,10 @@ impl Watches {
     }
 
     /// Watchers are called outside of the mutex, because they may remove themselves.
-    fn notify(&self, master: usize, entries: impl std::ops::RangeBounds<Entry>) {
+    fn notify(&self, master: usize, ids: impl std::ops::RangeBounds<WatchId>) {
         let watchers = Vec::from_iter(
             lock(&self.watchers)
-                .range(entries)
+                .range(ids)
                 .map(|(_, each)| each.clone()),
         );
         for watcher in watchers {

@@ -1,24 +1,28 @@
 //! Whether one sentinel's reply confirms a primary (S23).
 //!
-//! Say a client lists only sentinel A, and a partition cuts off A, the primary and that client. B and C promote a replica, and A
-//! still names the old primary. But A knows that it has lost contact with B, C and that replica, so its reply does not count.
+//! Say a client lists only sentinel A, and a partition cuts off A, the primary and that client. B
+//! and C promote a replica, and A still names the old primary. But A knows that it has lost contact
+//! with B, C and that replica, so its reply does not count.
 
 /// How many of its known peers and replicas a sentinel is in contact with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Contact {
-    /// The sentinels that it knows, including itself. It remembers removed ones until `SENTINEL RESET`.
+    /// How many sentinels this sentinel knows, including itself. It remembers removed ones until
+    /// `SENTINEL RESET`.
     pub sentinels: usize,
-    /// How many of those it is in contact with, including itself.
+    /// How many sentinels this sentinel is in contact with, including itself.
     pub heard: usize,
-    /// Whether it is in contact with every known replica, and none of them has become a primary.
+    /// Whether the sentinel is in contact with every known replica, and none of them has become a
+    /// primary.
     pub hears_all_replicas: bool,
 }
 
 impl Contact {
-    /// Whether it would have heard of a failover, from the other sentinels or through the promoted replica.
+    /// Whether the sentinel would have heard of a failover, from the other sentinels or through the
+    /// promoted replica.
     ///
-    /// Three sentinels count as a majority, because the others that they remember may be gone for good. In a group of six or more
-    /// that can be wrong.
+    /// Three sentinels count as a majority, because the others that they remember may be gone for
+    /// good. In a group of six or more that can be wrong.
     pub const fn is_informed(self) -> bool {
         self.has_majority() || self.heard >= 3 || self.hears_all_replicas
     }

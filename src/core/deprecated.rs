@@ -27,18 +27,19 @@ impl Tenure {
 #[deprecated(note = "pass an `Age` to `Quarantine::remaining`")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Evidence {
-    /// For how long it has been up.
+    /// For how long the master has been up.
     pub age: Age,
-    /// Whether it syncs every grant to disk before it replies.
+    /// Whether the master syncs every grant to disk before it replies.
     pub keeps_all: bool,
 }
 
 /// For callers of [`Quarantine::remaining`](super::Quarantine::remaining) that pass evidence.
 impl From<&Evidence> for Age {
     fn from(evidence: &Evidence) -> Self {
-        match evidence.keeps_all {
-            true => Age::known(Duration::MAX, Moment::default()),
-            false => evidence.age,
+        if evidence.keeps_all {
+            Age::known(Duration::MAX, Moment::default())
+        } else {
+            evidence.age
         }
     }
 }
@@ -51,7 +52,7 @@ impl<F: FnOnce() -> Moment> From<F> for Moment {
 }
 
 impl Age {
-    /// The larger of two ages of one process.
+    /// The larger of two ages of one server instance.
     #[deprecated(note = "use `Tenure::find`")]
     pub fn or_older(self, other: Age) -> Age {
         let both_known = self.known.max(other.known);
@@ -76,7 +77,8 @@ impl ExtendRound {
     }
 }
 
-/// The probability that a contender asks for a lock that has become free, in a time slot of one round trip.
+/// The probability that a contender asks for a lock that has become free, in a time slot of one
+/// round trip.
 #[deprecated(note = "waiters queue instead; use `Backoff` to spread retries")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Spread {
@@ -94,7 +96,7 @@ impl Spread {
         }
     }
 
-    /// Its whole state.
+    /// The whole state as one number, which [`at`](Self::at) restores.
     pub const fn level(self) -> u32 {
         self.level
     }
@@ -110,7 +112,8 @@ impl Spread {
         self.level = self.decayed().saturating_sub(fall);
     }
 
-    /// Whether to ask in this slot, given a random number. Each missed release doubles the probability.
+    /// Whether to ask in this slot, given a random number. Each missed release doubles the
+    /// probability.
     pub fn asks(self, missed: u32, random: u64) -> bool {
         /// The square root of a half, times 2³².
         const ROOT: u64 = 3_037_000_500;

@@ -12,14 +12,14 @@ const BILLION: u128 = 1_000_000_000;
 /// The default follows the Redlock specification: 1 % and 2 ms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Drift {
+    /// The share of the TTL, in parts per billion.
     billionths: u32,
     floor: Duration,
 }
 
 impl Drift {
-    /// A drift of `factor` of the TTL plus `floor`. The factor is kept as a
-    /// whole number of billionths, rounded up; if a double can't tell it from
-    /// such a number, it is that number: 0.01 is a hundredth.
+    /// A drift of `factor` of the TTL plus `floor`. The factor is rounded up to whole billionths.
+    /// The imprecision of `f64` does not count, so 0.01 is exactly a hundredth.
     ///
     /// # Errors
     ///
@@ -41,8 +41,10 @@ impl Drift {
         duration_from_nanos(nanos.div_ceil(BILLION)).saturating_add(self.floor)
     }
 
-    /// The TTL below which a key that expires this much too early takes more than half of the allowance for clock rates (S27).
-    /// The lock may be another client's, so a factor above the default does not count.
+    /// Suppose that keys expire `early`, because a new primary's clock is ahead. Returns the TTL
+    /// below which that uses up more than half of a lock's allowance for clock rates (S27). The
+    /// factor is capped at the default, because the lock may belong to a client with default
+    /// settings.
     pub(super) fn longest_ttl_endangered_by(self, early: Duration) -> Duration {
         let billionths = u128::from(self.billionths.min(Self::default().billionths));
         let nanos = (2 * early.as_nanos() * BILLION).checked_div(billionths);

@@ -1,10 +1,10 @@
-/// The name of a lock's helper key, such as its fencing counter. Both keys have the same hash tag, so a cluster keeps them on one
-/// node and a script may use both.
+/// The name of a lock's helper key, such as its fencing counter. Both keys have the same hash tag,
+/// so a cluster keeps them on one node and a script may use both.
 ///
 /// <https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/#hash-tags>
 ///
-/// A key with a `}` and no hash tag of its own can't be used as a hash tag. Its helper keys are in another slot, and a cluster
-/// refuses the script.
+/// A key with a `}` and no hash tag of its own can't be used as a hash tag. Its helper keys are in
+/// another slot, and a cluster refuses the script.
 ///
 /// ```
 /// use redquorum::core::helper_key;
@@ -15,18 +15,20 @@
 ///
 /// The name must be reserved, so that no lock has that key: see [`is_helper_key`].
 pub fn helper_key(lock: &[u8], name: &str) -> Vec<u8> {
-    let (open, close): (&[u8], &[u8]) = match has_hash_tag(lock) {
-        true => (b"", b":"),
-        false => (b"{", b"}:"),
+    let (open, close): (&[u8], &[u8]) = if has_hash_tag(lock) {
+        (b"", b":")
+    } else {
+        (b"{", b"}:")
     };
     [open, lock, close, name.as_bytes()].concat()
 }
 
-/// The reserved suffixes: for a lock's fencing counter, its queue, and keys that hold timestamps (marks and reservations).
-const NAMES: [&str; 3] = ["fence", "queue", "since"];
+/// The reserved suffixes: for a lock's fencing counter, its queue, and keys that hold timestamps
+/// (server stamps and reservations).
+const RESERVED_SUFFIXES: [&str; 3] = ["fence", "queue", "since"];
 
-/// Whether a key can be the [`helper_key`] of a lock: then no lock has it. Such a key
-/// has a hash tag and ends with `:fence`, `:queue` or `:since`.
+/// Whether a key can be the [`helper_key`] of a lock. Such a key can't be used for a lock. It has a
+/// hash tag and ends with `:fence`, `:queue` or `:since`.
 ///
 /// ```
 /// use redquorum::core::is_helper_key;
@@ -36,7 +38,7 @@ const NAMES: [&str; 3] = ["fence", "queue", "since"];
 /// assert!(!is_helper_key(b"{orders:42}:gate"));
 /// ```
 pub fn is_helper_key(key: &[u8]) -> bool {
-    NAMES.iter().any(|name| {
+    RESERVED_SUFFIXES.iter().any(|name| {
         let lock = key.strip_suffix(name.as_bytes());
         let Some(lock) = lock.and_then(|lock| lock.strip_suffix(b":")) else {
             return false;

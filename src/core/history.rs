@@ -1,22 +1,24 @@
 //! The sequence of servers that have acted as one master (S13).
 //!
-//! Say B is promoted at 12:00:00, and the old primary A grants locks until 12:00:10. Those ten seconds are B's *overlap*. B knows
-//! nothing of these locks, so its quarantine starts when the overlap ends. If C replaces B at 12:00:04, it inherits the rest.
+//! Say B is promoted at 12:00:00, and the old primary A grants locks until 12:00:10. Those ten
+//! seconds are B's *overlap*. B knows nothing of these locks, so its quarantine starts when the
+//! overlap ends. If C replaces B at 12:00:04, it inherits the rest.
 
 use std::time::Duration;
 
-use super::switchover::Primary;
+use super::switchover::SeenPrimary;
 use super::{Age, Identity, LimitedPause, Moment, Quarantine, Takeover, Ttl};
 
-/// How long a master's previous server may keep granting locks, for each way of replacing it. The default, zero, is for a master
-/// that can't fail over.
+/// How long a master's previous server may keep granting locks, for each way of replacing it. The
+/// default, zero, is for a master that can't fail over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Overlaps {
-    /// The new server was no replica: it has restarted, or was given a slot.
+    /// The overlap if the new server was not a replica: it has restarted, or was given a slot.
     pub restart: Duration,
-    /// The new server was promoted, and the previous one redirected the client to it. Keys outlive their lease by this time (S22).
+    /// The overlap if the new server was promoted, and the previous one redirected the client to
+    /// it. Keys outlive their lease by this time (S22).
     pub planned: Duration,
-    /// After any other promotion.
+    /// The overlap after any other promotion.
     pub forced: Duration,
 }
 
@@ -27,21 +29,23 @@ pub struct Sighting<'a> {
     pub identity: Identity,
     /// The age that the server reports.
     pub age: Age,
-    /// Whether it was a replica.
+    /// Whether the server was promoted from a replica.
     pub is_promoted: bool,
-    /// Its host and port.
+    /// The server's host and port.
     pub address: &'a str,
 }
 
-/// One server's time as a master.
+/// The period in which one server acts as a master, from its start or promotion until it is
+/// replaced. It is unrelated to the [`Terms`](super::Terms) of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Term {
     age: Age,
-    /// Counts from age zero.
+    /// For how long after the start of this term the previous server may still grant locks.
     overlap: Duration,
     takeover: Takeover,
-    /// After a switchover, the age of the data, which stands in for `age` and `overlap` (S27).
-    continued: Option<Age>,
+    /// Set after a failover that provably lost no write (S27): the age of the data that the old
+    /// primary handed over. It then replaces `age`, and the overlap counts as zero.
+    inherited_age: Option<Age>,
     pause: LimitedPause,
 }
 
@@ -52,14 +56,15 @@ impl Term {
             age,
             overlap,
             takeover: Takeover::new(age, overlap, now),
-            continued: None,
+            inherited_age: None,
             pause: LimitedPause::Over,
         }
     }
 
-    /// A lower bound of the term's age. After a switchover, it includes the term that this one continues.
+    /// A lower bound of the term's age. After a switchover, it includes the term that this one
+    /// continues.
     pub const fn age(self) -> Age {
-        match self.continued {
+        match self.inherited_age {
             Some(age) => age,
             None => self.age,
         }
@@ -70,7 +75,8 @@ impl Term {
         configured.with_overlap(self.overlap())
     }
 
-    /// Makes a limit on the quarantine wait for this pause too, and not for the term's age alone.
+    /// Sets the progress of the server's limited pause. With `max_pause`, the server votes early
+    /// only when that pause is over, and the term is at least as old as the limit.
     #[must_use]
     pub const fn with_pause(self, pause: LimitedPause) -> Self {
         Self { pause, ..self }
@@ -84,7 +90,8 @@ impl Term {
         let Some(limit) = configured.max_pause() else {
             return full;
         };
-        // The data that a switchover has handed over may count as younger than the term.
+        // Use the greater age: the age inherited in a switchover can be less than the term's own,
+        // and must not lengthen the pause.
         let age = self.age.at(now).max(self.age().at(now));
         let limited = limit
             .saturating_sub(age)
@@ -92,9 +99,10 @@ impl Term {
         limited.min(full)
     }
 
-    /// When it began. `None` without a quarantine, because nothing may be reclaimed then (S20).
+    /// When this term began. `None` without a quarantine, because nothing may be reclaimed then
+    /// (S20).
     pub fn takeover(self, configured: Quarantine) -> Option<Takeover> {
-        let takeover = match self.continued {
+        let takeover = match self.inherited_age {
             Some(proved) => self.takeover.with_overlap_ended(proved.known),
             None => self.takeover,
         };
@@ -106,9 +114,9 @@ impl Term {
         !self.overlap_left(now).is_zero()
     }
 
-    /// Whether it continues the term of the previous primary, after a switchover (S27).
+    /// Whether this term continues the term of the previous primary, after a switchover (S27).
     pub const fn is_continued(self) -> bool {
-        self.continued.is_some()
+        self.inherited_age.is_some()
     }
 
     /// Whether both values describe the same term, even if one has more recent information.
@@ -117,7 +125,7 @@ impl Term {
     }
 
     const fn overlap(self) -> Duration {
-        match self.continued {
+        match self.inherited_age {
             Some(_) => Duration::ZERO,
             None => self.overlap,
         }
@@ -127,18 +135,23 @@ impl Term {
         self.overlap().saturating_sub(self.age().at(now))
     }
 
-    /// For how long no previous server has granted locks. `None` during the overlap.
+    /// The time since the overlap ended, that is, since a previous server could last grant locks.
+    /// `None` during the overlap.
     pub(super) fn age_beyond_overlap(self, now: Moment) -> Option<Duration> {
         self.age().at(now).checked_sub(self.overlap())
     }
 
-    pub(super) fn continued(self, age: Age) -> Self {
-        let continued = self.continued.or(Some(age));
-        Self { continued, ..self }
+    pub(super) fn with_inherited_age(self, age: Age) -> Self {
+        let inherited_age = self.inherited_age.or(Some(age));
+        Self {
+            inherited_age,
+            ..self
+        }
     }
 
-    /// The next term, for a connection that used this one until `now`. Another connection may have found the new server
-    /// seconds ago, while this one still got grants from the old.
+    /// Returns `next`, adjusted for a connection that used this term's server until `now`: if the
+    /// server differs, the takeover counts from `now`. Another connection may have found the new
+    /// server seconds ago, while this one still got grants from the old.
     #[must_use]
     pub fn followed_by(self, next: Self, now: Moment) -> Self {
         let mut takeover = self.takeover.followed_by(next.takeover);
@@ -152,20 +165,21 @@ impl Term {
 /// What one client has seen of one master, over all connections to it.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    pub(super) last: Option<(Identity, Term)>,
+    pub(super) latest_server: Option<(Identity, Term)>,
     /// The latest primary and the one before it, for the proof of a switchover.
-    pub(super) primary: Option<Primary>,
-    pub(super) previous: Option<Primary>,
+    pub(super) primary: Option<SeenPrimary>,
+    pub(super) previous: Option<SeenPrimary>,
     /// Where the latest server has redirected this client to.
-    redirect: Option<String>,
+    redirected_to: Option<String>,
 }
 
 impl History {
-    /// The term of the primary that a connection found at this time.
+    /// Records that a connection has found this primary at `now`, and returns the primary's term.
     ///
-    /// The reported age is trusted only for the first server seen. A server that replaces another starts at age zero.
+    /// The reported age is trusted only for the first server seen. A server that replaces another
+    /// starts at age zero.
     pub fn enter(&mut self, server: Sighting<'_>, overlaps: Overlaps, now: Moment) -> Term {
-        let is_redirected = self.redirect.take().is_some_and(|to| {
+        let is_redirected = self.redirected_to.take().is_some_and(|to| {
             // A redirect may lack the host.
             let port = server
                 .address
@@ -173,51 +187,58 @@ impl History {
                 .map(|colon| &server.address[colon..]);
             to == server.address || Some(&*to) == port
         });
-        // A young server that is promoted again can look like one that has restarted from a snapshot.
+        // A recently started server that is promoted again can look as if it had restarted from a
+        // snapshot. If we know its instance id, it has not restarted.
         let is_promoted = server.is_promoted
-            || server.identity.promotion.is_some() && self.has_met(&server.identity);
+            || server.identity.promotion.is_some() && self.was_recent_primary(&server.identity);
         let overlap = match (is_promoted, is_redirected) {
             (false, _) => overlaps.restart,
             (true, true) => overlaps.planned,
             (true, false) => overlaps.forced,
         };
-        let term = match &self.last {
+        let server_term = match &self.latest_server {
             None => Term::new(server.age, overlap, now),
-            Some((known, term)) if server.identity.continues(known) => *term,
-            Some((_, term)) => {
-                let inherited = term.overlap_left(now);
+            Some((known, server_term)) if server.identity.continues(known) => *server_term,
+            Some((_, server_term)) => {
+                let inherited = server_term.overlap_left(now);
                 let mut next = Term::new(Age::since(now), overlap.max(inherited), now);
-                next.takeover.previous_at = term.takeover.at;
+                next.takeover.previous_at = server_term.takeover.at;
                 next
             }
         };
-        self.last = Some((server.identity, term));
-        term
+        self.latest_server = Some((server.identity, server_term));
+        server_term
     }
 
     /// Whether no server was found yet.
     #[doc(hidden)]
     pub fn is_empty(&self) -> bool {
-        self.last.is_none()
+        self.latest_server.is_none()
     }
 
-    /// A connection found a replica, so the next primary begins a new term. The exception is a replica that is known to be
-    /// another process than the latest primary: an address may lead to both for a while.
+    /// A connection found a replica, so the next primary begins a new term. The exception is a
+    /// replica that is known to be another server instance than the latest primary: an address may
+    /// lead to both for a while.
     pub fn record_replica(&mut self, process: Option<&str>, now: Moment) {
         let unknown = (
             Identity::default(),
             Term::new(Age::since(now), Duration::ZERO, now),
         );
-        let (known, _) = self.last.get_or_insert(unknown);
+        let (known, _) = self.latest_server.get_or_insert(unknown);
         if process.is_none() || process == known.process.as_deref() {
             *known = Identity::default();
         }
     }
 
-    /// Records that the server of this term has redirected to its successor, and so grants no more locks.
+    /// Records that the server of this term has redirected to its successor, and so grants no more
+    /// locks.
     pub fn record_redirect(&mut self, by: Term, to: &str) {
-        if self.last.as_ref().is_some_and(|(_, term)| term.is_same(by)) {
-            self.redirect = Some(to.to_owned());
+        if self
+            .latest_server
+            .as_ref()
+            .is_some_and(|(_, server_term)| server_term.is_same(by))
+        {
+            self.redirected_to = Some(to.to_owned());
         }
     }
 }
@@ -248,8 +269,8 @@ mod tests {
             is_promoted,
             address,
         };
-        let term = history.enter(server, CLUSTER, at(second));
-        (term, term.overlap.as_secs())
+        let server_term = history.enter(server, CLUSTER, at(second));
+        (server_term, server_term.overlap.as_secs())
     }
 
     #[test]
@@ -281,12 +302,12 @@ mod tests {
         for (process, overlap) in [("a", 25), ("b", 25), ("c", 10)] {
             let history = &mut History::default();
             for (second, known) in [(0, "a"), (20, "b")] {
-                let (term, _) = enter(history, second, known, false);
+                let (server_term, _) = enter(history, second, known, false);
                 let server = Replication {
                     process: Some(known.into()),
                     ..Replication::default()
                 };
-                history.record_primary(server, term);
+                history.record_primary(server, server_term);
             }
             // It looks like a primary that has restarted from a snapshot.
             let server = Sighting {
@@ -299,8 +320,8 @@ mod tests {
                 is_promoted: false,
                 address: process,
             };
-            let term = history.enter(server, CLUSTER, at(50));
-            assert_eq!(term.overlap.as_secs(), overlap, "{process}");
+            let server_term = history.enter(server, CLUSTER, at(50));
+            assert_eq!(server_term.overlap.as_secs(), overlap, "{process}");
         }
     }
 
@@ -313,8 +334,8 @@ mod tests {
         };
         let history = &mut History::default();
         assert!(!history.is_superseded(&server("a", "none"), at(0)));
-        let (term, overlap) = enter(history, 100, "b", true);
-        history.record_primary(server("b", "a"), term);
+        let (server_term, overlap) = enter(history, 100, "b", true);
+        history.record_primary(server("b", "a"), server_term);
         let is_superseded =
             |id, parent, second| history.is_superseded(&server(id, parent), at(second));
         assert!(is_superseded("a", "none", 99 + overlap));
@@ -328,10 +349,10 @@ mod tests {
     fn s27_a_proof_does_not_lengthen_a_limited_pause() {
         let limit = Duration::from_secs(3);
         let quarantine = Quarantine::of(10 * limit).with_max_pause(Some(limit));
-        let (term, _) = enter(&mut History::default(), 0, "a", true);
-        let term = term.continued(Age::since(at(2)));
+        let (server_term, _) = enter(&mut History::default(), 0, "a", true);
+        let server_term = server_term.with_inherited_age(Age::since(at(2)));
         assert_eq!(
-            term.votes_in(quarantine, Ttl::new(limit).unwrap(), at(3)),
+            server_term.votes_in(quarantine, Ttl::new(limit).unwrap(), at(3)),
             Duration::ZERO
         );
     }

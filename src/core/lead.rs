@@ -1,8 +1,9 @@
-/// Picks the lead server for a key. All clients that identify each server by the same number pick the same one. Returns `None` if
-/// there are no servers.
+/// Picks the lead server for a key: the one that breaks ties, and stores the queue of waiters. All
+/// clients that identify each server by the same number pick the same one. Returns `None` if there
+/// are no servers.
 ///
-/// The order of the servers does not matter. If one is removed, only its keys move, and they are spread over the others (rendezvous
-/// hashing).
+/// The order of the servers does not matter. If one is removed, only its keys move, and they are
+/// spread over the others (rendezvous hashing).
 ///
 /// ```
 /// use redquorum::core::lead;
@@ -26,7 +27,7 @@ pub(crate) fn fnv1a(text: &[u8]) -> u64 {
     })
 }
 
-/// Spreads numbers that are alike (the finalizer of splitmix64).
+/// Scrambles the bits, so that similar inputs give unrelated outputs (the finalizer of splitmix64).
 fn mix(number: u64) -> u64 {
     let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -37,7 +38,7 @@ fn mix(number: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// Clients of different versions have to agree, so these never change.
+    /// Clients of different versions have to agree, so these hash values must never change.
     #[test]
     fn the_choice_is_the_same_in_all_programs() {
         assert_eq!(fnv1a(b""), 0xcbf2_9ce4_8422_2325);

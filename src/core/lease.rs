@@ -41,7 +41,8 @@ impl Terms {
         self.ttl
     }
 
-    /// A round that takes this long or longer can't win.
+    /// The time that a round has to win: the TTL minus the drift and the minimum validity. A round
+    /// that takes this long or longer fails.
     pub fn window(self) -> Duration {
         self.ttl
             .as_duration()
@@ -49,21 +50,22 @@ impl Terms {
             .saturating_sub(self.min_validity)
     }
 
-    /// The lease that a quorum of grants is worth, if `started` was read before
-    /// the first command of the round was sent.
+    /// The lease that a round wins if a quorum agrees: it ends at `started` plus the TTL, minus the
+    /// drift. Read `started` before sending the round's first command.
     pub fn lease(self, started: Moment) -> Lease {
         let length = self.ttl.as_duration().saturating_sub(self.drift);
         Lease::until(started.after(length))
     }
 
-    /// Like [`lease`](Self::lease), but `None` unless more than the minimum validity is left at `now`.
+    /// Like [`lease`](Self::lease), but `None` unless more than the minimum validity is left at
+    /// `now`.
     pub fn lease_if_valid(self, started: Moment, now: Moment) -> Option<Lease> {
         let lease = self.lease(started);
         (lease.validity(now) > self.min_validity).then_some(lease)
     }
 
-    /// Whether a key that gets this TTL at `now` or later outlives both the lease `old` and its extension to `ttl`. Only then
-    /// may a master overwrite the key's TTL without comparing (S10).
+    /// Whether a key that gets this TTL at `now` or later outlives both the lease `old` and its
+    /// extension to `ttl`. Only then may a master overwrite the key's TTL without comparing (S10).
     pub fn covers(self, ttl: Ttl, old: Lease, now: Moment) -> bool {
         ttl <= self.ttl && old.deadline() <= self.lease(now).deadline()
     }
@@ -81,17 +83,17 @@ impl Lease {
         Self { deadline }
     }
 
-    /// The moment at which it ends; at that moment it is no longer valid.
+    /// The moment at which the lease ends. At that moment it is no longer valid.
     pub const fn deadline(self) -> Moment {
         self.deadline
     }
 
-    /// How much of it is left; zero when it has ended.
+    /// How much of the lease is left; zero when it has ended.
     pub const fn validity(self, now: Moment) -> Duration {
         self.deadline.since(now)
     }
 
-    /// Whether any of it is left.
+    /// Whether the lease has not ended yet.
     pub const fn is_valid(self, now: Moment) -> bool {
         !self.validity(now).is_zero()
     }

@@ -2,31 +2,34 @@
 //!
 //! Say the limit is 3 s, and a server starts at 12:00:00 and loads its data until 12:00:05. No
 //! holder can put its key back before then, so the pause lasts until 12:00:08. Before the client
-//! lets the server vote, it records that there. A holder that comes later then knows that another
-//! token may be its successor's.
+//! lets the server vote, it writes a server stamp there to say so. A holder that returns later then
+//! knows that another token on that server may belong to a legitimate new holder, and must not be
+//! removed.
 
 use std::time::Duration;
 
 use super::{Age, Moment};
 
-/// What is reported as left of a pause whose end is being recorded.
-const ALMOST_OVER: Duration = Duration::from_millis(10);
+/// The remaining time that is reported after the limit has passed, until the end of the pause is
+/// stored on the server. Zero would let the server vote too early.
+const MIN_REPORTED_REMAINING: Duration = Duration::from_millis(10);
 
-/// How far the limited pause of one server has got.
+/// The progress of one server through a quarantine that `max_pause` has shortened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LimitedPause {
     /// The server is not known to accept writes.
     NotBegun,
-    /// The client may not store the records of the pause, so the full quarantine applies.
+    /// The client may not write the server stamps that track the pause, so the full quarantine
+    /// applies.
     Forbidden,
     /// The server has accepted writes for this long.
     Running(Age),
-    /// The limit has passed, and the server has the record of that.
+    /// The limit has passed, and a stamp on the server says so.
     Over,
 }
 
 impl LimitedPause {
-    /// How long until the end of the pause may be recorded, at least.
+    /// A lower bound of the time until the client may store on the server that the pause is over.
     pub fn ends_in(self, limit: Duration, now: Moment) -> Duration {
         match self {
             Self::NotBegun => limit,
@@ -40,7 +43,7 @@ impl LimitedPause {
     pub(super) fn remaining(self, limit: Duration, now: Moment) -> Duration {
         match self {
             Self::Over => Duration::ZERO,
-            _ => self.ends_in(limit, now).max(ALMOST_OVER),
+            _ => self.ends_in(limit, now).max(MIN_REPORTED_REMAINING),
         }
     }
 }
@@ -55,7 +58,7 @@ mod tests {
         let running = LimitedPause::Running(Age::since(Moment::default()));
         let later = Moment::from_origin(2 * limit);
         assert_eq!(running.ends_in(limit, later), Duration::ZERO);
-        assert_eq!(running.remaining(limit, later), ALMOST_OVER);
+        assert_eq!(running.remaining(limit, later), MIN_REPORTED_REMAINING);
         assert_eq!(LimitedPause::NotBegun.remaining(limit, later), limit);
     }
 }

@@ -5,17 +5,17 @@ use std::iter;
 pub struct MasterSet(u64);
 
 impl MasterSet {
-    /// How many masters can be told apart.
+    /// The largest number of masters that a set can hold.
     pub const CAPACITY: usize = u64::BITS as usize;
 
     /// The set without masters.
     pub const EMPTY: MasterSet = MasterSet(0);
 
-    /// The first so many masters.
+    /// The masters numbered `0..count`.
     ///
     /// # Panics
     ///
-    /// If they are more than [`MasterSet::CAPACITY`].
+    /// If `count` exceeds [`MasterSet::CAPACITY`].
     pub const fn first(count: usize) -> Self {
         assert!(count <= Self::CAPACITY, "there are not so many masters");
         match count {

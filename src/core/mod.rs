@@ -1,7 +1,8 @@
 //! The library's decisions, without I/O, clock or randomness.
 //!
-//! Everything here is given the time, the replies and the random numbers, and returns a decision. So it can be tested exactly,
-//! and explored by a model checker. Most users never need it; it is public so that models can drive the code that decides.
+//! Everything here is given the time, the replies and the random numbers, and returns a decision.
+//! So it can be tested exactly, and explored by a model checker. Most users never need it; it is
+//! public so that models can drive the code that decides.
 //!
 //! | noun | what it is |
 //! |---|---|
@@ -28,9 +29,12 @@
 //! | [`ExtendStep`], [`ExtendReply`] | what an extension sends to one master, and what its reply counts for |
 //! | [`TicketCopies`] | whether a ticket may be resumed after restarts |
 //!
-//! The algorithm is that of <https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/>.
+//! The algorithm is that of
+//! <https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/>.
 
 mod backoff;
+#[cfg(redquorum_break)]
+pub(crate) mod broken;
 mod contact;
 mod deprecated;
 mod drift;

@@ -1,17 +1,21 @@
-//! Whether a master has a vote: not before it has had the same data for long enough.
+//! The quarantine: a master that may have lost its data has no vote until all locks that it may
+//! have forgotten have expired.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Moment, Takeover, Ttl};
 
-/// How much a server may overstate its uptime. It subtracts whole seconds, so it may report 1 s after only 10 ms.
-const ROUNDING: Duration = Duration::from_secs(1);
+/// How much a server may overstate its uptime. It subtracts whole seconds, so it may report 1 s
+/// after only 10 ms.
+const UPTIME_ROUNDING: Duration = Duration::from_secs(1);
 
 /// A lower bound of how long a server has had its current data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Age {
+    /// When the age was measured.
     pub(super) known: Moment,
+    /// The age at the time of the measurement.
     then: Duration,
 }
 
@@ -23,7 +27,7 @@ impl Age {
 
     /// The age of a server that reported this uptime, in a reply received by `answered`.
     pub const fn reported(uptime: Duration, answered: Moment) -> Self {
-        Self::known(uptime.saturating_sub(ROUNDING), answered)
+        Self::known(uptime.saturating_sub(UPTIME_ROUNDING), answered)
     }
 
     /// The age of a server that was `then` old at the moment `known`.
@@ -39,8 +43,8 @@ impl Age {
 
 /// How long a master has no vote after it started, or replaced another server.
 ///
-/// It may lack locks that were granted earlier. All of those have expired once it has been up for the longest TTL. A
-/// [limit](Self::with_max_pause) ends the quarantine before that.
+/// It may lack locks that were granted earlier. All of those have expired once it has been up for
+/// the longest TTL. A [limit](Self::with_max_pause) ends the quarantine before that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quarantine {
     /// The longest known TTL of any client's locks; `None` if the quarantine is off.
@@ -74,10 +78,12 @@ impl Quarantine {
         Self { overlap, ..self }
     }
 
-    /// Limits quarantine and overlap together to `max_pause`; `None` is no limit. [`OFF`](Self::OFF) stays as it is.
+    /// Limits quarantine and overlap together to `max_pause`; `None` is no limit.
+    /// [`OFF`](Self::OFF) stays as it is.
     ///
-    /// With a limit, only a key protects a lock, so its holder must put the key back in time. Say the limit is 3 s, and a master
-    /// restarts empty at 12:00:00. A holder that is back at 12:00:02 remains the only one. One that is back at 12:00:04 may find a second holder.
+    /// With a limit, only a key protects a lock, so its holder must put the key back in time. Say
+    /// the limit is 3 s, and a master restarts empty at 12:00:00. A holder that is back at 12:00:02
+    /// remains the only one. One that is back at 12:00:04 may find a second holder.
     #[must_use]
     pub const fn with_max_pause(self, max_pause: Option<Duration>) -> Self {
         match self.longest {
@@ -86,34 +92,39 @@ impl Quarantine {
         }
     }
 
-    /// The limit, if there is one. Every holder must then watch for a new server.
+    /// The limit on the quarantine, if there is one. Every holder must then watch for restarts and
+    /// failovers, to put its key back in time.
     pub const fn max_pause(self) -> Option<Duration> {
         self.max_pause
     }
 
-    /// Removes the limit. Only a full quarantine proves that a master has forgotten no lock, which a ticket needs (S26).
+    /// Removes the limit. Only a full quarantine proves that a master has forgotten no lock, which
+    /// a ticket needs (S26).
     #[must_use]
     pub const fn in_full(self) -> Self {
         self.with_max_pause(None)
     }
 
-    /// Whether a holder that requested its lock at `asked` may treat other tokens on a quarantined server as stale (S24).
+    /// Whether a holder that requested its lock at `asked` may treat other tokens on a quarantined
+    /// server as stale (S24).
     ///
     /// With a limit, that server may have granted the lock to others, and release 0.1.4 does not
-    /// [record](super::LimitedPause) that. It is impossible if the server came up after the
-    /// request, and less than the limit has passed since.
+    /// [record](super::LimitedPause) that. Such a grant is impossible if the server came up after
+    /// the request, and less than the limit has passed since.
     pub fn allows_removal(self, asked: Moment, now: Moment) -> bool {
         self.max_pause.is_none_or(|pause| now.since(asked) < pause)
     }
 
-    /// When a server of this age took over. `None` without a quarantine, because nothing may be reclaimed then (S20).
+    /// When a server of this age took over. `None` without a quarantine, because nothing may be
+    /// reclaimed then (S20).
     pub fn takeover(self, age: Age, now: Moment) -> Option<Takeover> {
         self.longest.map(|_| Takeover::new(age, self.overlap, now))
     }
 
     /// For how long the master still has no vote on a lock with this TTL.
     pub fn remaining(self, ttl: Ttl, age: impl Into<Age>, now: impl Into<Moment>) -> Duration {
-        let (age, now): (Age, Moment) = (age.into(), now.into());
+        let age: Age = age.into();
+        let now: Moment = now.into();
         match self.longest {
             Some(longest) => {
                 let quarantine = longest.max(ttl.as_duration()).saturating_add(self.overlap);
@@ -128,17 +139,18 @@ impl Quarantine {
 /// Recognises a server across connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
-    /// The id of its process, which changes with each restart.
+    /// The id of the server instance, which changes with each restart.
     pub process: Option<Arc<str>>,
-    /// The id of its promotion, if the process was a replica before. For a server whose process id
+    /// The id of the server's promotion, if it was a replica before. For a server whose instance id
     /// may outlast a restart, any id that changes when it loses its data.
     pub promotion: Option<Arc<str>>,
-    /// The id of its data, if they survive a restart in full.
+    /// The id of the server's data, if they survive a restart in full.
     pub data: Option<Arc<str>>,
 }
 
 impl Identity {
-    /// Whether this server has everything that `known` had: it has the same data, or is the same process and was not promoted since.
+    /// Whether this server has everything that `known` had: it has the same data, or is the same
+    /// instance and was not promoted since.
     pub fn continues(&self, known: &Identity) -> bool {
         let is_promoted = self.promotion.is_some() && self.promotion != known.promotion;
         let same = |mine: &Option<Arc<str>>, other| mine.is_some() && mine == other;

@@ -2,7 +2,7 @@ use thiserror::Error;
 
 use super::MasterSet;
 
-/// How many of how many masters decide: always more than half.
+/// The number of masters, and how many of them must agree: always more than half.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quorum {
     masters: usize,
@@ -17,7 +17,7 @@ impl Quorum {
     /// [`InvalidQuorum`] if there are no masters, or more than
     /// [`MasterSet::CAPACITY`].
     pub fn majority(masters: usize) -> Result<Self, InvalidQuorum> {
-        Self::new(masters, smallest(masters))
+        Self::new(masters, smallest_majority(masters))
     }
 
     /// A quorum of `needed` out of `masters`.
@@ -33,7 +33,7 @@ impl Quorum {
         if masters > MasterSet::CAPACITY {
             return Err(InvalidQuorum::TooManyMasters { masters });
         }
-        let smallest = smallest(masters);
+        let smallest = smallest_majority(masters);
         if needed < smallest || needed > masters {
             return Err(InvalidQuorum::OutOfRange {
                 needed,
@@ -49,26 +49,26 @@ impl Quorum {
         self.masters
     }
 
-    /// How many of them must agree.
+    /// How many masters must agree.
     pub const fn needed(self) -> usize {
         self.needed
     }
 
-    /// Whether this many are a quorum.
+    /// Whether this many votes are a quorum.
     pub const fn is_met_by(self, votes: usize) -> bool {
         votes >= self.needed
     }
 
-    /// Whether a quorum is out of reach when this many don't agree.
+    /// Whether a quorum is out of reach when this many masters don't agree.
     pub const fn is_blocked_by(self, votes: usize) -> bool {
         votes > self.masters - self.needed
     }
 }
 
-/// More than half.
-fn smallest(masters: usize) -> usize {
+/// The smallest number that is more than half of `masters`.
+fn smallest_majority(masters: usize) -> usize {
     #[cfg(redquorum_break)]
-    if crate::broken::is_broken("quorum") {
+    if crate::core::broken::is_broken("quorum") {
         return masters / 2;
     }
     masters / 2 + 1
@@ -90,7 +90,7 @@ pub enum InvalidQuorum {
         /// How many were given.
         masters: usize,
     },
-    /// Not more than half, or more than all.
+    /// The quorum is not more than half of the masters, or exceeds their number.
     #[error(
         "a quorum of {needed} of {masters} masters is {}; the smallest that is safe is {smallest}",
         if needed > masters { "more than there are" } else { "not more than half" }

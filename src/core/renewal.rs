@@ -3,14 +3,15 @@ use std::time::Duration;
 use super::{Backoff, Moment, Terms};
 
 /// The shortest interval between successful extensions: at most nine a second.
-const LEAST_PERIOD: Duration = Duration::from_millis(112);
+const MIN_EXTENSION_INTERVAL: Duration = Duration::from_millis(112);
 
 /// The shortest pause after an extension that was undecided.
-const LEAST_RETRY: Duration = Duration::from_millis(10);
+const MIN_RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// The schedule of an auto-extended lease.
 ///
-/// It depends only on the remaining validity, so it accounts for renewals, manual extensions and time spent suspended.
+/// It depends only on the remaining validity, so it accounts for renewals, manual extensions and
+/// time spent suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Renewal {
     /// What is left of a lease when it is due to be extended.
@@ -19,20 +20,20 @@ pub struct Renewal {
 }
 
 impl Renewal {
-    /// The schedule for leases on these terms: an extension after a third of the TTL, at most nine times a second, but at the latest
-    /// after four sevenths of the lease.
+    /// The schedule for leases on these terms: an extension after a third of the TTL, at most nine
+    /// times a second, but at the latest after four sevenths of the lease.
     pub fn new(terms: Terms) -> Self {
         let start = Moment::default();
         let length = terms.lease(start).validity(start);
         let third = terms.ttl().as_duration() / 3;
-        let period = third.max(LEAST_PERIOD).min(length / 7 * 4);
+        let period = third.max(MIN_EXTENSION_INTERVAL).min(length / 7 * 4);
         Self {
             due: length - period,
             period,
         }
     }
 
-    /// From the start of a round that won to the next extension.
+    /// The time from the start of a successful round to the next extension.
     pub const fn period(self) -> Duration {
         self.period
     }
@@ -54,7 +55,7 @@ impl Renewal {
             Ok(share) => share.delay(0, random),
             Err(_) => Duration::ZERO,
         };
-        let pause = (eighth + jitter).max(LEAST_RETRY);
+        let pause = (eighth + jitter).max(MIN_RETRY_PAUSE);
         (pause < left).then_some(pause)
     }
 }

@@ -7,32 +7,32 @@ use std::time::Duration;
 
 use super::Moment;
 
-/// Clocks that nobody sets differ in rate by at most one part in this many.
-const RATE_PARTS: u32 = 100;
+/// Two clocks are assumed to drift apart by at most the elapsed time divided by this: 1 %.
+const DRIFT_DIVISOR: u32 = 100;
 
-/// The error of a single reading.
-const PRECISION: Duration = Duration::from_millis(2);
+/// A reading may be this far outside the expected range without counting as a jump.
+const READING_TOLERANCE: Duration = Duration::from_millis(2);
 
-/// The readings of one server's clock so far.
+/// Tracks what one server's clock should show, given its readings so far, to detect a jump.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ServerClock {
-    bounds: Option<Bounds>,
+    bounds: Option<ClockBounds>,
     /// When a reading last contradicted those before it.
-    jumped: Option<Moment>,
+    jumped_at: Option<Moment>,
 }
 
 /// The earliest and the latest time that the clock can show at one moment.
 #[derive(Clone, Copy, Debug)]
-struct Bounds {
+struct ClockBounds {
     at: Moment,
     earliest: Duration,
     latest: Duration,
 }
 
-impl Bounds {
+impl ClockBounds {
     fn advanced_to(self, at: Moment) -> Self {
         let elapsed = at.since(self.at);
-        let drift = elapsed / RATE_PARTS;
+        let drift = elapsed / DRIFT_DIVISOR;
         Self {
             at,
             earliest: self.earliest.saturating_add(elapsed - drift),
@@ -42,9 +42,10 @@ impl Bounds {
 }
 
 impl ServerClock {
-    /// The clock showed `time` between `asked` and `answered`. Without `asked`, that may be long ago.
+    /// Records that the server's clock showed `time` at some point between `asked` and `answered`.
+    /// If `asked` is `None`, the reading may be arbitrarily old.
     pub(super) fn record(&mut self, time: Duration, asked: Option<Moment>, answered: Moment) {
-        let exact = |at| Bounds {
+        let exact = |at| ClockBounds {
             at,
             earliest: time,
             latest: time,
@@ -56,29 +57,31 @@ impl ServerClock {
             let gap = earliest
                 .max(known.earliest)
                 .saturating_sub(latest.min(known.latest));
-            if gap > PRECISION {
-                self.jumped = Some(at);
+            if gap > READING_TOLERANCE {
+                self.jumped_at = Some(at);
             } else {
                 earliest = earliest.max(known.earliest);
                 latest = latest.min(known.latest);
             }
         }
-        self.bounds = Some(Bounds {
+        self.bounds = Some(ClockBounds {
             at,
             earliest,
             latest,
         });
     }
 
-    /// Whether no steady clock could have given all readings.
+    /// Whether the readings show that the clock was set forwards or backwards.
     pub(super) fn has_jumped(&self) -> bool {
-        self.jumped.is_some()
+        self.jumped_at.is_some()
     }
 
     /// A copy that has forgotten any jump from more than `age` ago.
-    pub(super) fn recent(&self, age: Duration, now: Moment) -> Self {
-        let jumped = self.jumped.filter(|jumped| now.since(*jumped) <= age);
-        Self { jumped, ..*self }
+    pub(super) fn without_jumps_older_than(&self, age: Duration, now: Moment) -> Self {
+        let jumped_at = self
+            .jumped_at
+            .filter(|jumped_at| now.since(*jumped_at) <= age);
+        Self { jumped_at, ..*self }
     }
 }
 

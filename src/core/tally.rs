@@ -3,14 +3,13 @@ use super::{MasterSet, Quorum};
 /// What one master says in one round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Vote {
-    /// It did what it was asked: it granted the lock, matched the token and
-    /// extended it, or matched the token and removed it.
+    /// The master did what it was asked: it granted the lock, or found the token and extended or
+    /// removed the key.
     Yes,
-    /// It answered that it can't: the lock has another owner, or its value is
-    /// not the token (any more).
+    /// The master refused: the lock has another owner, or the key does not have the token.
     No,
-    /// It has no vote: unreachable, timed out, broken off, or in error. The
-    /// command may have been applied all the same, or may yet be.
+    /// The master has no vote: unreachable, timed out, broken off, or in error. The command may
+    /// have been applied all the same, or may yet be.
     Absent,
 }
 
@@ -62,7 +61,7 @@ impl Tally {
     }
 
     /// Clears the no votes, so that those masters can vote again.
-    pub(super) fn ask_again(&mut self) {
+    pub(super) fn clear_no_votes(&mut self) {
         self.no = MasterSet::EMPTY;
     }
 
@@ -91,8 +90,8 @@ impl Tally {
         self.absent
     }
 
-    /// The fewest further votes that could decide the round, timeouts aside. A verdict needs at least enough votes to block a
-    /// quorum.
+    /// The fewest further votes that could decide the round, timeouts aside. A verdict needs at
+    /// least enough votes to block a quorum.
     pub const fn missing(&self) -> usize {
         let least = self.quorum.masters() - self.quorum.needed() + 1;
         let voted = self.quorum.masters() - self.open();

@@ -8,7 +8,8 @@ use thiserror::Error;
 ///
 /// No arithmetic on moments overflows: it stops at the ends of [`Duration`].
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-// Without the padding of a `Duration`, because a held lock stores five moments for each master.
+// Packed into 12 bytes, where a `Duration` takes 16, because a held lock stores five moments for
+// each master.
 #[repr(Rust, packed(4))]
 pub struct Moment {
     seconds: u64,
@@ -96,13 +97,13 @@ impl Ttl {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum InvalidTtl {
-    /// It has no whole millisecond.
+    /// The duration is less than a millisecond.
     #[error("a TTL of {asked:?} has no whole millisecond; ask for at least 1 ms")]
     TooShort {
         /// What was asked for.
         asked: Duration,
     },
-    /// It is more than Redis takes.
+    /// The duration is longer than Redis accepts.
     #[error("a TTL of {asked:?} is more than Redis takes")]
     TooLong {
         /// What was asked for.

@@ -1,35 +1,36 @@
 //! The parts of error messages that depend on the masters' replies.
 //!
-//! No hint may advise what could break mutual exclusion. So none suggests a key prefix or a longer TTL, which are safe only if
-//! all clients change together.
+//! No hint may advise what could break mutual exclusion. So none suggests a key prefix or a longer
+//! TTL, which are safe only if all clients change together.
 
 use std::time::Duration;
 
-use crate::report::{LeaseEnd, QuarantineNote, RoundReport};
-use crate::rounded::Rounded;
+use crate::error::report::{LeaseEnd, QuarantineNote, RoundReport};
+use crate::runtime::rounded::Rounded;
 use crate::settings::LongTtl;
 
-pub(super) fn too_short(remaining: Duration, wanted: Duration) -> String {
-    match remaining.is_zero() {
-        true => "the lock is lost; stop working under it".to_owned(),
-        false => format!(
+pub(super) fn describe_short_lease(remaining: Duration, wanted: Duration) -> String {
+    if remaining.is_zero() {
+        "the lock is lost; stop working under it".to_owned()
+    } else {
+        format!(
             "only {} is left of the lease, and {} is needed; `reserve` gets up to the TTL, while `max_hold` and `heartbeat` allow",
             Rounded(remaining),
             Rounded(wanted)
-        ),
+        )
     }
 }
 
-/// A suffix for the message of a loss.
-pub(super) fn why_lost(report: &RoundReport) -> String {
+/// The masters' faults, as a suffix for the message about a lost lock.
+pub(super) fn loss_suffix(report: &RoundReport) -> String {
     match &report.extensions {
         Some(replies) => format!("; no quorum extended it: {}", replies.extension_faults()),
-        None => report.further_faults(),
+        None => report.faults_suffix(),
     }
 }
 
-pub(super) fn not_held(report: &RoundReport) -> String {
-    let faults = why_lost(report);
+pub(super) fn describe_not_held(report: &RoundReport) -> String {
+    let faults = loss_suffix(report);
     let (cause, remedy) = match report.lease_end {
         None | Some(LeaseEnd::Gone) => ("the lock was unlocked, deleted or evicted", ""),
         Some(LeaseEnd::Expired) if report.extensions.is_some() => ("the lease ran out", &*faults),
@@ -48,7 +49,7 @@ pub(super) fn not_held(report: &RoundReport) -> String {
     )
 }
 
-pub(super) fn held_by(holder: Option<&str>, report: &RoundReport) -> String {
+pub(super) fn describe_holder(holder: Option<&str>, report: &RoundReport) -> String {
     match holder {
         _ if report.met_foreign_value => "another library, or its key has other data".to_owned(),
         Some(label) => label.escape_debug().to_string(),
@@ -56,13 +57,13 @@ pub(super) fn held_by(holder: Option<&str>, report: &RoundReport) -> String {
     }
 }
 
-pub(super) fn no_quorum(report: &RoundReport, needed: usize) -> String {
-    let rest = report.no_quorum_for(needed);
+pub(super) fn describe_no_quorum(report: &RoundReport, needed: usize) -> String {
+    let rest = report.min_time_until_quorum(needed);
     if !rest.is_zero() && !report.is_clock_paused {
-        return quarantine(report, Rounded(rest));
+        return describe_quarantine(report, Rounded(rest));
     }
     let faults = report.faults();
-    let note = long_quarantine(report);
+    let note = long_quarantine_suffix(report);
     match report.masters().len() {
         0 | 1 => faults,
         masters => format!("{faults}; {needed} of {masters} masters are needed{note}"),
@@ -70,7 +71,7 @@ pub(super) fn no_quorum(report: &RoundReport, needed: usize) -> String {
 }
 
 /// The message for quarantines that alone rule out a quorum.
-fn quarantine(report: &RoundReport, rest: Rounded) -> String {
+fn describe_quarantine(report: &RoundReport, rest: Rounded) -> String {
     let (masters, are, they) = match report.masters().len() {
         1 => ("the server", "is", "it"),
         _ => ("the masters", "are", "they"),
@@ -83,7 +84,7 @@ fn quarantine(report: &RoundReport, rest: Rounded) -> String {
         Some(QuarantineNote::LongTtl(setting)) => {
             format!(
                 "{} keeps {masters} {state}; {}",
-                name(*setting),
+                describe_setting(*setting),
                 remedy(*setting)
             )
         }
@@ -95,17 +96,17 @@ fn quarantine(report: &RoundReport, rest: Rounded) -> String {
 }
 
 /// A suffix for a list of faults. It is empty unless a setting has lengthened a quarantine.
-pub(super) fn long_quarantine(report: &RoundReport) -> String {
+pub(super) fn long_quarantine_suffix(report: &RoundReport) -> String {
     report.long_ttl().map_or_else(String::new, |setting| {
         format!(
             "; {} makes the quarantine that long; {}",
-            name(setting),
+            describe_setting(setting),
             remedy(setting)
         )
     })
 }
 
-fn name(setting: LongTtl) -> String {
+fn describe_setting(setting: LongTtl) -> String {
     match setting {
         LongTtl::Asked(ttl) => format!("a TTL of {}", Rounded(ttl)),
         LongTtl::Configured(ttl) => format!("the configured `ttl` of {}", Rounded(ttl)),
@@ -113,7 +114,8 @@ fn name(setting: LongTtl) -> String {
     }
 }
 
-/// A shorter quarantine is safe only once no client has long locks.
+/// The advice for a long quarantine. It names all clients, because a shorter quarantine is safe
+/// only once no client uses a long TTL.
 fn remedy(setting: LongTtl) -> &'static str {
     match setting {
         LongTtl::Asked(_) | LongTtl::Configured(_) => {

@@ -1,7 +1,22 @@
-//! The names of keys and the forms of values on the masters (`docs/protocol.md`). Released clients read and write them, so
-//! they can't change. The scripts recognise them with `master/scripts/format/`.
+//! The names of keys and the forms of values on the masters (`docs/protocol.md`). Released clients
+//! read and write them, so they can't change. The scripts recognise them with
+//! `master/scripts/format/`.
+//!
+//! To tell its own keys from an application's (S21), the library checks a read lock's expiry and
+//! its first and last member, a queue's first member, and a counter's fields. A bare UUID with an
+//! expiry may be a token of release 0.1.0, or an application's session id. So `list` and `unlock`
+//! take it for a lock only if two masters have the same one.
+//!
+//! Older releases don't know all formats:
+//!
+//! - 0.1.0 polls instead of queueing, and 0.1.1 lacks the queue for permits.
+//! - Releases up to 0.1.3 ignore the `switchover` key, and those up to 0.1.4 ignore the `writable`
+//!   and `voting` keys.
+//! - A ticket whose UUID has version 4 does not state its TTL or its number of copies, so only the
+//!   quarantine protects it after a restart.
 
 pub(crate) mod key;
+pub mod marker;
 pub(crate) mod permits;
 pub(crate) mod swap;
 #[cfg(test)]

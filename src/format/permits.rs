@@ -1,13 +1,15 @@
-//! The keys of a semaphore. Permit 3 of `gpu` is the lock `{gpu}:permit:3`, and waiters queue under `{gpu}:permit:any`.
+//! The keys of a semaphore. Permit 3 of `gpu` is the lock `{gpu}:permit:3`, and waiters queue under
+//! `{gpu}:permit:any`.
 
 use std::sync::Arc;
 
 use crate::core::helper_key;
 
-/// The most permits of a semaphore. A client that finds one taken reads all of them, which takes the server 1 ms at this size.
-pub(crate) const MOST: usize = 1_024;
+/// The most permits of a semaphore. A client that finds one taken reads all of them, which takes
+/// the server 1 ms at this size.
+pub(crate) const MAX_PERMITS: usize = 1_024;
 
-const ANY: &[u8] = b"any";
+const SEMAPHORE_SUFFIX: &[u8] = b"any";
 
 /// The name under which requests wait for any permit of a resource.
 pub(crate) fn semaphore(resource: &[u8]) -> Arc<[u8]> {
@@ -21,18 +23,20 @@ pub(crate) fn turnstile(resource: &[u8]) -> Arc<[u8]> {
 
 /// The name of one permit of a [`semaphore`]. A key prefix carries over.
 pub(crate) fn permit(semaphore: &[u8], number: u16) -> Arc<[u8]> {
-    let stem = semaphore.strip_suffix(ANY).unwrap_or(semaphore);
+    let stem = semaphore
+        .strip_suffix(SEMAPHORE_SUFFIX)
+        .unwrap_or(semaphore);
     [stem, number.to_string().as_bytes()].concat().into()
 }
 
 /// The semaphore and the number, if this is the key of a permit.
-pub(crate) fn of(key: &[u8]) -> Option<(Vec<u8>, u16)> {
+pub(crate) fn parse_key(key: &[u8]) -> Option<(Vec<u8>, u16)> {
     let (stem, digits) = key.split_at(key.iter().rposition(|byte| !byte.is_ascii_digit())? + 1);
     if !stem.ends_with(b":permit:") || !stem.contains(&b'}') {
         return None;
     }
     let number = std::str::from_utf8(digits).ok()?.parse().ok()?;
-    Some(([stem, ANY].concat(), number))
+    Some(([stem, SEMAPHORE_SUFFIX].concat(), number))
 }
 
 #[cfg(test)]
@@ -44,10 +48,10 @@ mod tests {
         for (resource, key) in [("gpu", "{gpu}:permit:30"), ("{a}:7", "{a}:7:permit:30")] {
             let semaphore = semaphore(resource.as_bytes());
             assert_eq!(&*permit(&semaphore, 30), key.as_bytes());
-            assert_eq!(of(key.as_bytes()), Some((semaphore.to_vec(), 30)));
+            assert_eq!(parse_key(key.as_bytes()), Some((semaphore.to_vec(), 30)));
         }
         for other in ["", "7", "a:permit:7", "{a}:permit:", "{a}:permit:70000"] {
-            assert_eq!(of(other.as_bytes()), None, "{other}");
+            assert_eq!(parse_key(other.as_bytes()), None, "{other}");
         }
     }
 }

@@ -9,32 +9,34 @@ use crate::core::Ttl;
 use crate::runtime::random;
 
 /// The largest TTL that an id can encode, 34 years. It also stands for all longer TTLs.
-const MOST_MILLIS: u64 = (1 << 40) - 1;
+const MAX_TTL_MILLIS: u64 = (1 << 40) - 1;
 
-/// What identifies a ticket: a UUID. One of version 8 starts with the ticket's TTL (40 bits of milliseconds) and the number of its
-/// copies (8 bits), and has 74 random bits. Older clients write version 4, and treat both as opaque.
+/// A ticket's UUID. A version 8 UUID starts with the ticket's TTL (40 bits of milliseconds) and the
+/// number of masters that were sent the ticket (8 bits), and has 74 random bits. Older clients
+/// write version 4, and treat both versions as opaque.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TicketId(pub(crate) Uuid);
 
 impl TicketId {
     /// An id that encodes neither a TTL nor a number of copies.
     pub(crate) fn random() -> Self {
-        Self(Builder::from_random_bytes(random::identity()).into_uuid())
+        Self(Builder::from_random_bytes(random::id_bytes()).into_uuid())
     }
 
     /// The id of a ticket that is sent to this many masters.
     pub(crate) fn new(ttl: Ttl, copies: usize) -> Self {
-        let mut bytes = random::identity();
-        let head = (ttl.as_millis().min(MOST_MILLIS) << 8) | copies as u64;
+        let mut bytes = random::id_bytes();
+        let head = (ttl.as_millis().min(MAX_TTL_MILLIS) << 8) | copies as u64;
         bytes[..6].copy_from_slice(&head.to_be_bytes()[2..]);
         Self(Builder::from_custom_bytes(bytes).into_uuid())
     }
 
-    /// What [`new`](Self::new) was given. The TTL may be too long, never too short.
+    /// Decodes the arguments of [`new`](Self::new), or returns `None` for a version 4 id. A TTL
+    /// that was too large to encode is returned as the maximum.
     pub(crate) fn ttl_and_copies(self) -> Option<(Ttl, usize)> {
         let head = self.0.as_u64_pair().0 >> 16;
         let ttl = match head >> 8 {
-            MOST_MILLIS => Ttl::MAX,
+            MAX_TTL_MILLIS => Ttl::MAX,
             millis => Ttl::new(Duration::from_millis(millis)).ok()?,
         };
         (self.0.get_version() == Some(Version::Custom)).then_some((ttl, usize::from(head as u8)))
@@ -42,10 +44,10 @@ impl TicketId {
 
     /// The value of the lock while it is detached.
     pub(crate) fn value(self) -> String {
-        format!("{}{}", self.0.simple(), super::value::TICKET)
+        format!("{}{}", self.0.simple(), super::value::TICKET_SUFFIX)
     }
 
-    /// That value, for commands that compare it.
+    /// The ticket's [`value`](Self::value) as a token, for commands that compare it with the key.
     pub(crate) fn token(self) -> Token {
         Token::stored(&self.value(), false)
     }
@@ -54,9 +56,11 @@ impl TicketId {
 /// Exchanges the token of a command and the value of a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Swap {
-    /// It grants no lease, so a master in quarantine takes part.
+    /// Replaces the token with the ticket. This grants no lease, so masters in quarantine take
+    /// part.
     Detach(TicketId),
-    /// With the minimum hold, if there is one. A second round for that could fail after the ticket is spent.
+    /// Replaces the ticket with the token, and applies the minimum hold, if any. A separate round
+    /// for the hold could fail after the ticket is spent.
     Resume(TicketId, Option<Ttl>),
 }
 
@@ -89,8 +93,8 @@ mod tests {
         let millis = |millis| Ttl::new(Duration::from_millis(millis)).unwrap();
         for (ttl, read, copies) in [
             (millis(1), millis(1), 1),
-            (millis(MOST_MILLIS - 1), millis(MOST_MILLIS - 1), 64),
-            (millis(MOST_MILLIS + 1), Ttl::MAX, 2),
+            (millis(MAX_TTL_MILLIS - 1), millis(MAX_TTL_MILLIS - 1), 64),
+            (millis(MAX_TTL_MILLIS + 1), Ttl::MAX, 2),
         ] {
             let id = TicketId::new(ttl, copies);
             assert_eq!(id.ttl_and_copies(), Some((read, copies)));

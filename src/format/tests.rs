@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::value::{self, State, Value};
-use super::{key, permits};
+use super::value::{self, Value, ValueState};
+use super::{key, marker, permits};
 use crate::core::is_helper_key;
 
 const UUID: &str = "[0-9a-f]{12}[48][0-9a-f]{3}[89ab][0-9a-f]{15}";
@@ -26,8 +26,8 @@ proptest! {
         let text = format!("{label}{process}{uuid}{suffix}");
         let value = Value::parse(&text).unwrap();
         prop_assert_eq!(value.owner, owner.as_deref());
-        prop_assert_eq!(value.process, Some(&*process));
-        prop_assert_eq!(value.state == State::Held, !is_kept);
+        prop_assert_eq!(value.client_name, Some(&*process));
+        prop_assert_eq!(value.state == ValueState::Held, !is_kept);
         prop_assert_eq!(Value::is_committed(text.as_bytes()), is_kept);
     }
 
@@ -44,32 +44,40 @@ proptest! {
     }
 
     #[test]
-    fn s21_only_sixteen_digits_are_a_mark(text in "[+ 0-]?[0-9]{15,17}[. ]?") {
-        let is_mark = text.len() == 16
+    fn s21_only_sixteen_digits_are_a_server_stamp(text in "[+ 0-]?[0-9]{15,17}[. ]?") {
+        let is_stamp = text.len() == 16
             && text.bytes().all(|byte| byte.is_ascii_digit())
             && !text.starts_with('0');
-        let read = value::mark_time(text.as_bytes()).map(|time| time.as_micros().to_string());
-        prop_assert_eq!(read, is_mark.then_some(text));
+        let read = value::parse_stamp(text.as_bytes()).map(|time| time.as_micros().to_string());
+        prop_assert_eq!(read, is_stamp.then_some(text));
     }
 
     #[test]
     fn a_marker_leads_back_to_its_job(job in NAME, run in NAME, period: Duration, start: Duration) {
         let job = job.as_bytes();
-        for marker in [key::named_marker(job, run.as_bytes()), key::marker(job, period, start)] {
+        for marker in [marker::named(job, run.as_bytes()), marker::periodic(job, period, start)] {
             // `j` and `{j}` share their markers.
-            let stem = key::job_of(&marker).map(key::marker_stem);
-            prop_assert_eq!(stem, Some(key::marker_stem(job)));
+            let stem = marker::job_of(&marker).map(marker::common_prefix);
+            prop_assert_eq!(stem, Some(marker::common_prefix(job)));
             prop_assert!(!is_helper_key(&marker) && key::semaphore_of(&marker).is_none());
         }
     }
 
     #[test]
-    fn a_permit_leads_back_to_its_semaphore(name in NAME, number in 0..permits::MOST) {
+    fn only_a_named_marker_has_a_run_name(job in NAME, run in NAME, period: Duration) {
+        let named = marker::named(job.as_bytes(), run.as_bytes());
+        prop_assert_eq!(marker::run_name(&named), Some(run));
+        let periodic = marker::periodic(job.as_bytes(), period, period);
+        prop_assert_eq!(marker::run_name(&periodic), None);
+    }
+
+    #[test]
+    fn a_permit_leads_back_to_its_semaphore(name in NAME, number in 0..permits::MAX_PERMITS) {
         let semaphore = permits::semaphore(name.as_bytes());
         let permit = permits::permit(&semaphore, number as u16);
         let (read_name, read_number) = key::semaphore_of(&permit).unwrap();
         prop_assert_eq!(permits::semaphore(read_name), semaphore);
         prop_assert_eq!(read_number, number);
-        prop_assert!(!is_helper_key(&permit) && key::job_of(&permit).is_none());
+        prop_assert!(!is_helper_key(&permit) && marker::job_of(&permit).is_none());
     }
 }

@@ -1,4 +1,4 @@
-//! Lock tokens and process names.
+//! Lock tokens and client names.
 
 use std::fmt;
 use std::sync::{Arc, LazyLock};
@@ -7,8 +7,9 @@ use uuid::Builder;
 
 use crate::runtime::random;
 
-/// Identifies the holder of a lock: 32 hexadecimal digits with 122 random bits from the operating system, fresh for every round
-/// (S4). They follow the owner's label, if any, and the process name, by which waiters notify the holder (`join.lua`).
+/// Identifies the holder of a lock: `[label:]<client name><32 hexadecimal digits>`. The digits have
+/// 122 random bits from the operating system, fresh for every attempt (S4). Waiters use the client
+/// name to notify the holder (`join.lua`).
 ///
 /// Tokens have no order; fencing tokens do.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -19,14 +20,14 @@ pub(crate) struct Token {
 }
 
 impl Token {
-    pub(crate) fn fresh(process: ProcessName, label: Option<&str>, is_shared: bool) -> Self {
+    pub(crate) fn fresh(client_name: ClientName, label: Option<&str>, is_shared: bool) -> Self {
         #[cfg(redquorum_break)]
-        if crate::broken::is_broken("fresh-tokens") {
+        if crate::core::broken::is_broken("fresh-tokens") {
             return Self::stale(is_shared);
         }
-        let mut text = [0; ProcessName::DIGITS + 32];
-        let (name, identity) = text.split_at_mut(ProcessName::DIGITS);
-        name.copy_from_slice(&process.0);
+        let mut text = [0; ClientName::DIGITS + 32];
+        let (name, identity) = text.split_at_mut(ClientName::DIGITS);
+        name.copy_from_slice(&client_name.0);
         identity.copy_from_slice(&random_digits());
         let text = as_text(&text);
         let text = match label {
@@ -36,12 +37,11 @@ impl Token {
         Self { text, is_shared }
     }
 
-    /// The same for all rounds of this process.
+    /// A deliberately broken token, which all attempts of this process reuse.
     #[cfg(redquorum_break)]
     fn stale(is_shared: bool) -> Self {
-        static STALE: LazyLock<Arc<str>> = LazyLock::new(|| {
-            format!("{}{}", ProcessName::NOBODY, as_text(&random_digits())).into()
-        });
+        static STALE: LazyLock<Arc<str>> =
+            LazyLock::new(|| format!("{}{}", ClientName::NOBODY, as_text(&random_digits())).into());
         Self {
             text: STALE.clone(),
             is_shared,
@@ -68,9 +68,10 @@ impl Token {
         &self.text
     }
 
-    /// The value of the key during a minimum hold. A late extension does not find its token there.
+    /// The value of the key during a minimum hold. It differs from the token, so that a delayed
+    /// extension can't lengthen the hold.
     pub(crate) fn min_hold_value(&self) -> String {
-        format!("{}{}", self.text, super::value::MIN_HOLD)
+        format!("{}{}", self.text, super::value::MIN_HOLD_SUFFIX)
     }
 
     pub(crate) fn is_none(&self) -> bool {
@@ -88,28 +89,30 @@ impl fmt::Debug for Token {
     }
 }
 
-/// The name of a process in lock queues and in its tokens. Two processes with the same name would get each other's wake-ups, and
-/// make needless attempts.
+/// Identifies one set of connections, in lock queues and in tokens. Two clients with the same name
+/// would get each other's wake-ups, and make needless attempts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ProcessName([u8; Self::DIGITS]);
+pub(crate) struct ClientName([u8; Self::DIGITS]);
 
-impl ProcessName {
-    /// With the 32 random digits, a token has 44 bytes: the longest string that a server stores in one allocation (`embstr`).
+impl ClientName {
+    /// With the 32 random digits, a token has 44 bytes: the longest string that a server stores in
+    /// one allocation (`embstr`).
     const DIGITS: usize = 12;
 
     /// A name that is in no queue.
     pub(crate) const NOBODY: Self = Self([b'0'; Self::DIGITS]);
 
-    const CHANNEL: &str = "redquorum:";
+    const CHANNEL_PREFIX: &str = "redquorum:";
 
-    /// Its entry in queues, and the channel on which scripts notify it.
+    /// The pub/sub channel on which scripts notify this client. It is also the client's entry in
+    /// queues.
     pub(crate) fn channel(self) -> String {
-        format!("{}{self}", Self::CHANNEL)
+        format!("{}{self}", Self::CHANNEL_PREFIX)
     }
 
-    /// The process in a [`channel`](Self::channel).
+    /// Extracts the client name from a [`channel`](Self::channel).
     pub(crate) fn of_channel(channel: &str) -> Option<&str> {
-        channel.strip_prefix(Self::CHANNEL)
+        channel.strip_prefix(Self::CHANNEL_PREFIX)
     }
 
     pub(crate) fn fresh() -> Self {
@@ -118,7 +121,7 @@ impl ProcessName {
     }
 }
 
-impl fmt::Display for ProcessName {
+impl fmt::Display for ClientName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(as_text(&self.0))
     }
@@ -126,9 +129,10 @@ impl fmt::Display for ProcessName {
 
 fn random_digits() -> [u8; 32] {
     let mut digits = [0; 32];
-    // Not `Uuid::new_v4`: any crate in the program can switch that to an in-process generator, through a feature of `uuid`.
-    // Version 8 tells waiters that this client offers the permits it releases (`permit/join.lua`).
-    let uuid = Builder::from_custom_bytes(random::identity()).into_uuid();
+    // Not `Uuid::new_v4`: any crate in the program can switch that to an in-process generator,
+    // through a feature of `uuid`. Version 8 tells waiters that this client offers the permits it
+    // releases (`permit/join.lua`).
+    let uuid = Builder::from_custom_bytes(random::id_bytes()).into_uuid();
     uuid.simple().encode_lower(&mut digits);
     digits
 }
@@ -145,10 +149,10 @@ mod tests {
 
     #[test]
     fn s04_fresh_tokens_differ_in_122_bits() {
-        let process = ProcessName::fresh();
-        let name = process.to_string();
+        let client_name = ClientName::fresh();
+        let name = client_name.to_string();
         let tokens: Vec<u128> = (0..4_096)
-            .map(|_| Token::fresh(process, None, false))
+            .map(|_| Token::fresh(client_name, None, false))
             .map(|token| token.as_str().strip_prefix(&*name).unwrap().to_owned())
             .map(|identity| u128::from_str_radix(&identity, 16).unwrap())
             .collect();

@@ -2,36 +2,38 @@
 
 use std::time::Duration;
 
-pub(super) const MIN_HOLD: &str = "-kept";
-pub(super) const TICKET: &str = "-ticket";
+pub(super) const MIN_HOLD_SUFFIX: &str = "-kept";
+pub(super) const TICKET_SUFFIX: &str = "-ticket";
 
-/// A longer string is no lock of any library.
-pub(crate) const LONGEST: usize = 256;
+/// The longest value, in bytes, that may be a lock of any library. A longer one is application
+/// data.
+pub(crate) const MAX_VALUE_LEN: usize = 256;
 
-/// The earliest time that a mark can hold, in 2001.
-pub(crate) const EARLIEST_MARK: Duration = Duration::from_secs(1_000_000_000);
+/// The earliest time that a server stamp can hold, in 2001.
+pub(crate) const EARLIEST_STAMP: Duration = Duration::from_secs(1_000_000_000);
 
 /// What a lock's value stands for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum ValueState {
     Held,
     MinHold,
     Detached,
 }
 
-/// The time in a [mark](super::key::mark): Unix microseconds, which have 16 digits from 2001 to 2286.
-pub(crate) fn mark_time(value: &[u8]) -> Option<Duration> {
+/// Parses a [server stamp](super::key::server_stamp): Unix microseconds, which have 16 digits from
+/// 2001 to 2286.
+pub(crate) fn parse_stamp(value: &[u8]) -> Option<Duration> {
     let micros: u64 = str::from_utf8(value).ok()?.parse().ok()?;
     // `parse` also accepts a sign and leading zeros.
-    let is_mark = value.len() == 16 && micros.checked_ilog10() == Some(15);
-    is_mark.then(|| Duration::from_micros(micros))
+    let is_stamp = value.len() == 16 && micros.checked_ilog10() == Some(15);
+    is_stamp.then(|| Duration::from_micros(micros))
 }
 
-/// The parts of `[owner:][process]uuid[-kept|-ticket]`. The owner may contain colons.
+/// A parsed lock value: `[owner:][client name]uuid[-kept|-ticket]`. The owner may contain colons.
 pub(crate) struct Value<'a> {
     pub(crate) owner: Option<&'a str>,
-    pub(crate) process: Option<&'a str>,
-    pub(crate) state: State,
+    pub(crate) client_name: Option<&'a str>,
+    pub(crate) state: ValueState,
 }
 
 impl<'a> Value<'a> {
@@ -43,10 +45,10 @@ impl<'a> Value<'a> {
         };
         let (digits, suffix) = rest.split_at(rest.find('-').unwrap_or(rest.len()));
         let state = match suffix {
-            _ if text.len() > LONGEST => return None,
-            "" => State::Held,
-            MIN_HOLD => State::MinHold,
-            TICKET => State::Detached,
+            _ if text.len() > MAX_VALUE_LEN => return None,
+            "" => ValueState::Held,
+            MIN_HOLD_SUFFIX => ValueState::MinHold,
+            TICKET_SUFFIX => ValueState::Detached,
             _ => return None,
         };
         if !digits
@@ -55,7 +57,7 @@ impl<'a> Value<'a> {
         {
             return None;
         }
-        let (process, uuid) = match digits.len() {
+        let (client_name, uuid) = match digits.len() {
             32 if owner.is_none() => (None, digits),
             44 => (Some(&digits[..12]), &digits[12..]),
             _ => return None,
@@ -63,7 +65,7 @@ impl<'a> Value<'a> {
         let is_uuid = "48".contains(&uuid[12..13]) && "89ab".contains(&uuid[16..17]);
         is_uuid.then_some(Self {
             owner,
-            process,
+            client_name,
             state,
         })
     }
@@ -71,16 +73,18 @@ impl<'a> Value<'a> {
     /// Whether this is the value of a committed marker.
     pub(crate) fn is_committed(bytes: &[u8]) -> bool {
         let value = str::from_utf8(bytes).ok().and_then(Value::parse);
-        value.is_some_and(|value| value.state == State::MinHold)
+        value.is_some_and(|value| value.state == ValueState::MinHold)
     }
 
-    /// Whether another library or an application may have written the text. It must not be displayed then.
+    /// Whether another library or an application may have written the text. It must not be
+    /// displayed then.
     pub(crate) fn is_foreign(text: &str) -> bool {
-        Value::parse(text).is_none_or(|value| value.is_ambiguous())
+        Value::parse(text).is_none_or(|value| value.is_bare_uuid())
     }
 
-    /// Whether it is a bare UUID. The first release used those as tokens, but applications store them too.
-    pub(crate) fn is_ambiguous(&self) -> bool {
-        self.process.is_none() && self.state == State::Held
+    /// Whether it is a bare UUID. The first release used those as tokens, but applications store
+    /// them too.
+    pub(crate) fn is_bare_uuid(&self) -> bool {
+        self.client_name.is_none() && self.state == ValueState::Held
     }
 }

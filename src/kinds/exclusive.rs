@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
+use crate::attempt;
 use crate::error::{InvalidRequest, LockError};
 use crate::lease::LeaseState;
 use crate::lease::target::Target;
-use crate::master::{Action, Ask};
-use crate::round::acquire::decide;
-use crate::round::claim::Claim;
+use crate::master::{Action, FencedParams};
 use crate::waiting::limits::WaitLimits;
 use crate::waiting::{Access, Contender, Place, Trigger};
 
@@ -26,28 +25,20 @@ impl<'a> Exclusive<'a> {
     pub(crate) fn fenced(target: Target<'a>) -> Result<Self, InvalidRequest> {
         let ttl = target.terms.ttl();
         let life = target.masters.settings.counter_life(ttl)?;
-        let take = Action::TakeFenced(Ask { ttl, life });
+        let take = Action::TakeFenced(FencedParams { ttl, life });
         Ok(Self { target, take })
     }
 
-    pub(super) fn send(&self) -> Box<Claim> {
-        self.target.claim(self.take)
-    }
-
-    /// Waits for the verdict. The winner is the head of the lock's line until it releases the lock.
-    pub(super) async fn finish(
+    /// Makes [one attempt](attempt::run). The winner is the head of the lock's local queue until it
+    /// releases the lock.
+    pub(super) async fn try_acquire(
         &self,
-        mut claim: Box<Claim>,
         place: &mut Option<Place>,
         limits: &WaitLimits,
+        on_sent: impl FnOnce(),
     ) -> Result<Arc<LeaseState>, LockError> {
-        let target = &self.target;
-        let wait = limits.attempt_timeout();
-        let refused = match decide(&mut claim, &target.resource, &target.terms, wait).await {
-            Ok(lease) => return Ok(target.hold(claim, lease, place.take())),
-            Err(refused) => refused,
-        };
-        Err(limits.refusal(&mut claim, refused).await)
+        let (claim, lease) = attempt::run(&self.target, self.take, limits, on_sent).await?;
+        Ok(self.target.hold(claim, lease, place.take()))
     }
 }
 
@@ -66,6 +57,6 @@ impl Contender for Exclusive<'_> {
         place: &mut Option<Place>,
         limits: &WaitLimits,
     ) -> impl Future<Output = Result<Arc<LeaseState>, LockError>> + Send {
-        self.finish(self.send(), place, limits)
+        self.try_acquire(place, limits, || {})
     }
 }

@@ -1,4 +1,5 @@
-//! Decides whether a job runs, and writes the marker that prevents a repeat. Only the holder of the job's lock does this (S25).
+//! Decides whether a job runs, and writes the marker that prevents a repeat. Only the holder of the
+//! job's lock does this (S25).
 
 use std::slice;
 use std::sync::Arc;
@@ -9,20 +10,21 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::coordinator::{Coordinator, Masters};
 use crate::core::{AcquireRound, MasterSet, Refusal, Ttl, Vote};
 use crate::error::LockError;
+use crate::error::report::RoundReport;
 use crate::format::swap::{Swap, TicketId};
 use crate::format::token::Token;
 use crate::lease::LeaseState;
+use crate::lease::target::Target;
 use crate::master::{Action, Command, Fault};
-use crate::report::RoundReport;
 use crate::round::claim::Claim;
 use crate::round::cleanup::Cleanup;
 use crate::round::explain::explain;
 use crate::round::marker::{Marker, limit_for_all, restore, set};
 use crate::round::replies::Replies;
-use crate::round::{self, acquire};
 use crate::runtime::incident::IncidentKind;
-use crate::timing::{NEEDED_RECONNECT, PAGE_TIMEOUT};
+use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, URGENT_RECONNECT_DELAY};
 use crate::waiting::limits::WaitLimits;
+use crate::{attempt, round};
 
 pub(crate) enum Decision {
     Skip,
@@ -32,8 +34,9 @@ pub(crate) enum Decision {
 
 /// Reads the marker, and acquires it unless `until_success` is set.
 ///
-/// The read can't be pipelined with the lock's `SET`. On a master that had not granted the previous holder's lock, it could arrive
-/// before that holder's commit, and the other masters that reply might have no copy.
+/// The read can't be pipelined with the lock's `SET`. On a master that had not granted the previous
+/// holder's lock, it could arrive before that holder's commit, and the other masters that reply
+/// might have no copy.
 pub(crate) async fn decide(
     marker: &Marker,
     job: &LeaseState,
@@ -43,12 +46,17 @@ pub(crate) async fn decide(
     let masters = job.masters();
     let limit = || limits.round_timeout(masters, marker.terms.ttl().as_duration());
     let attempt = || async {
-        let is_committed = marker.is_committed(masters, limit(), limit_for_all(masters));
-        Ok(match is_committed.await? {
-            true => Decision::Skip,
-            false if until_success => Decision::Run(None),
-            false => Decision::Run(Some(Pending::acquire(marker, job, limits).await?)),
-        })
+        let is_committed = marker
+            .is_committed(masters, limit(), limit_for_all(masters))
+            .await?;
+        if is_committed {
+            Ok(Decision::Skip)
+        } else if until_success {
+            Ok(Decision::Run(None))
+        } else {
+            let pending = Pending::acquire(marker, job, limits).await?;
+            Ok(Decision::Run(Some(pending)))
+        }
     };
     let is_broken =
         |error: &LockError| error.is_due_to(|fault| matches!(fault, Fault::Broken { .. }));
@@ -103,8 +111,8 @@ pub(crate) async fn explain_refusal(
     }
 }
 
-/// A marker that is pending on a quorum. It is set with its full lifetime, so no other run can start even if the commit is lost.
-/// Dropping this removes the marker.
+/// A marker that is pending on a quorum. It is set with its full lifetime, so no other run can
+/// start even if the commit is lost. Dropping this removes the marker.
 pub(crate) struct Pending {
     claim: Box<Claim>,
     /// How long the run waits for the commit.
@@ -118,23 +126,37 @@ impl Pending {
         job: &LeaseState,
         limits: &WaitLimits,
     ) -> Result<Self, LockError> {
-        let (job, ttl) = (job.claim(), marker.terms.ttl());
-        let (masters, key) = (job.masters(), marker.key.clone());
+        let job = job.claim();
+        let ttl = marker.terms.ttl();
+        let masters = job.masters();
         let life = Ttl::new(marker.life(masters)).map_or(ttl, |life| life.max(ttl));
-        let mut claim = Claim::send(&job.coordinator, masters, key, Action::Restore(life), false);
+        let target = Target {
+            coordinator: &job.coordinator,
+            masters: masters.clone(),
+            resource: marker.name.clone(),
+            key: marker.key.clone(),
+            terms: marker.terms,
+            has_margin: false,
+        };
+        let mut claim = attempt::send_to_all(&target, Action::Restore(life));
         let wait = limits.attempt_timeout();
-        acquire::decide(&mut claim, &marker.name, &marker.terms, wait).await?;
+        if let Err(refusal) = attempt::count_votes(&mut claim, &marker.terms, wait).await {
+            return Err(claim.refused(refusal, claim.report(), &marker.name, marker.terms));
+        }
         let limit = limits.round_timeout(masters, ttl.as_duration());
         Ok(Self { claim, limit })
     }
 
-    /// Commits the marker. The caller must then start the run without another `.await`, even if no quorum has confirmed the commit:
-    /// others skip the job as soon as one master has it. The marker is removed if the future is dropped, the lock is lost, or the
-    /// masters reject the commit with a permanent fault.
+    /// Commits the marker. The caller must then start the run without another `.await`, even if no
+    /// quorum has confirmed the commit: others skip the job as soon as one master has it. The
+    /// marker is removed if the future is dropped, the lock is lost, or the masters reject the
+    /// commit with a permanent fault.
     pub(crate) async fn commit(self, marker: &Marker, job: &LeaseState) -> Result<(), LockError> {
         let Self { claim, limit } = self;
-        let (masters, key) = (claim.masters(), marker.key.clone());
-        let (value, life) = (claim.token().min_hold_value(), marker.life(masters));
+        let masters = claim.masters();
+        let key = marker.key.clone();
+        let value = claim.token().min_hold_value();
+        let life = marker.life(masters);
         let until = masters.clock.now().after(life);
         claim.restart_min_hold();
         claim.keep_taken_for(life);
@@ -172,18 +194,18 @@ impl Pending {
         copy_to(masters, masters.every().without(commit.replies().agreed()));
         // Wherever the job's lock is repaired from now on, the marker is restored with it.
         let hook = move |masters: &_, master| copy_to(masters, MasterSet::only(master));
-        job.on_repair(hook);
+        job.set_repair_hook(hook);
         Ok(())
     }
 }
 
-/// When dropped, takes back a commit in two steps, as `unlock` does: a request copies the marker to any master that lacks it, so all
-/// copies are replaced before any is deleted.
+/// When dropped, takes back a commit in two steps, as `unlock` does: a request copies the marker to
+/// any master that lacks it, so all copies are replaced before any is deleted.
 struct Undo {
     coordinator: Arc<Coordinator>,
     masters: Arc<Masters>,
-    /// For the pending value and then the committed one. The commit may still be on its way over another connection, or be
-    /// retried, and then finds nothing.
+    /// For the pending value and then the committed one. The commit may still be on its way over
+    /// another connection, or be retried, and then finds nothing.
     swaps: [Arc<Command>; 2],
     /// For the pending value, the committed one, and its replacement.
     removals: Option<[Cleanup; 3]>,
@@ -191,10 +213,8 @@ struct Undo {
 
 impl Undo {
     fn new(claim: &Claim, key: &Arc<[u8]>, committed: Token) -> Self {
-        let (stand_in, ttl) = (
-            TicketId::random(),
-            Ttl::new(2 * PAGE_TIMEOUT).expect("a valid TTL"),
-        );
+        let stand_in = TicketId::random();
+        let ttl = Ttl::new(2 * ADMIN_COMMAND_TIMEOUT).expect("a valid TTL");
         let replace = Action::Swap(ttl, Swap::Detach(stand_in));
         let values = [claim.token().clone(), committed.clone(), stand_in.token()];
         Self {
@@ -223,7 +243,8 @@ impl Drop for Undo {
         let replacing = replace(&self.masters, &self.swaps);
         // The caller's runtime may be ending.
         let background = self.coordinator.background_masters(&self.masters);
-        let (swaps, has_two_sets) = (self.swaps.clone(), !Arc::ptr_eq(&background, &self.masters));
+        let swaps = self.swaps.clone();
+        let has_two_sets = !Arc::ptr_eq(&background, &self.masters);
         background.clone().spawn_unsettled(async move {
             if !replacing.await && has_two_sets {
                 replace(&background, &swaps).await;
@@ -233,7 +254,8 @@ impl Drop for Undo {
     }
 }
 
-/// Sends the swaps at once. The future waits for all reachable masters, and returns whether every master has answered.
+/// Sends the swaps at once. The future waits for all reachable masters, and returns whether every
+/// master has answered.
 fn replace(
     masters: &Arc<Masters>,
     swaps: &[Arc<Command>; 2],
@@ -252,14 +274,18 @@ fn replace(
     }
 }
 
-/// Commits the marker of a successful run on a quorum. Retries for one TTL, or until the lock is lost.
+/// Commits the marker of a successful run on a quorum. Retries for one TTL, or until the lock is
+/// lost.
 pub(crate) async fn record(marker: &Marker, job: &LeaseState) -> Result<(), RoundReport> {
-    let (claim, began) = (job.claim(), Instant::now());
-    let (value, ttl) = (claim.token().min_hold_value(), claim.ttl().as_duration());
+    let claim = job.claim();
+    let began = Instant::now();
+    let value = claim.token().min_hold_value();
+    let ttl = claim.ttl().as_duration();
     // Nobody competes for a period whose marker has expired.
     while let Ok(life) = Ttl::new(marker.life(claim.masters())) {
         let masters = claim.live_masters();
-        let (quorum, limit) = (masters.settings.quorum, masters.verdict_timeout(ttl));
+        let quorum = masters.settings.quorum;
+        let limit = masters.long_timeout(ttl);
         let mut sets = set(&masters, masters.every(), &marker.key, &value, life);
         let mut round = AcquireRound::new(quorum, marker.terms, sets.started());
         let verdict = round::run(&mut round, &mut sets, limit, &mut Replies::vote).await;
@@ -267,7 +293,8 @@ pub(crate) async fn record(marker: &Marker, job: &LeaseState) -> Result<(), Roun
         let failure = (!quorum.is_met_by(sets.agreed().len())).then(|| sets.report());
         sets.settle_in_background();
         let Some(report) = failure else { break };
-        // A master refuses if it has the marker from an earlier try, or from a client that restored it.
+        // A master refuses if it has the marker from an earlier try, or from a client that restored
+        // it.
         let is_recorded = |reads: &Replies| quorum.is_met_by(reads.committed().len());
         let read = marker.read();
         let mut reads = Replies::send(&masters, &read);
@@ -282,7 +309,7 @@ pub(crate) async fn record(marker: &Marker, job: &LeaseState) -> Result<(), Roun
             );
             return Err(report);
         }
-        sleep(NEEDED_RECONNECT.min(ttl / 10)).await;
+        sleep(URGENT_RECONNECT_DELAY.min(ttl / 10)).await;
     }
     Ok(())
 }

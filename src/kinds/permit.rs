@@ -1,7 +1,12 @@
 //! The semaphore: k exclusive locks with one queue.
 //!
-//! Each permit is a lock of its own (S18). Counting permits by majority would be wrong: with two permits, three clients could
-//! each hold one on two of three masters.
+//! Each permit is a lock of its own (S18). Counting permits by majority would be wrong: with two
+//! permits, three clients could each hold one on two of three masters.
+//!
+//! A new request tries a random permit. If that is taken, the join script names free permits or
+//! queues the process. A release offers its permit to the first process that can use it, and moves
+//! that process to the back, so that simultaneous releases go to different processes. The queue
+//! stays on one master, because two queues would offer each permit twice.
 
 use std::sync::Arc;
 
@@ -34,8 +39,9 @@ impl Contender for Semaphore<'_> {
         Access::OneOf(self.permits)
     }
 
-    /// Tries the offered permit, or a random one. If that is taken, joining the queue normally finds a free one. A request that
-    /// will not join searches here instead, so that it never fails while a permit is free.
+    /// Tries the offered permit, or a random one. If that is taken, joining the queue normally
+    /// finds a free one. A request that will not join searches here instead, so that it never fails
+    /// while a permit is free.
     async fn attempt(
         &self,
         trigger: Trigger,
@@ -43,8 +49,9 @@ impl Contender for Semaphore<'_> {
         limits: &WaitLimits,
     ) -> Result<Arc<LeaseState>, LockError> {
         let mut result = match trigger {
-            // When many permits are released at once, two processes may try the same one. A request that keeps losing stays
-            // at the head of its line. Otherwise the requests behind it would take the offers that arrive meanwhile.
+            // When many permits are released at once, two processes may try the same one. A request
+            // that keeps losing stays at the head of its local queue. Otherwise the requests behind
+            // it would take the offers that arrive meanwhile.
             Trigger::Permit(number) if limits.attempts() > 1 => {
                 self.try_permit(number, None, limits).await
             }
@@ -56,7 +63,8 @@ impl Contender for Semaphore<'_> {
         };
         // Each refusal means that another client got a permit.
         for searches in 0..self.permits {
-            // A poll searches only once. More searches would compete for permits that were offered to others, and delay the line.
+            // A poll searches only once. More searches would compete for permits that were offered
+            // to others, and delay the local queue.
             let is_poll = searches == 0 && matches!(trigger, Trigger::Retry | Trigger::Unopposed);
             if !matches!(result, Err(LockError::Taken { .. })) || !is_poll && self.will_join(limits)
             {
@@ -80,26 +88,28 @@ impl Semaphore<'_> {
     ) -> Result<Arc<LeaseState>, LockError> {
         let resource = permits::permit(&self.target.resource, number);
         let lock = Exclusive::new(self.target.with_resource(resource));
-        let claim = lock.send();
-        // The next task need not wait for the verdict. Its join follows this round on the connection, and sees the permit taken.
-        drop(place);
-        let lease = lock.finish(claim, &mut None, limits).await?;
+        // The next task need not wait for the verdict. Its join follows this round on the
+        // connection, and sees the permit taken.
+        let leave_queue = || drop(place);
+        let lease = lock.try_acquire(&mut None, limits, leave_queue).await?;
         lease.set_permit(number.into());
         Ok(lease)
     }
 
-    /// Picks the permit to try first, normally at random. A refused round waits for masters that are still connecting, because
-    /// they may break a tie. So while any master is connecting, it is faster to read which permits are free.
+    /// Picks the permit to try first, normally at random. A refused round waits for masters that
+    /// are still connecting, because they may break a tie. So while any master is connecting, it is
+    /// faster to read which permits are free.
     async fn guess(&self, limits: &WaitLimits) -> u16 {
-        let free = match self
+        let free = if self
             .target
             .masters
             .all
             .iter()
             .any(|master| master.is_connecting())
         {
-            true => Box::pin(self.find_free(limits)).await,
-            false => None,
+            Box::pin(self.find_free(limits)).await
+        } else {
+            None
         };
         free.unwrap_or_else(|| random_below(self.permits.into()) as u16)
     }
@@ -115,10 +125,12 @@ impl Semaphore<'_> {
                 .is_some()
     }
 
-    /// Whether tasks of this process or other processes wait for a permit. It is a hint, and true if the queue's master is slow.
+    /// Whether tasks of this process or other processes wait for a permit. It is only a hint for
+    /// fairness (S19). If the queue's master is slow, the result depends on which of two equal
+    /// timeouts fires first, and is usually `false`.
     pub(crate) async fn has_waiters(&self) -> bool {
         let masters = &self.target.masters;
-        if masters.queue.is_contended(&self.target.key) {
+        if masters.local_queues.is_contended(&self.target.key) {
             return true;
         }
         let Some(master) = masters.queue_master(&self.target.key, masters.every()) else {
@@ -141,8 +153,8 @@ impl Semaphore<'_> {
         (!free.is_empty()).then(|| free[random_below(free.len())])
     }
 
-    /// The permits that are free on a quorum. Returns as soon as the replies show `wanted` of them, or that there are no more, so
-    /// a silent minority costs no time.
+    /// The permits that are free on a quorum. Returns as soon as the replies show `wanted` of them,
+    /// or that there are no more, so a silent minority costs no time.
     pub(crate) async fn free_permits(&self, wanted: usize, limits: &WaitLimits) -> Vec<u16> {
         let Target {
             masters,
@@ -167,7 +179,8 @@ impl Semaphore<'_> {
                     .all(|view| view.is_blocked() || is_free(&view))
         });
         let _ = timeout(query.timeout, decided).await;
-        // Masters without scripts can't answer the read. If too few answered, try any permit that none of them reported as held.
+        // Masters without scripts can't answer the read. If too few answered, try any permit that
+        // none of them reported as held.
         let free = (0..)
             .zip(reading.views())
             .filter(|(_, view)| view.verdict() == Verdict::Free || view.free == view.answers);

@@ -1,10 +1,12 @@
 //! Several exclusive locks: all or none.
 //!
-//! Free locks are acquired in one round trip. Busy ones are waited for in the order of their keys, and the earlier ones are kept
-//! meanwhile. So two such requests never deadlock, and neither starves.
+//! Free locks are acquired in one round trip. Busy ones are waited for in the order of their keys,
+//! and the earlier ones are kept meanwhile. So two such requests never deadlock, and neither
+//! starves.
 //!
-//! A program that holds `b` and then asks for `a` can still deadlock with a request that holds `a` and waits for `b`.
-//! So a request that makes no progress releases what it holds, and goes on waiting for `b` alone.
+//! A program that holds `b` and then asks for `a` can still deadlock with a request that holds `a`
+//! and waits for `b`. So a request that makes no progress releases what it holds, and goes on
+//! waiting for `b` alone.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -17,11 +19,11 @@ use tokio::time::{Instant, sleep, timeout};
 use super::exclusive::Exclusive;
 use crate::error::LockError;
 use crate::lease::LeaseState;
-use crate::lease::target::{BATCH, Target};
+use crate::lease::target::{MAX_CONCURRENT_ROUNDS, Target};
 use crate::runtime::random;
-use crate::timing::{OUT_OF_ORDER_HOLD, PARTIAL_HOLD, TIE_PAUSE};
+use crate::settings::timing::{OUT_OF_ORDER_HOLD, PARTIAL_HOLD, TIE_PAUSE};
 use crate::waiting::limits::{Failure, WaitLimits};
-use crate::waiting::{self, Undecided, admission, explain_refusal};
+use crate::waiting::{self, UndecidedRetries, admission, explain_refusal};
 
 /// Acquires all `locks`, which must not be empty. The leases are in the same order.
 pub(crate) async fn acquire(
@@ -40,7 +42,8 @@ pub(crate) async fn acquire(
         hold_limit: PARTIAL_HOLD,
         renewed: Instant::now(),
     };
-    // Only the first run defers to waiters. A retry tries all locks at once, which leaves the leases the most time.
+    // Only the first run defers to waiters. A retry tries all locks at once, which leaves the
+    // leases the most time.
     let may_queue = !limits.is_single_attempt() && !limits.counts_attempts();
     let defers_to_waiters = may_queue && limits.attempts() == 0;
     if let Err((index, error)) = progress.collect(defers_to_waiters, limits).await {
@@ -54,7 +57,7 @@ pub(crate) async fn acquire(
         .held
         .iter()
         .flatten()
-        .find_map(|lease| target.used_up(lease))
+        .find_map(|lease| target.refuse_if_used_up(lease))
     {
         return Err(Failure::Retry(error));
     }
@@ -78,14 +81,19 @@ struct Progress<'a> {
 }
 
 impl Progress<'_> {
-    /// Acquires each lock that is not held yet. With `defers_to_waiters`, queues for a contended lock without trying it first.
+    /// Acquires each lock that is not held yet. With `defers_to_waiters`, queues for a contended
+    /// lock without trying it first.
     async fn collect(
         &mut self,
         defers_to_waiters: bool,
         limits: &WaitLimits,
     ) -> Result<(), Refused> {
-        let (count, mut width, mut next, mut steps) = (self.locks.len(), BATCH, 0, 0);
-        let (mut tie, mut undecided) = (None, Undecided::default());
+        let count = self.locks.len();
+        let mut width = MAX_CONCURRENT_ROUNDS;
+        let mut next = 0;
+        let mut steps = 0;
+        let mut tie = None;
+        let mut undecided = UndecidedRetries::default();
         while let Some(first) = (next..count).find(|index| self.held[*index].is_none()) {
             let end = count.min(first + width);
             let contended =
@@ -97,19 +105,20 @@ impl Progress<'_> {
             };
             (next, steps) = (first, steps + 1);
             match blocked {
-                None => width = BATCH.min(2 * width),
+                None => width = MAX_CONCURRENT_ROUNDS.min(2 * width),
                 Some((index, Some(error))) if limits.is_single_attempt() => {
                     match self.pause_in_tie(index, &error, &mut tie) {
                         Some(pause) => sleep(pause).await,
                         None if undecided
-                            .should_retry(self.locks[index], &error, limits)
+                            .back_off_if_undecided(self.locks[index], &error, limits)
                             .await => {}
                         None => return Err((index, error.into())),
                     }
                 }
                 Some((index, refused)) => {
                     if refused.is_some() {
-                        // Shrink the batch. Otherwise many busy locks would cost a quadratic number of attempts.
+                        // Shrink the batch. Otherwise many busy locks would cost a quadratic number
+                        // of attempts.
                         width = width.div_ceil(4);
                     }
                     Box::pin(self.wait_for(index, refused, limits)).await?;
@@ -128,7 +137,12 @@ impl Progress<'_> {
 
     fn is_contended(&self, index: usize) -> bool {
         let lock = self.locks[index];
-        self.held[index].is_none() && lock.target.masters.queue.is_contended(&lock.target.key)
+        self.held[index].is_none()
+            && lock
+                .target
+                .masters
+                .local_queues
+                .is_contended(&lock.target.key)
     }
 
     /// Tries these locks at once, and keeps those before the first that is refused.
@@ -138,7 +152,7 @@ impl Progress<'_> {
             let lock = self.locks[index];
             if held.is_none() {
                 rounds.push(async move {
-                    let won = lock.finish(lock.send(), &mut None, limits).await;
+                    let won = lock.try_acquire(&mut None, limits, || {}).await;
                     (index, won.map(|lease| *held = Some(lease)))
                 });
             }
@@ -153,8 +167,9 @@ impl Progress<'_> {
         outcome
     }
 
-    /// If two `try_once` requests split the locks between them, the one with the first lock retries while the other releases
-    /// its part. Returns the pause before that retry, or `None` if this is no tie, or has lasted for the master timeout.
+    /// If two `try_once` requests split the locks between them, the one with the first lock retries
+    /// while the other releases its part. Returns the pause before that retry, or `None` if this is
+    /// no tie, or has lasted for the master timeout.
     fn pause_in_tie(
         &self,
         index: usize,
@@ -167,23 +182,26 @@ impl Progress<'_> {
         let Target { masters, terms, .. } = &self.locks[index].target;
         let reply_timeouts = masters.all.iter().map(|master| master.reply_timeout());
         let longest = (3 * (reply_timeouts.max()? + *elapsed))
-            .min(masters.verdict_timeout(terms.ttl().as_duration()));
+            .min(masters.long_timeout(terms.ttl().as_duration()));
         let (began, longest) = *tie.get_or_insert((Instant::now(), longest));
         let lasted = began.elapsed();
         let left = longest.saturating_sub(lasted);
         (index > 0 && !left.is_zero()).then(|| lasted.max(TIE_PAUSE).min(left))
     }
 
-    /// Waits for one lock in its queue. Other locks are released if that takes too long, but the place in the queue is kept.
+    /// Waits for one lock in its queue. Other locks are released if that takes too long, but the
+    /// place in the queue is kept.
     async fn wait_for(
         &mut self,
         index: usize,
         mut refused: Option<LockError>,
         limits: &WaitLimits,
     ) -> Result<(), Refused> {
-        let (lock, began) = (self.locks[index], Instant::now());
-        let mut waiting =
-            pin!(async { waiting::wait(lock, &mut None, &mut refused, limits).await });
+        let lock = self.locks[index];
+        let began = Instant::now();
+        let mut waiting = pin!(async {
+            waiting::retry_until_acquired(lock, &mut None, &mut refused, limits).await
+        });
         let won = tokio::select! {
             biased;
             won = &mut waiting => won,
@@ -197,8 +215,8 @@ impl Progress<'_> {
         Ok(())
     }
 
-    /// Keeps the other locks while the request waits for this one. Releases later ones after [`OUT_OF_ORDER_HOLD`], and earlier
-    /// ones after `hold_limit`.
+    /// Keeps the other locks while the request waits for this one. Releases later ones after
+    /// [`OUT_OF_ORDER_HOLD`], and earlier ones after `hold_limit`.
     async fn keep_others(&mut self, index: usize) {
         // The jitter keeps two requests from giving up together.
         let hold_limit = self.hold_limit - self.hold_limit / 1024 * (random::number() % 256) as u32;
@@ -215,7 +233,8 @@ impl Progress<'_> {
         self.release(0..index);
     }
 
-    /// Extends the leases that have aged, so that they outlast the next wait and the caller gets most of the TTL.
+    /// Extends the leases that have aged, so that they outlast the next wait and the caller gets
+    /// most of the TTL.
     async fn renew(&mut self) {
         let target = &self.locks[0].target;
         let step = target.terms.window() / 20;

@@ -1,13 +1,17 @@
 //! The read lock: any number of holders. Readers wait behind writers that came first.
+//!
+//! A reader gives up its grants if somebody else is at the head of the queue on the first-ranked
+//! master. Only that master counts, because otherwise waiters on two masters would give way to each
+//! other. A reader that acquires the lock from the queue wakes the next waiter.
 
 use std::sync::Arc;
 
+use crate::attempt;
 use crate::error::LockError;
-use crate::format::token::ProcessName;
+use crate::format::token::ClientName;
 use crate::lease::LeaseState;
 use crate::lease::target::Target;
 use crate::master::Action;
-use crate::round::acquire::decide;
 use crate::waiting::limits::WaitLimits;
 use crate::waiting::{Access, Contender, Place, Trigger};
 
@@ -29,21 +33,22 @@ impl Contender for Reader<'_> {
         limits: &WaitLimits,
     ) -> Result<Arc<LeaseState>, LockError> {
         let Self(target) = self;
-        let ticket = place.as_ref().map(Place::ticket);
+        let arrival = place.as_ref().map(Place::arrival);
         let queued_as = match trigger {
             Trigger::Unopposed => None,
-            // This process's entry in the master's queue belongs to a local writer, so the reader must not use it to get ahead.
-            _ if target.masters.queue.has_writer_ahead(&target.key, ticket) => {
-                Some(ProcessName::NOBODY)
+            // This process's entry in the master's queue belongs to a local writer, so the reader
+            // must not use it to get ahead.
+            _ if target
+                .masters
+                .local_queues
+                .has_writer_ahead(&target.key, arrival) =>
+            {
+                Some(ClientName::NOBODY)
             }
             _ => Some(target.masters.name),
         };
-        let mut claim = target.claim(Action::TakeShared(target.terms.ttl(), queued_as));
-        let wait = limits.attempt_timeout();
-        let lease = match decide(&mut claim, &target.resource, &target.terms, wait).await {
-            Ok(lease) => lease,
-            Err(refused) => return Err(limits.refusal(&mut claim, refused).await),
-        };
+        let take = Action::TakeShared(target.terms.ttl(), queued_as);
+        let (claim, lease) = attempt::run(target, take, limits, || {}).await?;
         if let Some(place) = place.take() {
             place.admit_next();
         }

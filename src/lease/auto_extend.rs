@@ -9,12 +9,12 @@ use crate::coordinator::watches::Watcher;
 use crate::core::{MasterSet, Moment, Renewal, Terms};
 use crate::error::ExtendError;
 use crate::runtime::random;
-use crate::timing::{EXTENSION_GRID, REPAIR_PAUSE};
+use crate::settings::timing::{EXTENSION_GRID, REPAIR_PAUSE};
 
 pub(super) struct AutoExtend {
     terms: Terms,
     /// When to retry an undecided extension.
-    retry: Option<Moment>,
+    retry_at: Option<Moment>,
     /// Extensions are brought forward to a multiple of [`EXTENSION_GRID`].
     is_aligned: bool,
     /// If false, the lock is extended only when its holder [asks](super::reserve()).
@@ -22,32 +22,36 @@ pub(super) struct AutoExtend {
 }
 
 impl AutoExtend {
-    /// With many locks, extensions are aligned so that they form batches, unless that would make them much more frequent.
-    pub(super) fn new(terms: Terms, is_among_many: bool) -> Self {
+    /// With many locks, extensions are aligned so that they form batches, unless that would make
+    /// them much more frequent.
+    pub(super) fn new(terms: Terms, batches_extensions: bool) -> Self {
         Self {
             terms,
-            retry: None,
-            is_aligned: is_among_many && Renewal::new(terms).period() >= 10 * EXTENSION_GRID,
+            retry_at: None,
+            is_aligned: batches_extensions && Renewal::new(terms).period() >= 10 * EXTENSION_GRID,
             is_periodic: true,
         }
     }
 
-    /// For a lock without automatic extension.
-    pub(super) fn on_request(terms: Terms) -> Self {
+    /// A schedule that extends only when the holder calls `reserve`, for a lock without automatic
+    /// extension.
+    pub(super) fn for_reserve_only(terms: Terms) -> Self {
         Self {
             is_periodic: false,
             ..Self::new(terms, false)
         }
     }
 
-    /// The time until the next extension is due. `None` while none may be sent: the lease then runs out, unless a late heartbeat
-    /// resumes the extensions.
+    /// The time until the next extension is due. `None` if none is wanted or allowed: the lease
+    /// then runs out, unless `reserve` or a late heartbeat resumes the extensions.
     pub(super) fn due_in(&self, lease: &LeaseState) -> Option<Duration> {
         let now = lease.now();
         if !lease.may_extend() {
             return None;
         }
-        let retry = self.retry.map_or(Duration::ZERO, |retry| retry.since(now));
+        let retry = self
+            .retry_at
+            .map_or(Duration::ZERO, |retry| retry.since(now));
         if lease.state().wants_extension {
             return Some(retry);
         }
@@ -70,23 +74,27 @@ impl AutoExtend {
 
     /// A master has returned or freed the key, so an undecided extension is worth retrying soon.
     pub(super) fn retry_soon(&mut self, now: Moment) {
-        self.retry = self.retry.map(|retry| retry.min(now.after(REPAIR_PAUSE)));
+        self.retry_at = self
+            .retry_at
+            .map(|retry| retry.min(now.after(REPAIR_PAUSE)));
     }
 
-    /// Whether an extension is allowed now, and would not shorten a lease that was extended by hand.
+    /// Whether an extension is allowed now, and would not shorten a lease that was extended by
+    /// hand.
     pub(super) fn may_extend_early(&self, lease: &LeaseState) -> bool {
         self.due_in(lease).is_some()
             && self.terms.lease(lease.now()).deadline() >= lease.lease().deadline()
     }
 
-    /// Extends twice if a master fails over during the round, so that the key's margin is known to be on the new server (S22).
+    /// Extends the lease. Repeats the extension if a master failed over during the round, to be
+    /// sure that the new primary has the key with its failover margin (S22).
     pub(super) async fn extend(&mut self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) {
         loop {
             let began = lease.now();
             self.extend_once(lease, masters).await;
             let mut takeovers = masters.all.iter().filter_map(|master| master.takeover());
             let repeats = lease.claim.has_margin
-                && self.retry.is_none()
+                && self.retry_at.is_none()
                 && takeovers.any(|takeover| takeover.is_failover_after(began))
                 && lease.expire_if_due().is_ok()
                 && self.may_extend_early(lease);
@@ -97,12 +105,14 @@ impl AutoExtend {
     }
 
     async fn extend_once(&mut self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) {
-        self.retry = None;
-        // While the round waits for a hung master, another one may return or become free, perhaps only for a moment.
+        self.retry_at = None;
+        // While the first extension waits for a hung master, another master may reconnect or become
+        // free, perhaps only for a moment. A second extension then runs in parallel to use that
+        // chance.
         let mut taken_suspects = MasterSet::EMPTY;
-        let overtaking = async {
+        let second_extension = async {
             loop {
-                lease.has_suspects.notified().await;
+                lease.suspect_added.notified().await;
                 let suspects = lease.take_suspects();
                 taken_suspects = taken_suspects.union(suspects);
                 let repairable =
@@ -118,12 +128,12 @@ impl AutoExtend {
         let extended = tokio::select! {
             biased;
             extended = lease.extend(masters, self.terms, lease.background_timeout(masters)) => extended,
-            extended = overtaking => extended,
+            extended = second_extension => extended,
         };
         if !taken_suspects.is_empty() {
             lease.clone().suspect(taken_suspects);
         }
-        // An extension that the release has cancelled has no outcome.
+        // The metrics don't count an extension that was cancelled by the lock's release.
         #[cfg(feature = "metrics")]
         if extended.is_ok() || lease.loss() != Some(super::LossReason::Released) {
             crate::metrics::extended(ExtendError::label(&extended));
@@ -132,7 +142,7 @@ impl AutoExtend {
         if let Err(ExtendError::Unknown { .. }) = extended {
             let left = lease.remaining();
             let pause = Renewal::retry(left, random::number()).unwrap_or(left);
-            self.retry = Some(lease.now().after(pause));
+            self.retry_at = Some(lease.now().after(pause));
         }
     }
 }

@@ -11,10 +11,10 @@ use futures::stream::FuturesUnordered;
 use tokio::time::sleep;
 
 use super::LeaseState;
-use crate::timing::SUSPENSION_POLL;
+use crate::settings::timing::SUSPENSION_POLL;
 
-/// Waits until one of the leases is over, or has no more than `margin` left. Uses its own timer, because at that time the monitor is
-/// likely to be waiting for masters.
+/// Waits until one of the leases is over, or has no more than `margin` left. Uses its own timer,
+/// because at that time the monitor is likely to be waiting for masters.
 pub(crate) async fn expiring(leases: Vec<Arc<LeaseState>>, margin: Duration) {
     loop {
         let mut changes: FuturesUnordered<_> = leases
@@ -24,7 +24,7 @@ pub(crate) async fn expiring(leases: Vec<Arc<LeaseState>>, margin: Duration) {
         let Some(spare) = time_to_spare(&leases, margin) else {
             return;
         };
-        leases.iter().for_each(LeaseState::monitor);
+        leases.iter().for_each(LeaseState::start_monitor);
         let mut timer = pin!({
             // The caller's executor need not have a timer.
             let runtime = leases[0].claim.background_runtime();
@@ -36,16 +36,18 @@ pub(crate) async fn expiring(leases: Vec<Arc<LeaseState>>, margin: Duration) {
             let must_recheck = time_to_spare(&leases, margin).is_none()
                 || timer.as_mut().poll(context).is_ready()
                 || changes.poll_next_unpin(context).is_ready();
-            match must_recheck {
-                true => Poll::Ready(()),
-                false => Poll::Pending,
+            if must_recheck {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
             }
         })
         .await;
     }
 }
 
-/// How long until the first of the leases is down to the margin; `None` if one is, or is over.
+/// The time until the shortest lease has only `margin` left. `None` if that point is reached, or
+/// any lease is over.
 fn time_to_spare(leases: &[Arc<LeaseState>], margin: Duration) -> Option<Duration> {
     leases.iter().try_fold(Duration::MAX, |least, lease| {
         let spare = lease.remaining().saturating_sub(margin);

@@ -3,52 +3,54 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::stale::Removal;
+use super::stale::StaleKeyRemoval;
 use super::{LeaseState, LossReason};
 use crate::coordinator::Masters;
 use crate::core::record::{Extension, ExtensionReply};
 use crate::core::{ExtendReply, ExtendVerdict, LeaseLoss, MasterSet, Terms, Ttl, Vote};
 use crate::error::ExtendError;
+use crate::error::report::RoundReport;
 use crate::master::Answer;
-use crate::report::RoundReport;
 use crate::round::extend::Sets;
 use crate::round::replies::Replies;
 use crate::round::{self, VoteCounter};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+enum ExtensionPurpose {
     Extend,
     /// A second extension, while the first still waits for unresponsive masters.
-    Overtake,
+    ExtendInParallel,
     /// The round only puts the key back, for the rest of the lease.
     Repair,
 }
 
-impl Purpose {
+impl ExtensionPurpose {
     fn name(self) -> &'static str {
         match self {
-            Self::Extend | Self::Overtake => "extend",
+            Self::Extend | Self::ExtendInParallel => "extend",
             Self::Repair => "repair",
         }
     }
 }
 
-/// Passes the replies to one extension to the lock's record.
-struct Counter {
+/// Turns the replies to one extension into votes, and stores them in the lock's record.
+struct ExtensionCounter {
     lease: Arc<LeaseState>,
     extension: Extension,
     sets: Sets,
     counted: MasterSet,
-    purpose: Purpose,
+    purpose: ExtensionPurpose,
 }
 
-impl VoteCounter for Counter {
-    /// Records the replies as they come, because another thread may report the loss at any time.
+impl VoteCounter for ExtensionCounter {
+    /// Stores the masters' faults as they arrive, because another thread may need them at any time
+    /// to explain a loss.
     fn review(&mut self, replies: &mut Replies) {
         // Replies no longer matter once another extension has renewed the lease.
-        if self.purpose != Purpose::Repair && self.lease.lease() == self.extension.old {
+        if self.purpose != ExtensionPurpose::Repair && self.lease.lease() == self.extension.old {
             self.sets.iter_mut().for_each(Replies::read);
-            self.lease.record_replies(replies, self.sets.as_ref());
+            self.lease
+                .record_extension_replies(replies, self.sets.as_ref());
         }
     }
 
@@ -63,7 +65,7 @@ impl VoteCounter for Counter {
             _ if self.refused_to_set(master) => ExtendReply::Occupied,
             _ => ExtendReply::Missing,
         };
-        if let Some(hook) = self.lease.on_repair.get()
+        if let Some(hook) = self.lease.repair_hook.get()
             && self.extension.set_first.contains(master)
             && !answer.is_no()
         {
@@ -74,7 +76,8 @@ impl VoteCounter for Counter {
             arrived,
             margin: replies.margin(master),
         };
-        let (masters, claim) = (&**replies.masters(), &self.lease.claim);
+        let masters = &**replies.masters();
+        let claim = &self.lease.claim;
         claim.with_record(|record| record.count(masters, &mut self.extension, master, reply))
     }
 
@@ -83,7 +86,7 @@ impl VoteCounter for Counter {
     }
 }
 
-impl Counter {
+impl ExtensionCounter {
     fn refused_to_set(&mut self, master: usize) -> bool {
         self.sets.as_mut().is_some_and(|sets| {
             sets.read();
@@ -91,14 +94,21 @@ impl Counter {
         })
     }
 
-    /// Counts the replies that come after the verdict. If a quorum has confirmed the lock, masters that lack it are due for repair.
-    async fn finish(mut self, mut replies: Replies, limit: Duration, is_confirmed: bool) {
+    /// Counts the replies that come after the verdict. If a quorum has confirmed the lock, masters
+    /// that lack it are due for repair.
+    async fn count_late_replies(
+        mut self,
+        mut replies: Replies,
+        limit: Duration,
+        is_confirmed: bool,
+    ) {
         loop {
             for master in replies.replied().without(self.counted).iter() {
                 self.count(&replies, master);
             }
             if is_confirmed {
-                let (masters, lease) = (&**replies.masters(), &self.lease);
+                let masters = &**replies.masters();
+                let lease = &self.lease;
                 lease.request_repair(
                     lease.claim.with_record(|record| {
                         record.drop_denied_grants(masters, &mut self.extension)
@@ -116,63 +126,73 @@ impl Counter {
 }
 
 impl LeaseState {
-    /// Extends the lease over these connections, if the masters answer within the limit. Several extensions may run at a
-    /// time, because none shortens a key.
+    /// Extends the lease over these connections, if the masters answer within the limit. Several
+    /// extensions may run at a time, because none shortens a key.
     pub(crate) async fn extend(
         self: &Arc<Self>,
         masters: &Arc<Masters>,
         terms: Terms,
         limit: Duration,
     ) -> Result<Duration, ExtendError> {
-        self.extend_keys(masters, terms, limit, Purpose::Extend)
+        self.run_extension(masters, terms, limit, ExtensionPurpose::Extend)
             .await
     }
 
-    /// Like `extend`, but within the short timeout and without skipped masters. Returns whether the lease was renewed.
+    /// Like `extend`, but waits only for the short timeout, and never asks masters that are silent
+    /// or disconnected. Returns whether the lease was renewed.
     pub(super) async fn extend_quickly(
         self: &Arc<Self>,
         masters: &Arc<Masters>,
         terms: Terms,
     ) -> bool {
-        self.extend_keys(masters, terms, masters.short_timeout(), Purpose::Overtake)
-            .await
-            .is_ok()
+        self.run_extension(
+            masters,
+            terms,
+            masters.short_timeout(),
+            ExtensionPurpose::ExtendInParallel,
+        )
+        .await
+        .is_ok()
     }
 
-    /// Restores the key for the rest of the lease, without moving the deadline. Returns whether a quorum has confirmed the lock.
+    /// Restores the key for the rest of the lease, without moving the deadline. Returns whether a
+    /// quorum has confirmed the lock.
     pub(crate) async fn repair(self: &Arc<Self>, masters: &Arc<Masters>) -> bool {
-        let (left, drift) = (self.remaining(), masters.settings.drift);
+        let left = self.remaining();
+        let drift = masters.settings.drift;
         let ttl = Ttl::new(left).and_then(|ttl| Ttl::new(left.saturating_add(drift.of(ttl))));
         let Ok(Ok(terms)) = ttl.map(|ttl| Terms::new(ttl, drift, Duration::ZERO)) else {
             // The lease ends within a millisecond or so.
             return false;
         };
         let limit = self.background_timeout(masters);
-        self.extend_keys(masters, terms, limit, Purpose::Repair)
+        self.run_extension(masters, terms, limit, ExtensionPurpose::Repair)
             .await
             .is_ok()
     }
 
-    async fn extend_keys(
+    /// Runs one extension round, and applies its verdict to the lease. If a former holder's keys
+    /// made it fail, removes them and tries once more (S24).
+    async fn run_extension(
         self: &Arc<Self>,
         masters: &Arc<Masters>,
         terms: Terms,
         limit: Duration,
-        purpose: Purpose,
+        purpose: ExtensionPurpose,
     ) -> Result<Duration, ExtendError> {
         let mut has_removed_stale_keys = false;
         let (verdict, replies, counter, limit) = loop {
             let Some((extension, sets, mut replies)) =
                 self.claim.extend(masters, terms, self.lease())
             else {
-                return Err(self.found_expired(Duration::ZERO, RoundReport::default()));
+                return Err(self.expire_and_release(Duration::ZERO, RoundReport::default()));
             };
-            if purpose == Purpose::Overtake {
+            if purpose == ExtensionPurpose::ExtendInParallel {
                 replies.leave_skipped();
             }
             let mut round = extension.round(masters.settings.quorum);
             let limit = limit.min(extension.old.validity(extension.asked));
-            let mut counter = Counter {
+            let mut counter = ExtensionCounter {
                 lease: self.clone(),
                 extension,
                 sets,
@@ -186,27 +206,35 @@ impl LeaseState {
                     &self.claim.key,
                     "cancelled, as the lease has ended",
                 );
-                return Err(self.found_expired(replies.elapsed(), replies.report()));
+                return Err(self.expire_and_release(replies.elapsed(), replies.report()));
             };
             replies.log_verdict(purpose.name(), &self.claim.key, verdict);
             if !matches!(verdict, ExtendVerdict::Renewed(_)) {
                 counter.review(&mut replies);
             }
-            // Masters that have not answered yet may be needed for the next verdict.
-            let in_the_way = masters.every().without(replies.agreed());
+            // Look for stale keys also on masters that have not answered yet, because the next
+            // round may need their votes.
+            let not_extended = masters.every().without(replies.agreed());
             let refusers = counter.extension.voted_no;
             let may_remove = !refusers.is_empty()
-                && !std::mem::replace(&mut has_removed_stale_keys, true)
+                && !has_removed_stale_keys
                 && !matches!(verdict, ExtendVerdict::Renewed(_));
-            let removal = match may_remove {
-                true => Box::pin(self.remove_stale_keys(masters, in_the_way, refusers)).await,
-                false => Removal::NothingStale,
+            let removal = if may_remove {
+                has_removed_stale_keys = true;
+                Box::pin(self.remove_stale_keys(masters, not_extended, refusers)).await
+            } else {
+                StaleKeyRemoval::NothingStale
             };
             let verdict = match (removal, verdict) {
-                (Removal::Done, _) if purpose == Purpose::Repair || self.may_extend() => continue,
-                (Removal::Done | Removal::Pending, ExtendVerdict::Lost(LeaseLoss::Gone)) => {
-                    ExtendVerdict::Unknown
+                (StaleKeyRemoval::Done, _)
+                    if purpose == ExtensionPurpose::Repair || self.may_extend() =>
+                {
+                    continue;
                 }
+                (
+                    StaleKeyRemoval::Done | StaleKeyRemoval::RetryLater,
+                    ExtendVerdict::Lost(LeaseLoss::Gone),
+                ) => ExtendVerdict::Unknown,
                 (_, verdict) => verdict,
             };
             break (verdict, replies, counter, limit);
@@ -214,8 +242,8 @@ impl LeaseState {
         let elapsed = replies.elapsed();
         let result = match verdict {
             ExtendVerdict::Renewed(lease) => {
-                if purpose != Purpose::Repair && !self.renew(&counter.extension, lease) {
-                    return Err(self.found_expired(elapsed, replies.report()));
+                if purpose != ExtensionPurpose::Repair && !self.renew(&counter.extension, lease) {
+                    return Err(self.expire_and_release(elapsed, replies.report()));
                 }
                 Ok(self.lease().validity(self.now()))
             }
@@ -227,7 +255,7 @@ impl LeaseState {
                 return Err(ExtendError::Lost { elapsed, report });
             }
             ExtendVerdict::Lost(LeaseLoss::Expired) if !self.lease().is_valid(self.now()) => {
-                return Err(self.found_expired(elapsed, replies.report()));
+                return Err(self.expire_and_release(elapsed, replies.report()));
             }
             // Another extension has moved the deadline meanwhile, or nothing is certain.
             _ => Err(ExtendError::Unknown {
@@ -237,9 +265,10 @@ impl LeaseState {
             }),
         };
         if !replies.is_complete() || !counter.extension.voted_no.is_empty() {
-            let (lease, is_confirmed) = (self.clone(), result.is_ok());
+            let lease = self.clone();
+            let is_confirmed = result.is_ok();
             self.spawn(async move {
-                let finishing = counter.finish(replies, limit, is_confirmed);
+                let finishing = counter.count_late_replies(replies, limit, is_confirmed);
                 lease.unless_ended(finishing).await;
             });
         }
@@ -252,8 +281,9 @@ impl LeaseState {
     }
 
     /// Ends the lease, and releases what may be left of it on all masters (S6).
-    fn found_expired(&self, elapsed: Duration, report: RoundReport) -> ExtendError {
-        if self.expire() != LossReason::Released {
+    fn expire_and_release(&self, elapsed: Duration, report: RoundReport) -> ExtendError {
+        let reason = self.expire();
+        if reason != LossReason::Released {
             self.claim.release_lost();
         }
         let report = self.explain_loss(report);

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::LeaseState;
 use crate::core::{Moment, Vote};
+use crate::error::report::{MasterReport, RoundReport};
 use crate::master::Fault;
-use crate::report::{MasterReport, RoundReport};
 use crate::round::replies::Replies;
 
 /// What has kept the masters from extending a lock; see
@@ -26,27 +26,28 @@ impl fmt::Display for ExtensionFaults {
     }
 }
 
-/// The masters' replies to the extensions of a lease that none of them has renewed yet.
-pub(super) struct Unrenewed {
+/// How each master has replied to the extensions since the lease was last renewed.
+pub(super) struct ExtensionLog {
     deadline: Moment,
-    masters: Vec<History>,
+    masters: Vec<MasterReplyLog>,
 }
 
-/// A yes erases no failure, because masters that agree in different rounds are no quorum.
+/// A summary of one master's replies. A later yes does not erase a failure, because masters that
+/// agree in different rounds don't make a quorum.
 #[derive(Clone, Default)]
-struct History {
+struct MasterReplyLog {
     has_agreed: bool,
     lacked_lock: bool,
     /// The last fault other than a timeout. The last rounds of a lease are too short for any
     /// master, so their timeouts would hide the cause.
     fault: Option<Fault>,
-    /// When the first extension after the last reply was sent.
+    /// When the oldest extension that the master has left unanswered since its last reply was sent.
     unanswered_since: Option<Moment>,
-    /// The longest silence that a reply has ended.
-    earlier_silence: Duration,
+    /// The longest time for which the master was silent before it replied again.
+    longest_past_silence: Duration,
 }
 
-impl History {
+impl MasterReplyLog {
     fn record(&mut self, vote: Vote, fault: Option<Fault>, replies: &Replies) {
         match (vote, fault) {
             (Vote::Absent, None | Some(Fault::TimedOut { .. } | Fault::Silent { .. })) => {
@@ -60,14 +61,16 @@ impl History {
             }
         }
         if let Some(asked) = self.unanswered_since.take() {
-            self.earlier_silence = self.earlier_silence.max(replies.started().since(asked));
+            self.longest_past_silence = self
+                .longest_past_silence
+                .max(replies.started().since(asked));
         }
     }
 }
 
 impl LeaseState {
     /// Records the replies that an extension has so far, and the faults of the `SET`s before it.
-    pub(super) fn record_replies(&self, replies: &Replies, sets: Option<&Replies>) {
+    pub(super) fn record_extension_replies(&self, replies: &Replies, sets: Option<&Replies>) {
         let masters = 0..replies.masters().all.len();
         let faults: Vec<_> = masters
             .map(|master| match replies.vote(master) {
@@ -80,54 +83,58 @@ impl LeaseState {
             return;
         }
         let deadline = state.lease.deadline();
-        let unrenewed = state.unrenewed.get_or_insert_with(|| {
-            let masters = vec![History::default(); faults.len()];
-            Box::new(Unrenewed { deadline, masters })
+        let extension_log = state.extension_log.get_or_insert_with(|| {
+            let masters = vec![MasterReplyLog::default(); faults.len()];
+            Box::new(ExtensionLog { deadline, masters })
         });
         for (master, fault) in faults.into_iter().enumerate() {
-            unrenewed.masters[master].record(replies.vote(master), fault, replies);
+            extension_log.masters[master].record(replies.vote(master), fault, replies);
         }
     }
 
-    /// Called after a pause of this process, in which it could hear no reply.
+    /// Stops blaming the masters for unanswered extensions. Called after this process was paused,
+    /// when it could not have read their replies.
     pub(super) fn forget_silence(&self) {
-        if let Some(unrenewed) = &mut self.state().unrenewed {
-            for history in &mut unrenewed.masters {
-                history.unanswered_since = None;
+        if let Some(extension_log) = &mut self.state().extension_log {
+            for log in &mut extension_log.masters {
+                log.unanswered_since = None;
             }
         }
     }
 
-    /// `None` if no master has failed an extension since the lease was last renewed.
+    /// Why each master has failed to extend the lock. `None` if no master has failed an extension
+    /// since the lease was last renewed.
     pub(crate) fn extension_faults(&self) -> Option<ExtensionFaults> {
         let masters = self.masters();
         if masters.is_forked() {
             return None;
         }
         let short = masters.short_timeout();
-        let long = masters.verdict_timeout(self.claim.ttl().as_duration());
+        let long = masters.long_timeout(self.claim.ttl().as_duration());
         let state = self.state();
-        let unrenewed = state.unrenewed.as_ref()?;
-        let now = self.now().min(unrenewed.deadline);
+        let extension_log = state.extension_log.as_ref()?;
+        let now = self.now().min(extension_log.deadline);
         let mut reports = Vec::new();
-        for (master, history) in masters.all.iter().zip(&unrenewed.masters) {
-            let silence = history.unanswered_since.map(|asked| now.since(asked));
+        for (master, log) in masters.all.iter().zip(&extension_log.masters) {
+            let silence = log.unanswered_since.map(|asked| now.since(asked));
             let silence = silence.unwrap_or_default();
-            let longest = silence.max(history.earlier_silence);
-            // A short lease can run out before any timeout.
-            let has_missed_all = state.loss.is_some() && !history.has_agreed && !longest.is_zero();
+            let longest = silence.max(log.longest_past_silence);
+            // A short lease can run out before any timeout does. A master that never agreed in that
+            // time is reported as silent too.
+            let has_missed_all = state.loss.is_some() && !log.has_agreed && !longest.is_zero();
             let fault = if silence >= long {
                 Some(Fault::Silent { since: silence })
-            } else if history.fault.is_some() || history.lacked_lock {
-                // It may seem silent for a moment, while the client reconnects.
-                history.fault.clone()
+            } else if log.fault.is_some() || log.lacked_lock {
+                // Prefer the known fault to a brief silence, which may only be the client
+                // reconnecting.
+                log.fault.clone()
             } else {
                 (longest >= short || has_missed_all).then_some(Fault::Silent { since: longest })
             };
             let vote = match fault {
                 Some(_) => Some(Vote::Absent),
-                None if history.lacked_lock => Some(Vote::No),
-                None => history.has_agreed.then_some(Vote::Yes),
+                None if log.lacked_lock => Some(Vote::No),
+                None => log.has_agreed.then_some(Vote::Yes),
             };
             reports.push(MasterReport {
                 address: master.address().clone(),

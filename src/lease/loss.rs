@@ -5,41 +5,44 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::LeaseState;
-use crate::report::{LeaseEnd, RoundReport};
-use crate::rounded::Rounded;
+use crate::error::report::{LeaseEnd, RoundReport};
 use crate::runtime::incident::IncidentKind;
-use crate::timing::SUSPENSION_POLL;
+use crate::runtime::rounded::Rounded;
+use crate::settings::timing::SUSPENSION_POLL;
 
-/// Why a lock is no longer held. Once a loss is reported, [`Guard::is_valid`](crate::Guard::is_valid) is false.
+/// Why a lock is no longer held. Once a loss is reported,
+/// [`Guard::is_valid`](crate::Guard::is_valid) is false.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LossReason {
-    /// The lease reached its deadline: it was not extended, or no quorum confirmed an extension in time. This is reported shortly
-    /// *before* the deadline. The log and [`extension_faults`](crate::Guard::extension_faults) say
-    /// what kept the extension from each master.
+    /// The lease reached its deadline: it was not extended, or no quorum confirmed an extension in
+    /// time. This is reported shortly *before* the deadline. The log and
+    /// [`extension_faults`](crate::Guard::extension_faults) say what kept the extension from each
+    /// master.
     #[error("its lease ran out; the warning \"a lock was lost\" in the log says why")]
     Expired,
     /// So many masters no longer have the token that a quorum can't have it: the
     /// key was deleted, evicted, taken by another, or lost in restarts.
-    #[error("it was unlocked, deleted or evicted{}", report.further_faults())]
+    #[error("it was unlocked, deleted or evicted{}", report.faults_suffix())]
     Gone {
         /// What each master said.
         report: RoundReport,
     },
-    /// It was extended for as long as [`max_hold`](crate::Request::max_hold)
-    /// allows, and then came to its deadline.
+    /// The lock was extended for as long as [`max_hold`](crate::Request::max_hold) allows, and then
+    /// came to its deadline.
     #[error("it was held for as long as `max_hold` allows")]
     MaxHold,
-    /// Its owner released it, or dropped its guard.
+    /// The owner released the lock, or dropped its guard.
     #[error("its holder has released it")]
     Released,
-    /// Its [heartbeat](crate::Request::heartbeat) was overdue, so it was not extended, and came to its deadline.
+    /// The [heartbeat](crate::Request::heartbeat) was overdue, so the lock was not extended, and
+    /// came to its deadline.
     #[error("its holder did not call `beat` within the `heartbeat` timeout")]
     MissedHeartbeat,
 }
 
 impl LossReason {
-    /// The reason as a report carries it.
+    /// Converts the reason to the form that a [`RoundReport`] stores.
     pub(crate) fn end(&self) -> LeaseEnd {
         match self {
             Self::Expired => LeaseEnd::Expired,
@@ -74,7 +77,7 @@ impl LeaseState {
         let also = faults
             .as_ref()
             .map_or_else(String::new, |faults| format!("; also, {faults}"));
-        let (counted, text) = match (reason, faults) {
+        let (kind, text) = match (reason, faults) {
             (LossReason::Expired, _) if was_paused => (
                 "locks lost in a pause",
                 format!(
@@ -105,6 +108,6 @@ impl LeaseState {
                 ("locks lost on the masters", reason.to_string())
             }
         };
-        self.warn(IncidentKind(counted), "a lock was lost", Some(text));
+        self.warn(IncidentKind(kind), "a lock was lost", Some(text));
     }
 }

@@ -1,5 +1,6 @@
-//! A minimum hold that is longer than the TTL. Nobody works under the leftover key, so it is no lease: validity, `max_ttl` and
-//! quarantine go by the TTL alone.
+//! Raises the key's TTL for a minimum hold that is longer than the lock's TTL. The key that stays
+//! after the release protects no work, so validity, `max_ttl` and quarantine depend only on the
+//! lock's TTL.
 
 use std::time::Duration;
 
@@ -11,17 +12,20 @@ use crate::round::extend::Sets;
 use crate::round::replies::Replies;
 use crate::round::{self, VoteCounter};
 
-struct Lengthening<'a> {
+/// Counts the votes of the round that raises the key's TTL to the minimum hold.
+struct MinHoldCounter<'a> {
     claim: &'a Claim,
     sets: &'a mut Sets,
 }
 
-impl VoteCounter for Lengthening<'_> {
-    /// A master that is in quarantine for a TTL as long as the hold still counts: it has lengthened the key.
+impl VoteCounter for MinHoldCounter<'_> {
+    /// Every master that has raised the TTL votes yes, even if it would be in quarantine for a
+    /// lease as long as the minimum hold.
     fn count(&mut self, replies: &Replies, master: usize) -> Vote {
-        match replies.agreed().contains(master) {
-            true => Vote::Yes,
-            false => replies.vote(master),
+        if replies.agreed().contains(master) {
+            Vote::Yes
+        } else {
+            replies.vote(master)
         }
     }
 
@@ -32,8 +36,9 @@ impl VoteCounter for Lengthening<'_> {
 
 impl LeaseState {
     /// Lengthens the key of a lock that was just won to the minimum hold, on a quorum. Until
-    /// `Claim::keep_taken_for` is called, a release still deletes the key: a failed or cancelled request leaves no long key.
-    /// Slow masters get no more than the short timeout beyond `wait`.
+    /// `Claim::keep_taken_for` is called, a release still deletes the key: a failed or cancelled
+    /// request leaves no long key. The wait for a quorum is limited to `wait` or the short timeout,
+    /// whichever is longer.
     pub(crate) async fn lengthen(
         &self,
         min_hold: Duration,
@@ -46,7 +51,7 @@ impl LeaseState {
         let masters = self.masters();
         let is_connecting = masters.select(|master| masters.all[master].is_connecting());
         let mut round = AcquireRound::new(masters.settings.quorum, terms, replies.started());
-        let mut counter = Lengthening {
+        let mut counter = MinHoldCounter {
             claim: &self.claim,
             sets: &mut sets,
         };
@@ -60,8 +65,10 @@ impl LeaseState {
         .await;
         replies.log_verdict("set the minimum hold", &self.claim.key, verdict);
         if verdict.outcome().is_ok() {
-            // Nobody repairs a hold after the release, so it should reach more than a bare quorum. A connection takes several round trips.
-            let connecting = masters.verdict_timeout(terms.ttl().as_duration()) / 2;
+            // Nobody repairs the key after the release, so wait for more than a bare quorum.
+            // Masters that are still connecting get extra time, because connecting takes several
+            // round trips.
+            let connecting = masters.long_timeout(terms.ttl().as_duration()) / 2;
             let connecting = connecting.min(self.remaining() / 20);
             replies
                 .await_replies(connecting, |master| is_connecting.contains(master))
@@ -74,7 +81,8 @@ impl LeaseState {
             Err(refusal) => refusal,
             Ok(_) if self.remaining() <= masters.settings.min_validity => Refusal::TooLate,
             Ok(_) => {
-                // A queued command is sent only while its reply is awaited.
+                // Await the remaining replies in the background, because dropping them would cancel
+                // the commands that are still queued.
                 self.spawn(async move {
                     replies.settle().await;
                     drop(sets);

@@ -1,18 +1,19 @@
-//! The state of a held lock: its deadline, and the reason once it is lost. Shared by the guard, its handles and the [monitor].
+//! The state of a held lock: its deadline, and the reason once it is lost. Shared by the guard, its
+//! handles and the [monitor].
 
-mod alarm;
 mod auto_extend;
 mod expiring;
 mod extend;
 mod faults;
-mod hold;
 mod limit;
 mod loss;
 mod min_hold;
 mod monitor;
+mod monitor_schedule;
 mod reserve;
 mod stale;
 pub(crate) mod target;
+mod telemetry;
 mod upkeep;
 
 use std::future::{Future, poll_fn};
@@ -25,14 +26,14 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use self::alarm::Alarm;
 pub(crate) use self::expiring::expiring;
 pub use self::faults::ExtensionFaults;
-use self::faults::Unrenewed;
-use self::hold::Hold;
+use self::faults::ExtensionLog;
 use self::limit::ExtensionLimit;
 pub use self::loss::LossReason;
+use self::monitor_schedule::MonitorSchedule;
 pub(crate) use self::reserve::reserve;
+use self::telemetry::HoldTelemetry;
 use crate::coordinator::Masters;
 use crate::core::record::{Extension, LockRecord};
 use crate::core::{Lease, MasterSet, Moment, Terms};
@@ -41,39 +42,41 @@ use crate::round::claim::Claim;
 use crate::round::release::Release;
 use crate::runtime::incident::{IncidentKind, Occurrence};
 use crate::runtime::mutex::lock;
-use crate::timing::LOSS_MARGIN;
+use crate::settings::timing::LOSS_MARGIN;
 
 /// The state of an acquired lock.
 pub(crate) struct LeaseState {
     claim: Box<Claim>,
     resource: Arc<[u8]>,
-    state: Mutex<State>,
+    state: Mutex<MutableState>,
     /// Notified when the lease ends, is shortened, or gets the extension that its holder waits for.
     changed: Notify,
     /// Notifies a running extension that a master has reported a change.
-    has_suspects: Notify,
+    suspect_added: Notify,
     /// The permit's number, if the lock is a semaphore permit.
     permit: OnceLock<usize>,
-    on_repair: OnceLock<RepairHook>,
+    repair_hook: OnceLock<RepairHook>,
 }
 
 /// Called for each master on which the lock was repaired.
 type RepairHook = Box<dyn Fn(&Arc<Masters>, usize) + Send + Sync>;
 
-struct State {
+/// The part of a [`LeaseState`] that its mutex protects.
+struct MutableState {
     lease: Lease,
-    /// Why the lease is over. Once it is, it stays so.
+    /// Why the lease has ended. Once set, it never changes.
     loss: Option<LossReason>,
     limit: ExtensionLimit,
-    /// The terms of automatic extension, until the monitor takes them.
+    /// The terms for automatic extensions. The monitor takes them out at its next run.
     auto_extend: Option<Box<Terms>>,
-    /// The holder waits for an extension, so one is due until the lease is renewed.
+    /// The holder has called `reserve`, and waits for an extension. Cleared when the lease is
+    /// renewed.
     wants_extension: bool,
     is_auto_extended: bool,
     /// The replies to the extensions since the lease was last renewed.
-    unrenewed: Option<Box<Unrenewed>>,
-    alarm: Alarm,
-    hold: Hold,
+    extension_log: Option<Box<ExtensionLog>>,
+    schedule: MonitorSchedule,
+    telemetry: HoldTelemetry,
     lost_token: Option<CancellationToken>,
 }
 
@@ -83,26 +86,27 @@ impl LeaseState {
         let lease = Arc::new(Self {
             claim,
             resource,
-            state: Mutex::new(State {
+            state: Mutex::new(MutableState {
                 lease,
                 loss: None,
                 limit: ExtensionLimit::NONE,
                 auto_extend: None,
                 wants_extension: false,
                 is_auto_extended: false,
-                unrenewed: None,
-                alarm: Alarm::default(),
-                hold: Hold::begin(),
+                extension_log: None,
+                schedule: MonitorSchedule::default(),
+                telemetry: HoldTelemetry::begin(),
                 lost_token: None,
             }),
             changed: Notify::new(),
-            has_suspects: Notify::new(),
+            suspect_added: Notify::new(),
             permit: OnceLock::new(),
-            on_repair: OnceLock::new(),
+            repair_hook: OnceLock::new(),
         });
-        // After a tie the lock is on a bare quorum, where one master that forgets it allows a second holder.
+        // Some masters refused the lock, as in a tie, so it may be on a bare quorum. One master
+        // that forgets it would then allow a second holder. The monitor sets the missing keys.
         if !lease.claim.refused_by().is_empty() {
-            lease.monitor();
+            lease.start_monitor();
         }
         lease.monitor_if_pause_is_limited();
         lease
@@ -126,10 +130,17 @@ impl LeaseState {
 
     /// The time left of the lease. Zero in a forked child.
     pub(crate) fn remaining(&self) -> Duration {
-        match self.masters().is_forked() {
-            true => Duration::ZERO,
-            false => self.lease().validity(self.now()),
+        if self.masters().is_forked() {
+            Duration::ZERO
+        } else {
+            self.validity()
         }
+    }
+
+    /// Like [`remaining`](Self::remaining) without the check for a fork, for a lease that this
+    /// process has just acquired.
+    pub(crate) fn validity(&self) -> Duration {
+        self.lease().validity(self.now())
     }
 
     pub(crate) fn set_permit(&self, number: usize) {
@@ -140,11 +151,16 @@ impl LeaseState {
         self.permit.get().copied()
     }
 
-    /// Sets a hook that restores related keys wherever the lock is repaired. Only the first call has an effect.
-    pub(crate) fn on_repair(&self, hook: impl Fn(&Arc<Masters>, usize) + Send + Sync + 'static) {
-        self.on_repair.get_or_init(|| Box::new(hook));
+    /// Sets a hook that restores related keys wherever the lock is repaired. Only the first call
+    /// has an effect.
+    pub(crate) fn set_repair_hook(
+        &self,
+        hook: impl Fn(&Arc<Masters>, usize) + Send + Sync + 'static,
+    ) {
+        self.repair_hook.get_or_init(|| Box::new(hook));
     }
 
+    /// Fails unless the lease is valid, and at least `wanted` is left of it.
     pub(crate) fn ensure(&self, wanted: Duration) -> Result<(), LeaseTooShort> {
         let remaining = self.remaining();
         if remaining < wanted || remaining.is_zero() {
@@ -157,7 +173,7 @@ impl LeaseState {
     fn background_timeout(&self, masters: &Masters) -> Duration {
         let left = self.lease().validity(self.now());
         masters
-            .verdict_timeout(self.claim.ttl().as_duration())
+            .long_timeout(self.claim.ttl().as_duration())
             .max(left / 4)
             .min(left.saturating_sub(LOSS_MARGIN))
     }
@@ -168,23 +184,27 @@ impl LeaseState {
     }
 
     /// Makes the monitor set the key on these masters soon.
-    fn request_repair(self: &Arc<Self>, some: MasterSet) {
-        for master in some.iter() {
-            self.monitor();
+    fn request_repair(self: &Arc<Self>, lacking: MasterSet) {
+        for master in lacking.iter() {
+            self.start_monitor();
             let masters = self.claim.background_masters();
             masters.watches.on_changed(master, &self.claim.key);
         }
     }
 
-    /// Why the lease is over, if it is. In a forked child it always is; a thread of the parent may have had the state locked.
+    /// Why the lease is over, or `None` while it lasts. Ends the lease if its deadline has come. A
+    /// forked child always gets `Expired` without locking the mutex, which a thread of the parent
+    /// may have held at the fork.
     pub(crate) fn loss(&self) -> Option<LossReason> {
-        match self.masters().is_forked() {
-            true => Some(LossReason::Expired),
-            false => self.expire_if_due().err(),
+        if self.masters().is_forked() {
+            Some(LossReason::Expired)
+        } else {
+            self.expire_if_due().err()
         }
     }
 
-    /// Starts automatic extension. It runs for `max_hold` from now, while the last beat is more recent than `heartbeat`.
+    /// Starts automatic extension. It runs for `max_hold` from now, while the last beat is more
+    /// recent than `heartbeat`.
     pub(crate) fn extend_automatically(
         self: &Arc<Self>,
         terms: Terms,
@@ -197,16 +217,18 @@ impl LeaseState {
         state.is_auto_extended = true;
         drop(state);
         self.wake_monitor();
-        self.monitor();
+        self.start_monitor();
     }
 
-    /// Records a heartbeat. After the deadline it has no effect, not even on the reason of the loss.
+    /// Records a heartbeat. After the deadline it has no effect, not even on the reason of the
+    /// loss.
     pub(crate) fn beat(self: &Arc<Self>) {
         if self.loss().is_some() {
             return;
         }
         let mut state = self.state();
-        // Read the time under the mutex: if the monitor has found the beat overdue, this call does too, and wakes the monitor.
+        // Read the time under the mutex: if the monitor has found the beat overdue, this call does
+        // too, and wakes the monitor.
         let resumes = state.limit.beat(self.now());
         drop(state);
         if resumes {
@@ -214,26 +236,28 @@ impl LeaseState {
         }
     }
 
-    /// Waits until the lease is over (S11). The monitor detects the loss, so it does not matter how often this is polled.
+    /// Waits until the lease is over (S11). The monitor detects the loss, so it does not matter how
+    /// often this is polled.
     pub(crate) async fn lost(self: Arc<Self>) -> LossReason {
         if let Some(loss) = self.loss() {
             return loss;
         }
-        self.monitor();
-        self.until(|| self.expire_if_due().err()).await
+        self.start_monitor();
+        self.wait_for(|| self.expire_if_due().err()).await
     }
 
-    /// Runs `work`, and drops it when the lease has ended. That cancels its commands that are queued or were refused (S12).
+    /// Runs `work`, and drops it when the lease has ended. Dropping it cancels those of its
+    /// commands that still wait to be sent or retried (S12).
     pub(crate) async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
-            () = self.until(|| self.state().loss.as_ref().map(drop)) => None,
+            () = self.wait_for(|| self.state().loss.as_ref().map(drop)) => None,
             done = work => Some(done),
         }
     }
 
     /// Waits until `find` returns something. It is called at each poll.
-    async fn until<T>(&self, find: impl Fn() -> Option<T>) -> T {
+    async fn wait_for<T>(&self, find: impl Fn() -> Option<T>) -> T {
         loop {
             let mut changed = pin!(self.changed.notified());
             changed.as_mut().enable();
@@ -252,7 +276,8 @@ impl LeaseState {
         self.claim.background_runtime().spawn(task);
     }
 
-    /// Returns the time until the loss must be reported. If none is left, ends the lease and returns the reason as the error.
+    /// Returns the time until the loss must be reported. If none is left, ends the lease and
+    /// returns the reason as the error.
     fn expire_if_due(&self) -> Result<Duration, LossReason> {
         let now = self.now();
         let left = {
@@ -262,20 +287,22 @@ impl LeaseState {
                 None => state.lease.validity(now).saturating_sub(LOSS_MARGIN),
             }
         };
-        match left.is_zero() {
-            true => Err(self.expire()),
-            false => Ok(left),
+        if left.is_zero() {
+            Err(self.expire())
+        } else {
+            Ok(left)
         }
     }
 
     /// A token that is cancelled when the lease is over.
     pub(crate) fn lost_token(self: &Arc<Self>) -> CancellationToken {
-        let token = match self.masters().is_forked() {
-            true => CancellationToken::new(),
-            false => self.state().lost_token.get_or_insert_default().clone(),
+        let token = if self.masters().is_forked() {
+            CancellationToken::new()
+        } else {
+            self.state().lost_token.get_or_insert_default().clone()
         };
         match self.loss() {
-            None => self.monitor(),
+            None => self.start_monitor(),
             Some(_) => token.cancel(),
         }
         token
@@ -286,7 +313,7 @@ impl LeaseState {
         self.claim.fence
     }
 
-    /// The owner's release.
+    /// Ends the lease at the owner's request, and sends the release to all masters.
     pub(crate) fn release(self: &Arc<Self>) -> Release {
         self.lose(LossReason::Released);
         let mut release = self.claim.release();
@@ -315,26 +342,32 @@ impl LeaseState {
         self.lose(limit.unwrap_or(LossReason::Expired))
     }
 
-    /// Ends the lease and releases the remaining keys, unless the owner is releasing the lock. The owner's release must come first,
-    /// because its replies show whether the lock was still held.
+    /// Ends the lease and releases the remaining keys, unless the owner is releasing the lock. The
+    /// owner's release must come first, because its replies show whether the lock was still held.
     fn lose_and_release(&self, reason: LossReason) {
-        if self.lose(reason) != LossReason::Released {
+        let first_reason = self.lose(reason);
+        if first_reason != LossReason::Released {
             self.claim.release_lost();
         }
     }
 
-    /// Ends the lease and notifies all who wait for that. Returns `reason`, or the earlier reason if the lease was already over.
+    /// Ends the lease and notifies all who wait for that. Returns `reason`, or the earlier reason
+    /// if the lease was already over.
     pub(crate) fn lose(&self, reason: LossReason) -> LossReason {
-        let (lease, lost_token, alarm) = {
+        let (lease, lost_token, schedule) = {
             let mut state = self.state();
             if let Some(before) = &state.loss {
                 return before.clone();
             }
             state.loss = Some(reason.clone());
             let lease = mem::replace(&mut state.lease, Lease::until(Moment::default()));
-            (lease, state.lost_token.clone(), mem::take(&mut state.alarm))
+            (
+                lease,
+                state.lost_token.clone(),
+                mem::take(&mut state.schedule),
+            )
         };
-        self.end_monitoring(alarm);
+        self.end_monitoring(schedule);
         let end = match &reason {
             // The lease had expired unnoticed before the release.
             LossReason::Released if !lease.is_valid(self.now()) => &LossReason::Expired,
@@ -343,7 +376,7 @@ impl LeaseState {
         if *end != LossReason::Released {
             self.log_loss(end, self.now().since(lease.deadline()));
         }
-        self.end_hold(end);
+        self.report_end_of_hold(end);
         if let Some(token) = lost_token {
             token.cancel();
         }
@@ -367,7 +400,7 @@ impl LeaseState {
         if state.loss.is_some() {
             return false;
         }
-        state.unrenewed = None;
+        state.extension_log = None;
         if !extension.replaces(state.lease, new) {
             return true;
         }
@@ -389,7 +422,7 @@ impl LeaseState {
         self.state().lease
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, MutableState> {
         lock(&self.state)
     }
 }

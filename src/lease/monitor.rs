@@ -1,5 +1,6 @@
-//! Maintains a lock until its lease is over: extends it, repairs it, and detects its loss. Runs on the library's thread, over the
-//! background connections, whenever the lease's [alarm](super::alarm) fires.
+//! Maintains a lock until its lease is over: extends it, repairs it, and detects its loss. Runs on
+//! the library's thread, over the background connections, whenever its
+//! [schedule](super::monitor_schedule) wakes it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,29 +12,30 @@ use crate::coordinator::watches::Watcher;
 use crate::core::MasterSet;
 use crate::core::record::LockRecord;
 use crate::round::replies::Replies;
-use crate::timing::POLL_INTERVAL;
+use crate::settings::timing::POLL_INTERVAL;
 
 /// From this many monitored locks on, extensions are batched.
-const MANY: usize = 64;
+const MIN_LOCKS_FOR_BATCHING: usize = 64;
 
 /// The monitor's state between runs.
 pub(super) struct Monitor {
     masters: Arc<Masters>,
     auto_extend: Option<AutoExtend>,
-    is_among_many: bool,
-    /// The last run found a master to reclaim. A failed reclaim may cause no notification, so the monitor polls.
+    batches_extensions: bool,
+    /// The last run found a restarted or failed-over master on which the key must be put back. If
+    /// that fails, no notification may follow, so the monitor polls.
     is_reclaiming: bool,
 }
 
-/// Runs until nothing is due. `resting` is the state of the previous run, if there was one.
-pub(super) async fn run(lease: Arc<LeaseState>, resting: Option<Box<Monitor>>) {
-    let mut next = resting.or_else(|| Monitor::begin(&lease));
+/// Runs until nothing is due. `idle_monitor` is the state of the previous run, if there was one.
+pub(super) async fn run(lease: Arc<LeaseState>, idle_monitor: Option<Box<Monitor>>) {
+    let mut next = idle_monitor.or_else(|| Monitor::begin(&lease));
     while let Some(mut monitor) = next {
         monitor.extend_if_due(&lease).await;
-        monitor.follow_up(&lease).await;
+        monitor.repair_and_check(&lease).await;
         next = monitor
-            .pause(&lease)
-            .and_then(|pause| lease.rest(monitor, pause));
+            .next_run_in(&lease)
+            .and_then(|pause| lease.sleep_or_rerun(monitor, pause));
     }
 }
 
@@ -42,7 +44,7 @@ impl Monitor {
         lease.expire_if_due().ok()?;
         let masters = lease.claim.background_masters();
         Some(Box::new(Self {
-            is_among_many: lease.begin_watching(&masters)? >= MANY,
+            batches_extensions: lease.begin_watching(&masters)? >= MIN_LOCKS_FOR_BATCHING,
             masters,
             auto_extend: None,
             is_reclaiming: false,
@@ -51,24 +53,28 @@ impl Monitor {
 
     async fn extend_if_due(&mut self, lease: &Arc<LeaseState>) {
         if let Some(terms) = lease.state().auto_extend.take() {
-            self.auto_extend = Some(AutoExtend::new(*terms, self.is_among_many));
+            self.auto_extend = Some(AutoExtend::new(*terms, self.batches_extensions));
         }
         if self.auto_extend.is_none() && lease.state().wants_extension {
-            self.auto_extend = Some(AutoExtend::on_request(lease.terms()));
+            self.auto_extend = Some(AutoExtend::for_reserve_only(lease.terms()));
         }
-        // The limit may be reached during the wait for a turn.
+        // `is_due` is checked twice, because `max_hold` or the heartbeat may run out during the
+        // wait for a slot.
         if let Some(auto_extend) = self.auto_extend.as_mut().filter(|auto| auto.is_due(lease))
-            && let Some(_turn) = upkeep::turn(lease, &self.masters).await
+            && let Some(_slot) = upkeep::acquire_slot(lease, &self.masters).await
             && auto_extend.is_due(lease)
         {
-            // Boxed, because thousands of monitors may wait for a turn.
+            // Boxed to keep this future small, because thousands of monitors may be waiting for a
+            // slot.
             Box::pin(auto_extend.extend(lease, &self.masters)).await;
         }
     }
 
-    /// Repairs or checks the lock on the suspects: the masters that have reported a change, or have reconnected.
-    async fn follow_up(&mut self, lease: &Arc<LeaseState>) {
-        let (masters, suspects) = (&self.masters, lease.take_suspects());
+    /// Repairs or checks the lock on the suspects: the masters that have reported a change, or have
+    /// reconnected.
+    async fn repair_and_check(&mut self, lease: &Arc<LeaseState>) {
+        let masters = &self.masters;
+        let suspects = lease.take_suspects();
         if let Some(auto_extend) = self.auto_extend.as_mut().filter(|_| !suspects.is_empty()) {
             auto_extend.retry_soon(lease.now());
         }
@@ -79,7 +85,7 @@ impl Monitor {
             record.repair_due_in(now)
         });
         if repair_due_in == Some(Duration::ZERO)
-            && let Some(_turn) = upkeep::turn(lease, masters).await
+            && let Some(_slot) = upkeep::acquire_slot(lease, masters).await
         {
             match self
                 .auto_extend
@@ -91,22 +97,23 @@ impl Monitor {
             }
             lease.with_record(LockRecord::record_repair);
         }
-        // A read lock's key changes whenever a reader comes or goes, so a change is no sign of a loss.
+        // A read lock's key changes whenever a reader comes or goes, so a change is no sign of a
+        // loss.
         if suspects.is_empty() || lease.claim.token().is_shared() {
             return;
         }
-        // Masters without a grant are left to the repair, which backs off.
+        // Don't check masters that have no grant. The repair above handles them, with a backoff.
         let suspects = suspects
             .without(lease.with_record(|record, now| record.without_grant(&**masters, now)));
         if !suspects.is_empty()
-            && let Some(_turn) = upkeep::turn(lease, masters).await
+            && let Some(_slot) = upkeep::acquire_slot(lease, masters).await
         {
-            Box::pin(check(lease, masters, suspects)).await;
+            Box::pin(check_for_loss(lease, masters, suspects)).await;
         }
     }
 
     /// The time until the next run is due. `None` if the lease is over.
-    fn pause(&self, lease: &LeaseState) -> Option<Duration> {
+    fn next_run_in(&self, lease: &LeaseState) -> Option<Duration> {
         let extension = self
             .auto_extend
             .as_ref()
@@ -124,8 +131,8 @@ impl Monitor {
 
 /// Checks the key on the suspects, and then on all masters if a suspect may lack it. Ends the lease
 /// if too few still have the key for a quorum (S11).
-async fn check(lease: &Arc<LeaseState>, masters: &Arc<Masters>, suspects: MasterSet) {
-    let replies = ask(
+async fn check_for_loss(lease: &Arc<LeaseState>, masters: &Arc<Masters>, suspects: MasterSet) {
+    let replies = check_key_on(
         lease,
         masters,
         suspects.intersection(masters.with_tracking()),
@@ -135,7 +142,7 @@ async fn check(lease: &Arc<LeaseState>, masters: &Arc<Masters>, suspects: Master
     if replies.refused().is_empty() && late.is_empty() {
         return;
     }
-    let replies = ask(lease, masters, masters.every().without(late)).await;
+    let replies = check_key_on(lease, masters, masters.every().without(late)).await;
     let late = late.union(replies.timed_out());
     let is_gone = |missing: MasterSet| {
         lease.with_record(|record, now| record.is_gone(&**masters, now, replies.started(), missing))
@@ -147,15 +154,21 @@ async fn check(lease: &Arc<LeaseState>, masters: &Arc<Masters>, suspects: Master
         lease.lose_and_release(LossReason::Gone { report });
     } else if is_gone(replies.refused().union(late)) {
         log("undecided, as masters are late");
-        // A master reports a change only once. If it hangs, it is skipped until it answers again.
+        // Check the late masters again, because they won't repeat their notification. A master that
+        // hangs is skipped until it answers again.
         lease.clone().suspect(late);
     } else {
         log("kept, as a quorum may still have the lock");
     }
 }
 
-async fn ask(lease: &LeaseState, masters: &Arc<Masters>, some: MasterSet) -> Replies {
-    let mut replies = lease.claim.check(masters, some);
+/// Asks these masters whether they still have the token, and waits briefly for their replies.
+async fn check_key_on(
+    lease: &LeaseState,
+    masters: &Arc<Masters>,
+    recipients: MasterSet,
+) -> Replies {
+    let mut replies = lease.claim.check(masters, recipients);
     let limit = masters
         .short_timeout()
         .min(lease.expire_if_due().unwrap_or_default() / 4);

@@ -1,5 +1,5 @@
-//! An extension at the holder's request. The [monitor](super::monitor) sends it, so it has the limits (S12) and the retries of an
-//! automatic one, and needs nothing of the caller's runtime.
+//! An extension at the holder's request. The [monitor](super::monitor) sends it, so it has the same
+//! limits (S12) and retries as an automatic extension, and does not depend on the caller's runtime.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use super::LeaseState;
 use crate::core::Terms;
 use crate::error::LeaseTooShort;
 
-/// Makes sure that `wanted` is left of each lease. If one is too short, all are extended, because the others get shorter meanwhile.
+/// Makes sure that `wanted` is left of each lease. If one is too short, all are extended, because
+/// the others get shorter meanwhile.
 pub(crate) async fn reserve(
     leases: &[Arc<LeaseState>],
     wanted: Duration,
@@ -21,7 +22,7 @@ pub(crate) async fn reserve(
     if ensure().is_ok() {
         return Ok(());
     }
-    if leases.iter().all(|lease| lease.can_reach(wanted)) {
+    if leases.iter().all(|lease| lease.can_extend_to(wanted)) {
         join_all(leases.iter().map(LeaseState::extend_now)).await;
     }
     ensure()
@@ -38,17 +39,19 @@ impl LeaseState {
     }
 
     /// Whether an extension is allowed now, and can leave `wanted` of the lease.
-    fn can_reach(&self, wanted: Duration) -> bool {
+    fn can_extend_to(&self, wanted: Duration) -> bool {
         let now = self.now();
         !self.remaining().is_zero()
             && wanted <= self.terms().lease(now).validity(now)
             && self.may_extend()
     }
 
-    /// Requests an extension. Waits until the deadline is at least that of an extension started now, or the lease is over.
+    /// Requests an extension. Waits until the deadline is at least that of an extension started
+    /// now, or the lease is over.
     async fn extend_now(self: &Arc<Self>) {
         let deadline = self.terms().lease(self.now()).deadline();
-        // An extension that was already under way renews the lease to an earlier deadline, so this may ask twice.
+        // An extension that was already under way renews the lease to an earlier deadline, so this
+        // may ask twice.
         while self.expire_if_due().is_ok() {
             let mut changed = pin!(self.changed.notified());
             changed.as_mut().enable();

@@ -1,9 +1,10 @@
-//! Removes a former holder's key that stands in the way of a reclaim (S24).
+//! Removes a former holder's key that keeps the current holder from putting its own key back after
+//! a restart or failover (S24).
 //!
-//! Say a replica is promoted while A holds a lock. A releases it on the old primary, and B acquires it there. The new primary still
-//! has A's key. But while B's lease and grant last, nobody else holds the lock or has this master's vote. So a token that B reads there
-//! is dead for good, and B may release it. That does not hold once a client with `max_pause` has let
-//! the server vote.
+//! Say a replica is promoted while A holds a lock. A releases it on the old primary, and B acquires
+//! it there. The new primary still has A's key. But while B's lease and grant last, nobody else
+//! holds the lock or has this master's vote. So a token that B reads there is dead for good, and B
+//! may release it. That does not hold once a client with `max_pause` has let the server vote.
 
 use std::slice;
 use std::sync::Arc;
@@ -22,38 +23,42 @@ use crate::round::replies::Replies;
 
 /// The result of removing stale keys. The results of several masters are combined with `max`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Removal {
+pub(super) enum StaleKeyRemoval {
     NothingStale,
     /// The next round must try again: the server is slow, or refuses writes until it has a replica.
-    Pending,
-    /// Another extension may find the key free.
+    RetryLater,
+    /// The stale keys are gone, so the extension is worth repeating at once.
     Done,
 }
 
 impl LeaseState {
-    /// Removes what is stale on the masters that have not extended the key. The `refusers` among them have voted no.
+    /// Removes former holders' keys from the masters in `among`, which have not extended our key.
+    /// `refusers` are those that voted no.
     pub(super) async fn remove_stale_keys(
         &self,
         masters: &Arc<Masters>,
         among: MasterSet,
         refusers: MasterSet,
-    ) -> Removal {
-        // A master can count as silent right after its reply. Whether it is in quarantine is then unknown.
+    ) -> StaleKeyRemoval {
+        // A master can be classed as silent right after it refused. We then can't tell whether it
+        // is in quarantine, so the removal must be tried again later.
         let reclaimable = self.with_record(|record, now| record.reclaimable(&**masters, now));
         let mut refusers = refusers.intersection(reclaimable).iter();
-        let least = match refusers.any(|master| masters.all[master].outage().is_some()) {
-            true => Removal::Pending,
-            false => Removal::NothingStale,
+        let least = if refusers.any(|master| masters.all[master].outage().is_some()) {
+            StaleKeyRemoval::RetryLater
+        } else {
+            StaleKeyRemoval::NothingStale
         };
-        let among = among.intersection(self.with_stale_keys(masters));
+        let among = among.intersection(self.masters_allowing_removal(masters));
         let removals = among
             .iter()
             .map(|master| self.remove_stale_key(masters, master));
         join_all(removals).await.into_iter().fold(least, Ord::max)
     }
 
-    async fn remove_stale_key(&self, masters: &Arc<Masters>, master: usize) -> Removal {
-        let (key, own) = (&self.claim.key, self.claim.token());
+    async fn remove_stale_key(&self, masters: &Arc<Masters>, master: usize) -> StaleKeyRemoval {
+        let key = &self.claim.key;
+        let own = self.claim.token();
         let query = Query {
             keys: slice::from_ref(key),
             all_members: true,
@@ -61,13 +66,15 @@ impl LeaseState {
             timeout: self.background_timeout(masters),
         };
         let Ok(Ok(contents)) = timeout(query.timeout, masters.all[master].read(query)).await else {
-            return Removal::Pending;
+            return StaleKeyRemoval::RetryLater;
         };
         let is_shared = matches!(contents[0], Content::Shared(_));
         if is_shared && own.is_shared() {
-            return Removal::NothingStale;
+            return StaleKeyRemoval::NothingStale;
         }
-        // This must follow the read, because a successor's token is written after that record.
+        // Ask whether a client with `max_pause` has let this server vote. This must come after the
+        // read: such a client writes the server stamp before its token, so if we have read its
+        // token, we also see the stamp.
         match timeout(
             query.timeout,
             masters.all[master].has_voted_early(query.timeout),
@@ -75,12 +82,13 @@ impl LeaseState {
         .await
         {
             Ok(Ok(false)) => {}
-            Ok(Ok(true)) => return Removal::NothingStale,
-            Ok(Err(_)) | Err(_) => return Removal::Pending,
+            Ok(Ok(true)) => return StaleKeyRemoval::NothingStale,
+            Ok(Err(_)) | Err(_) => return StaleKeyRemoval::RetryLater,
         }
-        // Only a token that was there before the lease and the grant ended is known to be stale.
-        if !self.with_stale_keys(masters).contains(master) {
-            return Removal::Pending;
+        // Check again after the read: a token is known to be stale only if we saw it while our
+        // lease and our grant were still valid.
+        if !self.masters_allowing_removal(masters).contains(master) {
+            return StaleKeyRemoval::RetryLater;
         }
         let tokens = contents[0].shares().iter().map(|share| &share.token);
         let stale = tokens.filter(|token| *token != own.as_str() && !Value::is_foreign(token));
@@ -103,15 +111,15 @@ impl LeaseState {
         let is_unconfirmed = |release: &Replies| release.answer(master).is_none();
         // A key that has expired since the refusal is out of the way too.
         if releases.is_empty() && !matches!(contents[0], Content::Free) {
-            Removal::NothingStale
+            StaleKeyRemoval::NothingStale
         } else if releases.iter().any(is_unconfirmed) {
-            Removal::Pending
+            StaleKeyRemoval::RetryLater
         } else {
-            Removal::Done
+            StaleKeyRemoval::Done
         }
     }
 
-    fn with_stale_keys(&self, masters: &Masters) -> MasterSet {
+    fn masters_allowing_removal(&self, masters: &Masters) -> MasterSet {
         let lease = self.lease();
         self.with_record(|record, now| record.with_stale_keys(masters, now, lease))
     }

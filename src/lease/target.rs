@@ -9,22 +9,22 @@ use crate::coordinator::local_queue::Access;
 use crate::coordinator::{Coordinator, Masters};
 use crate::core::{Lease, Refusal, Terms};
 use crate::error::LockError;
-use crate::master::Action;
 use crate::round::claim::Claim;
 use crate::round::place::Place;
 
-/// How many rounds of one request run at a time. More would hold up other locks on the same connections.
-pub(crate) const BATCH: usize = 256;
+/// How many rounds of one request run at a time. More would hold up other locks on the same
+/// connections.
+pub(crate) const MAX_CONCURRENT_ROUNDS: usize = 256;
 
 /// A resource to lock, and on which masters and terms.
 pub(crate) struct Target<'a> {
     pub(crate) coordinator: &'a Arc<Coordinator>,
     pub(crate) masters: Arc<Masters>,
     pub(crate) resource: Arc<[u8]>,
-    /// The resource after the key prefix.
+    /// The Redis key: the key prefix followed by the resource.
     pub(crate) key: Arc<[u8]>,
     pub(crate) terms: Terms,
-    /// Its keys outlive their lease on masters that can fail over (S22).
+    /// Whether the key gets extra TTL beyond the lease on masters that can fail over (S22).
     pub(crate) has_margin: bool,
 }
 
@@ -41,7 +41,8 @@ impl Target<'_> {
         }
     }
 
-    /// Creates the lease for an exclusive claim that has won. The holder stays at the head of the local queue until it releases.
+    /// Creates the lease for an exclusive claim that has won. The holder stays at the head of the
+    /// local queue until it releases.
     pub(crate) fn hold(
         &self,
         claim: Box<Claim>,
@@ -53,19 +54,9 @@ impl Target<'_> {
         LeaseState::new(claim, self.resource.clone(), lease)
     }
 
-    /// Starts a round. Dropping the claim releases the key on all masters.
-    pub(crate) fn claim(&self, take: Action) -> Box<Claim> {
-        Claim::send(
-            self.coordinator,
-            &self.masters,
-            self.key.clone(),
-            take,
-            self.has_margin,
-        )
-    }
-
-    /// The error for a lease that ran out before the request had acquired all its locks.
-    pub(crate) fn too_late(&self, lease: &LeaseState) -> LockError {
+    /// Records that the request has failed because this lease ran out before the request was
+    /// complete, and returns the error.
+    pub(crate) fn refuse_as_too_late(&self, lease: &LeaseState) -> LockError {
         let claim = lease.claim();
         claim.refused(
             Refusal::TooLate,
@@ -75,15 +66,17 @@ impl Target<'_> {
         )
     }
 
-    /// Returns the `too_late` error if no more than the minimum validity is left of the lease.
-    pub(crate) fn used_up(&self, lease: &LeaseState) -> Option<LockError> {
-        (lease.remaining() <= self.masters.settings.min_validity).then(|| self.too_late(lease))
+    /// Calls `refuse_as_too_late` if no more than the minimum validity is left of the lease.
+    pub(crate) fn refuse_if_used_up(&self, lease: &LeaseState) -> Option<LockError> {
+        (lease.remaining() <= self.masters.settings.min_validity)
+            .then(|| self.refuse_as_too_late(lease))
     }
 
-    /// Extends the leases on this target's terms. A lease that is found lost ends, and an undecided one keeps its deadline.
+    /// Extends the leases on this target's terms. A lease that is found lost ends, and an undecided
+    /// one keeps its deadline.
     pub(crate) async fn extend_all(&self, leases: &[Arc<LeaseState>]) {
-        let limit = self.masters.verdict_timeout(self.terms.ttl().as_duration());
-        for batch in leases.chunks(BATCH) {
+        let limit = self.masters.long_timeout(self.terms.ttl().as_duration());
+        for batch in leases.chunks(MAX_CONCURRENT_ROUNDS) {
             let batch = batch.iter();
             join_all(batch.map(|lease| lease.extend(&self.masters, self.terms, limit))).await;
         }

@@ -1,21 +1,23 @@
-//! A bound on the rounds that monitors have in flight.
+//! Limits how many background rounds (extensions, repairs and checks) are in flight at once.
 //!
-//! Without it, an overloaded process would see its extensions time out behind one another, retry them all, and lose every
-//! lock. With it each round is fast, and extensions only start late, for which a lease has two thirds of its TTL to spare.
+//! Without the limit, an overloaded process would queue so many extensions that they time out,
+//! retry them all, and lose every lock. With the limit, each round is fast, and an extension at
+//! worst starts late. A lease has two thirds of its TTL to spare for that.
 
 use tokio::time::timeout;
 
 use super::LeaseState;
 use crate::coordinator::Masters;
 
-/// Waits for a slot, in FIFO order. The slot is held until the result is dropped. After half of the remaining lease, returns without a
-/// slot, so that a short lease does not expire behind long ones. `None` if the lease is over by then.
-pub(super) async fn turn<'a>(
+/// Waits for a slot to run one background round, in FIFO order. The slot is held until the result
+/// is dropped. After half of the remaining lease, returns without a slot, so that a short lease
+/// does not expire behind long ones. `None` if the lease is over by then.
+pub(super) async fn acquire_slot<'a>(
     lease: &LeaseState,
     masters: &'a Masters,
 ) -> Option<impl Send + use<'a>> {
-    let counted = masters.background.upkeep.subscribe();
+    let backlog_entry = masters.background.upkeep.subscribe();
     let slot = masters.watches.slots.acquire();
     let slot = timeout(lease.expire_if_due().ok()? / 2, slot).await;
-    lease.expire_if_due().ok().map(|_| (counted, slot))
+    lease.expire_if_due().ok().map(|_| (backlog_entry, slot))
 }

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use super::{Action, Answer, Fault, Reply};
+use super::{Action, Answer, Fault, Reply, WarningCallback};
 use crate::core::{Drift, Moment, Quarantine, Term, Ttl};
-use crate::events::Observer;
 use crate::format::swap::Swap;
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
@@ -23,54 +22,72 @@ pub(crate) struct Eligibility {
     pub(crate) drift: Drift,
     pub(crate) longest_overlap: LongestOverlap,
     pub(crate) voters: Arc<Voters>,
-    pub(crate) observer: Observer,
-    /// The log says that a master is in quarantine, and no master has regained its vote since.
+    pub(crate) on_warning: WarningCallback,
+    /// Set when a quarantine is logged, and cleared when any master regains its vote. It keeps each
+    /// master from logging the same warning.
     pub(crate) is_quarantine_logged: Arc<AtomicBool>,
     /// The prefix of all keys.
     pub(crate) key_prefix: Arc<[u8]>,
 }
 
 impl Eligibility {
-    /// The fault for this action if the master is in quarantine, where it is not asked to grant locks.
-    pub(crate) fn refusal(&self, action: Action, term: Term, now: Moment) -> Option<Fault> {
+    /// Returns [`Fault::Quarantined`] if this action would grant a lock while the master is in
+    /// quarantine. The command is then not sent.
+    pub(crate) fn quarantine_refusal(
+        &self,
+        action: Action,
+        server_term: Term,
+        now: Moment,
+    ) -> Option<Fault> {
         match action {
-            Action::Take(ttl) | Action::TakeShared(ttl, _) => self.quarantined(ttl, term, now),
-            Action::Swap(ttl, Swap::Resume(..)) => {
-                Fault::quarantine(self.full_quarantine(ttl, term, now))
+            Action::Take(ttl) | Action::TakeShared(ttl, _) => {
+                self.quarantine_fault(ttl, server_term, now)
             }
-            Action::TakeFenced(ask) => self.quarantined(ask.ttl, term, now),
+            Action::Swap(ttl, Swap::Resume(..)) => {
+                Fault::quarantine(self.full_quarantine(ttl, server_term, now))
+            }
+            Action::TakeFenced(ask) => self.quarantine_fault(ask.ttl, server_term, now),
             _ => None,
         }
     }
 
-    /// Marks a yes to an extension from a master that was in quarantine when it was asked.
-    pub(crate) fn mark_quarantine(
+    /// Turns a successful extension into [`Answer::InQuarantine`] if the master was in quarantine
+    /// when it was asked. Other replies are unchanged.
+    pub(crate) fn flag_quarantined_extension(
         &self,
         action: Action,
         reply: Reply,
-        term: Term,
+        server_term: Term,
         asked: Moment,
     ) -> Reply {
         if let (Action::Extend { voting_on, .. }, Ok(Answer::Yes)) = (action, &reply)
-            && let Some(Fault::Quarantined { remaining }) = self.quarantined(voting_on, term, asked)
+            && let Some(Fault::Quarantined { remaining }) =
+                self.quarantine_fault(voting_on, server_term, asked)
         {
             return Ok(Answer::InQuarantine(remaining));
         }
         reply
     }
 
-    /// Why a master in this term has no vote on a lock with this TTL, if it has none yet.
-    pub(crate) fn quarantined(&self, ttl: Ttl, term: Term, now: Moment) -> Option<Fault> {
-        Fault::quarantine(term.votes_in(self.quarantine, ttl, now))
+    /// Returns [`Fault::Quarantined`] if the server took over too recently to vote on a lock with
+    /// this TTL.
+    pub(crate) fn quarantine_fault(
+        &self,
+        ttl: Ttl,
+        server_term: Term,
+        now: Moment,
+    ) -> Option<Fault> {
+        Fault::quarantine(server_term.votes_in(self.quarantine, ttl, now))
     }
 
-    /// For how long it would still have no vote without `max_pause`.
-    pub(crate) fn full_quarantine(&self, ttl: Ttl, term: Term, now: Moment) -> Duration {
-        term.votes_in(self.quarantine.in_full(), ttl, now)
+    /// How much of the server's quarantine would be left if `max_pause` did not shorten it.
+    pub(crate) fn full_quarantine(&self, ttl: Ttl, server_term: Term, now: Moment) -> Duration {
+        server_term.votes_in(self.quarantine.in_full(), ttl, now)
     }
 }
 
-/// Which master has the vote of which server, by the server's `run_id` (S14).
+/// Maps each server's `run_id` to the configured master that votes for it, so that a server listed
+/// under two addresses votes once (S14).
 #[derive(Default)]
 pub(crate) struct Voters(Inherited<HashMap<Arc<str>, Voter>>);
 
@@ -80,8 +97,9 @@ struct Voter {
 }
 
 impl Voters {
-    /// Gives the server's vote to this master, or returns the address of the master that has it. The first master keeps the vote
-    /// until it connects to another server, even while unreachable. So no server can vote under two names in one round.
+    /// Gives the server's vote to this master, or returns the address of the master that has it.
+    /// The first master keeps the vote until it connects to another server, even while unreachable.
+    /// So no server can vote under two names in one round.
     pub(crate) fn claim(
         &self,
         run_id: &Arc<str>,
@@ -94,9 +112,10 @@ impl Voters {
             master,
             address: address.clone(),
         });
-        match voter.master == master {
-            true => Ok(()),
-            false => Err(voter.address.clone()),
+        if voter.master == master {
+            Ok(())
+        } else {
+            Err(voter.address.clone())
         }
     }
 }
@@ -112,7 +131,8 @@ mod tests {
     #[test]
     fn s14_a_server_has_one_vote_under_whatever_name() {
         let voters = Voters::default();
-        let (first, second) = (text("127.0.0.1:6379"), text("localhost:6379"));
+        let first = text("127.0.0.1:6379");
+        let second = text("localhost:6379");
         let before = text("before");
         assert_eq!(voters.claim(&before, 0, &first), Ok(()));
         assert_eq!(voters.claim(&before, 1, &second), Err(first.clone()));
@@ -130,7 +150,7 @@ mod tests {
         for (master, id) in ["a", "b", "c"].into_iter().enumerate() {
             assert_eq!(voters.claim(&text(id), master, &text(id)), Ok(()));
         }
-        // One moves to another server: its former one is free for others.
+        // Master 0 moves to another server, so master 1 may claim its former server.
         assert_eq!(voters.claim(&text("d"), 0, &text("a")), Ok(()));
         assert_eq!(voters.claim(&text("a"), 1, &text("b")), Ok(()));
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 use thiserror::Error;
 
 use super::redis::ServerError;
-use crate::rounded::Rounded;
+use crate::runtime::rounded::Rounded;
 
 /// Why a master has no vote in a round.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -22,7 +22,8 @@ pub enum Fault {
         /// For how long.
         since: Duration,
     },
-    /// It was not asked, because it is too far behind: 32 768 commands for a request, 262 144 for an extension or a release.
+    /// It was not asked, because it is too far behind: 32 768 commands for a request, 262 144 for
+    /// an extension or a release.
     #[error(
         "{commands} commands are unanswered (reduce the load, or find out why the server is slow)"
     )]
@@ -43,12 +44,12 @@ pub enum Fault {
         /// The error that broke it.
         cause: Arc<str>,
     },
-    /// It recently started or replaced another server, and may lack locks that were granted before. It was not asked for a lock, or
-    /// its yes to an extension did not count.
+    /// It recently started or replaced another server, and may lack locks that were granted before.
+    /// It was not asked for a lock, or its yes to an extension did not count.
     #[error("in quarantine for another {}", Rounded(*remaining))]
     Quarantined {
-        /// For how long it still has no vote on a lock with this TTL. While a switchover may yet be proved, a request is told
-        /// 50 ms at most.
+        /// For how long it still has no vote on a lock with this TTL. While a switchover may yet be
+        /// proved, a request is told 50 ms at most.
         remaining: Duration,
     },
     /// It was not asked: it is a replica of another server.
@@ -61,14 +62,15 @@ pub enum Fault {
         /// The other's address.
         other: Arc<str>,
     },
-    /// It was not asked for a fenced lock: its `INFO` shows no id, so the client can't detect that its counter was rolled back.
-    /// Plain locks are not affected.
+    /// It was not asked for a fenced lock: its `INFO` shows no id, so the client can't detect that
+    /// its counter was rolled back. Plain locks are not affected.
     #[error(
         "its INFO is forbidden or has no ids, so it grants no fenced locks, which elections need too (allow +info)"
     )]
     NoGeneration,
-    /// The lock's fencing counter can't be incremented: somebody else has set it to 2^53, or to other data. The server neither
-    /// granted the lock nor extended the counter's TTL. A key that is not a counter is left as it is.
+    /// The lock's fencing counter can't be incremented: somebody else has set it to 2^53, or to
+    /// other data. The server neither granted the lock nor extended the counter's TTL. A key that
+    /// is not a counter is left as it is.
     #[error("the lock's counter can't count: {cause} (give the lock another name)")]
     Counter {
         /// The server's own words.
@@ -77,18 +79,19 @@ pub enum Fault {
     /// The server answered with an error, and did nothing.
     #[error("the server refused: {cause}")]
     Rejected {
-        /// The server's own words. If it lacks a permission, the ACL rules that the command needs follow in brackets.
+        /// The server's own words. If it lacks a permission, the ACL rules that the command needs
+        /// follow in brackets.
         cause: Arc<str>,
     },
-    /// It was not asked: the [provider](crate::Builder::credentials) failed or timed out, or a password
-    /// file can't be read. The client keeps retrying.
+    /// It was not asked: the [provider](crate::Builder::credentials) failed or timed out, or a
+    /// password file can't be read. The client keeps retrying.
     #[error("no credentials: {cause}")]
     Credentials {
         /// What failed.
         cause: Arc<str>,
     },
-    /// The server answers, but grants no locks in its present state or role. Found by a health check or while
-    /// connecting; a command that it refuses is [`Rejected`](Self::Rejected).
+    /// The server answers, but grants no locks in its present state or role. Found by a health
+    /// check or while connecting; a command that it refuses is [`Rejected`](Self::Rejected).
     #[error("{cause} ({remedy})")]
     Unusable {
         /// What is wrong, as a rule in the server's own words.
@@ -108,7 +111,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// The fault of a master with this much of its quarantine left, if any is.
+    /// [`Fault::Quarantined`] with this time left, or `None` if the time is zero.
     pub(crate) fn quarantine(remaining: Duration) -> Option<Self> {
         (!remaining.is_zero()).then_some(Self::Quarantined { remaining })
     }
@@ -127,7 +130,8 @@ impl Fault {
         Fault::Rejected { cause }
     }
 
-    /// Whether only an operator can end it. A refused login is not such a fault, because credentials rotate.
+    /// Whether this fault lasts until an operator fixes it. A refused login does not count, because
+    /// credentials rotate.
     pub(crate) fn is_permanent(&self) -> bool {
         match self {
             Fault::Rejected { cause } => ServerError::of_text(cause).is_permanent(),
@@ -136,8 +140,8 @@ impl Fault {
         }
     }
 
-    /// Whether the master may only need more time.
-    pub(crate) fn needs_time(&self) -> bool {
+    /// Whether the master is slow or in quarantine, so that waiting longer may be enough.
+    pub(crate) fn may_only_need_time(&self) -> bool {
         matches!(
             self,
             Fault::TimedOut { .. } | Fault::Silent { .. } | Fault::Quarantined { .. }
@@ -152,7 +156,8 @@ impl Fault {
         }
     }
 
-    /// Whether the next command goes over a new connection.
+    /// Whether this fault makes the client reconnect: the connection broke, or the server is no
+    /// longer the primary.
     pub(crate) fn ends_connection(&self) -> bool {
         match self {
             Fault::Rejected { cause } => ServerError::of_text(cause).is_not_master(),

@@ -3,17 +3,18 @@
 use std::num::NonZeroI64;
 use std::time::Duration;
 
-use crate::format::token::ProcessName;
+use crate::format::token::ClientName;
 
 /// A request to join a queue. A process that is in it already keeps its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Join {
-    pub(crate) process: ProcessName,
+    pub(crate) client_name: ClientName,
     /// How long the process's first waiter has waited, which determines its position.
     pub(crate) waited_millis: u32,
 }
 
-/// The score of the first process in a queue. It changes whenever that process joins again, and is negative once it was woken.
+/// The score of the first process in a queue. It changes whenever that process joins again, and is
+/// negative once it was woken.
 pub(crate) type Score = NonZeroI64;
 
 /// A master's reply to a [`Join`].
@@ -25,24 +26,26 @@ pub(crate) enum Advice {
     Permits(FreePermits),
     /// Sleep until woken, or for this long.
     Sleep(Duration),
-    /// The same, for a process that is not first in the queue.
+    /// Like `Sleep`, for a process that is not first in the queue.
     SleepBehind { millis: u32 },
-    /// The holder of the lock, or of this permit, will wake nobody: it uses another library or version, or has died.
+    /// The holder of the lock, or of this permit, will wake nobody: it uses another library or
+    /// version, or has died.
     NoWakeUp { sleep_millis: u32, permit: u16 },
     /// Another process is first, with this score, and must act next.
     Behind(Score),
 }
 
-/// The numbers of a few permits.
+/// The numbers of the free permits that a master offers to a waiter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FreePermits {
-    numbers: [u16; Self::MOST],
+    numbers: [u16; Self::CAPACITY],
     length: u8,
 }
 
 impl FreePermits {
-    /// Every lease stores a reply for each master, so replies must stay small.
-    pub(crate) const MOST: usize = 8;
+    /// The most permits in one reply. Every lease stores a reply for each master, so replies must
+    /// stay small.
+    pub(crate) const CAPACITY: usize = 8;
 
     pub(crate) fn numbers(&self) -> &[u16] {
         &self.numbers[..self.length.into()]

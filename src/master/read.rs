@@ -27,7 +27,8 @@ pub(crate) struct Query<'a> {
 #[derive(Clone)]
 pub(crate) enum Content {
     Free,
-    /// No lock of any library: a key without an expiry, a long string, or another type.
+    /// Application data that can't be any library's lock: a key without an expiry, a long string,
+    /// or another type.
     Data,
     /// A short string with an expiry, whoever wrote it.
     Exclusive(Share),
@@ -61,4 +62,4 @@ pub(crate) struct Page {
 }
 
 /// A master's answer to a read.
-pub(crate) type Pending<'a, T> = BoxFuture<'a, Result<T, Fault>>;
+pub(crate) type ReadFuture<'a, T> = BoxFuture<'a, Result<T, Fault>>;

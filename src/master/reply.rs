@@ -13,31 +13,32 @@ use crate::runtime::mutex::lock;
 
 /// Receives the masters' replies. Dropping it marks them as no longer awaited.
 #[derive(Default)]
-pub(crate) struct Inbox(Arc<Shared>);
+pub(crate) struct Inbox(Arc<InboxState>);
 
 #[derive(Default)]
-struct Shared {
+struct InboxState {
     is_closed: AtomicBool,
-    received: Mutex<Received>,
+    received: Mutex<UnreadReplies>,
 }
 
 #[derive(Default)]
-struct Received {
-    replies: SmallVec<[Delivery; 5]>,
+struct UnreadReplies {
+    replies: SmallVec<[MasterReply; 5]>,
     has_fault: bool,
     /// The waiting task, and how many unread replies it needs.
     reader: Option<(Waker, usize)>,
 }
 
-impl Received {
-    fn is_worth_reading(&self, wanted: usize) -> bool {
+impl UnreadReplies {
+    fn should_wake_reader(&self, wanted: usize) -> bool {
         self.replies.len() >= wanted || self.has_fault
     }
 }
 
 /// A master's number and its reply. There is no receipt if the master was not asked.
-type Delivery = (usize, Reply, Option<Receipt>);
+type MasterReply = (usize, Reply, Option<Receipt>);
 
+/// Details of a reply that the server has actually sent.
 #[derive(Clone, Copy)]
 pub(crate) struct Receipt {
     pub(crate) arrived: Moment,
@@ -58,7 +59,7 @@ impl Inbox {
     /// Ready when this many replies are unread, or any unread reply is a fault.
     pub(crate) fn wait_for(&self, replies: usize, context: &Context<'_>) -> Poll<()> {
         let mut received = lock(&self.0.received);
-        if received.is_worth_reading(replies) {
+        if received.should_wake_reader(replies) {
             return Poll::Ready(());
         }
         received.reader = Some((context.waker().clone(), replies));
@@ -75,7 +76,7 @@ impl Drop for Inbox {
 /// The sender for one master's reply. Dropping it unused delivers [`Fault::Broken`].
 #[derive(Default)]
 pub(crate) struct ReplyTo {
-    inbox: Option<Arc<Shared>>,
+    inbox: Option<Arc<InboxState>>,
     master: usize,
     margin_millis: u32,
 }
@@ -125,7 +126,7 @@ impl ReplyTo {
         received.has_fault |= reply.is_err();
         received.replies.push((self.master, reply, receipt));
         let wanted = received.reader.as_ref().map(|(_, wanted)| *wanted);
-        let is_due = wanted.is_some_and(|wanted| received.is_worth_reading(wanted));
+        let is_due = wanted.is_some_and(|wanted| received.should_wake_reader(wanted));
         let reader = received.reader.take_if(|_| is_due);
         drop(received);
         if let Some((reader, _)) = reader {

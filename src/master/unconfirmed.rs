@@ -1,4 +1,5 @@
-//! The releases that one connection retries: those that its master has not confirmed, and those that its next server may lack.
+//! The releases that one connection retries: those that its master has not confirmed, and those
+//! that its next server may lack.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -12,15 +13,16 @@ use crate::core::{MasterSet, Ttl};
 use crate::format::token::Token;
 use crate::runtime::mutex::lock;
 
-/// How many releases are kept for a master that can't be reached. They take some 15 MiB. Further keys stay until they expire.
+/// How many releases are kept for a master that can't be reached. They take some 15 MiB. Further
+/// keys stay until they expire.
 const CAPACITY: usize = 100_000;
 
 /// Identifies a connection to its server.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ConnectionId {
-    /// The server's process. It changes at every restart.
+    /// Identifies the server instance. It changes at every restart.
     pub(crate) run_id: Arc<str>,
-    /// The connection's number in that process.
+    /// The connection's `CLIENT ID` in that server instance.
     pub(crate) client_id: i64,
 }
 
@@ -32,15 +34,19 @@ pub(crate) type Confirmations = watch::Sender<MasterSet>;
 pub(crate) struct UnconfirmedRelease {
     pub(crate) key: Arc<[u8]>,
     pub(crate) token: Token,
-    /// When the key expires by itself, if it was set without delay. `None` if the clock does not reach that far.
+    /// When the key expires by itself, if it was set without delay. `None` if that time overflows
+    /// an `Instant`.
     pub(crate) expires: Option<Instant>,
     /// The end of the key's minimum hold.
     pub(crate) keep_until: Option<Instant>,
-    /// Takes the release over if this connection's runtime ends.
+    /// Another connection to the same master, which retries the release if this connection's
+    /// runtime ends.
     pub(crate) successor: Option<Arc<dyn Master>>,
-    /// The connection that it was taken over from. A `SET` may still be on its way there, so it is killed first (S7).
+    /// The ended connection from which this release was inherited. A `SET` may still be in flight
+    /// on it, so it is killed before the release is sent (S7).
     pub(crate) kill_first: Option<ConnectionId>,
-    /// Set if a shutdown waits for this release: the master's number, and the set that a confirmation adds it to.
+    /// Set if a shutdown waits for this release: the master's number, and the set that a
+    /// confirmation adds it to.
     pub(crate) awaited: Option<(usize, Confirmations)>,
 }
 
@@ -62,7 +68,8 @@ impl UnconfirmedRelease {
         }
     }
 
-    /// The command to send: one that leaves the rest of the minimum hold, or else `release`.
+    /// The command for a retry: `KeepFor` with the rest of the minimum hold if any is left, and
+    /// otherwise `release`.
     pub(crate) fn command(&self, release: Action) -> Arc<Command> {
         let left = self
             .keep_until
@@ -81,7 +88,7 @@ impl UnconfirmedRelease {
         self.expires.is_some_and(|expires| expires <= now)
     }
 
-    fn pass_on(mut self, ended: Option<ConnectionId>) {
+    fn hand_to_successor(mut self, ended: Option<ConnectionId>) {
         if let Some(successor) = self.successor.take() {
             self.kill_first = ended;
             successor.retry_release(self);
@@ -91,19 +98,20 @@ impl UnconfirmedRelease {
 
 /// The releases that one master has not confirmed, oldest first.
 ///
-/// They are kept for as long as the master can't be reached, whatever their age: a stopped server executes a buffered `SET`
-/// when it goes on, and the key lives for its TTL from then.
+/// They are kept for as long as the master can't be reached, whatever their age: a stopped server
+/// executes a buffered `SET` when it goes on, and the key lives for its TTL from then.
 pub(crate) struct UnconfirmedReleases {
     address: Arc<str>,
-    list: Mutex<List>,
-    /// There are releases to send now. Those that a server has rejected wait for the periodic retry.
+    list: Mutex<ReleaseList>,
+    /// Notified when there are releases to send at once. Releases that the server has rejected wait
+    /// for the periodic retry.
     pub(crate) due: Notify,
 }
 
 #[derive(Default)]
-struct List {
+struct ReleaseList {
     releases: Vec<UnconfirmedRelease>,
-    /// Releases were dropped, and that was logged, since the list was last empty.
+    /// Whether an overflow was logged since the list was last empty.
     has_overflowed: bool,
     /// `Some` after the link's tasks have ended, with its last connection if it had one.
     closed: Option<Option<ConnectionId>>,
@@ -122,14 +130,16 @@ impl UnconfirmedReleases {
         let mut list = lock(&self.list);
         if let Some(ended) = list.closed.clone() {
             drop(list);
-            release.pass_on(ended);
+            release.hand_to_successor(ended);
         } else if list.releases.len() < CAPACITY {
             list.releases.push(release);
-            // A server that rejects them all must not be sent the whole list for each new one.
+            // Notify only for the first entry. Otherwise a server that rejects every release would
+            // be sent the whole list for each new one.
             if list.releases.len() == 1 {
                 self.due.notify_one();
             }
-        } else if !mem::replace(&mut list.has_overflowed, true) {
+        } else if !list.has_overflowed {
+            list.has_overflowed = true;
             drop(list);
             tracing::warn!(
                 master = %self.address,
@@ -143,9 +153,11 @@ impl UnconfirmedReleases {
         lock(&self.list).releases.clone()
     }
 
-    /// Removes the settled ones among those that [`all`](Self::all) returned. Others may have been added since.
+    /// Removes the releases that need no further retry. `are_settled` has a flag for each release
+    /// that [`all`](Self::all) returned; releases added since then stay.
     pub(crate) fn remove(&self, are_settled: &[bool]) {
-        let (mut list, mut each) = (lock(&self.list), are_settled.iter());
+        let mut list = lock(&self.list);
+        let mut each = are_settled.iter();
         list.releases.retain(|_| each.next() != Some(&true));
         if list.releases.is_empty() {
             list.has_overflowed = false;
@@ -156,39 +168,45 @@ impl UnconfirmedReleases {
 
     /// Whether all their keys have expired by themselves.
     pub(crate) fn are_expired(&self) -> bool {
-        let (list, now) = (lock(&self.list), Instant::now());
+        let list = lock(&self.list);
+        let now = Instant::now();
         list.releases.iter().all(|release| release.is_expired(now))
     }
 
-    /// Nobody retries them here any more. These and later releases go to their successors, which first kill the `last` connection.
+    /// Ends the retries on this connection. Current and later releases go to their successors,
+    /// which first kill the `last` connection.
     pub(crate) fn close(&self, last: Option<ConnectionId>) {
         let mut list = lock(&self.list);
         list.closed = Some(last.clone());
         let releases = mem::take(&mut list.releases);
         drop(list);
         for release in releases {
-            release.pass_on(last.clone());
+            release.hand_to_successor(last.clone());
         }
     }
 }
 
-/// The releases whose keys would not have expired yet, oldest first. A server that takes over may have such a key and lack its
-/// release. Only a client with `max_pause` keeps them, because a full quarantine outlasts the keys.
+/// The releases whose keys would not have expired yet, oldest first. A server that takes over may
+/// have such a key and lack its release. Only a client with `max_pause` keeps them, because a full
+/// quarantine outlasts the keys.
 #[derive(Default)]
 pub(crate) struct RecentReleases(Mutex<VecDeque<UnconfirmedRelease>>);
 
 impl RecentReleases {
     pub(crate) fn push(&self, release: UnconfirmedRelease) {
-        let (mut all, now) = (lock(&self.0), Instant::now());
+        let mut all = lock(&self.0);
+        let now = Instant::now();
         while all.len() >= CAPACITY || all.front().is_some_and(|oldest| oldest.is_expired(now)) {
             all.pop_front();
         }
         all.push_back(release);
     }
 
-    /// Adds all to the unconfirmed releases. They also stay here, because the next server may be replaced too.
+    /// Queues all unexpired releases to be sent again. They also stay in this list, because the new
+    /// server may be replaced too.
     pub(crate) fn repeat(&self, unconfirmed: &UnconfirmedReleases) {
-        let (mut all, now) = (lock(&self.0), Instant::now());
+        let mut all = lock(&self.0);
+        let now = Instant::now();
         all.retain(|release| !release.is_expired(now));
         for release in all.iter() {
             unconfirmed.push(release.clone());

@@ -1,8 +1,8 @@
-//! The thread that reports what no event does: the age of locks, the state of the masters, and the
-//! zeros for a recorder that is installed late.
+//! The thread that periodically updates the gauges for the age of locks and the state of the
+//! masters. It also registers all series with a recorder that is installed late.
 //!
-//! It is no task of the library's runtime, because programs fork after `build()`, and a runtime
-//! would leave their children with tokio's shared signal pipe.
+//! It is a plain thread and not a tokio task, because programs fork after `build()`. If a runtime
+//! had started by then, their children would share tokio's signal pipe.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Once, Weak, mpsc};
@@ -11,24 +11,25 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::PerProcess;
-use crate::timing::SAMPLE_INTERVAL;
+use crate::settings::timing::SAMPLE_INTERVAL;
 
 /// The state of all `Redlock`s of the process.
 #[derive(Default, PartialEq)]
 pub(crate) struct Sample {
     pub(crate) oldest_lock: Duration,
     pub(crate) lacks_quorum: bool,
-    /// By address. A quarantine does not count, because it ends by itself.
+    /// Whether each master is down, by address. A quarantine does not count, because it ends by
+    /// itself.
     pub(crate) masters_down: BTreeMap<Arc<str>, bool>,
 }
 
-/// A lock, or a set of connections.
+/// Something that contributes to the sampled gauges: a lock, or a set of connections.
 pub(crate) trait Sampled: Send + Sync {
     fn add_to(&self, sample: &mut Sample);
 }
 
 pub(crate) struct Sampler {
-    /// Since the Unix epoch.
+    /// When this process began to count, as time since the Unix epoch.
     pub(super) started_at: Duration,
     thread: Once,
     sources: Mutex<Vec<Weak<dyn Sampled>>>,
@@ -50,7 +51,8 @@ impl Sampler {
     /// Samples `source` until it is dropped.
     pub(crate) fn add(&self, source: &Arc<impl Sampled + 'static>) {
         let mut sources = lock(&self.sources);
-        // A dead entry keeps its allocation, and there can be very many in a second.
+        // Prune before the vector grows. Each dead `Weak` keeps its allocation, and very many locks
+        // can end between two samples.
         if sources.len() == sources.capacity() {
             sources.retain(|source| source.strong_count() > 0);
             let alive = sources.len();
@@ -60,13 +62,14 @@ impl Sampler {
         sources.push(Arc::downgrade(source) as Weak<dyn Sampled>);
     }
 
-    /// A fork copies the locks that other threads hold, such as a recorder's. So this waits until
-    /// the thread is idle, and the thread calls a recorder only when something has changed.
+    /// Starts the thread, and waits for its first report. If the program forked while the thread
+    /// held a recorder's mutex, that mutex would stay locked in the child. For the same reason, the
+    /// thread calls a recorder only when something has changed.
     fn start(&'static self) {
         let (starting, started) = mpsc::channel::<()>();
         let thread = thread::Builder::new().name("redquorum-metrics".into());
         let spawned = thread.spawn(move || {
-            let mut reported = Reported::default();
+            let mut reported = LastReport::default();
             self.report(&mut reported);
             drop(starting);
             loop {
@@ -80,22 +83,22 @@ impl Sampler {
         }
     }
 
-    fn report(&self, reported: &mut Reported) {
+    fn report(&self, reported: &mut LastReport) {
         let mut sample = self.sample();
-        // A series can't be removed, so that of a master that nobody uses any more returns to 0.
+        // A series can't be removed, so report 0 for a master that is no longer in use.
         for master in reported.sample.masters_down.keys() {
             sample.masters_down.entry(master.clone()).or_default();
         }
         let recorders = super::recorder_addresses();
         let has_new_recorder = recorders != reported.recorders;
         if has_new_recorder || sample != reported.sample {
-            super::set_sampled(&sample);
+            super::set_sampled_gauges(&sample);
         }
         if has_new_recorder {
-            super::set_all_connected();
+            super::set_connected_gauges();
             super::register(self.started_at);
         }
-        *reported = Reported { recorders, sample };
+        *reported = LastReport { recorders, sample };
     }
 
     fn sample(&self) -> Sample {
@@ -112,7 +115,7 @@ impl Sampler {
 }
 
 #[derive(Default)]
-struct Reported {
+struct LastReport {
     recorders: (usize, usize),
     sample: Sample,
 }

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::timing::LEADER_POLL;
+use crate::settings::timing::LEADER_POLL;
 use crate::{
     Fenced, FencedGuard, Guard, HoldError, Holder, Inspection, LeaseHandle, LockError, Redlock,
     ReleaseError, Released, Request, Wait,
 };
 
 impl Redlock {
-    /// The election with this name. The leader is the holder of the [lock](Self::lock) of that name, and
-    /// observers know it by its [label](crate::Builder::owner). Nothing is sent yet.
+    /// The election with this name. The leader is the holder of the [lock](Self::lock) of that
+    /// name, and observers know it by its [label](crate::Builder::owner). Nothing is sent yet.
     #[doc(alias = "leader")]
     pub fn election(&self, name: impl AsRef<[u8]>) -> Election {
         let mut retry = self.coordinator.settings.retry;
@@ -29,38 +29,43 @@ impl Redlock {
     }
 }
 
-/// Elects one leader among any number of candidates; see [`Redlock::election`]. A worker usually needs only [`repeat`](Self::repeat).
+/// Elects one leader among any number of candidates; see [`Redlock::election`]. A worker usually
+/// needs only [`repeat`](Self::repeat).
 ///
-/// The builder's limits on waiting, attempts and `max_hold` don't apply. All futures must be polled in a tokio runtime.
+/// The builder's limits on waiting, attempts and `max_hold` don't apply. All futures must be polled
+/// in a tokio runtime.
 #[derive(Clone, Debug)]
 #[must_use = "an election does nothing until you campaign or watch"]
 pub struct Election {
     redlock: Redlock,
     request: Request<Fenced>,
-    /// [`Duration::MAX`] if none is needed.
+    /// The leader's heartbeat timeout, or [`Duration::MAX`] if it needs no heartbeat.
     heartbeat: Duration,
 }
 
 impl Election {
-    /// How long a dead leader blocks its successor. The default is the builder's, plus the margin of
-    /// [`survive_failover`](crate::Builder::survive_failover); see [`Request::ttl`].
+    /// How long a dead leader blocks its successor. The default is the builder's, plus the margin
+    /// of [`survive_failover`](crate::Builder::survive_failover); see [`Request::ttl`].
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.request = self.request.ttl(ttl);
         self
     }
 
-    /// Keeps the leadership only while the leader calls [`beat`](Guard::beat) at least once per `timeout`; see
-    /// [`Request::heartbeat`]. Without it, a leader that hangs leads for as long as its process lives.
+    /// Keeps the leadership only while the leader calls [`beat`](Guard::beat) at least once per
+    /// `timeout`; see [`Request::heartbeat`]. Without it, a leader that hangs leads for as long as
+    /// its process lives.
     pub fn heartbeat(mut self, timeout: Duration) -> Self {
         self.request = self.request.heartbeat(timeout);
         self.heartbeat = timeout;
         self
     }
 
-    /// Runs `step` again and again whenever this candidate leads, until a [drain](Redlock::drain) or [shutdown](Redlock::shutdown).
+    /// Runs `step` again and again whenever this candidate leads, until a [drain](Redlock::drain)
+    /// or [shutdown](Redlock::shutdown).
     ///
-    /// The first step of a term starts at once, and each further one `pause` after the last has ended. A step may take longer than
-    /// the TTL. The term is the handle's [`fencing_token`](LeaseHandle::fencing_token). Let an async closure borrow what it needs,
+    /// The first step of a term starts at once, and each further one `pause` after the last has
+    /// ended. A step may take longer than the TTL. The term is the handle's
+    /// [`fencing_token`](LeaseHandle::fencing_token). Let an async closure borrow what it needs,
     /// without `move`, and keep what it changes in a mutex or an atomic.
     ///
     /// | event | result |
@@ -70,9 +75,10 @@ impl Election {
     /// | a drain begins | no step starts. A running one may finish within the drain's limit. Then it resigns, and returns `Ok` |
     /// | a shutdown begins, or the drain nears its limit | the step is dropped, and it returns `Ok`. The drain reports that as its error |
     ///
-    /// A step handles its own errors, so that none ends the worker. Code between two awaits can't be stopped, so call
-    /// [`reserve`](LeaseHandle::reserve) before a write. With a [`heartbeat`](Self::heartbeat), this beats at the start of each step
-    /// and during the pause; a step that can take longer than the timeout must [`beat`](LeaseHandle::beat) itself.
+    /// A step handles its own errors, so that none ends the worker. Code between two awaits can't
+    /// be stopped, so call [`reserve`](LeaseHandle::reserve) before a write. With a
+    /// [`heartbeat`](Self::heartbeat), this beats at the start of each step and during the pause; a
+    /// step that can take longer than the timeout must [`beat`](LeaseHandle::beat) itself.
     ///
     /// # Errors
     ///
@@ -80,8 +86,9 @@ impl Election {
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future stops the step halfway, and resigns. To let the step finish, keep polling the future during a drain.
-    /// A whole term is one section, so dropping it between two steps is reported too.
+    /// Dropping the future stops the step halfway, and resigns. To let the step finish, keep
+    /// polling the future during a drain. A whole term is one section, so dropping it between two
+    /// steps is reported too.
     // With `AsyncFnMut`, the compiler can't prove the future `Send` if the step borrows anything.
     pub async fn repeat<F, S>(&self, pause: Duration, mut step: F) -> Result<(), LockError>
     where
@@ -92,7 +99,8 @@ impl Election {
         while !closing.is_cancelled() {
             let step = &mut step;
             let term = self.lead(|lease| async move {
-                // A step that blocks its thread can return after the loss, before `lead` has had a chance to notice.
+                // A step that blocks its thread can return after the loss, before `lead` has had a
+                // chance to notice.
                 while lease.loss().is_none() && !closing.is_cancelled() {
                     lease.beat();
                     step(lease.clone()).await;
@@ -104,7 +112,8 @@ impl Election {
             match term.await {
                 Err(HoldError::Lock(LockError::Shutdown)) => break,
                 Err(HoldError::Lock(error)) => return Err(error),
-                // No error is returned: the lease has logged any loss, and a drain reports any step that it dropped.
+                // No error is returned: the lease has logged any loss, and a drain reports any step
+                // that it dropped.
                 _ => {}
             }
         }
@@ -126,8 +135,9 @@ impl Election {
         }
     }
 
-    /// Waits until this candidate leads, however long others lead or the masters are down. A [`Leadership`] does not stop your
-    /// code when it is lost, as [`repeat`](Self::repeat) and [`lead`](Self::lead) do.
+    /// Waits until this candidate leads, however long others lead or the masters are down. A
+    /// [`Leadership`] does not stop your code when it is lost, as [`repeat`](Self::repeat) and
+    /// [`lead`](Self::lead) do.
     ///
     /// # Errors
     ///
@@ -140,11 +150,12 @@ impl Election {
         self.request.clone().await.map(Leadership)
     }
 
-    /// Campaigns, runs `work` as the leader, then resigns. If the leadership is lost, `work` is dropped.
-    /// The term is the handle's [`fencing_token`](LeaseHandle::fencing_token).
+    /// Campaigns, runs `work` as the leader, then resigns. If the leadership is lost, `work` is
+    /// dropped. The term is the handle's [`fencing_token`](LeaseHandle::fencing_token).
     ///
-    /// A [drain](Redlock::drain) lets `work` go on, so that it can finish its current step. It should then return: watch
-    /// [`shutting_down`](Redlock::shutting_down). Otherwise it leads until the drain drops it near its limit.
+    /// A [drain](Redlock::drain) lets `work` go on, so that it can finish its current step. It
+    /// should then return: watch [`shutting_down`](Redlock::shutting_down). Otherwise it leads
+    /// until the drain drops it near its limit.
     ///
     /// # Errors
     ///
@@ -157,8 +168,8 @@ impl Election {
         self.request.clone().hold(work).await
     }
 
-    /// The current leader; `None` if no quorum of voting masters names one. Use it for routing and display. Only a
-    /// valid [`Leadership`] entitles a process to act as the leader.
+    /// The current leader; `None` if no quorum of voting masters names one. Use it for routing and
+    /// display. Only a valid [`Leadership`] entitles a process to act as the leader.
     ///
     /// # Cancel safety
     ///
@@ -187,18 +198,21 @@ fn leader(inspection: Inspection) -> Option<Holder> {
     }
 }
 
-/// The leader's [`Guard`]. Stop leading when it is [`expiring`](Guard::expiring), or at the latest when it is [`lost`](Guard::lost).
+/// The leader's [`Guard`]. Stop leading when it is [`expiring`](Guard::expiring), or at the latest
+/// when it is [`lost`](Guard::lost).
 #[derive(Debug)]
 #[must_use = "dropping the leadership resigns"]
 pub struct Leadership(FencedGuard);
 
 impl Leadership {
-    /// A number that is greater for each later leader: the [fencing token](FencedGuard::fencing_token).
+    /// A number that is greater for each later leader: the [fencing
+    /// token](FencedGuard::fencing_token).
     pub fn term(&self) -> u64 {
         self.0.fencing_token()
     }
 
-    /// Steps down, and wakes the next candidate. A process that campaigns again at once may be re-elected.
+    /// Steps down, and wakes the next candidate. A process that campaigns again at once may be
+    /// re-elected.
     ///
     /// # Errors
     ///
@@ -232,14 +246,15 @@ impl Deref for Leadership {
 #[derive(Debug)]
 pub struct LeaderWatch {
     election: Election,
-    /// The leader's token in the last result. The outer `None` means that there has been no result yet.
+    /// The leader's token in the last result. The outer `None` means that there has been no result
+    /// yet.
     reported: Option<Option<String>>,
 }
 
 impl LeaderWatch {
-    /// Returns the [leader](Election::leader): at once on the first call, and then whenever it differs from
-    /// the last result. It polls every 250 ms, so it can miss a shorter term. While no quorum can say who leads, as during
-    /// a restart and its quarantine, the last result stands.
+    /// Returns the [leader](Election::leader): at once on the first call, and then whenever it
+    /// differs from the last result. It polls every 250 ms, so it can miss a shorter term. While no
+    /// quorum can say who leads, as during a restart and its quarantine, the last result stands.
     ///
     /// # Cancel safety
     ///

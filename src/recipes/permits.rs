@@ -1,10 +1,12 @@
 //! Several permits of a semaphore in one request: all or none.
 //!
-//! Requests that each hold some of the permits that they need could deadlock. So a request holds the semaphore's *turnstile*,
-//! an ordinary lock, while it collects its permits. Only that request has a partial set; every other holder has all it
-//! needs. The turnstile ensures progress, not safety: each permit is still a lock of its own (S18).
+//! Requests that each hold some of the permits that they need could deadlock. So a request holds
+//! the semaphore's *turnstile*, an ordinary lock, while it collects its permits. Only that request
+//! has a partial set; every other holder has all it needs. The turnstile ensures progress, not
+//! safety: each permit is still a lock of its own (S18).
 //!
-//! The request's own future extends the permits collected so far. If it is no longer polled, it blocks others for one TTL at most.
+//! The request's own future extends the permits collected so far. If it is no longer polled, it
+//! blocks others for one TTL at most.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -18,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::api::guard::Guard;
 use crate::api::kind::{Kind, sealed};
-use crate::api::permit::{check_count, semaphore};
+use crate::api::permit::{check_permit_count, semaphore};
 use crate::api::request::Request;
 use crate::api::several::Guards;
 use crate::error::{InvalidRequest, LockError, ReleaseError};
@@ -26,12 +28,12 @@ use crate::format::permits;
 use crate::kinds::exclusive::Exclusive;
 use crate::kinds::permit::Semaphore;
 use crate::lease::LeaseState;
-use crate::lease::target::{BATCH, Target};
+use crate::lease::target::{MAX_CONCURRENT_ROUNDS, Target};
 use crate::runtime::mutex::lock;
 use crate::waiting::limits::{Failure, WaitLimits};
 use crate::waiting::{self, Contender, explain_refusal};
 
-/// Several of some permits; see [`Request::some_of`].
+/// The kind of request that asks for several permits of a semaphore; see [`Request::some_of`].
 #[derive(Clone, Copy, Debug)]
 pub struct SomeOf {
     wanted: usize,
@@ -39,17 +41,20 @@ pub struct SomeOf {
 }
 
 impl Request {
-    /// Asks for `wanted` of `permits` permits: all of them or none. They are the same permits as those of
-    /// [`one_of`](Self::one_of). All clients must use the same `permits`, which may be 1 to 1 024; `wanted` may be 1 to `permits`.
+    /// Asks for `wanted` of `permits` permits: all of them or none. They are the same permits as
+    /// those of [`one_of`](Self::one_of). All clients must use the same `permits`, which may be 1
+    /// to 1 024; `wanted` may be 1 to `permits`.
     ///
-    /// Requests for several permits take turns, so they can't deadlock. The one whose turn it is queues for each permit
-    /// beside the requests for one, and keeps those that it has until it has all, or its [wait](Self::wait) is over.
-    /// It extends them meanwhile, and replaces any that is lost. If its process dies, its turn and its permits expire.
-    /// [`try_once`](Self::try_once) succeeds if enough permits are free and it is nobody else's turn.
+    /// Requests for several permits take turns, so they can't deadlock. The one whose turn it is
+    /// queues for each permit beside the requests for one, and keeps those that it has until it has
+    /// all, or its [wait](Self::wait) is over. It extends them meanwhile, and replaces any that is
+    /// lost. If its process dies, its turn and its permits expire. [`try_once`](Self::try_once)
+    /// succeeds if enough permits are free and it is nobody else's turn.
     ///
-    /// The wait and the [attempts](Self::retry) are for the whole request. The TTL, [`min_hold`](Self::min_hold) and
-    /// [`max_hold`](Self::max_hold) count from when it has all permits. Don't ask while you hold permits of the same
-    /// resource: the request whose turn it is may be waiting for those.
+    /// The wait and the [attempts](Self::retry) are for the whole request. The TTL,
+    /// [`min_hold`](Self::min_hold) and [`max_hold`](Self::max_hold) count from when it has all
+    /// permits. Don't ask while you hold permits of the same resource: the request whose turn it is
+    /// may be waiting for those.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), Box<dyn std::error::Error>> {
@@ -62,8 +67,8 @@ impl Request {
     /// # }
     /// ```
     ///
-    /// Errors and cancel safety are those of any [request](Request). Numbers that are out of range give
-    /// [`InvalidRequest::Permits`] or [`InvalidRequest::WantedPermits`].
+    /// Errors and cancel safety are those of any [request](Request). Numbers that are out of range
+    /// give [`InvalidRequest::Permits`] or [`InvalidRequest::WantedPermits`].
     #[doc(alias("semaphore", "acquire_many"))]
     pub fn some_of(self, wanted: usize, permits: usize) -> Request<SomeOf> {
         self.of_kind(SomeOf { wanted, permits })
@@ -76,14 +81,18 @@ impl Kind for SomeOf {
     type Guard = Permits;
 
     async fn acquire(request: &Request<Self>, limits: &WaitLimits) -> Result<Permits, LockError> {
-        let collector = Collector::new(request)?;
+        let collector = PermitCollector::new(request)?;
         let acquired = match request.kind.wanted {
             // A request for one permit never has a partial set, so it needs no turnstile.
             1 => request
                 .acquire(&collector.semaphore, limits)
                 .await
                 .map(|one| vec![one]),
-            _ => limits.retry(|| collector.take_turn(limits)).await,
+            _ => {
+                limits
+                    .run_with_restarts(|| collector.collect_under_turnstile(limits))
+                    .await
+            }
         };
         acquired
             .map(Permits::new)
@@ -93,8 +102,8 @@ impl Kind for SomeOf {
 
 /// Several permits that are held. Dropping them releases them all in the background.
 ///
-/// The methods for leases and their loss are those of [`Guards`], which has the [`Guard`] of each permit in the order of
-/// the [numbers](Self::numbers).
+/// The methods for leases and their loss are those of [`Guards`], which has the [`Guard`] of each
+/// permit in the order of the [numbers](Self::numbers).
 #[must_use = "permits that are dropped are given up"]
 pub struct Permits {
     guards: Guards,
@@ -110,7 +119,8 @@ impl Permits {
         }
     }
 
-    /// The numbers of the permits, from 0, in ascending order. Nobody else has one of them as long as these are valid.
+    /// The numbers of the permits, from 0, in ascending order. Nobody else has one of them as long
+    /// as these are valid.
     pub fn numbers(&self) -> &[usize] {
         &self.numbers
     }
@@ -155,20 +165,21 @@ impl fmt::Debug for Permits {
     }
 }
 
-/// A request that has passed its checks.
-struct Collector<'a> {
+/// Acquires the permits of one validated `some_of` request.
+struct PermitCollector<'a> {
     request: &'a Request<SomeOf>,
     semaphore: Semaphore<'a>,
+    /// The lock that lets only one request at a time collect permits, which prevents deadlocks.
     turnstile: Exclusive<'a>,
 }
 
-/// The permits acquired so far. `collect` adds to them while `renew` reads them.
-type Held = Mutex<Vec<Guard>>;
+/// The permits acquired so far. `collect` adds to them while `keep_extending` reads them.
+type CollectedPermits = Mutex<Vec<Guard>>;
 
-impl<'a> Collector<'a> {
+impl<'a> PermitCollector<'a> {
     fn new(request: &'a Request<SomeOf>) -> Result<Self, LockError> {
         let SomeOf { wanted, permits } = request.kind;
-        let count = check_count(permits)?;
+        let count = check_permit_count(permits)?;
         if !(1..=permits).contains(&wanted) {
             return Err(InvalidRequest::WantedPermits { wanted, permits }.into());
         }
@@ -188,39 +199,49 @@ impl<'a> Collector<'a> {
         })
     }
 
-    /// Collects the permits under the turnstile. On failure the permits are released first, so the next request finds them free.
-    async fn take_turn(&self, limits: &WaitLimits) -> Result<Vec<Guard>, Failure> {
+    /// Collects the permits under the turnstile. On failure the permits are released first, so the
+    /// next request finds them free.
+    async fn collect_under_turnstile(&self, limits: &WaitLimits) -> Result<Vec<Guard>, Failure> {
         let turnstile = match waiting::acquire(&self.turnstile, limits).await {
             Ok(lease) => Guard::new(lease),
-            // The turnstile's holder is only the waiter ahead, so name a holder of the permits.
+            // The turnstile's holder is just another waiter, so the error names a holder of the
+            // permits instead.
             Err(error) if !limits.is_immediate() => {
                 return Err(explain_refusal(&self.semaphore, limits, error).await.into());
             }
             Err(error) => return Err(explain_refusal(&self.turnstile, limits, error).await.into()),
         };
-        let held = Held::default();
+        let held = CollectedPermits::default();
         tokio::select! {
             biased;
             collected = self.collect(&held, limits) => collected?,
-            // Another request may be collecting by now.
-            _ = turnstile.lost() => return Err(Failure::Retry(self.turnstile.target().too_late(turnstile.state()))),
-            never = self.renew(&turnstile, &held) => match never {},
+            // The turnstile is lost, so another request may be collecting permits by now. Start
+            // again.
+            _ = turnstile.lost() => {
+                let error = self.turnstile.target().refuse_as_too_late(turnstile.state());
+                return Err(Failure::Retry(error));
+            }
+            never = self.keep_extending(&turnstile, &held) => match never {},
         }
-        // The release is awaited, so that a `try_once` right after this request finds the turnstile free.
+        // The release is awaited, so that a `try_once` right after this request finds the turnstile
+        // free.
         if let Ok(Err(error)) = timeout(self.round_limit(limits), turnstile.release()).await {
             tracing::debug!(%error, "the release of a semaphore's turnstile");
         }
         let guards = mem::take(&mut *lock(&held));
         let target = &self.semaphore.target;
-        if let Some(error) = guards.iter().find_map(|one| target.used_up(one.state())) {
+        if let Some(error) = guards
+            .iter()
+            .find_map(|one| target.refuse_if_used_up(one.state()))
+        {
             return Err(Failure::Retry(error));
         }
-        self.request.keep(&guards, limits).await?;
+        self.request.apply_hold_options(&guards, limits).await?;
         Ok(guards)
     }
 
     /// Acquires permits until it has enough that are valid.
-    async fn collect(&self, held: &Held, limits: &WaitLimits) -> Result<(), LockError> {
+    async fn collect(&self, held: &CollectedPermits, limits: &WaitLimits) -> Result<(), LockError> {
         let missing = || self.request.kind.wanted - lock(held).len();
         let may_queue = !limits.is_immediate() && !limits.counts_attempts();
         let mut has_waited = false;
@@ -228,12 +249,14 @@ impl<'a> Collector<'a> {
             // A permit that looks free may have been offered to a waiter.
             let defers_to_waiters = may_queue && self.semaphore.has_waiters().await;
             if !defers_to_waiters && missing() > 1 {
-                self.take_free(held, missing(), limits).await;
+                self.try_free_permits(held, missing(), limits).await;
             }
             if missing() > 0 {
-                let won = match defers_to_waiters {
-                    true => waiting::wait(&self.semaphore, &mut None, &mut None, limits).await,
-                    false => waiting::acquire(&self.semaphore, limits).await,
+                let won = if defers_to_waiters {
+                    waiting::retry_until_acquired(&self.semaphore, &mut None, &mut None, limits)
+                        .await
+                } else {
+                    waiting::acquire(&self.semaphore, limits).await
                 };
                 match won {
                     Ok(lease) => self.add(held, lease),
@@ -242,20 +265,21 @@ impl<'a> Collector<'a> {
                 has_waited = true;
             }
             if missing() == 0 && has_waited {
-                let _ = timeout(self.round_limit(limits), self.refresh(held)).await;
+                let _ = timeout(self.round_limit(limits), self.restart_earlier_leases(held)).await;
             }
             let lost: Vec<_> = lock(held)
                 .extract_if(.., |guard| !guard.is_valid())
                 .collect();
             if let Some(guard) = lost.first() {
-                limits.count(self.semaphore.target.too_late(guard.state()))?;
+                limits.record_refusal(self.semaphore.target.refuse_as_too_late(guard.state()))?;
             }
         }
         Ok(())
     }
 
-    /// Tries up to `most` free permits at once. Refusals are not counted: the next ordinary attempt runs into the same cause.
-    async fn take_free(&self, held: &Held, most: usize, limits: &WaitLimits) {
+    /// Tries up to `most` free permits at once. Refusals don't count against the request's
+    /// attempts, because the ordinary attempt that follows meets the same cause, and counts it.
+    async fn try_free_permits(&self, held: &CollectedPermits, most: usize, limits: &WaitLimits) {
         let mut free = self.semaphore.free_permits(most, limits).await;
         free.retain(|free| {
             lock(held)
@@ -263,7 +287,7 @@ impl<'a> Collector<'a> {
                 .all(|own| number(own) != usize::from(*free))
         });
         free.truncate(most);
-        for batch in free.chunks(BATCH) {
+        for batch in free.chunks(MAX_CONCURRENT_ROUNDS) {
             let attempts = batch.iter().map(|number| async {
                 let won = self.semaphore.try_permit(*number, None, limits).await;
                 won.map(|lease| self.add(held, lease)).is_ok()
@@ -274,17 +298,19 @@ impl<'a> Collector<'a> {
         }
     }
 
-    fn add(&self, held: &Held, lease: Arc<LeaseState>) {
+    fn add(&self, held: &CollectedPermits, lease: Arc<LeaseState>) {
         lease.monitor_if_long(self.request.options.ttl);
         let guard = Guard::new(lease);
         let mut held = lock(held);
-        // The masters grant a number again only if the earlier permit is lost, which may not have been noticed yet.
+        // The masters grant a number again only if the earlier permit is lost, which may not have
+        // been noticed yet.
         held.retain(|earlier| number(earlier) != number(&guard));
         held.push(guard);
     }
 
-    /// Restarts the TTL and the minimum hold of all permits but the last. That also detects any that were lost.
-    async fn refresh(&self, held: &Held) {
+    /// Restarts the TTL and the minimum hold of all permits but the last. That also detects any
+    /// that were lost.
+    async fn restart_earlier_leases(&self, held: &CollectedPermits) {
         let mut earlier = leases(held);
         earlier.pop();
         for lease in &earlier {
@@ -297,17 +323,21 @@ impl<'a> Collector<'a> {
         limits.round_timeout(&self.semaphore.target.masters, self.request.options.ttl)
     }
 
-    async fn renew(&self, turnstile: &Guard, held: &Held) -> Infallible {
+    async fn keep_extending(&self, turnstile: &Guard, held: &CollectedPermits) -> Infallible {
+        let turnstile_lease = || vec![turnstile.state().clone()];
         tokio::select! {
             biased;
-            never = renew(self.turnstile.target(), || vec![turnstile.state().clone()]) => never,
-            never = renew(&self.semaphore.target, || leases(held)) => never,
+            never = keep_extending(self.turnstile.target(), turnstile_lease) => never,
+            never = keep_extending(&self.semaphore.target, || leases(held)) => never,
         }
     }
 }
 
 /// Extends each lease when a quarter of it is over.
-async fn renew(target: &Target<'_>, leases: impl Fn() -> Vec<Arc<LeaseState>>) -> Infallible {
+async fn keep_extending(
+    target: &Target<'_>,
+    leases: impl Fn() -> Vec<Arc<LeaseState>>,
+) -> Infallible {
     let window = target.terms.window();
     loop {
         sleep((window / 8).max(Duration::from_millis(1))).await;
@@ -317,7 +347,7 @@ async fn renew(target: &Target<'_>, leases: impl Fn() -> Vec<Arc<LeaseState>>) -
     }
 }
 
-fn leases(held: &Held) -> Vec<Arc<LeaseState>> {
+fn leases(held: &CollectedPermits) -> Vec<Arc<LeaseState>> {
     lock(held).iter().map(Guard::state).cloned().collect()
 }
 

@@ -5,12 +5,13 @@ use std::time::Duration;
 /// What is due at an alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Alarm {
-    /// Report the fast masters that have not replied. A slow master lengthens the short timeout, which must not hide their dead
-    /// connections.
+    /// Report the fast masters that have not replied. A slow master lengthens the short timeout,
+    /// which must not hide their dead connections.
     FastMastersLate,
     /// Ask the masters that were skipped, so that they get half of the limit.
     Halfway,
-    /// Report all masters that have not replied, and ask those that were skipped. From now on a split vote can be final.
+    /// Report all masters that have not replied, and ask those that were skipped. From now on a
+    /// split vote can be final.
     ShortTimeout,
     /// Give up.
     Limit,
@@ -29,7 +30,9 @@ pub(super) struct Timeouts {
 impl Timeouts {
     /// The alarms in order, each with its time from the start of the round.
     pub(super) fn alarms(self, has_skipped: bool) -> impl Iterator<Item = (Alarm, Duration)> {
-        let (shortest, short, limit) = (self.shortest, self.short.min(self.limit), self.limit);
+        let shortest = self.shortest;
+        let short = self.short.min(self.limit);
+        let limit = self.limit;
         // Whole milliseconds, because timers round up.
         let half = Duration::from_millis((limit / 2).as_millis() as u64);
         let alarms = [

@@ -9,15 +9,15 @@ use crate::coordinator::{Coordinator, Masters};
 use crate::core::record::{LockRecord, Via};
 use crate::core::{Lease, MasterSet, Moment, Refusal, Terms, Ttl, fnv1a};
 use crate::error::LockError;
+use crate::error::report::RoundReport;
 use crate::format::token::Token;
 use crate::master::{Action, Command};
-use crate::report::RoundReport;
 use crate::round::place::Place;
 use crate::round::replies::Replies;
 use crate::runtime::mutex::lock;
 
-/// One attempt to acquire a lock, and the lock if the attempt wins. Unless it was released, dropping it
-/// [releases](super::release) it on all masters in the background (S6, S17).
+/// One attempt to acquire a lock, and the lock if the attempt wins. Unless it was released,
+/// dropping it [releases](super::release) it on all masters in the background (S6, S17).
 pub(crate) struct Claim {
     pub(crate) coordinator: Arc<Coordinator>,
     /// The connections over which it was requested.
@@ -32,7 +32,8 @@ pub(crate) struct Claim {
     sent: Mutex<Sent>,
 }
 
-/// What was sent for the token. Commands that write the key are sent only while this is locked, so none follows the release (S12).
+/// What was sent for the token. Commands that write the key are sent only while this is locked, so
+/// none follows the release (S12).
 pub(super) struct Sent {
     /// The replies to the request.
     pub(super) takes: Replies,
@@ -65,30 +66,23 @@ fn key_life(take: Action) -> Ttl {
 }
 
 impl Claim {
-    /// Asks all masters for the key, with a fresh token (S4).
-    pub(crate) fn send(
+    /// Takes over the duty to release the key that `command` sets. `takes` collects its replies.
+    pub(crate) fn new(
         coordinator: &Arc<Coordinator>,
-        masters: &Arc<Masters>,
-        key: Arc<[u8]>,
-        take: Action,
+        command: &Command,
+        takes: Replies,
         has_margin: bool,
     ) -> Box<Self> {
-        let is_shared = matches!(take, Action::TakeShared(..));
-        let token = Token::fresh(masters.name, masters.settings.owner.as_deref(), is_shared);
-        let command = Command::outliving(
-            take.ttl().filter(|_| has_margin),
-            take,
-            key.clone(),
-            token.clone(),
-        );
-        let takes = Replies::send(masters, &command);
-        let (count, ttl) = (masters.all.len(), take.ttl().expect("a request has a TTL"));
+        let take = command.action;
+        let masters = takes.masters();
+        let count = masters.all.len();
+        let ttl = take.ttl().expect("a request has a TTL");
         let record = LockRecord::new(count, takes.started(), ttl, key_life(take), has_margin);
         Box::new(Self {
             coordinator: coordinator.clone(),
             masters: masters.clone(),
-            key,
-            token,
+            key: command.key.clone(),
+            token: command.token.clone(),
             take,
             has_margin,
             fence: None,
@@ -110,9 +104,10 @@ impl Claim {
     }
 
     pub(super) fn via(&self, masters: &Arc<Masters>) -> Via {
-        match Arc::ptr_eq(masters, &self.masters) {
-            true => Via::Own,
-            false => Via::Background,
+        if Arc::ptr_eq(masters, &self.masters) {
+            Via::Own
+        } else {
+            Via::Background
         }
     }
 
@@ -136,7 +131,7 @@ impl Claim {
 
     /// A command that sets or extends the key for a lease with this TTL.
     pub(super) fn write(&self, action: Action, lease: Ttl) -> Arc<Command> {
-        Command::outliving(
+        Command::with_failover_margin(
             self.has_margin.then_some(lease),
             action,
             self.key.clone(),
@@ -144,7 +139,8 @@ impl Claim {
         )
     }
 
-    /// Sets the minimum hold: the key stays for `least` from the request, even if the lock is released earlier.
+    /// Sets the minimum hold: the key stays for `least` from the request, even if the lock is
+    /// released earlier.
     pub(crate) fn keep_taken_for(&self, least: Duration) {
         self.sent().record.set_min_hold(least);
     }
@@ -169,14 +165,15 @@ impl Claim {
         &mut self.sent_mut().takes
     }
 
-    /// Retries on the masters that refused or were skipped, in the same round and with the same token.
+    /// Retries on the masters that refused or were skipped, in the same round and with the same
+    /// token.
     pub(crate) fn ask_again(&mut self) {
         let command = self.write(self.take, self.ttl());
         let takes = self.takes();
         takes.ask_again(takes.refused().union(takes.unasked()), &command);
     }
 
-    /// Asks the masters that have the key to raise its fencing counter to `count`.
+    /// Asks all masters to raise the fencing counter to `count`. Only those that have the token do.
     pub(crate) fn raise(&self, count: u64, life: Ttl) -> Replies {
         let command = self.command(Action::Raise { count, life });
         Replies::send(&self.masters, &command)
@@ -195,7 +192,8 @@ impl Claim {
         self.take.ttl().expect("a request has a TTL")
     }
 
-    /// Asks some of the masters whether they still have the token, over any connections. They then report changes of the key.
+    /// Asks some of the masters whether they still have the token, over any connections. They then
+    /// report changes of the key.
     pub(crate) fn check(&self, masters: &Arc<Masters>, some: MasterSet) -> Replies {
         let command = self.command(Action::Check);
         Replies::send_to(some, masters, &command)
@@ -208,15 +206,16 @@ impl Claim {
 
     /// The connections of the request, or the background connections if their runtime has ended.
     pub(crate) fn live_masters(&self) -> Arc<Masters> {
-        match self.masters.have_ended() {
-            true => self.background_masters(),
-            false => self.masters.clone(),
+        if self.masters.have_ended() {
+            self.background_masters()
+        } else {
+            self.masters.clone()
         }
     }
 
     /// Keeps the holder's place until the release.
     pub(crate) fn keep_place(&self, place: Place, lease: Lease) {
-        place.mark_held(lease);
+        place.become_holder(lease);
         self.sent().place = Some(place);
     }
 
@@ -242,7 +241,7 @@ impl Claim {
     ) -> LockError {
         let mut sent = self.sent();
         sent.record.record_refusal(refusal);
-        report.attempt = fnv1a(self.token.as_str().as_bytes());
+        report.token_hash = fnv1a(self.token.as_str().as_bytes());
         sent.takes.error(refusal, report, resource, terms)
     }
 
@@ -262,7 +261,8 @@ mod tests {
     use super::*;
     use crate::{MemoryMaster, Redlock};
 
-    /// A guard or a monitor may be about to send a command for the token when another thread releases it.
+    /// A guard or a monitor may be about to send a command for the token when another thread
+    /// releases it.
     #[tokio::test(start_paused = true)]
     async fn s09_s12_nothing_but_a_release_is_sent_after_a_release() {
         let masters = [1, 2, 3].map(|n| MemoryMaster::new(format!("m{n}")));
@@ -270,13 +270,10 @@ mod tests {
         let ttl = Ttl::new(Duration::from_secs(10)).unwrap();
         let key = b"a".as_slice().into();
         let live_masters = redlock.coordinator.masters(&Handle::current());
-        let claim = Claim::send(
-            &redlock.coordinator,
-            &live_masters,
-            key,
-            Action::Take(ttl),
-            false,
-        );
+        let token = Token::fresh(live_masters.name, None, false);
+        let command = Command::new(Action::Take(ttl), key, token);
+        let replies = Replies::send(&live_masters, &command);
+        let claim = Claim::new(&redlock.coordinator, &command, replies, false);
         let terms = live_masters.settings.terms(ttl.as_duration()).unwrap();
         let old = terms.lease(live_masters.clock.now());
         assert!(claim.extend(&live_masters, terms, old).is_some());

@@ -21,7 +21,8 @@ pub(crate) struct Cleanup {
 }
 
 impl Cleanup {
-    /// The release is sent after the claim's commands, on the same connections. `ttl` is the longest that the value can live.
+    /// The release is sent after the claim's commands, on the same connections. `ttl` is the
+    /// longest that the value can live.
     pub(crate) fn new(claim: &Claim, key: &Arc<[u8]>, value: Token, ttl: Ttl) -> Self {
         Self {
             coordinator: claim.coordinator.clone(),
@@ -43,7 +44,8 @@ impl Drop for Cleanup {
             return;
         };
         let command = Command::new(Action::Release, self.key.clone(), value);
-        let (masters, ttl) = (&self.masters, self.ttl);
+        let masters = &self.masters;
+        let ttl = self.ttl;
         let pending = PendingRelease::of_value(masters.every(), ttl);
         drop(Release::send(
             &self.coordinator,

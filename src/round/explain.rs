@@ -1,4 +1,5 @@
-//! Builds the error for a refusal, and reads the key to find the cause: `SET NX` shows only that the key exists.
+//! Builds the error for a refusal, and reads the key to find the cause: `SET NX` shows only that
+//! the key exists.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +10,12 @@ use super::read::{Reading, Verdict, View};
 use super::replies::Replies;
 use crate::coordinator::Masters;
 use crate::core::{Refusal, Terms, Ttl, Vote, fnv1a};
+use crate::error::report::{QuarantineNote, RoundReport};
 use crate::error::{LockError, as_text};
 use crate::format::value::Value;
 use crate::master::Fault;
 use crate::master::read::Query;
-use crate::report::{QuarantineNote, RoundReport};
-use crate::timing::{PAGE_TIMEOUT, POLL_INTERVAL};
+use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, POLL_INTERVAL};
 
 impl Replies {
     pub(crate) fn error(
@@ -74,9 +75,9 @@ impl Replies {
     }
 }
 
-/// Turns `Taken` into `NotALock` if all `keys` hold an application's data: a lock has one key, a semaphore one for each permit.
-/// Otherwise it records a foreign value, and with `wants_label` the holder's label. If the masters can't be read within `limit`, the
-/// error is returned unchanged.
+/// Turns `Taken` into `NotALock` if all `keys` hold an application's data: a lock has one key, a
+/// semaphore one for each permit. Otherwise it records a foreign value, and with `wants_label` the
+/// holder's label. If the masters can't be read within `limit`, the error is returned unchanged.
 pub(crate) async fn explain(
     masters: &Masters,
     keys: &[Arc<[u8]>],
@@ -103,7 +104,8 @@ pub(crate) async fn explain(
         return error;
     };
     *holder = seen_while_waiting.as_deref().map(str::to_owned);
-    // Keys that are known to be locks are cached. A read after every refusal would cost two thirds of the throughput of `try_once`.
+    // Keys that are known to be locks are cached. A read after every refusal would cost two thirds
+    // of the throughput of `try_once`.
     if report.is_outdated || !wants_label && masters.known_locks.get(hash, POLL_INTERVAL).is_some()
     {
         return error;
@@ -114,9 +116,10 @@ pub(crate) async fn explain(
         voting_on: None,
         timeout: limit,
     };
-    let deadline = Instant::now() + query.timeout.min(PAGE_TIMEOUT);
+    let deadline = Instant::now() + query.timeout.min(ADMIN_COMMAND_TIMEOUT);
     if !wants_label {
-        // The key is nearly always a lock, so first read one key, and only on the masters that refused.
+        // The key is nearly always a lock, so first read one key, and only on the masters that
+        // refused.
         let refusers = masters.select(|master| report.masters()[master].vote == Some(Vote::No));
         let mut sample = Reading::new(
             masters,
@@ -138,7 +141,8 @@ pub(crate) async fn explain(
     // A master that is still connecting must not hold up the error.
     let _ = timeout_at(deadline, reading.decide(Reading::is_decided)).await;
     if reading.views().all(|view| view.verdict() == Verdict::Data) {
-        let (resource, report) = (resource.clone(), report.clone());
+        let resource = resource.clone();
+        let report = report.clone();
         return LockError::NotALock { resource, report };
     }
     report.met_foreign_value = reading.views().all(|view| {

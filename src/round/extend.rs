@@ -10,11 +10,13 @@ use crate::core::record::Extension;
 use crate::core::{Lease, MasterSet, Terms};
 use crate::master::{Action, Command};
 
-/// The replies to the `SET NX` that precedes an extension, if one was needed. Dropping them cancels the `SET`s still queued.
+/// The replies to the `SET NX` that precedes an extension, if one was needed. Dropping them cancels
+/// the `SET`s still queued.
 pub(crate) type Sets = Option<Replies>;
 
 impl Claim {
-    /// Asks all masters to extend the lease `old`, over any connections. `None` if it is over, or was released.
+    /// Asks all masters to extend the lease `old`, over any connections. `None` if it is over, or
+    /// was released.
     pub(crate) fn extend(
         &self,
         masters: &Arc<Masters>,
@@ -24,7 +26,8 @@ impl Claim {
         if masters.is_forked() {
             return None;
         }
-        let (mut sent, now) = (self.sent(), masters.clock.now());
+        let mut sent = self.sent();
+        let now = masters.clock.now();
         let extension = sent.record().extend(&**masters, now, terms, old)?;
         let set = || self.write(Action::Restore(extension.set_life), terms.ttl());
         let sets = self.send_sets(&mut sent, masters, extension.set_first, set);
@@ -39,7 +42,8 @@ impl Claim {
 
     /// Asks all masters to keep the key for a minimum hold. `None` if that needs no command.
     pub(crate) fn lengthen(&self, min_hold: Duration) -> Option<(Sets, Replies)> {
-        let (mut sent, masters) = (self.sent(), &self.masters);
+        let mut sent = self.sent();
+        let masters = &self.masters;
         let plan = sent.record().lengthen(masters.clock.now(), min_hold)?;
         let set = || self.write(Action::Restore(self.ttl()), self.ttl());
         let sets = self.send_sets(&mut sent, masters, plan.set_first, set);
@@ -52,7 +56,8 @@ impl Claim {
         Some((sets, replies))
     }
 
-    /// Sends both commands of an extension to the masters that it skipped, unless a release was sent meanwhile.
+    /// Sends both commands of an extension to the masters that it skipped, unless a release was
+    /// sent meanwhile.
     pub(crate) fn extend_on_skipped(&self, sets: &mut Sets, extensions: &mut Replies) {
         let mut sent = self.sent();
         let record = sent.record();

@@ -1,7 +1,8 @@
 //! The key that records a run, and how it is read (S25).
 //!
-//! While its value is a token, it is *pending*: an attempt that may still fail. With the suffix of a minimum hold it is
-//! *committed*. That value is written only for a run that counts, so one copy proves the run, and anybody may copy it.
+//! While its value is a token, it is *pending*: an attempt that may still fail. With the suffix of
+//! a minimum hold it is *committed*. That value is written only for a run that counts, so one copy
+//! proves the run, and anybody may copy it.
 
 use std::slice;
 use std::sync::Arc;
@@ -16,8 +17,8 @@ use crate::master::read::{Content, Query, Share};
 use crate::master::{Action, Command};
 use crate::round::read::Reading;
 use crate::round::replies::Replies;
-use crate::round::{self, AnyQuorum};
-use crate::timing::{DEFAULT_TTL, PAGE_TIMEOUT};
+use crate::round::{self, AcceptSplitVote};
+use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, DEFAULT_TTL};
 
 /// The marker of one run.
 pub(crate) struct Marker {
@@ -48,18 +49,20 @@ impl Marker {
         }
     }
 
-    /// Returns whether any master has a committed copy, and if so restores it on the masters that lack it. `false` means that a quorum
-    /// has no marker at all. A quorum must reply within `limit`, the other masters within `limit_for_all`.
+    /// Returns whether any master has a committed copy, and if so restores it on the masters that
+    /// lack it. `false` means that a quorum has no marker at all. A quorum must reply within
+    /// `limit`, the other masters within `limit_for_all`.
     pub(crate) async fn is_committed(
         &self,
         masters: &Arc<Masters>,
         limit: Duration,
         limit_for_all: Duration,
     ) -> Result<bool, LockError> {
-        let (quorum, command) = (masters.settings.quorum, self.read());
+        let quorum = masters.settings.quorum;
+        let command = self.read();
         let mut reads = Replies::send(masters, &command);
         let mut round = AcquireRound::new(quorum, self.terms, reads.started());
-        let verdict = round::run(&mut round, &mut reads, limit, &mut AnyQuorum).await;
+        let verdict = round::run(&mut round, &mut reads, limit, &mut AcceptSplitVote).await;
         reads.log_verdict("check that no marker exists", &self.key, verdict);
         let has_copy = |reads: &Replies| !reads.committed().is_empty();
         if !quorum.is_blocked_by(reads.unanswered().len()) {
@@ -82,9 +85,10 @@ impl Marker {
     }
 }
 
-/// The timeout for a master that may have the only copy. A marker is not a lease, so this is independent of the TTL and the wait.
+/// The timeout for a master that may have the only copy. A marker is not a lease, so this is
+/// independent of the TTL and the wait.
 pub(crate) fn limit_for_all(masters: &Masters) -> Duration {
-    masters.verdict_timeout(DEFAULT_TTL)
+    masters.long_timeout(DEFAULT_TTL)
 }
 
 /// A committed copy of one of the keys that were read.
@@ -93,8 +97,9 @@ pub(crate) fn committed_copy<'a>(reading: &'a Reading<'_>, key: usize) -> Option
     copies.find(|copy| Value::is_committed(copy.token.as_bytes()))
 }
 
-/// Copies the marker, in the background, to the masters that replied that they lack it. The source is read *after* those replies: if
-/// an `unlock` removed the marker there, no master has it by then.
+/// Copies the marker, in the background, to the masters that replied that they lack it. The source
+/// is read *after* those replies: if an `unlock` removed the marker there, no master has it by
+/// then.
 fn restore_missing(mut reads: Replies, read: Arc<Command>) {
     let masters = reads.masters().clone();
     if reads.committed() == masters.every() {
@@ -117,9 +122,9 @@ fn restore_missing(mut reads: Replies, read: Arc<Command>) {
         let has_copy = |reading: &Reading<'_>| committed_copy(reading, 0).is_some();
         reading.until(has_copy).await;
         if let Some(copy) = committed_copy(&reading, 0) {
-            // The new copy must expire first, or the masters would pass the marker back and forth for ever.
-            // A very long master timeout would leave nothing of its life.
-            let write = masters.short_timeout().min(PAGE_TIMEOUT);
+            // The new copy must expire first, or the masters would pass the marker back and forth
+            // for ever. A very long master timeout would leave nothing of its life.
+            let write = masters.short_timeout().min(ADMIN_COMMAND_TIMEOUT);
             let delays = 2 * reads.now().since(began) + write;
             let life = copy.remaining.saturating_sub(delays);
             restore(&masters, reads.agreed(), &read.key, &copy.token, life);
@@ -127,7 +132,8 @@ fn restore_missing(mut reads: Replies, read: Arc<Command>) {
     });
 }
 
-/// Sets a committed marker on each of `some` where the key is free. A stopped server executes this when it resumes.
+/// Sets a committed marker on each of `some` where the key is free. A stopped server executes this
+/// when it resumes.
 pub(crate) fn set(
     masters: &Arc<Masters>,
     some: MasterSet,

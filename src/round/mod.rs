@@ -1,6 +1,6 @@
-//! Sends one command to every master and counts the replies until there is a verdict. [`core`](crate::core) makes the decisions.
+//! Sends one command to every master and counts the replies until there is a verdict.
+//! [`core`](crate::core) makes the decisions.
 
-pub(crate) mod acquire;
 mod alarms;
 pub(crate) mod claim;
 pub(crate) mod cleanup;
@@ -26,7 +26,8 @@ use crate::runtime::timeout::within;
 
 /// How a round treats the masters' replies.
 pub(crate) trait VoteCounter {
-    /// Whether a quorum of replies, yes or no, is enough for a verdict. A split vote then need not wait for slow masters.
+    /// Whether a quorum of replies, yes or no, is enough for a verdict. A split vote then need not
+    /// wait for slow masters.
     const ACCEPTS_SPLIT_VOTE: bool = false;
 
     /// Called before new replies are counted.
@@ -44,9 +45,9 @@ pub(crate) trait VoteCounter {
 }
 
 /// Accepts a split vote. Used by attempts to acquire.
-pub(crate) struct AnyQuorum;
+pub(crate) struct AcceptSplitVote;
 
-impl VoteCounter for AnyQuorum {
+impl VoteCounter for AcceptSplitVote {
     const ACCEPTS_SPLIT_VOTE: bool = true;
 }
 
@@ -57,9 +58,11 @@ impl<F: FnMut(&Replies, usize) -> Vote> VoteCounter for F {
     }
 }
 
-/// Counts replies until there is a verdict, for `limit` at most. A master is waited for only while the verdict needs it:
+/// Counts replies until there is a verdict, for `limit` at most. A master is waited for only while
+/// the verdict needs it:
 ///
-/// - One that is known to be silent or unreachable was skipped. It is asked as soon as the others can't decide, or are late.
+/// - One that is known to be silent or unreachable was skipped. It is asked as soon as the others
+///   can't decide, or are late.
 /// - After the short timeout, a split vote of a quorum is final if the counter accepts it.
 pub(crate) async fn run<O: Operation + Copy, B: VoteCounter>(
     round: &mut Round<O>,
@@ -74,7 +77,8 @@ pub(crate) async fn run<O: Operation + Copy, B: VoteCounter>(
     };
     let mut waited = Duration::ZERO;
     for (alarm, at) in timeouts.alarms(!replies.skipped().is_empty()) {
-        let (time, is_late) = (at - mem::replace(&mut waited, at), alarm == Alarm::Limit);
+        let time = at - mem::replace(&mut waited, at);
+        let is_late = alarm == Alarm::Limit;
         let counting = within(time, |context| {
             poll(round, replies, counter, is_late, context)
         });
@@ -109,7 +113,8 @@ fn poll<O: Operation + Copy, B: VoteCounter>(
         replies.read();
         counter.review(replies);
         // After the deciding reply was processed (S2).
-        let (now, skipped) = (replies.now(), replies.skipped());
+        let now = replies.now();
+        let skipped = replies.skipped();
         for master in replies.replied().without(skipped).iter() {
             if !round.tally().has_voted(master) {
                 round.vote(master, counter.count(replies, master), now);
@@ -123,19 +128,23 @@ fn poll<O: Operation + Copy, B: VoteCounter>(
             without_skipped.vote(master, Vote::Absent, now);
         }
         let tally = without_skipped.tally();
-        // Fewer replies might be enough to refuse the lock, but not to distinguish a holder from a tie or an outage.
+        // Fewer replies might be enough to refuse the lock, but not to distinguish a holder from a
+        // tie or an outage.
         if has_enough::<B>(tally, 0) && (is_late || without_skipped.is_decided()) {
             *round = without_skipped;
             return Poll::Ready(());
         }
-        // If refusals count towards the quorum, the skipped masters are needed only after a fault, which always wakes this task.
-        let missing = match B::ACCEPTS_SPLIT_VOTE {
-            true => round.tally().missing(),
-            false => tally.missing(),
+        // If refusals count towards the quorum, the skipped masters are needed only after a fault,
+        // which always wakes this task.
+        let missing = if B::ACCEPTS_SPLIT_VOTE {
+            round.tally().missing()
+        } else {
+            tally.missing()
         };
-        match !skipped.is_empty() && (is_late || !has_enough::<B>(tally, tally.open())) {
-            true => counter.ask_skipped(replies),
-            false => ready!(replies.wait_for(missing, context)),
+        if !skipped.is_empty() && (is_late || !has_enough::<B>(tally, tally.open())) {
+            counter.ask_skipped(replies)
+        } else {
+            ready!(replies.wait_for(missing, context))
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Waits for the masters beyond a quorum, where a single one matters: it may have the last copy of a marker, or miss a ticket.
+//! Waits for the masters beyond a quorum, where a single one matters: it may have the last copy of
+//! a marker, or miss a ticket.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,20 +10,23 @@ use crate::master::{Command, Fault};
 use crate::runtime::timeout::within;
 
 impl Replies {
-    /// Waits until `is_enough` holds or every reachable master has replied, up to `limit` from the start of the round.
+    /// Waits until `is_enough` holds or every reachable master has replied, up to `limit` from the
+    /// start of the round.
     ///
-    /// A master is reachable while it is connected or connecting, until it has been silent for `limit`. So a hung master delays only
-    /// the requests made early in its silence.
+    /// A master is reachable while it is connected or connecting, until it has been silent for
+    /// `limit`. So a hung master delays only the requests made early in its silence.
     ///
-    /// `repeat` is for a command that must reach all masters, however long that takes. It is sent once more to those that missed
-    /// it, and a master that is still connecting, or working off earlier commands, gets time beyond `limit`.
+    /// `repeat` is for a command that must reach all masters, however long that takes. It is sent
+    /// once more to those that missed it, and a master that is still connecting, or working off
+    /// earlier commands, gets time beyond `limit`.
     pub(crate) async fn await_reachable(
         &mut self,
         limit: Duration,
         repeat: Option<&Arc<Command>>,
         is_enough: impl Fn(&Self) -> bool,
     ) {
-        let (masters, mut repeated) = (self.masters().clone(), MasterSet::EMPTY);
+        let masters = self.masters().clone();
+        let mut repeated = MasterSet::EMPTY;
         loop {
             self.read();
             if self.unanswered().is_empty() || is_enough(self) {

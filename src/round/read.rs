@@ -1,4 +1,5 @@
-//! Reads locks on the masters, and derives a verdict from the replies. Used by inspections, listings, waiters and error reports.
+//! Reads locks on the masters, and derives a verdict from the replies. Used by inspections,
+//! listings, waiters and error reports.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -62,7 +63,8 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Like [`until`](Self::until), but once a quorum has answered, the others get only the short timeout.
+    /// Like [`until`](Self::until), but once a quorum has answered, the others get only the short
+    /// timeout.
     pub(crate) async fn decide(&mut self, is_enough: impl Fn(&Self) -> bool + Sync) {
         self.until(|reading| reading.quorum.is_met_by(reading.answers.len()) || is_enough(reading))
             .await;
@@ -126,7 +128,9 @@ pub(crate) struct Copies<'a> {
 
 impl<'a> View<'a> {
     fn new(quorum: Quorum, contents: impl Iterator<Item = &'a Content>) -> Self {
-        let (mut answers, mut free, mut data) = (0, 0, 0);
+        let mut answers = 0;
+        let mut free = 0;
+        let mut data = 0;
         let mut tokens: BTreeMap<(&str, bool), Vec<Duration>> = BTreeMap::new();
         for content in contents {
             answers += 1;
@@ -191,7 +195,8 @@ impl Copies<'_> {
         self.quorum.is_met_by(self.count() + others)
     }
 
-    /// How long a quorum still has the token. Without a quorum, the time until the first copy expires.
+    /// How long a quorum still has the token. Without a quorum, the time until the first copy
+    /// expires.
     pub(crate) fn remaining(&self) -> Duration {
         self.times[self.count().saturating_sub(self.quorum.needed())]
     }
@@ -220,10 +225,8 @@ mod tests {
 
     #[test]
     fn only_what_a_quorum_says_counts() {
-        let (a, b) = (
-            |seconds| Exclusive(share("a", seconds)),
-            || Exclusive(share("b", 9)),
-        );
+        let a = |seconds| Exclusive(share("a", seconds));
+        let b = || Exclusive(share("b", 9));
         assert_eq!(judge(&[Free, Free, Free, Data, a(1)]).0, Verdict::Free);
         assert_eq!(judge(&[Free, Free, a(1), a(1), b()]).0, Verdict::Unclear);
         assert_eq!(judge(&[Data, Data, a(1), a(1)]).0, Verdict::Unclear);

@@ -1,4 +1,5 @@
-//! Sends a release, waits for its verdict, and leaves the retries to the connections. [`PendingRelease`] says which those are.
+//! Sends a release, waits for its verdict, and leaves the retries to the connections.
+//! [`PendingRelease`] says which those are.
 
 use std::mem;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::master::{Action, Command, Confirmations, UnconfirmedRelease};
 use crate::round::claim::{Claim, Sent};
 use crate::round::replies::Replies;
 use crate::round::{VoteCounter, run};
-use crate::timing::RELEASE_GRACE;
+use crate::settings::timing::RELEASE_GRACE;
 
 impl Claim {
     /// The owner's release. Nothing is left to do when the claim is dropped.
@@ -33,7 +34,8 @@ impl Claim {
         if self.masters.is_forked() {
             return;
         }
-        let (mut sent, masters) = (self.sent(), self.live_masters());
+        let mut sent = self.sent();
+        let masters = self.live_masters();
         let pending = sent
             .record()
             .release_lost(self.via(&masters), masters.clock.now());
@@ -43,7 +45,8 @@ impl Claim {
     }
 
     fn send_release(&self, sent: &mut Sent) -> Release {
-        let (masters, record) = (self.live_masters(), sent.record());
+        let masters = self.live_masters();
+        let record = sent.record();
         let refusal = record.refusal();
         let pending = record.release(self.via(&masters), masters.clock.now());
         self.send_pending(sent, &masters, pending, refusal)
@@ -57,18 +60,22 @@ impl Claim {
         mut pending: PendingRelease,
         refusal: Option<Refusal>,
     ) -> Release {
-        // Cancels acquire commands that are still queued. Those already sent come before the release.
+        // Cancels acquire commands that are still queued. Those already sent come before the
+        // release.
         sent.takes.cancel();
         let place = sent.place.take();
         let wakes = || match (&place, refusal) {
-            // If the request's connections have ended, waiters could not notify this holder, so assume that there are some.
+            // If the request's connections have ended, waiters could not notify this holder, so
+            // assume that there are some.
             (Some(place), _) => {
                 place.prepare_release(!sent.takes.refused().is_empty())
                     || !Arc::ptr_eq(masters, &self.masters)
             }
-            // This process may still be in the semaphore's queue. It would offer the permit to itself, and fail again at once.
-            (None, Some(Refusal::NoQuorum)) => permits::of(&self.key).is_none(),
-            // The holder wakes the waiters. But a refused read lock may have been the last key on a master.
+            // This process may still be in the semaphore's queue. It would offer the permit to
+            // itself, and fail again at once.
+            (None, Some(Refusal::NoQuorum)) => permits::parse_key(&self.key).is_none(),
+            // The holder wakes the waiters. But a refused read lock may have been the last key on a
+            // master.
             (None, Some(Refusal::Taken)) => self.token().is_shared(),
             (None, _) => true,
         };
@@ -86,7 +93,7 @@ impl Claim {
         match place {
             Some(place) => place.finish_release(),
             None if refusal.is_some() => {}
-            None => masters.queue.on_released(&self.key),
+            None => masters.local_queues.on_released(&self.key),
         }
         release
     }
@@ -98,15 +105,17 @@ impl Drop for Claim {
         if sent.is_released() {
             return;
         }
-        match self.masters.is_forked() {
+        if self.masters.is_forked() {
             // A thread of the parent may have had the queue locked when this process was forked.
-            true => mem::forget(self.sent_mut().place.take()),
-            false => drop(self.release_once()),
+            mem::forget(self.sent_mut().place.take())
+        } else {
+            drop(self.release_once())
         }
     }
 }
 
-/// A release that was sent. If it is dropped before all masters have replied, it goes on in the background (S5, S6).
+/// A release that was sent. If it is dropped before all masters have replied, it goes on in the
+/// background (S5, S6).
 pub(crate) struct Release {
     replies: Replies,
     progress: Progress,
@@ -143,7 +152,8 @@ impl Release {
             }
         }
         let mut replies = Replies::send(masters, &command);
-        // A stopped server executes the release when it goes on, even if this process has ended by then.
+        // A stopped server executes the release when it goes on, even if this process has ended by
+        // then.
         replies.ask_skipped(replies.silent().intersection(pending.may_have_key));
         let progress = Progress {
             coordinator: coordinator.clone(),
@@ -168,17 +178,19 @@ impl Release {
         self.progress.update(&self.replies)
     }
 
-    /// Waits for the verdict, up to the long timeout. Slower masters that may have the key then get as much time again as the verdict
-    /// took, but only until the short timeout has passed.
+    /// Waits for the verdict, up to the long timeout. Slower masters that may have the key then get
+    /// as much time again as the verdict took, but only until the short timeout has passed.
     pub(crate) async fn confirm(&mut self) -> ReleaseVerdict {
-        let (started, masters) = (Instant::now(), self.replies.masters());
-        let limit = masters.verdict_timeout(self.progress.pending.key_life.as_duration());
+        let started = Instant::now();
+        let masters = self.replies.masters();
+        let limit = masters.long_timeout(self.progress.pending.key_life.as_duration());
         let quorum = masters.settings.quorum;
         let mut round = ReleaseRound::new(quorum);
         let verdict = run(&mut round, &mut self.replies, limit, &mut self.progress).await;
         self.replies
             .log_verdict("release", &self.progress.command.key, verdict);
-        // With an even number of masters, half of them are enough for `NotHeld`, but are not a quorum.
+        // With an even number of masters, half of them are enough for `NotHeld`, but are not a
+        // quorum.
         while verdict == ReleaseVerdict::NotHeld
             && !self.pending().has_freed(quorum)
             && !self.replies.is_complete()
@@ -200,7 +212,13 @@ impl Release {
 impl Drop for Release {
     fn drop(&mut self) {
         let Self { replies, progress } = self;
-        // If no master can have the key, as after most refusals, the replies are not worth waking another thread.
+        // The parent process goes on with the release (S17). Only an incomplete release is awaited,
+        // so only that can be inherited.
+        if !replies.is_complete() && progress.own.is_forked() {
+            return;
+        }
+        // If no master can have the key, as after most refusals, the replies are not worth waking
+        // another thread.
         let is_moot =
             progress.pending.may_have_key.is_empty() && progress.command.action == Action::Release;
         if replies.is_complete() || is_moot {
@@ -217,7 +235,8 @@ impl Drop for Release {
     }
 }
 
-/// A release whose last replies are awaited in the background. It finishes even if its task is dropped.
+/// A release whose last replies are awaited in the background. It finishes even if its task is
+/// dropped.
 struct Unsettled {
     replies: Replies,
     progress: Progress,
@@ -239,7 +258,8 @@ impl Drop for Unsettled {
 impl VoteCounter for Progress {
     const ACCEPTS_SPLIT_VOTE: bool = true;
 
-    /// A master whose connection broke counts as skipped, once. To send a release twice is harmless (S7).
+    /// A master whose connection broke counts as skipped, once. To send a release twice is harmless
+    /// (S7).
     fn review(&mut self, replies: &mut Replies) {
         replies.skip(self.pending.record_broken(replies.broken()), &self.command);
     }
@@ -254,7 +274,7 @@ impl Progress {
 
     fn note_wake_up(&self, replies: &Replies) {
         if replies.has_woken_another() {
-            self.own.queue.on_woke_another(&self.command.key);
+            self.own.local_queues.on_woke_another(&self.command.key);
         }
     }
 
@@ -305,11 +325,14 @@ impl Progress {
         }
     }
 
-    /// Makes a shutdown wait until a quorum is known to be free of the token, or the key's TTL has passed (P4).
+    /// Makes a shutdown wait until a quorum is known to be free of the token, or the key's TTL has
+    /// passed (P4).
     fn delay_shutdown(&self, retried: MasterSet) -> Confirmations {
-        let (masters, life) = (&self.own, self.pending.key_life.as_duration());
+        let masters = &self.own;
+        let life = self.pending.key_life.as_duration();
         let confirmations = Confirmations::new(masters.every().without(retried));
-        let (kept, quorum) = (confirmations.clone(), masters.settings.quorum);
+        let kept = confirmations.clone();
+        let quorum = masters.settings.quorum;
         let unconfirmed = masters.background.unconfirmed.subscribe();
         let runtime = self.coordinator.background_runtime(masters);
         runtime.spawn(async move {

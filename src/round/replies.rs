@@ -9,9 +9,9 @@ use super::slot::Slot;
 use crate::coordinator::Masters;
 use crate::core::record::TakeStatus;
 use crate::core::{MasterSet, Moment, Vote};
+use crate::error::report::RoundReport;
 use crate::master::queue::Advice;
 use crate::master::{Answer, Command, Fault, Inbox, Need, ReplyTo};
-use crate::report::RoundReport;
 use crate::runtime::timeout::within;
 
 /// A command that was sent to all masters.
@@ -19,21 +19,33 @@ pub(crate) struct Replies {
     masters: Arc<Masters>,
     started: Moment,
     slots: Vec<Slot>,
-    /// `None` when no reply is awaited. Dropping it cancels the commands that are still queued, except for releases.
+    /// `None` when no reply is awaited. Dropping it cancels the commands that are still queued,
+    /// except for releases.
     inbox: Option<Inbox>,
-    /// The masters that were skipped because of an outage, and the command that they may yet be sent.
+    /// The masters that were skipped because of an outage, and the command that they may yet be
+    /// sent.
     skipped: Option<(MasterSet, Arc<Command>)>,
 }
 
 impl Replies {
-    /// Sends the command to all masters, in order. The start time is read before the first send (S2).
+    /// Sends the command to all masters, in order. The start time is read before the first send
+    /// (S2).
     pub(crate) fn send(masters: &Arc<Masters>, command: &Arc<Command>) -> Self {
         Self::send_to(MasterSet::first(masters.all.len()), masters, command)
     }
 
     /// Sends the command to some of the masters, in their order.
     pub(crate) fn send_to(some: MasterSet, masters: &Arc<Masters>, command: &Arc<Command>) -> Self {
-        let started = masters.clock.now();
+        Self::send_at(masters.clock.now(), some, masters, command)
+    }
+
+    /// Like [`send_to`](Self::send_to), with a start time that the caller has just read.
+    pub(crate) fn send_at(
+        started: Moment,
+        some: MasterSet,
+        masters: &Arc<Masters>,
+        command: &Arc<Command>,
+    ) -> Self {
         let mut replies = Self {
             masters: masters.clone(),
             started,
@@ -119,7 +131,8 @@ impl Replies {
         self.now().since(self.started)
     }
 
-    /// The masters with a reply or a fault, including a fault that kept the command from being sent.
+    /// The masters with a reply or a fault, including a fault that kept the command from being
+    /// sent.
     pub(crate) fn replied(&self) -> MasterSet {
         self.select(|slot| matches!(slot, Slot::Replied { .. }))
     }
@@ -170,7 +183,8 @@ impl Replies {
     /// Moves the replies that have arrived from the inbox to their slots.
     pub(crate) fn read(&mut self) {
         let Some(inbox) = &self.inbox else { return };
-        let (started, slots) = (self.started, &mut self.slots);
+        let started = self.started;
+        let slots = &mut self.slots;
         inbox.read(|master, reply, receipt| {
             let latency = receipt.map(|receipt| receipt.arrived.since(started));
             slots[master] = Slot::new(
@@ -217,7 +231,8 @@ impl Replies {
         self.cancel_as_timed_out();
     }
 
-    /// Reports as silent each master that has not replied within the short timeout, or its own reply timeout if that is longer.
+    /// Reports as silent each master that has not replied within the short timeout, or its own
+    /// reply timeout if that is longer.
     pub(crate) fn report_silence(&mut self, replace_after: Duration) {
         self.read();
         let after = self.elapsed();
@@ -255,7 +270,8 @@ impl Replies {
         self.settle_within(self.short_timeout()).await;
     }
 
-    /// Like `settle`, with another timeout. Missing one below the short timeout does not mark a master as silent.
+    /// Like `settle`, with another timeout. Missing one below the short timeout does not mark a
+    /// master as silent.
     pub(crate) async fn settle_within(&mut self, limit: Duration) {
         if !self.await_replies(limit, |_| true).await {
             self.time_out();
@@ -271,7 +287,8 @@ impl Replies {
         }
     }
 
-    /// Waits for one more reply, until `limit` after the start. Then the missing ones count as timed out.
+    /// Waits for one more reply, until `limit` after the start. Then the missing ones count as
+    /// timed out.
     pub(crate) async fn next_or_time_out(&mut self, limit: Duration) {
         match within(limit.saturating_sub(self.elapsed()), |context| {
             self.wait_for(1, context)
@@ -312,7 +329,8 @@ impl Replies {
         self.select(|slot| matches!(slot, Slot::Awaited) || slot.answer().is_some())
     }
 
-    /// The masters that executed the command, may have, or still may. Excludes those that were not asked or replied no.
+    /// The masters that executed the command, may have, or still may. Excludes those that were not
+    /// asked or replied no.
     pub(crate) fn may_have_agreed(&self) -> MasterSet {
         self.select(Slot::may_have_agreed)
     }
@@ -356,7 +374,8 @@ impl Replies {
         self.select(|slot| matches!(slot.fault(), Some(Fault::TimedOut { .. })))
     }
 
-    /// The masters whose connection broke before the reply, or was closed because the server has stepped down.
+    /// The masters whose connection broke before the reply, or was closed because the server has
+    /// stepped down.
     pub(crate) fn broken(&self) -> MasterSet {
         self.select(Slot::is_broken)
     }
@@ -373,7 +392,7 @@ impl Replies {
             .map(|(master, slot)| slot.report(&**master));
         let mut report = RoundReport::new(reports.collect());
         report.is_clock_paused =
-            report.has_fault(Fault::needs_time) && self.masters.clock.is_tokio_paused();
+            report.has_fault(Fault::may_only_need_time) && self.masters.clock.is_tokio_paused();
         report
     }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::core::record::TakeStatus;
 use crate::core::{Moment, Vote};
+use crate::error::report::MasterReport;
 use crate::master::{Answer, Fault, Master, Reply};
-use crate::report::MasterReport;
 
 /// The state of the command on one master. Kept small, because a lease stores one for each master.
 pub(super) enum Slot {

@@ -1,5 +1,5 @@
-//! The library's own thread, for work that must continue while the caller's runtime is idle, blocked or gone: extending locks,
-//! detecting their loss, and retrying releases.
+//! The library's own thread, for work that must continue while the caller's runtime is idle,
+//! blocked or gone: extending locks, detecting their loss, and retrying releases.
 
 use std::future::pending;
 use std::sync::{Arc, Mutex};
@@ -10,22 +10,25 @@ use tokio::runtime::{Builder, Handle};
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::PerProcess;
 
-/// A forked child has none of its parent's threads, and starts its own.
-type Started = PerProcess<Mutex<Option<Handle>>>;
+/// A runtime that starts on first use. It is per process, because a forked child has none of its
+/// parent's threads.
+type LazyRuntime = PerProcess<Mutex<Option<Handle>>>;
 
-/// The runtime of the library's thread, started on first use. `None` if the runtime or the thread can't be created.
+/// The runtime of the library's thread, started on first use. `None` if the runtime or the thread
+/// can't be created.
 pub(crate) fn runtime() -> Option<Handle> {
-    static STARTED: Started = PerProcess::new();
+    static STARTED: LazyRuntime = PerProcess::new();
     get_or_start(&STARTED, "redquorum")
 }
 
-/// A second runtime, for the timers and tasks of programs that have none. Their tasks may block, and must not delay extensions.
-pub(crate) fn guest_runtime() -> Option<Handle> {
-    static STARTED: Started = PerProcess::new();
+/// A second runtime, for the timers and tasks of programs that have none. Their tasks may block,
+/// and must not delay extensions.
+pub(crate) fn sync_callers_runtime() -> Option<Handle> {
+    static STARTED: LazyRuntime = PerProcess::new();
     get_or_start(&STARTED, "redquorum-guest")
 }
 
-fn get_or_start(started: &Started, name: &str) -> Option<Handle> {
+fn get_or_start(started: &LazyRuntime, name: &str) -> Option<Handle> {
     let mut started = lock(started);
     if started.is_none() {
         *started = start(name);
@@ -33,12 +36,13 @@ fn get_or_start(started: &Started, name: &str) -> Option<Handle> {
     started.clone()
 }
 
-/// The limit on concurrent DNS lookups. If the name server is down, each lookup blocks a thread beyond its caller's timeout.
-const MAX_LOOKUPS: usize = 16;
+/// The limit on concurrent DNS lookups. If the name server is down, each lookup blocks a thread
+/// beyond its caller's timeout.
+const MAX_DNS_LOOKUPS: usize = 16;
 
 fn start(name: &str) -> Option<Handle> {
     let mut builder = Builder::new_current_thread();
-    let builder = builder.enable_all().max_blocking_threads(MAX_LOOKUPS);
+    let builder = builder.enable_all().max_blocking_threads(MAX_DNS_LOOKUPS);
     let runtime = builder.build().ok()?;
     let handle = runtime.handle().clone();
     let runtime = Arc::new(Mutex::new(Some(runtime)));

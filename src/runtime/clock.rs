@@ -26,7 +26,8 @@ thread_local! {
     static WALL_TIME: std::cell::Cell<Option<Duration>> = const { std::cell::Cell::new(None) };
 }
 
-/// Sets the time since the Unix epoch that clients of simulated masters read on this thread. `None` restores the real one.
+/// Sets the time since the Unix epoch that clients of simulated masters read on this thread. `None`
+/// restores the real one.
 #[cfg(feature = "testing")]
 pub fn set_wall_time(time: Option<Duration>) {
     WALL_TIME.set(time);
@@ -43,7 +44,7 @@ impl Clock {
 
     /// Whether the masters are in memory, and not on a real or simulated network.
     #[cfg(feature = "testing")]
-    pub(crate) fn is_of_memory_masters(self) -> bool {
+    pub(crate) fn has_memory_masters(self) -> bool {
         matches!(
             self,
             Clock::Tokio {
@@ -53,7 +54,8 @@ impl Clock {
         )
     }
 
-    /// A simulation must be repeatable, so no other thread may touch what uses its clock.
+    /// Whether this clock belongs to a simulation. A simulation must be repeatable, so the metrics
+    /// thread must not touch its locks.
     #[cfg(feature = "metrics")]
     pub(crate) fn is_simulated(self) -> bool {
         match self {
@@ -68,14 +70,15 @@ impl Clock {
         if !matches!(self, Clock::System) || tokio::runtime::Handle::try_current().is_err() {
             return false;
         }
-        // tokio has no API for this. The loop is bounded, because the system's clock may be coarse.
+        // tokio can't be asked whether it is paused, so check whether its clock stands still while
+        // real time advances. The loop is bounded, because the system's clock may be coarse.
         let before = tokio::time::Instant::now();
         let real = std::time::Instant::now();
         let has_time_passed = (0..100).any(|_| !real.elapsed().is_zero());
         has_time_passed && before.elapsed().is_zero()
     }
 
-    /// The wall-clock time since the Unix epoch. It never enters a lease.
+    /// The wall-clock time since the Unix epoch. It is never used to compute a lease's validity.
     pub(crate) fn wall_time(self) -> Duration {
         let now = UNIX_EPOCH.elapsed().unwrap_or_default();
         match self {
@@ -83,10 +86,8 @@ impl Clock {
             // Shifted by the offset of tokio's clock from real time.
             #[cfg(feature = "testing")]
             Clock::Tokio { .. } => WALL_TIME.get().unwrap_or_else(|| {
-                let (real, paused) = (
-                    std::time::Instant::now(),
-                    tokio::time::Instant::now().into_std(),
-                );
+                let real = std::time::Instant::now();
+                let paused = tokio::time::Instant::now().into_std();
                 (now + (paused - real)).saturating_sub(real - paused)
             }),
         }
@@ -103,9 +104,12 @@ pub(crate) fn is_real_time(runtime: &tokio::runtime::Handle) -> bool {
         return true;
     }
     let _entered = runtime.enter();
-    // tokio has no API for this. A paused clock can fall within one interval by chance, but not within two disjoint ones.
+    // Check that tokio's time lies between two readings of the real clock. A paused clock can pass
+    // this check once by chance, but not twice.
     (0..2).all(|_| {
-        let (before, read, after) = (Instant::now(), tokio::time::Instant::now(), Instant::now());
+        let before = Instant::now();
+        let read = tokio::time::Instant::now();
+        let after = Instant::now();
         while Instant::now() == after {
             std::hint::spin_loop();
         }
@@ -127,7 +131,8 @@ fn since_boot() -> Duration {
     let time = clock_gettime(COUNTS_SLEEP);
     let time = Duration::new(time.tv_sec as u64, time.tv_nsec as u32);
     if cfg!(target_vendor = "apple") {
-        // Apple derives this clock from the wall clock, and it can step back by microseconds. An expired lease must stay expired.
+        // Apple derives this clock from the wall clock, and it can step back by microseconds. An
+        // expired lease must stay expired.
         static LATEST: AtomicU64 = AtomicU64::new(0);
         let latest = LATEST.fetch_max(time.as_nanos() as u64, Ordering::Relaxed);
         return time.max(Duration::from_nanos(latest));

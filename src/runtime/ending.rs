@@ -1,4 +1,5 @@
-//! Tells a future that its runtime drops from one that its caller cancels.
+//! Lets a destructor find out why a future is dropped: because its runtime or thread is ending, or
+//! because its caller has cancelled it.
 
 use std::future::pending;
 
@@ -6,27 +7,29 @@ use tokio::runtime::Handle;
 use tokio::task;
 
 thread_local! {
-    /// Has a destructor, and so is gone before each thread-local that was created earlier.
-    static WITNESS: Box<()> = Box::new(());
+    /// Becomes inaccessible when the thread ends. The `Box` gives it a destructor, which runs
+    /// before those of older thread-locals, such as one that holds a runtime.
+    static THREAD_ALIVE: Box<()> = Box::new(());
 }
 
-/// Lets [`is_thread_ending`] answer for the tasks of a runtime that this thread already keeps.
-pub(crate) fn watch_thread() {
+/// Initialises `THREAD_ALIVE` now, so that [`is_thread_ending`] is true by the time an older
+/// thread-local drops its runtime and tasks.
+pub(crate) fn detect_thread_end() {
     is_thread_ending();
 }
 
 /// Whether this thread is dropping its thread-locals.
 pub(crate) fn is_thread_ending() -> bool {
-    WITNESS.try_with(|_| ()).is_err()
+    THREAD_ALIVE.try_with(|_| ()).is_err()
 }
 
 /// Whether the destructor that calls this runs because its runtime is ending.
-pub(crate) fn is_ending() -> bool {
+pub(crate) fn is_runtime_ending() -> bool {
     let Some(runtime) = current() else {
         // A `LocalSet` that ends with its runtime, as in actix-web, drops its tasks outside of it.
         return task::try_id().is_some();
     };
-    // A runtime closes before it drops its tasks, and then cancels each new one at once.
+    // A runtime that is shutting down cancels each new task at once, so spawn one to find out.
     let probe = runtime.spawn(pending::<()>());
     let is_closed = probe.is_finished();
     probe.abort();

@@ -1,7 +1,7 @@
 //! A bounded queue in which tasks wait, in order of arrival, until there is room for more work.
 //!
-//! Unlike with a semaphore, futures that are no longer polled can't block others. A task that is woken holds nothing, and takes its
-//! [pass](super::passes) itself.
+//! Unlike with a semaphore, futures that are no longer polled can't block others. A task that is
+//! woken holds nothing, and takes its [pass](super::passes) itself.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::mutex::lock;
 use super::passes::Passes;
-use crate::timing::ADMISSION_TICK;
+use crate::settings::timing::ADMISSION_TICK;
 
 #[derive(Default)]
 pub(crate) struct Gate {
@@ -29,17 +29,20 @@ impl Gate {
         self.waiting.load(Ordering::Relaxed)
     }
 
-    /// Queues a caller that arrived at `since`, unless `most` tasks wait already. The receiver completes when there may be room for it.
-    /// `room` says for how many, given the number of passes. A task on `runtime` polls it until the queue is empty.
+    /// Queues a caller that arrived at `since`, or returns `None` if `max_waiting` tasks already
+    /// wait. The receiver completes when there may be room for the caller.
+    ///
+    /// `room` maps the number of active tasks to the number of waiters that may be woken. A task on
+    /// `runtime` calls it periodically until the queue is empty.
     pub(crate) fn join(
         self: &Arc<Self>,
         since: Instant,
-        most: usize,
+        max_waiting: usize,
         runtime: &Handle,
         room: impl Fn(usize) -> usize + Send + 'static,
     ) -> Option<oneshot::Receiver<()>> {
         let mut queue = lock(&self.queue);
-        if queue.len() >= most {
+        if queue.len() >= max_waiting {
             return None;
         }
         let (wake, woken) = oneshot::channel();
@@ -65,10 +68,9 @@ impl Gate {
             .front()
             .is_some_and(|(_, first)| room > 0 || first.is_closed())
         {
-            if queue
-                .pop_front()
-                .is_some_and(|(_, first)| first.send(()).is_ok())
-            {
+            let (_, first) = queue.pop_front().expect("the queue is not empty");
+            let is_woken = first.send(()).is_ok();
+            if is_woken {
                 room -= 1;
             }
         }

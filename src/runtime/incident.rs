@@ -1,6 +1,11 @@
-//! Logs what can happen to every request at once: its start, a periodic count, and its end.
+//! Rate-limits warnings that can hit every request at once. Warnings of one kind form an incident,
+//! and only its start, a periodic count and its end are logged.
 //!
 //! Use it through [`Coordinator::warn`](crate::coordinator::Coordinator::warn).
+//!
+//! An incident ends when 10 s have passed without another case, but an outage ends only when a
+//! request has found a quorum again. `drain` and `shutdown` log what was counted until then. An
+//! attempt that its caller cancels has no verdict, and is not counted.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -11,22 +16,24 @@ use std::sync::{Arc, Mutex};
 use tokio::time::sleep;
 
 use crate::core::Moment;
-use crate::rounded::Rounded;
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
-use crate::timing::{INCIDENT_COUNT, INCIDENT_QUIET, POLL_INTERVAL};
+use crate::runtime::rounded::Rounded;
+use crate::settings::timing::{INCIDENT_ENDS_AFTER, INCIDENT_SUMMARY_INTERVAL, POLL_INTERVAL};
 
-/// The manual names this target, whose level `debug` has every occurrence.
+/// The log target, which the manual documents. At level `debug` it shows every occurrence.
 const TARGET: &str = "redquorum::incident";
 
-/// How many resources a count names.
-const MOST_NAMES: usize = 10;
+/// The most resource names in one summary line.
+const MAX_LOGGED_RESOURCES: usize = 10;
 
-/// Occurrences of one kind belong to one incident. The text says what is counted, in the plural.
+/// Groups warnings into incidents. The text is a plural noun phrase for the summary line, such as
+/// "attempts without a quorum".
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct IncidentKind(pub(crate) &'static str);
 
-/// Silence does not end this kind, because an idle process makes no attempts: a quorum does.
+/// This incident ends only after an attempt has found a quorum. A time without failures proves
+/// nothing, because an idle process makes no attempts.
 pub(crate) const NO_QUORUM: IncidentKind = IncidentKind("attempts without a quorum");
 
 /// One warning about one lock.
@@ -39,31 +46,31 @@ pub(crate) struct Occurrence {
 
 /// The open incidents of one `Redlock` in one process.
 #[derive(Default)]
-pub(crate) struct Incidents {
-    state: Mutex<State>,
+pub(crate) struct IncidentLog {
+    state: Mutex<LogState>,
     /// The latest attempt found no quorum. Every request reads this, so it is outside the mutex.
     lacks_quorum: AtomicBool,
 }
 
 #[derive(Default)]
-struct State {
-    open: BTreeMap<IncidentKind, Incident>,
+struct LogState {
+    open: BTreeMap<IncidentKind, OpenIncident>,
     has_reporter: bool,
 }
 
 #[derive(Clone)]
-struct Incident {
+struct OpenIncident {
     kind: IncidentKind,
     began: Moment,
     latest: Moment,
     logged_at: Moment,
     count: u64,
-    /// Some of the resources since the last line. It is empty if nothing has occurred since.
-    unlogged: Vec<String>,
+    /// Some of the resources affected since the last log line. Empty if nothing has occurred since.
+    unlogged_resources: Vec<String>,
     latest_reason: Option<String>,
 }
 
-impl Incidents {
+impl IncidentLog {
     /// Warns if this begins an incident, and otherwise counts it.
     pub(crate) fn record(&self, occurrence: Occurrence, now: Moment) {
         if occurrence.kind == NO_QUORUM {
@@ -71,7 +78,7 @@ impl Incidents {
         }
         let is_first = match lock(&self.state).open.entry(occurrence.kind) {
             Entry::Vacant(entry) => {
-                entry.insert(Incident::begin(occurrence.kind, now));
+                entry.insert(OpenIncident::begin(occurrence.kind, now));
                 true
             }
             Entry::Occupied(mut entry) => {
@@ -88,12 +95,13 @@ impl Incidents {
         }
     }
 
-    /// Notes that a quorum has voted, and returns whether that is news.
+    /// Records that an attempt found a quorum. Returns true if the previous attempt had found none.
     pub(crate) fn record_quorum(&self) -> bool {
         self.lacks_quorum.load(Relaxed) && self.lacks_quorum.swap(false, Relaxed)
     }
 
-    /// The task that logs counts and ends, unless it is running. It ends when no line can come due.
+    /// Returns the task that logs the summaries and ends of incidents, or `None` if it is already
+    /// running. The task exits when nothing is left to log.
     pub(crate) fn reporter(
         self: &Arc<Self>,
         clock: Clock,
@@ -114,12 +122,13 @@ impl Incidents {
         let counts: Vec<_> = lock(&self.state)
             .open
             .values_mut()
-            .filter_map(|incident| incident.take_count(now))
+            .filter_map(|incident| incident.take_summary(now))
             .collect();
-        counts.iter().for_each(Incident::log_count);
+        counts.iter().for_each(OpenIncident::log_summary);
     }
 
-    /// Returns whether more lines can come due.
+    /// Logs the summaries and ends that are due. Returns whether the reporter task must keep
+    /// running.
     fn log_due(&self, now: Moment) -> bool {
         let mut ends = Vec::new();
         let mut counts = Vec::new();
@@ -127,26 +136,26 @@ impl Incidents {
         let mut state = lock(&self.state);
         state.open.retain(|kind, incident| {
             let can_end = *kind != NO_QUORUM || !self.lacks_quorum.load(Relaxed);
-            if can_end && now.since(incident.latest) >= INCIDENT_QUIET {
+            if can_end && now.since(incident.latest) >= INCIDENT_ENDS_AFTER {
                 ends.push(incident.clone());
                 return false;
             }
-            if now.since(incident.logged_at) >= INCIDENT_COUNT {
-                counts.extend(incident.take_count(now));
+            if now.since(incident.logged_at) >= INCIDENT_SUMMARY_INTERVAL {
+                counts.extend(incident.take_summary(now));
             }
-            has_more |= can_end || !incident.unlogged.is_empty();
+            has_more |= can_end || !incident.unlogged_resources.is_empty();
             true
         });
         state.has_reporter = has_more;
-        // A subscriber may block.
+        // Unlock before logging, because a tracing subscriber may block.
         drop(state);
-        counts.iter().for_each(Incident::log_count);
-        ends.iter().for_each(Incident::log_end);
+        counts.iter().for_each(OpenIncident::log_summary);
+        ends.iter().for_each(OpenIncident::log_end);
         has_more
     }
 }
 
-impl Incident {
+impl OpenIncident {
     fn begin(kind: IncidentKind, now: Moment) -> Self {
         Self {
             kind,
@@ -154,7 +163,7 @@ impl Incident {
             latest: now,
             logged_at: now,
             count: 1,
-            unlogged: Vec::new(),
+            unlogged_resources: Vec::new(),
             latest_reason: None,
         }
     }
@@ -163,23 +172,25 @@ impl Incident {
         self.count += 1;
         self.latest = now;
         self.latest_reason.clone_from(&occurrence.reason);
-        if self.unlogged.len() < MOST_NAMES && !self.unlogged.contains(&occurrence.resource) {
-            self.unlogged.push(occurrence.resource.clone());
+        if self.unlogged_resources.len() < MAX_LOGGED_RESOURCES
+            && !self.unlogged_resources.contains(&occurrence.resource)
+        {
+            self.unlogged_resources.push(occurrence.resource.clone());
         }
     }
 
     /// A copy to be logged, if anything has occurred since the last line.
-    fn take_count(&mut self, now: Moment) -> Option<Self> {
-        if self.unlogged.is_empty() {
+    fn take_summary(&mut self, now: Moment) -> Option<Self> {
+        if self.unlogged_resources.is_empty() {
             return None;
         }
         let copy = self.clone();
-        self.unlogged.clear();
+        self.unlogged_resources.clear();
         self.logged_at = now;
         Some(copy)
     }
 
-    fn log_count(&self) {
+    fn log_summary(&self) {
         self.log(format_args!("{} so far", self.kind.0));
     }
 
@@ -190,14 +201,15 @@ impl Incident {
         } else if self.count > 1 {
             self.log(format_args!(
                 "{counted} in all, and no new one for {}",
-                Rounded(INCIDENT_QUIET)
+                Rounded(INCIDENT_ENDS_AFTER)
             ));
         }
     }
 
-    /// An end is a warning too, or a filter that shows the start would hide it and its count.
+    /// Logs a summary or an end. Both are warnings, so that a log filter which shows the start of
+    /// an incident also shows its end.
     fn log(&self, text: std::fmt::Arguments<'_>) {
-        let resources = (!self.unlogged.is_empty()).then_some(&self.unlogged);
+        let resources = (!self.unlogged_resources.is_empty()).then_some(&self.unlogged_resources);
         tracing::warn!(
             target: TARGET,
             count = self.count,

@@ -12,6 +12,7 @@ pub(crate) mod passes;
 pub(crate) mod per_process;
 pub(crate) mod random;
 pub(crate) mod recent;
+pub(crate) mod rounded;
 pub(crate) mod scheduler;
 #[cfg(feature = "testing")]
 #[doc(hidden)]

@@ -13,18 +13,19 @@ use tokio_util::sync::CancellationToken;
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::PerProcess;
 
-/// A server gets no thread while so many of its own are still blocked after their callers gave up.
-/// With one limit for all, the retries for one server would cut off the others.
-const MAX_BLOCKED: usize = 16;
+/// The limit, for each server, on threads that are still blocked after their callers gave up. With
+/// one shared limit, the retries for one server could starve the others.
+const MAX_BLOCKED_THREADS: usize = 16;
 
 pub(crate) struct Offload {
     /// Names the work in errors.
     subject: &'static str,
-    threads: PerProcess<Mutex<Vec<Thread>>>,
+    threads: PerProcess<Mutex<Vec<OffloadedThread>>>,
 }
 
-/// A thread's server, and the token that it owns, which is cancelled if its caller gives up.
-type Thread = (String, Weak<CancellationToken>);
+/// The address of the server that a thread works for, and the thread's cancellation token. The
+/// token is cancelled if the caller gives up, and dropped when the thread ends.
+type OffloadedThread = (String, Weak<CancellationToken>);
 
 impl Offload {
     pub(crate) fn new(subject: &'static str) -> Self {
@@ -34,15 +35,15 @@ impl Offload {
         }
     }
 
-    /// The sockets, timers and tasks of `work` belong to `runtime`. If this future is dropped,
-    /// so is `work`, as soon as it stops blocking.
+    /// Runs `work` on a new thread. Its sockets, timers and tasks belong to `runtime`. Dropping
+    /// this future drops `work` as soon as it stops blocking.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         server: &str,
         runtime: Handle,
         work: impl Future<Output = T> + Send + 'static,
     ) -> io::Result<T> {
-        let given_up = self.admit(server)?;
+        let given_up = self.register_thread(server)?;
         let cancel_on_drop = CancellationToken::clone(&given_up).drop_guard();
         let (send, output) = oneshot::channel();
         thread::Builder::new()
@@ -59,14 +60,14 @@ impl Offload {
         output.map_err(|_| self.error("panicked"))
     }
 
-    fn admit(&self, server: &str) -> io::Result<Arc<CancellationToken>> {
+    fn register_thread(&self, server: &str) -> io::Result<Arc<CancellationToken>> {
         let mut threads = lock(&self.threads);
         threads.retain(|(_, thread)| thread.strong_count() > 0);
         let running = threads
             .iter()
             .filter(|(other, _)| other == server)
             .filter_map(|(_, thread)| thread.upgrade());
-        if running.filter(|token| token.is_cancelled()).count() >= MAX_BLOCKED {
+        if running.filter(|token| token.is_cancelled()).count() >= MAX_BLOCKED_THREADS {
             return Err(self.error("is still blocked from earlier attempts"));
         }
         let token = Arc::default();
@@ -102,7 +103,7 @@ mod tests {
     async fn blocked_threads_are_limited_for_each_server_until_they_end() {
         let offload = Offload::new("the work");
         let mut blockers = Vec::new();
-        for _ in 0..MAX_BLOCKED {
+        for _ in 0..MAX_BLOCKED_THREADS {
             let (blocker, blocked) = mpsc::channel::<()>();
             blockers.push(blocker);
             abandon(&offload, async move { blocked.recv() }).await;

@@ -1,13 +1,16 @@
-//! Counts the tasks that are at work, and forgets those that nobody polls.
+//! Counts active requests for overload control. Each holds a [`Pass`]. A request that is no longer
+//! polled keeps its pass, and must stop counting, or it would block others.
 //!
-//! Age can't tell them apart: on a busy runtime, live tasks are slow too. But of a group of live tasks, some keep ending. So passes are
-//! issued in generations, and the older generation is forgotten once none of its passes has been returned for [`PASS_TICKS`].
+//! The age of a pass does not reveal such a request, because live tasks are slow on a busy runtime
+//! too. But in a group of live tasks, some keep finishing. So passes are issued in generations, and
+//! the older generation stops counting once none of its passes has been dropped for
+//! [`IDLE_PASS_TICKS`].
 
 use std::mem;
 use std::sync::{Arc, Mutex};
 
 use super::mutex::lock;
-use crate::timing::PASS_TICKS;
+use crate::settings::timing::IDLE_PASS_TICKS;
 
 #[derive(Default)]
 pub(crate) struct Passes(Mutex<Generations>);
@@ -21,7 +24,8 @@ pub(crate) struct Pass {
 struct Generations {
     current: Arc<()>,
     older: Arc<()>,
-    /// The size of the older generation at the last tick, and for how many ticks it has had that size.
+    /// The size of the older generation at the last tick, and for how many ticks it has had that
+    /// size.
     older_size: usize,
     idle_ticks: u32,
 }
@@ -37,21 +41,24 @@ fn size(generation: &Arc<()>) -> usize {
 }
 
 impl Passes {
-    /// A new pass, and how many others count.
+    /// Issues a pass. Also returns the number of other active passes.
     pub(crate) fn issue(&self) -> (Pass, usize) {
         let all = lock(&self.0);
-        let (others, _generation) = (all.count(), all.current.clone());
+        let others = all.count();
+        let _generation = all.current.clone();
         (Pass { _generation }, others)
     }
 
-    /// To be called at each tick while tasks wait for room. Returns how many passes count.
+    /// Retires the older generation if it is empty or idle, and returns the number of active
+    /// passes. Call it periodically while tasks wait for admission.
     pub(crate) fn tick(&self) -> usize {
         let all = &mut *lock(&self.0);
         let older_size = size(&all.older);
         let is_idle = mem::replace(&mut all.older_size, older_size) == older_size;
         all.idle_ticks = if is_idle { all.idle_ticks + 1 } else { 0 };
-        if older_size == 0 || all.idle_ticks == PASS_TICKS {
-            (all.older, all.idle_ticks) = (mem::take(&mut all.current), 0);
+        if older_size == 0 || all.idle_ticks == IDLE_PASS_TICKS {
+            all.older = mem::take(&mut all.current);
+            all.idle_ticks = 0;
         }
         all.count()
     }
@@ -66,11 +73,11 @@ mod tests {
         let passes = Passes::default();
         let mut slow = Vec::from_iter((0..10).map(|_| passes.issue().0));
         while slow.len() > 5 {
-            (1..PASS_TICKS).for_each(|_| assert_eq!(passes.tick(), slow.len()));
+            (1..IDLE_PASS_TICKS).for_each(|_| assert_eq!(passes.tick(), slow.len()));
             slow.pop();
         }
-        // Later tasks come and go, which says nothing about the rest.
-        for _ in 0..=PASS_TICKS {
+        // Newer tasks that finish must not keep the idle older ones counted.
+        for _ in 0..=IDLE_PASS_TICKS {
             drop(passes.issue());
             passes.tick();
         }

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Mutex, OnceLock};
 use std::{mem, process};
 
-/// One value for each process. Each fork that uses it adds a link to the chain.
+/// One value for each process, in a linked list. A forked child appends its own link on first use.
 pub(crate) struct PerProcess<T> {
     /// The id of the process that may use `value`; 0 before the first use.
-    owner: AtomicU32,
+    owner_pid: AtomicU32,
     value: OnceLock<T>,
     child: OnceLock<Box<Self>>,
 }
@@ -19,7 +19,7 @@ pub(crate) struct PerProcess<T> {
 impl<T> PerProcess<T> {
     pub(crate) const fn new() -> Self {
         Self {
-            owner: AtomicU32::new(0),
+            owner_pid: AtomicU32::new(0),
             value: OnceLock::new(),
             child: OnceLock::new(),
         }
@@ -30,7 +30,7 @@ impl<T> PerProcess<T> {
         let mut link = self;
         let mut parent = None;
         // Only the last link counts, because a process may get the id of a dead ancestor.
-        while link.child.get().is_some() || !link.claim() {
+        while link.child.get().is_some() || !link.try_own() {
             parent = link.value.get();
             link = link.child.get_or_init(Box::default);
         }
@@ -38,13 +38,13 @@ impl<T> PerProcess<T> {
     }
 
     /// Takes this link if it is unused, and returns whether it is this process's.
-    fn claim(&self) -> bool {
+    fn try_own(&self) -> bool {
         let process = process::id();
         // All threads that race here store the same id.
-        if self.owner.load(Relaxed) == 0 {
-            self.owner.store(process, Relaxed);
+        if self.owner_pid.load(Relaxed) == 0 {
+            self.owner_pid.store(process, Relaxed);
         }
-        self.owner.load(Relaxed) == process
+        self.owner_pid.load(Relaxed) == process
     }
 }
 
@@ -66,7 +66,7 @@ impl<T: Default> Deref for PerProcess<T> {
 impl<T> Drop for PerProcess<T> {
     fn drop(&mut self) {
         // Leak a parent's value: its threads may have been changing it at the fork.
-        if self.child.get().is_some() || !self.claim() {
+        if self.child.get().is_some() || !self.try_own() {
             mem::forget(self.value.take());
         }
     }
@@ -100,7 +100,7 @@ mod tests {
             let number = Inherited::<u32>::default();
             *lock(&number) = 7;
             let _parents_thread = is_locked.then(|| lock(&number));
-            number.0.owner.store(process::id() + 1, Relaxed);
+            number.0.owner_pid.store(process::id() + 1, Relaxed);
             assert_eq!(*number.try_lock().unwrap(), inherited);
         }
     }

@@ -1,9 +1,11 @@
 //! The only source of randomness, for tokens and for jitter.
 //!
-//! Every number comes from the operating system (S4). An in-process generator is faster, but a fork copies it: two workers
-//! would then draw the same tokens and the same delays. So `rand` is compiled without its generators.
+//! Every number comes from the operating system (S4). An in-process generator is faster, but a fork
+//! copies it: two workers would then draw the same tokens and the same delays. So `rand` is
+//! compiled without its generators.
 //!
-//! A simulation seeds this module, so that a failed run can be reproduced. For the same reason, `select!` is always `biased`.
+//! A simulation seeds this module, so that a failed run can be reproduced. For the same reason,
+//! `select!` is always `biased`.
 
 use rand::TryRng;
 use rand::rngs::SysRng;
@@ -16,7 +18,8 @@ thread_local! {
     static SEEDED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// Makes this thread's random numbers follow from the seed. `None` returns to the operating system's.
+/// Makes this thread's random numbers follow from the seed. `None` returns to the operating
+/// system's.
 #[cfg(feature = "testing")]
 pub fn seed(seed: Option<u64>) {
     SEEDED.set(seed);
@@ -28,16 +31,16 @@ pub fn seed(seed: Option<u64>) {
 ///
 /// If the operating system provides no random numbers, like all functions here.
 pub(crate) fn number() -> u64 {
-    seeded().unwrap_or_else(|| {
+    next_seeded().unwrap_or_else(|| {
         let number = SysRng.try_next_u64();
         number.expect(NO_RANDOMNESS)
     })
 }
 
-/// Random bits for an identity.
-pub(crate) fn identity() -> [u8; 16] {
+/// 128 random bits for a token, a client name or a ticket id.
+pub(crate) fn id_bytes() -> [u8; 16] {
     let mut bits = [0; 16];
-    match (seeded(), seeded()) {
+    match (next_seeded(), next_seeded()) {
         (Some(first), Some(second)) => {
             bits[..8].copy_from_slice(&first.to_be_bytes());
             bits[8..].copy_from_slice(&second.to_be_bytes());
@@ -51,7 +54,7 @@ const NO_RANDOMNESS: &str = "the operating system gives random numbers";
 
 /// The next number of the seeded sequence (splitmix64), if there is a seed.
 #[cfg(feature = "testing")]
-fn seeded() -> Option<u64> {
+fn next_seeded() -> Option<u64> {
     let state = SEEDED.get()?.wrapping_add(0x9e37_79b9_7f4a_7c15);
     SEEDED.set(Some(state));
     let number = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -60,7 +63,7 @@ fn seeded() -> Option<u64> {
 }
 
 #[cfg(not(feature = "testing"))]
-fn seeded() -> Option<u64> {
+fn next_seeded() -> Option<u64> {
     None
 }
 
@@ -69,7 +72,7 @@ mod tests {
     use super::*;
 
     fn drawn() -> (u64, [u8; 16]) {
-        (number(), identity())
+        (number(), id_bytes())
     }
 
     #[test]

@@ -9,11 +9,11 @@ use super::mutex::lock;
 
 const SLOTS: usize = 1_024;
 
-/// Allocates at the first insertion.
+/// A direct-mapped cache with a timestamp for each entry. It allocates at the first insertion.
 #[derive(Default)]
-pub(crate) struct Recent<T>(Mutex<Vec<Option<(u64, Instant, T)>>>);
+pub(crate) struct RecentCache<T>(Mutex<Vec<Option<(u64, Instant, T)>>>);
 
-impl<T: Clone> Recent<T> {
+impl<T: Clone> RecentCache<T> {
     pub(crate) fn insert(&self, hash: u64, value: T) {
         let mut slots = lock(&self.0);
         slots.resize(SLOTS, None);

@@ -1,7 +1,8 @@
-//! One timer task for many leases. It uses the lease clock, which keeps running while the machine is suspended; tokio's timers
-//! don't (S3).
+//! One timer task for many leases. It uses the lease clock, which keeps running while the machine
+//! is suspended; tokio's timers don't (S3).
 //!
-//! Setting or cancelling a timer wakes no thread, unless the timer is due before the scheduler's task would wake anyway.
+//! Setting or cancelling a timer wakes no thread, unless the timer is due before the scheduler's
+//! task would wake anyway.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -15,12 +16,12 @@ use tokio::time::timeout;
 use super::clock::Clock;
 use super::mutex::lock;
 use crate::core::Moment;
-use crate::timing::SUSPENSION_POLL;
+use crate::settings::timing::SUSPENSION_POLL;
 
 /// When a timer is due, and a number that identifies its owner.
 pub(crate) type Timer = (Moment, u64);
 
-/// A number above 0, and above all earlier ones.
+/// Returns a unique, increasing timer id, which is never 0.
 pub(crate) fn new_timer_id() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     NEXT.fetch_add(1, Ordering::Relaxed)
@@ -28,20 +29,21 @@ pub(crate) fn new_timer_id() -> u64 {
 
 pub(crate) struct Scheduler {
     clock: Clock,
-    state: Mutex<State>,
-    has_earlier: Notify,
+    state: Mutex<SchedulerState>,
+    earlier_timer_set: Notify,
 }
 
 #[derive(Default)]
-struct State {
+struct SchedulerState {
     timers: BTreeMap<Timer, Waker>,
     /// When the task wakes at the latest; `None` if there is no task.
     wakes_at: Option<Moment>,
     /// How often the task was started. A driver from an earlier start exits.
-    starts: u64,
+    driver_starts: u64,
 }
 
-/// The scheduler's task. Whoever gets one must [run](Self::run) it; it ends when no timers are left.
+/// The scheduler's task. Whoever gets one must [run](Self::run) it; it ends when no timers are
+/// left.
 #[derive(Clone)]
 #[must_use]
 pub(crate) struct Driver(Arc<Scheduler>, u64);
@@ -51,7 +53,7 @@ impl Scheduler {
         Self {
             clock,
             state: Mutex::default(),
-            has_earlier: Notify::new(),
+            earlier_timer_set: Notify::new(),
         }
     }
 
@@ -63,11 +65,11 @@ impl Scheduler {
             return None;
         }
         if state.wakes_at.replace(timer.0).is_some() {
-            self.has_earlier.notify_waiters();
+            self.earlier_timer_set.notify_waiters();
             return None;
         }
-        state.starts += 1;
-        Some(Driver(self.clone(), state.starts))
+        state.driver_starts += 1;
+        Some(Driver(self.clone(), state.driver_starts))
     }
 
     pub(crate) fn cancel(&self, timer: Timer) {
@@ -77,15 +79,17 @@ impl Scheduler {
 }
 
 impl Driver {
-    /// Fires each timer when it is due. Stops early when `has_clock` reports that the lease clock is no longer valid on this runtime.
-    pub(crate) async fn run(self, has_clock: impl Fn() -> bool) {
+    /// Fires each timer when it is due. Stops early when `is_clock_valid` reports that the lease
+    /// clock is no longer valid on this runtime.
+    pub(crate) async fn run(self, is_clock_valid: impl Fn() -> bool) {
         let Self(scheduler, start) = self;
-        while has_clock() {
-            let has_earlier = pin!(scheduler.has_earlier.notified());
-            let (now, mut due) = (scheduler.clock.now(), Vec::new());
+        while is_clock_valid() {
+            let earlier_timer_set = pin!(scheduler.earlier_timer_set.notified());
+            let now = scheduler.clock.now();
+            let mut due = Vec::new();
             let wakes_at = {
                 let mut state = lock(&scheduler.state);
-                if state.starts != start {
+                if state.driver_starts != start {
                     return;
                 }
                 while let Some(first) = state.timers.first_entry()
@@ -99,7 +103,7 @@ impl Driver {
             };
             due.into_iter().for_each(Waker::wake);
             let Some(wakes_at) = wakes_at else { return };
-            let _ = timeout(wakes_at.since(scheduler.clock.now()), has_earlier).await;
+            let _ = timeout(wakes_at.since(scheduler.clock.now()), earlier_timer_set).await;
         }
     }
 }
@@ -121,7 +125,8 @@ mod tests {
         }
     }
 
-    /// The lease clock is the system's here, and tokio's paused one stands for timers that miss a suspension.
+    /// Leases use the system's clock here while tokio's is paused. The two clocks then diverge, as
+    /// they do when the machine is suspended.
     #[tokio::test(start_paused = true)]
     async fn s03_a_distant_timer_is_compared_with_the_lease_clock_every_second() {
         let scheduler = Arc::new(Scheduler::new(Clock::System));
@@ -135,16 +140,18 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn timers_fire_on_time_in_any_order_unless_cancelled() {
-        let (origin, is_simulated) = (Instant::now(), true);
+        let origin = Instant::now();
+        let is_simulated = true;
         let scheduler = Arc::new(Scheduler::new(Clock::Tokio {
             origin,
             is_simulated,
         }));
-        let (log, mut starts) = (Arc::new(Log(Mutex::default())), 0);
+        let log = Arc::new(Log(Mutex::default()));
+        let mut driver_starts = 0;
         let timer = |millis| (Moment::from_origin(Duration::from_millis(millis)), 0);
         for millis in [5_000, 30, 40, 20] {
             if let Some(driver) = scheduler.set(timer(millis), log.clone().into()) {
-                starts += 1;
+                driver_starts += 1;
                 tokio::spawn(driver.run(|| true));
             }
             sleep(Duration::from_millis(1)).await;
@@ -152,7 +159,7 @@ mod tests {
         scheduler.cancel(timer(30));
         sleep(Duration::from_secs(10)).await;
         let fired = Vec::from_iter(lock(&log.0).iter().map(|at| (*at - origin).as_millis()));
-        assert_eq!((fired, starts), (vec![20, 40, 5_000], 1));
+        assert_eq!((fired, driver_starts), (vec![20, 40, 5_000], 1));
         assert_eq!(Arc::strong_count(&scheduler), 1, "the task has ended");
     }
 }

@@ -1,8 +1,9 @@
-//! Admission control: new requests wait while the masters, the caller's runtime or the library's thread are behind. Extensions and
-//! releases never wait here, so under overload held locks come first.
+//! Admission control: new requests wait while the masters, the caller's runtime or the library's
+//! thread are overloaded. Extensions and releases never wait here, so held locks come first.
 //!
-//! The masters' backlog does not show a slow client: its replies have arrived, and its tasks wait for the CPU while their leases run out.
-//! So a request also counts by itself, with a [`Pass`], until it ends or has to wait for its lock.
+//! Counting unanswered commands does not reveal a slow client: its replies have arrived, but its
+//! tasks wait for the CPU while their leases run out. So requests under way are counted too. Each
+//! holds a [`Pass`] until it ends or has to wait for its lock.
 
 use std::sync::Arc;
 
@@ -12,34 +13,38 @@ use super::limits::WaitLimits;
 use crate::coordinator::Masters;
 use crate::error::LockError;
 use crate::runtime::passes::Pass;
-use crate::timing::{ADMISSION_SILENCE, ADMISSION_WAIT};
+use crate::settings::timing::{ADMISSION_SILENCE, ADMISSION_WAIT};
 
-/// There is no room for new requests with this many unanswered commands on a master, or this many requests under way.
-const BACKLOG: usize = 1_024;
+/// There is no room for new requests with this many unanswered commands on a master, or this many
+/// requests under way.
+const BACKLOG_LIMIT: usize = 1_024;
 
-/// New requests also wait while the library's thread has this many rounds for held locks in flight or overdue.
-const UPKEEP: usize = 16_384;
+/// New requests also wait while the library's thread has this many rounds for held locks in flight
+/// or overdue.
+const UPKEEP_ROUNDS_LIMIT: usize = 16_384;
 
-/// This many requests of one runtime may wait for room.
+/// At most this many requests of one runtime wait for admission. Further requests fail with
+/// `Overloaded`.
 const MOST_WAITING: usize = 65_536;
 
 /// Admits the request if it may be sent at once.
 pub(crate) fn try_enter(masters: &Masters, limits: &WaitLimits) -> bool {
-    limits.admit(|| (masters.gate.waiting() == 0).then(|| pass(masters))?)
+    limits.ensure_pass(|| (masters.gate.waiting() == 0).then(|| try_issue_pass(masters))?)
 }
 
-/// Waits for room, behind earlier requests. Nothing has been sent, so dropping the future leaves nothing behind.
+/// Waits for room, behind earlier requests. Nothing has been sent, so dropping the future leaves
+/// nothing behind.
 pub(crate) async fn enter(masters: &Arc<Masters>, limits: &WaitLimits) -> Result<(), LockError> {
     let began = Instant::now();
     let admitting = async {
         loop {
             let measured = masters.clone();
-            let room = move |under_way| room(&measured, under_way);
+            let room = move |under_way| free_capacity(&measured, under_way);
             let woken = masters
                 .gate
                 .join(began, MOST_WAITING, &masters.runtime, room)?;
             woken.await.ok()?;
-            if limits.admit(|| pass(masters)) {
+            if limits.ensure_pass(|| try_issue_pass(masters)) {
                 return Some(());
             }
         }
@@ -55,21 +60,25 @@ pub(crate) async fn enter(masters: &Arc<Masters>, limits: &WaitLimits) -> Result
 }
 
 /// A pass, if there is room for one more request.
-fn pass(masters: &Masters) -> Option<Pass> {
+fn try_issue_pass(masters: &Masters) -> Option<Pass> {
     let (pass, under_way) = masters.gate.passes.issue();
-    let is_idle = under_way < BACKLOG
-        && masters.all.iter().all(|master| master.backlog() < BACKLOG)
-        && !is_behind(masters);
-    (is_idle || room(masters, under_way) > 0).then_some(pass)
+    let is_idle = under_way < BACKLOG_LIMIT
+        && masters
+            .all
+            .iter()
+            .all(|master| master.backlog() < BACKLOG_LIMIT)
+        && !is_upkeep_behind(masters);
+    (is_idle || free_capacity(masters, under_way) > 0).then_some(pass)
 }
 
-fn is_behind(masters: &Masters) -> bool {
-    masters.background.upkeep.receiver_count() >= UPKEEP
+fn is_upkeep_behind(masters: &Masters) -> bool {
+    masters.background.upkeep.receiver_count() >= UPKEEP_ROUNDS_LIMIT
 }
 
-/// How many more requests may be admitted, judged by the fastest working quorum, so that a slow minority delays nobody.
-fn room(masters: &Masters, under_way: usize) -> usize {
-    if is_behind(masters) {
+/// How many more requests may be admitted, judged by the fastest working quorum, so that a slow
+/// minority delays nobody.
+fn free_capacity(masters: &Masters, under_way: usize) -> usize {
+    if is_upkeep_behind(masters) {
         return 0;
     }
     let quorum = masters.settings.quorum;
@@ -84,6 +93,7 @@ fn room(masters: &Masters, under_way: usize) -> usize {
     if quorum.is_met_by(answering.len()) {
         load = load.max(under_way);
     }
-    // Half of it, because the requests that were woken last may not have run yet.
-    BACKLOG.saturating_sub(load).div_ceil(2)
+    // Report only half of the free capacity, because the requests that were woken last may not have
+    // run yet, and so are missing from `load`.
+    BACKLOG_LIMIT.saturating_sub(load).div_ceil(2)
 }

@@ -1,24 +1,41 @@
-//! Joins the second queue: the processes that want a lock. It is a sorted set on one master, with an entry for each runtime of
-//! each process. Only the head of a line joins it. The master's reply says whether to try now or to sleep.
+//! Joins the queue of the processes that want a lock. That queue is a sorted set on one master,
+//! with an entry for each runtime of each process. Only the head of a local queue joins it. The
+//! master's reply says whether to try now or to sleep.
+//!
+//! All clients rank the masters of a key in the same order (`core/lead.rs`). The queue is on the
+//! first-ranked master that refused the request.
+//!
+//! 1. `join.lua` adds the process to the queue and notifies the holder, whose channel is part of
+//!    its token.
+//! 2. The holder's release wakes the first process that is still subscribed.
+//! 3. That process makes an ordinary attempt. If somebody else was faster, it keeps its position.
+//!
+//! The first waiter also wakes when the key expires. If its process is stopped, the next waiter
+//! removes it from the queue after about 1.25 s. Another library's holder wakes nobody, so the
+//! first waiter behind it asks the master to track the key.
+//!
+//! A new request normally makes an attempt before it joins. A request for an exclusive lock or a
+//! permit joins first if its process woke another one, or gave up waiting, within the last 100 ms.
+//! Otherwise requests that are cancelled and made again would overtake the woken process.
+//! `try_once` and the last attempt of a wait ignore the queue.
 
-use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::steps::{Event, Plan};
+use super::steps::{JoinPlan, StepResult};
 use super::{Access, Place};
 use crate::coordinator::Masters;
-use crate::coordinator::local_queue::Source;
+use crate::coordinator::local_queue::LocalQueue;
 use crate::core::MasterSet;
 use crate::format::permits;
 use crate::format::token::Token;
 use crate::master::queue::{FreePermits, Join, Score};
 use crate::master::{Action, Command, Fault};
 use crate::round::replies::Replies;
-use crate::timing::{
-    PERMIT_JOIN_TIMEOUT, POLL_INTERVAL, TRACKING_BURST, TRACKING_INTERVAL, WAKE_REACTION,
+use crate::settings::timing::{
+    PERMIT_JOIN_TIMEOUT, POLL_INTERVAL, TRACKING_BURST, TRACKING_INTERVAL,
 };
 
 /// The state that one request keeps between its joins.
@@ -30,9 +47,9 @@ pub(super) struct Joiner<'a> {
     /// The lower bound of the reply timeout. It grows when masters are slow.
     pub(super) min_timeout: Duration,
     /// The join that the preferred master has not answered in time.
-    late: Option<Box<Replies>>,
+    late_join: Option<Box<Replies>>,
     /// The master that tracks the key for this waiter (`CLIENT TRACKING`).
-    tracker: Option<usize>,
+    tracking_master: Option<usize>,
     /// The rate limiter's clock for tracking requests; see `pace_tracking`.
     next_tracking: Instant,
 }
@@ -46,44 +63,48 @@ impl<'a> Joiner<'a> {
             access,
             began: now,
             min_timeout: Duration::ZERO,
-            late: None,
-            tracker: None,
+            late_join: None,
+            tracking_master: None,
             next_tracking: now,
         }
     }
 
-    /// Joins the queue on the first of the plan's masters that answers, in the order that all clients share.
-    pub(super) async fn join(&mut self, place: &Place, mut plan: Plan) -> Event {
+    /// Joins the queue on the first of the plan's masters that answers, in the order that all
+    /// clients share.
+    pub(super) async fn join(&mut self, place: &Place, mut plan: JoinPlan) -> StepResult {
         let masters = self.masters;
-        // A master that replied late counts as silent until it has also answered its probe. That answer wakes this task.
+        // A master that missed a timeout counts as silent until it answers the connection's own
+        // probe. If all candidates are silent, wait for such an answer, which wakes this task.
         let is_silent =
             |master: usize| matches!(masters.all[master].outage(), Some(Fault::Silent { .. }));
-        if plan.among.iter().all(is_silent) {
-            place.listen_to(Source::Backoff);
+        if plan.candidates.iter().all(is_silent) {
+            place.with_queue(LocalQueue::begin_backoff);
             let _ = timeout(POLL_INTERVAL, place.woken()).await;
         }
-        self.tracker.take_if(|_| plan.renews_tracking);
-        if plan.tracked.is_some() && self.tracker.is_none() {
+        if plan.renews_tracking {
+            self.tracking_master = None;
+        }
+        if plan.tracked_permit.is_some() && self.tracking_master.is_none() {
             self.pace_tracking().await;
         }
-        let _slot = masters.queue.joins.admit().await;
-        let mut missed = None;
-        self.late = None;
-        while let Some(master) = masters.queue_master(self.key, plan.among) {
-            let tracked = plan.tracked.filter(|_| masters.all[master].tracks());
-            place.listen_to(match tracked {
-                Some(_) => Source::Tracking(master as u8),
-                None => Source::Queue(master as u8),
-            });
+        let _slot = masters.local_queues.join_throttle.acquire_slot().await;
+        let mut expired_timeout = None;
+        self.late_join = None;
+        while let Some(master) = masters.queue_master(self.key, plan.candidates) {
+            let tracked = plan
+                .tracked_permit
+                .filter(|_| masters.all[master].tracks_keys());
+            place.with_queue(|queue| queue.join_master(master, tracked.is_some()));
             // Tracking starts before the join reads the key, so that no release falls between them.
-            let is_new = mem::replace(&mut self.tracker, tracked.map(|_| master)) != Some(master);
+            let is_new = self.tracking_master != Some(master);
+            self.tracking_master = tracked.map(|_| master);
             let _tracking = tracked.filter(|_| is_new).map(|permit| match self.access {
                 Access::OneOf(_) => {
                     self.send(master, Action::Check, permits::permit(self.key, permit))
                 }
                 _ => self.send(master, Action::Check, self.key.clone()),
             });
-            let action = self.action(place, plan.silent.take());
+            let action = self.join_action(place, plan.unresponsive_score.take());
             let mut reply = self.send(master, action, self.key.clone());
             let least = match self.access {
                 Access::OneOf(_) => masters.short_timeout().min(PERMIT_JOIN_TIMEOUT),
@@ -91,28 +112,30 @@ impl<'a> Joiner<'a> {
             };
             let limit = masters.all[master].reply_timeout();
             let limit = limit.max(self.min_timeout).max(least);
-            if !reply.await_replies(limit, |_| true).await {
-                missed = Some(limit);
-                self.late.get_or_insert_with(|| reply.into());
-                self.tracker = None;
+            let has_answered = reply.await_replies(limit, |_| true).await;
+            if !has_answered {
+                expired_timeout = Some(limit);
+                self.late_join.get_or_insert_with(|| reply.into());
+                self.tracking_master = None;
             } else if let Some(advice) = reply.advice() {
-                return Event::Advised(advice, masters.all[master].tracks());
+                return StepResult::Advised(advice, masters.all[master].tracks_keys());
             }
-            plan.among = plan.among.without(MasterSet::only(master));
+            plan.candidates = plan.candidates.without(MasterSet::only(master));
         }
-        match missed {
+        match expired_timeout {
             Some(limit) if limit < POLL_INTERVAL => {
                 self.min_timeout = (2 * limit).clamp(Duration::from_millis(1), POLL_INTERVAL);
-                Event::Late
+                StepResult::JoinTimedOut
             }
             // Fall back to attempts, because only an attempt detects that masters are silent.
-            _ => Event::NoQueue,
+            _ => StepResult::NoQueue,
         }
     }
 
-    /// Waits for the reply to the join that timed out. Returns whether it arrives within a poll interval.
+    /// Waits for the reply to the join that timed out. Returns whether it arrives within a poll
+    /// interval.
     pub(super) async fn await_late_reply(&mut self) -> bool {
-        let Some(mut reply) = self.late.take() else {
+        let Some(mut reply) = self.late_join.take() else {
             return false;
         };
         let has_answered = Box::pin(reply.await_replies(POLL_INTERVAL, |_| true)).await
@@ -123,7 +146,8 @@ impl<'a> Joiner<'a> {
         has_answered
     }
 
-    /// Limits how often changes of the key wake this waiter. The key may change all the time, as an application's counter does.
+    /// Limits how often changes of the key wake this waiter. The key may change all the time, as an
+    /// application's counter does.
     async fn pace_tracking(&mut self) {
         let now = Instant::now();
         if self.next_tracking > now + TRACKING_BURST {
@@ -132,21 +156,22 @@ impl<'a> Joiner<'a> {
         self.next_tracking = self.next_tracking.max(now) + TRACKING_INTERVAL;
     }
 
-    fn action(&self, place: &Place, silent: Option<Score>) -> Action {
+    fn join_action(&self, place: &Place, unresponsive_score: Option<Score>) -> Action {
         let waited = self.began.elapsed().as_millis();
         let join = Join {
-            process: self.masters.name,
+            client_name: self.masters.name,
             waited_millis: waited.try_into().unwrap_or(u32::MAX),
         };
         let Access::OneOf(permits) = self.access else {
-            return Action::Join(join, silent);
+            return Action::Join(join, unresponsive_score);
         };
-        let others = place.with_line(|line| {
-            // The head is still being polled, so the other tasks need not try out of turn and search all permits.
-            line.overdue_at = Instant::now() + POLL_INTERVAL + WAKE_REACTION;
-            line.waiting.len()
+        let tasks = place.with_queue(|queue| {
+            // The head is still being polled, so the other tasks need not try out of turn and
+            // search all permits.
+            queue.confirm_head_is_active();
+            queue.task_count()
         });
-        let wanted = (1 + others.unwrap_or(0)).min(FreePermits::MOST) as u8;
+        let wanted = tasks.unwrap_or(1).min(FreePermits::CAPACITY) as u8;
         Action::JoinSemaphore {
             join,
             permits,

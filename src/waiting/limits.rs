@@ -1,4 +1,4 @@
-//! The limits on one request's waiting time and attempts, and its retry loop.
+//! The limits on one request's waiting time and attempts.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
@@ -7,54 +7,56 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::outage::Outage;
-use super::paced::Pause;
+use super::jittered_backoff;
+use super::outage::OutageLimit;
+use super::paced::PacedPause;
 use super::recount::{self, recount};
+use crate::coordinator::events::Event;
 use crate::coordinator::lock_status::LockStatus;
 use crate::coordinator::{Coordinator, Masters};
 use crate::core::Backoff;
 use crate::error::{InvalidRequest, LockError, as_text};
-use crate::events::Event;
 use crate::master::Fault;
 use crate::round::claim::Claim;
-use crate::rounded::Rounded;
 use crate::runtime::incident::{IncidentKind, NO_QUORUM, Occurrence};
 use crate::runtime::mutex::lock;
 use crate::runtime::passes::Pass;
-use crate::runtime::random;
+use crate::runtime::rounded::Rounded;
+use crate::settings::timing::{FOR_EVER, WAIT_AFTER_QUARANTINE};
 use crate::settings::{Retry, Wait};
-use crate::timing::{AFTER_PAUSE, FOR_EVER};
 
 /// How long and how often one request may try.
 pub struct WaitLimits {
     began: Instant,
     wait: Option<Wait>,
     coordinator: Arc<Coordinator>,
-    backoff: Backoff,
+    pub(super) backoff: Backoff,
     most_attempts: Option<u32>,
+    /// The user has set both the number of attempts and the backoff; see [`super::paced`].
     is_paced: bool,
-    refusals: Mutex<Refusals>,
+    state: Mutex<RetryState>,
 }
 
-/// What the refused attempts have shown.
+/// What a request keeps from one attempt to the next.
 #[derive(Default)]
-struct Refusals {
-    /// Kept from the request's [admission](super::admission) until it is refused or queues.
+struct RetryState {
+    /// Counts the request as under way for [admission control](super::admission), until it is
+    /// refused or queues.
     pass: Option<Pass>,
     attempts: u32,
     /// How much longer the default wait has become because of a quarantine.
-    extension: Duration,
+    extra_wait: Duration,
     /// How much longer quarantines rule out a quorum (S13).
-    no_quorum_for: Duration,
-    outage: Outage,
+    min_time_until_quorum: Duration,
+    outage: OutageLimit,
     /// The pause after the last refusal, if the request is paced.
-    pause: Option<Pause>,
+    pause: Option<PacedPause>,
     /// Another request was ahead in a queue when this one last looked.
-    is_behind: bool,
+    is_behind_others: bool,
     has_queued: bool,
     met_half_written: bool,
     /// The previous attempt's error, if it was `Taken` or `HalfWritten`.
-    taken: Option<Box<LockError>>,
+    last_busy_error: Option<Box<LockError>>,
 }
 
 /// Why a request that had acquired its locks, or some of them, has given them up.
@@ -85,15 +87,17 @@ impl WaitLimits {
             backoff: retry.backoff()?,
             most_attempts: retry.attempts,
             is_paced: retry.is_paced(),
-            refusals: Mutex::new(Refusals {
-                outage: Outage::limited_to(max_outage),
-                ..Refusals::default()
+            state: Mutex::new(RetryState {
+                outage: OutageLimit::limited_to(max_outage),
+                ..RetryState::default()
             }),
         })
     }
 
-    /// Runs a whole request, and retries it with backoff. A run that fails must release its locks, so that others can try meanwhile.
-    pub(crate) async fn retry<T, F>(&self, run: impl Fn() -> F) -> Result<T, LockError>
+    /// Calls `run`, which acquires all locks of a request, and calls it again after a jittered
+    /// backoff if it had to give them up. A call that fails must release its locks, so that others
+    /// can try meanwhile.
+    pub(crate) async fn run_with_restarts<T, F>(&self, run: impl Fn() -> F) -> Result<T, LockError>
     where
         F: Future<Output = Result<T, Failure>>,
     {
@@ -101,118 +105,124 @@ impl WaitLimits {
             match run().await {
                 Ok(held) => return Ok(held),
                 Err(Failure::Final(error)) => return Err(error),
-                Err(Failure::Retry(error)) => self.count(error)?,
+                Err(Failure::Retry(error)) => self.record_refusal(error)?,
             }
             let delay = match self.pause() {
                 Some(pause) => pause.ends - Instant::now(),
-                None => self.retry_delay(),
+                None => lock(&self.state).retry_delay(self.backoff),
             };
             sleep(delay.min(self.left())).await;
         }
     }
 
     /// Counts a refused attempt. Returns an error if the request must give up.
-    pub(crate) fn count(&self, refused: LockError) -> Result<(), LockError> {
-        self.count_with(refused, LockStatus::default())
+    pub(crate) fn record_refusal(&self, refused: LockError) -> Result<(), LockError> {
+        self.record_refusal_with_status(refused, LockStatus::default())
     }
 
-    /// Like [`count`](Self::count), with what the other tasks of the request's line know about the lock.
-    pub(super) fn count_with(
+    /// Like [`Self::record_refusal`], with what the other tasks of the request's local queue know
+    /// about the lock.
+    pub(super) fn record_refusal_with_status(
         &self,
         refused: LockError,
         status: LockStatus,
     ) -> Result<(), LockError> {
-        let no_quorum_for = match &refused {
-            LockError::NoQuorum { report, needed, .. } => report.no_quorum_for(*needed),
+        let min_time_until_quorum = match &refused {
+            LockError::NoQuorum { report, needed, .. } => report.min_time_until_quorum(*needed),
             _ => Duration::ZERO,
         };
-        self.extend_default_wait(no_quorum_for);
-        let (left, mut refusals) = (self.left(), lock(&self.refusals));
-        refusals.attempts = refusals.attempts.saturating_add(1);
-        refusals.no_quorum_for = no_quorum_for;
-        refusals.pass = None;
+        self.extend_default_wait(min_time_until_quorum);
+        let left = self.left();
+        let mut state = lock(&self.state);
+        state.attempts = state.attempts.saturating_add(1);
+        state.min_time_until_quorum = min_time_until_quorum;
+        state.pass = None;
         if self.is_single_attempt()
             || refused.is_permanent()
             || self
                 .most_attempts
-                .is_some_and(|most| refusals.attempts >= most)
+                .is_some_and(|most| state.attempts >= most)
         {
             return Err(refused);
         }
         if left.is_zero() {
-            // If the last attempt timed out only because the wait ended, report the earlier finding that the lock is taken.
+            // If the last attempt timed out only because the wait ended, report the earlier finding
+            // that the lock is taken.
             let is_cut_short = !self.is_immediate()
                 && refused.is_due_to(|fault| matches!(fault, Fault::TimedOut { .. }));
-            let last = match is_cut_short && status.is_busy(refusals.taken.is_some()) {
-                true => still_taken(refusals.taken.take().map_or(refused, |taken| *taken)),
-                false => refused,
+            let last = if is_cut_short && status.is_busy(state.last_busy_error.is_some()) {
+                into_outdated_taken(state.last_busy_error.take().map_or(refused, |taken| *taken))
+            } else {
+                refused
             };
             return Err(LockError::WaitedTooLong {
                 waited: self.began.elapsed(),
-                attempts: refusals.attempts,
+                attempts: state.attempts,
                 last: last.into(),
             });
         }
-        if refusals.outage.note(&refused, no_quorum_for) || no_quorum_for > left {
+        let is_outage_too_long = state.outage.record_refusal(&refused, min_time_until_quorum);
+        if is_outage_too_long || min_time_until_quorum > left {
             // The outage exceeds `max_outage`, or a quarantine will outlast the wait.
             return Err(refused);
         }
-        refusals.pause = self.is_paced.then(|| Pause {
-            ends: Instant::now() + refusals.retry_delay(self.backoff).min(FOR_EVER),
-            is_fixed: refused.is_due_to(|fault| matches!(fault, Fault::Rejected { .. })),
+        state.pause = self.is_paced.then(|| PacedPause {
+            ends: Instant::now() + state.retry_delay(self.backoff).min(FOR_EVER),
+            ignores_wake_ups: refused.is_due_to(|fault| matches!(fault, Fault::Rejected { .. })),
             follows_fault: !refused.is_busy(),
         });
-        refusals.log(&refused, &self.coordinator);
-        self.coordinator
-            .settings
-            .observer
-            .emit(Event::Refused(&refused));
+        state.log(&refused, &self.coordinator);
+        self.coordinator.observer.emit(Event::Refused(&refused));
         let is_half_written = matches!(refused, LockError::HalfWritten { .. });
-        refusals.met_half_written |= is_half_written;
-        refusals.taken = (refused.is_busy() || is_half_written).then(|| refused.into());
+        state.met_half_written |= is_half_written;
+        state.last_busy_error = (refused.is_busy() || is_half_written).then(|| refused.into());
         Ok(())
     }
 
-    /// Counts an attempt of a paced request that is not sent, and begins the next pause. `None` if it
-    /// must be sent: it is the last, or the one before it found no quorum.
-    pub(super) fn count_unsent(&self) -> Option<Pause> {
+    /// Counts an attempt of a paced request without sending it, and begins the next pause. Returns
+    /// `None` if the attempt must be sent: it is the last, or the previous attempt met a fault.
+    pub(super) fn record_skipped_attempt(&self) -> Option<PacedPause> {
         let is_over = self.left().is_zero();
-        let mut refusals = lock(&self.refusals);
-        let is_last = is_over || refusals.attempts + 1 >= self.most_attempts?;
-        let has_failed = refusals.attempts > 0 && refusals.pause?.follows_fault;
+        let mut state = lock(&self.state);
+        let is_last = is_over || state.attempts + 1 >= self.most_attempts?;
+        let has_failed = state.attempts > 0 && state.pause?.follows_fault;
         if !self.is_paced || is_last || has_failed {
             return None;
         }
-        refusals.attempts += 1;
-        refusals.is_behind = true;
-        refusals.pause = Some(Pause {
-            ends: Instant::now() + refusals.retry_delay(self.backoff).min(FOR_EVER),
-            is_fixed: false,
+        state.attempts += 1;
+        state.is_behind_others = true;
+        state.pause = Some(PacedPause {
+            ends: Instant::now() + state.retry_delay(self.backoff).min(FOR_EVER),
+            ignores_wake_ups: false,
             follows_fault: false,
         });
-        refusals.pause
+        state.pause
     }
 
-    /// Where masters can fail over, extends the default wait to [`AFTER_PAUSE`] past the end of a quarantine, but at most doubles it.
-    /// All requests of a client share that end, because those behind the head of a line make no attempt that would reveal it.
-    fn extend_default_wait(&self, no_quorum_for: Duration) {
+    /// Where masters can fail over, extends the default wait to [`WAIT_AFTER_QUARANTINE`] past the
+    /// end of a quarantine, but at most doubles it. The end of the quarantine is shared through the
+    /// coordinator, because only the head of a local queue makes attempts that reveal it.
+    fn extend_default_wait(&self, min_time_until_quorum: Duration) {
         let overlap = &self.coordinator.settings.longest_overlap;
         if overlap.get().is_zero() {
             return;
         }
-        let (default, mut ends) = (overlap.default_wait(), lock(&self.coordinator.pause_ends));
-        if !no_quorum_for.is_zero() && no_quorum_for <= default {
-            *ends = Some(Instant::now() + no_quorum_for);
+        let default = overlap.default_wait();
+        let mut ends = lock(&self.coordinator.quarantine_ends);
+        if !min_time_until_quorum.is_zero() && min_time_until_quorum <= default {
+            *ends = Some(Instant::now() + min_time_until_quorum);
         }
         if let Some(ends) = *ends {
-            let missing = (ends + AFTER_PAUSE).saturating_duration_since(self.began + default);
-            lock(&self.refusals).extension = missing.min(default);
+            let missing =
+                (ends + WAIT_AFTER_QUARANTINE).saturating_duration_since(self.began + default);
+            lock(&self.state).extra_wait = missing.min(default);
         }
     }
 
+    /// How much longer the request may wait.
     pub(crate) fn left(&self) -> Duration {
         let overlap = &self.coordinator.settings.longest_overlap;
-        let default = || overlap.default_wait() + lock(&self.refusals).extension;
+        let default = || overlap.default_wait() + lock(&self.state).extra_wait;
         match self.wait.unwrap_or_else(|| default().into()) {
             Wait::Forever => Duration::MAX,
             Wait::For(longest) => longest.saturating_sub(self.began.elapsed()),
@@ -225,29 +235,37 @@ impl WaitLimits {
         matches!(self.wait, Some(Wait::No | Wait::For(Duration::ZERO)))
     }
 
-    /// How long an attempt may wait for masters. A request that does not wait for a holder still wants a verdict.
+    /// How long an attempt may wait for masters. A request that does not wait for a holder still
+    /// wants a verdict.
     pub(crate) fn attempt_timeout(&self) -> Duration {
-        match self.is_immediate() {
-            true => Duration::MAX,
-            false => self.left(),
+        if self.is_immediate() {
+            Duration::MAX
+        } else {
+            self.left()
         }
     }
 
-    /// How long one more round may wait for masters: the rest of the wait, between the short and the long master timeout.
+    /// How long one more round may wait for masters: the rest of the wait, between the short and
+    /// the long master timeout.
     pub(crate) fn round_timeout(&self, masters: &Masters, ttl: Duration) -> Duration {
-        let longest = masters.verdict_timeout(ttl);
+        let longest = masters.long_timeout(ttl);
         longest
             .min(self.attempt_timeout())
             .max(masters.short_timeout())
     }
 
-    pub(super) fn outage(&self) -> Outage {
-        lock(&self.refusals).outage
+    pub(super) fn outage(&self) -> OutageLimit {
+        lock(&self.state).outage
     }
 
-    /// Returns the error for a lost claim. May wait for more replies, to distinguish a busy lock from an outage or a permanent fault.
-    pub(crate) async fn refusal(&self, claim: &mut Claim, refused: LockError) -> LockError {
-        if !recount::is_due(&refused) {
+    /// Returns the error for a lost claim. May wait for more replies, to distinguish a busy lock
+    /// from an outage or a permanent fault.
+    pub(crate) async fn classify_refusal(
+        &self,
+        claim: &mut Claim,
+        refused: LockError,
+    ) -> LockError {
+        if !recount::may_change_error(&refused) {
             return refused;
         }
         let limit = self.round_timeout(claim.masters(), claim.ttl().as_duration());
@@ -255,28 +273,34 @@ impl WaitLimits {
     }
 
     /// Ends the current outage: one lock was granted, but the request may go on to wait for others.
-    pub(super) fn note_granted(&self) {
-        lock(&self.refusals).outage.end();
+    pub(super) fn record_granted(&self) {
+        lock(&self.state).outage.end();
     }
 
-    /// Returns whether the request has a pass, or gets one from `ask`.
-    pub(super) fn admit(&self, ask: impl FnOnce() -> Option<Pass>) -> bool {
-        let pass = &mut lock(&self.refusals).pass;
-        *pass = pass.take().or_else(ask);
+    /// Calls `issue` unless the request has an admission pass already. Returns whether it has a
+    /// pass now.
+    pub(super) fn ensure_pass(&self, issue: impl FnOnce() -> Option<Pass>) -> bool {
+        let pass = &mut lock(&self.state).pass;
+        *pass = pass.take().or_else(issue);
         pass.is_some()
     }
 
-    /// Records that the request has been admitted and has entered the line.
-    pub(crate) fn note_queued(&self) {
-        let mut refusals = lock(&self.refusals);
-        (refusals.has_queued, refusals.pass) = (true, None);
+    /// Records that the request has been admitted and has entered the local queue.
+    pub(crate) fn record_queued(&self) {
+        let mut state = lock(&self.state);
+        state.has_queued = true;
+        state.pass = None;
     }
 
-    /// Waits until the request has entered the line. Registers no waker, so poll it in the request's own task, after the request.
+    /// Waits until the request has entered the local queue. Registers no waker, so poll it in the
+    /// request's own task, after the request.
     pub(crate) async fn until_queued(&self) {
-        poll_fn(|_| match lock(&self.refusals).has_queued {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
+        poll_fn(|_| {
+            if lock(&self.state).has_queued {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
         })
         .await;
     }
@@ -286,6 +310,7 @@ impl WaitLimits {
         self.wait == Some(Wait::No)
     }
 
+    /// Whether the number of attempts is limited.
     pub(crate) fn counts_attempts(&self) -> bool {
         self.most_attempts.is_some()
     }
@@ -294,47 +319,46 @@ impl WaitLimits {
         self.is_paced
     }
 
-    pub(super) fn is_behind(&self) -> bool {
-        lock(&self.refusals).is_behind
+    pub(super) fn is_behind_others(&self) -> bool {
+        lock(&self.state).is_behind_others
     }
 
-    pub(super) fn note_behind(&self, is_behind: bool) {
-        lock(&self.refusals).is_behind = is_behind;
+    pub(super) fn record_behind(&self, is_behind: bool) {
+        lock(&self.state).is_behind_others = is_behind;
     }
 
-    pub(super) fn pause(&self) -> Option<Pause> {
-        lock(&self.refusals).pause
+    pub(super) fn pause(&self) -> Option<PacedPause> {
+        lock(&self.state).pause
     }
 
-    /// The delay before the next attempt, for a request that no notification will wake.
-    pub(crate) fn retry_delay(&self) -> Duration {
-        lock(&self.refusals).retry_delay(self.backoff)
+    /// Lengthens a backoff to the end of a quarantine that rules out a quorum, and cuts it to what
+    /// `max_outage` leaves.
+    pub(super) fn adjust_for_outage(&self, delay: Duration) -> Duration {
+        lock(&self.state).adjust_for_outage(delay)
     }
 
-    /// The jittered pause after this many earlier failures.
-    pub(crate) fn backoff(&self, failures: u32) -> Duration {
-        self.backoff.delay(failures, random::number())
-    }
-
-    /// Whether a half-written marker has refused an attempt before the last.
+    /// Whether an earlier attempt was refused because the job's marker was half written.
     pub(crate) fn met_half_written(&self) -> bool {
-        lock(&self.refusals).met_half_written
+        lock(&self.state).met_half_written
     }
 
     pub(crate) fn attempts(&self) -> u32 {
-        lock(&self.refusals).attempts
+        lock(&self.state).attempts
     }
 }
 
-impl Refusals {
+impl RetryState {
     fn retry_delay(&self, backoff: Backoff) -> Duration {
-        backoff
-            .delay(self.attempts.saturating_sub(1), random::number())
-            .max(self.no_quorum_for)
+        self.adjust_for_outage(jittered_backoff(backoff, self.attempts.saturating_sub(1)))
+    }
+
+    fn adjust_for_outage(&self, delay: Duration) -> Duration {
+        delay
+            .max(self.min_time_until_quorum)
             .min(self.outage.left())
     }
 
-    /// Logs a refusal after which the request waits on.
+    /// Logs a refusal after which the request keeps waiting.
     fn log(&self, refused: &LockError, coordinator: &Arc<Coordinator>) {
         tracing::trace!(%refused, attempts = self.attempts, "trying again");
         match refused {
@@ -342,11 +366,11 @@ impl Refusals {
                 resource, report, ..
             } => {
                 let names_cause = report.quarantine_note.is_some() || report.is_clock_paused;
-                let reason = if self.no_quorum_for.is_zero() || names_cause {
+                let reason = if self.min_time_until_quorum.is_zero() || names_cause {
                     refused.to_string()
                 } else {
                     // The error's text advises a longer wait, but this wait is long enough.
-                    let rest = Rounded(self.no_quorum_for);
+                    let rest = Rounded(self.min_time_until_quorum);
                     format!("a quarantine of at least another {rest}, after a start or failover")
                 };
                 coordinator.warn(Occurrence {
@@ -367,9 +391,9 @@ impl Refusals {
     }
 }
 
-/// Builds the `Taken` error for a lock that was busy when the masters last replied. If the request itself was never refused,
-/// the only report available is that of its attempt that timed out.
-fn still_taken(error: LockError) -> LockError {
+/// Builds the `Taken` error for a lock that was busy when the masters last replied. If the request
+/// itself was never refused, the only report available is that of its attempt that timed out.
+fn into_outdated_taken(error: LockError) -> LockError {
     let (LockError::Taken {
         resource,
         needed,

@@ -13,7 +13,7 @@ use crate::lease::target::Target;
 use crate::master::read::Query;
 use crate::round::marker::{Marker, committed_copy, limit_for_all};
 use crate::round::read::Reading;
-use crate::timing::{FIRST_MARKER_POLL, POLL_INTERVAL};
+use crate::settings::timing::{FIRST_MARKER_POLL, POLL_INTERVAL};
 
 /// Reads the marker without holding the lock. `true` proves a run; `false` proves nothing.
 async fn has_run(lock: &Target<'_>, marker: Marker, limits: &WaitLimits) -> bool {
@@ -22,10 +22,11 @@ async fn has_run(lock: &Target<'_>, marker: Marker, limits: &WaitLimits) -> bool
     matches!(Box::pin(is_committed).await, Ok(true))
 }
 
-/// Returns when the marker is found committed. Poll it after the lock request, in the same task. Once that request has queued,
-/// this reads the marker once, and then leaves the polling to the lock's first waiter.
-/// `marker` returns the marker that is due now, which stays committed for at least `span`.
-pub(crate) async fn until_run(
+/// Returns when the marker is found committed. Poll it after the lock request, in the same task.
+/// Once that request has queued, this reads the marker once, and then leaves the polling to the
+/// lock's first waiter. `marker` returns the marker that is due now, which stays committed for at
+/// least `span`.
+pub(crate) async fn until_job_has_run(
     lock: &Target<'_>,
     marker: impl Fn() -> Marker + Send + Sync + 'static,
     span: Duration,
@@ -33,29 +34,43 @@ pub(crate) async fn until_run(
 ) {
     limits.until_queued().await;
     sleep(FIRST_MARKER_POLL).await;
-    let slot = lock.masters.marker_waiters.reads.admit().await;
+    let slot = lock
+        .masters
+        .marker_waiters
+        .read_throttle
+        .acquire_slot()
+        .await;
     if has_run(lock, marker(), limits).await {
         return;
     }
     drop(slot);
     let waiter = MarkerWaiter::enter(&lock.masters, lock.key.clone(), move || marker().key);
-    let polling = Box::pin(poll(&lock.masters, &waiter, POLL_INTERVAL.min(span / 4)));
+    let polling = Box::pin(poll_markers(
+        &lock.masters,
+        &waiter,
+        POLL_INTERVAL.min(span / 4),
+    ));
     tokio::select! {
         biased;
-        () = waiter.entry.committed.notified() => {}
+        () = waiter.request.committed.notified() => {}
         never = polling => match never {},
     }
 }
 
-/// Waits until this is the lock's first waiter, then polls the markers of all its waiters at doubling intervals.
-async fn poll(masters: &Masters, waiter: &MarkerWaiter<'_>, longest: Duration) -> Infallible {
+/// Waits until this is the lock's first waiter, then polls the markers of all its waiters at
+/// doubling intervals.
+async fn poll_markers(
+    masters: &Masters,
+    waiter: &MarkerWaiter<'_>,
+    longest: Duration,
+) -> Infallible {
     waiter.until_first().await;
     let mut pause = FIRST_MARKER_POLL;
     loop {
         sleep(pause).await;
         pause = longest.min(2 * pause);
-        let _slot = masters.marker_waiters.reads.admit().await;
-        let batch = waiter.batch();
+        let _slot = masters.marker_waiters.read_throttle.acquire_slot().await;
+        let batch = waiter.next_poll_batch();
         let keys = BTreeSet::from_iter(batch.iter().map(|(key, _)| key.clone()));
         let keys = Vec::from_iter(keys);
         let query = Query {
@@ -67,10 +82,10 @@ async fn poll(masters: &Masters, waiter: &MarkerWaiter<'_>, longest: Duration) -
         let reachable = masters.select(|master| masters.all[master].outage().is_none());
         let mut reading = Reading::new(masters, reachable, query);
         reading.decide(|_| false).await;
-        for (key, entry) in batch {
+        for (key, request) in batch {
             let index = keys.binary_search(&key).expect("it was read");
             if committed_copy(&reading, index).is_some() {
-                entry.committed.notify_one();
+                request.committed.notify_one();
             }
         }
     }

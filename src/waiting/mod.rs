@@ -1,20 +1,22 @@
-//! The loop in which a request waits for one lock of any kind.
+//! When a request makes its attempts. [`acquire`] makes the first, and [`retry_until_acquired`] is
+//! the retry loop for every kind of lock.
 //!
-//! A refused request waits in two queues: the *line* of this process's tasks (`coordinator/local_queue.rs`), and the queue of
-//! processes on a master. Both are hints (S19): they decide who tries when, never who holds the lock.
+//! A refused request waits in two queues: the *local queue* of this process's tasks
+//! (`coordinator/local_queue.rs`), and the queue of processes on one master. Both are hints (S19):
+//! they decide who tries when, never who holds the lock.
 //!
 //! | file | what it has |
 //! |---|---|
-//! | `admission.rs` | new requests wait while the masters or the client are behind |
-//! | `steps.rs` | what a waiting request does next: pure step functions |
-//! | `waiter.rs` | the loop that carries those steps out |
-//! | `join.rs` | joins the queue of processes, which is on one master |
-//! | `paced.rs` | a limited number of attempts keeps to a backoff that the user has set |
-//! | `undecided.rs` | when a request that does not wait tries again |
-//! | `recount.rs` | a refusal counts as busy only if a quorum has voted |
-//! | `outage.rs` | a request with a `max_outage` notices an outage, and gives up |
-//! | `marker.rs` | a `once` request leaves the queue if its job has run |
-//! | `limits.rs` | how long and how often a request may try, and the retry loop of all requests |
+//! | `admission.rs` | delays new requests while the masters or the client are overloaded |
+//! | `steps.rs` | pure functions that choose a waiting request's next step |
+//! | `waiter.rs` | carries those steps out, between two attempts |
+//! | `join.rs` | joins the queue of processes on a master |
+//! | `paced.rs` | requests whose number of attempts and backoff the user has set |
+//! | `undecided.rs` | retries of a request that does not wait for a holder |
+//! | `recount.rs` | waits for late replies, to tell a busy lock from an outage |
+//! | `outage.rs` | lets a request with a `max_outage` notice an outage, and give up |
+//! | `marker.rs` | lets a `once` request leave the queue if its job has run |
+//! | `limits.rs` | how long and how often a request may try |
 
 pub(crate) mod admission;
 mod join;
@@ -28,31 +30,34 @@ mod undecided;
 mod waiter;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
 use self::limits::WaitLimits;
-pub(crate) use self::undecided::Undecided;
+pub(crate) use self::undecided::UndecidedRetries;
 use self::waiter::Waiter;
 pub(crate) use crate::coordinator::local_queue::Access;
-use crate::coordinator::lock_status::LockStatus;
-use crate::core::Vote;
+use crate::coordinator::local_queue::LocalQueue;
+use crate::coordinator::lock_status::RefusalKind;
+use crate::core::{Backoff, Vote};
 use crate::error::LockError;
 use crate::lease::LeaseState;
 use crate::lease::target::Target;
 use crate::round::explain::explain;
 pub(crate) use crate::round::place::Place;
-use crate::timing::POLL_INTERVAL;
+use crate::runtime::random;
+use crate::settings::timing::POLL_INTERVAL;
 
-/// A request for one kind of lock, as the loop sees it.
+/// A request for one kind of lock: what the retry loop needs to queue it and make attempts.
 pub(crate) trait Contender: Sync {
     /// The lock under whose key the request queues.
     fn target(&self) -> &Target<'_>;
 
     fn access(&self) -> Access;
 
-    /// Makes one attempt. It may take `place`, to keep it with the lock or to let the next task go ahead. If the attempt then
-    /// fails, the request re-enters the line at its old position.
+    /// Makes one attempt. It may take `place`, to keep it with the lock or to let the next task go
+    /// ahead. If the attempt then fails, the request re-enters the local queue at its old position.
     fn attempt(
         &self,
         trigger: Trigger,
@@ -64,17 +69,19 @@ pub(crate) trait Contender: Sync {
 /// Why an attempt is made now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trigger {
-    /// The request is new.
+    /// The request is new, or repeats an attempt that decided nothing.
     First,
     /// The request was woken, is polling, or has reached the end of its wait.
     Retry,
-    /// No other process was woken, so this attempt must not defer to the queue: the lock would stay free.
+    /// The lock may be free, but no other process was woken. So this attempt must not give way to
+    /// processes in the master's queue, or nobody would take the lock.
     Unopposed,
     /// This permit was offered to the request.
     Permit(u16),
 }
 
-/// Tries at once unless others are ahead, and then waits within the limits.
+/// Acquires the lock: makes a first attempt unless others are ahead, and then enters the retry
+/// loop.
 pub(crate) async fn acquire<C: Contender>(
     contender: &C,
     limits: &WaitLimits,
@@ -89,15 +96,23 @@ pub(crate) async fn acquire<C: Contender>(
             let (place, is_first) = Place::enter(masters, key, Access::Exclusive, None);
             (Some(place), is_first)
         }
-        // Several of these can succeed at once, so they enter the line only after a refusal.
-        Access::Shared => (None, !masters.queue.has_line(key)),
-        Access::OneOf(_) => (None, !masters.queue.is_contended(key)),
+        // Several readers or permit holders can succeed at once, so they enter the local queue only
+        // when they have to wait.
+        Access::Shared => (None, !masters.local_queues.has_queue(key)),
+        Access::OneOf(_) => (None, !masters.local_queues.is_contended(key)),
     };
     let mut refused = None;
-    // A request with a limited number of attempts makes the first at once, whoever is ahead, unless
-    // it is paced and has a place in the queue.
-    let is_skipped = |place| limits.attempts() == 0 && paced::skip_attempt(place, limits).is_some();
-    if is_first || limits.counts_attempts() && !place.as_ref().is_some_and(is_skipped) {
+    // A request with a limited number of attempts makes the first one at once, whoever is ahead.
+    // Only a paced request that is in the local queue may skip that attempt.
+    let mut tries_now = is_first || limits.counts_attempts();
+    if tries_now
+        && !is_first
+        && let Some(place) = &place
+        && limits.attempts() == 0
+    {
+        tries_now = paced::skip_attempt(place, limits).is_none();
+    }
+    if tries_now {
         match contender.attempt(Trigger::First, &mut place, limits).await {
             Ok(won) => return Ok(won),
             Err(error) => refused = Some(error),
@@ -107,27 +122,53 @@ pub(crate) async fn acquire<C: Contender>(
         (contender.access(), &refused)
         && report.count(Vote::Yes) > 0
     {
-        // If the holder released the permit while this attempt had the key on the queue's master, nobody was offered the
-        // permit. So wake the local waiters.
-        masters.queue.on_released(key);
+        // If the holder released the permit while this attempt had the key on the queue's master,
+        // nobody was offered the permit. So wake the local waiters.
+        masters.local_queues.on_released(key);
     }
-    wait(contender, &mut place, &mut refused, limits).await
+    retry_until_acquired(contender, &mut place, &mut refused, limits).await
 }
 
-/// Alternates between waiting and attempts. The end of the wait triggers a last attempt, so that the error is up to date.
+/// Redlock's retry loop: waits and tries again, until the request has the lock or reaches its
+/// limits. `refused` is the error of the previous attempt, whose keys are already being released.
 ///
-/// Thousands of requests may sleep in here, so whatever they do between two sleeps is boxed, and the large arguments are borrowed.
-pub(crate) async fn wait<C: Contender>(
+/// Redlock retries after a random delay, so that rivals don't keep splitting the votes. Here the
+/// delay depends on whether a master can tell the waiter when to try:
+///
+/// - **Woken by a queue**, the usual case when the lock is taken. The waiter joins a queue on one
+///   master, and sleeps until the release wakes it. If that master says that the lock is free and
+///   nobody is ahead, it tries at once. No jitter is drawn: a release wakes only the first process,
+///   and the same master breaks ties. In case a wake-up is lost or the holder dies, the waiter also
+///   polls that master, about once a second.
+/// - **Jittered backoff**, in [`back_off`], when no queue can help: the attempt failed for another
+///   reason than a holder (such as no quorum), no master keeps a queue for this client, or three
+///   attempts in a row failed although the queue's master had reported the lock free.
+/// - **Both**, if the user has set the number of attempts and the backoff (a *paced* request). It
+///   tries after each jittered backoff unless others are ahead, and earlier if it is woken and
+///   finds the lock free.
+///
+/// A holder that uses another library wakes nobody. Its waiter relies on `CLIENT TRACKING`, or else
+/// polls the queue's master after each jittered backoff. [`jittered_backoff`] draws all these
+/// delays. Only step 1 below draws its own.
+///
+/// Of the tasks of one process, only the head of the local queue does this. The others sleep until
+/// their turn.
+///
+/// Thousands of requests may sleep in this future. To keep it small, the work between two sleeps is
+/// boxed, and the large arguments are borrowed.
+pub(crate) async fn retry_until_acquired<C: Contender>(
     contender: &C,
     place: &mut Option<Place>,
     refused: &mut Option<LockError>,
     limits: &WaitLimits,
 ) -> Result<Arc<LeaseState>, LockError> {
-    let (Target { masters, key, .. }, access) = (contender.target(), contender.access());
+    let Target { masters, key, .. } = contender.target();
+    let access = contender.access();
     let mut waiter = Waiter::new(masters, key, access);
-    let (mut ticket, mut undecided) = (None, Undecided::default());
-    // A request for several locks got one of them during a pause. If the next is busy, that pause
-    // goes on.
+    let mut arrival = None;
+    let mut undecided = UndecidedRetries::default();
+    // A paced request for several locks may have got one of them in the middle of a pause. If the
+    // next lock is busy, that pause goes on, and the refusal does not use up an attempt.
     if limits
         .pause()
         .is_some_and(|pause| Instant::now() < pause.ends)
@@ -135,83 +176,141 @@ pub(crate) async fn wait<C: Contender>(
         refused.take_if(|error| error.is_busy());
     }
     loop {
-        let (trigger, _slot) = if let Some(error) = &*refused
-            && Undecided::applies(error, limits)
-            && Box::pin(undecided.should_retry(contender, error, limits)).await
+        // 1. A request that does not wait for a holder retries only if its attempt decided nothing,
+        //    as in a split vote. It sleeps for a random time first.
+        if let Some(error) = &*refused
+            && UndecidedRetries::may_be_undecided(error, limits)
         {
-            (Trigger::First, None)
-        } else {
-            let mut refusal_kind = None;
-            if let Some(error) = &*refused
-                && !limits.left().is_zero()
-                && waiter.should_check_key(error)
-            {
-                Box::pin(check_key(contender, limits, refused)).await;
-            }
-            if let Some(error) = refused.take() {
-                waiter.note(&error);
-                refusal_kind = RefusalKind::of(&error);
-                count(error, place.as_ref(), limits)?;
-            }
-            if let Some(pause) = limits.pause().filter(|pause| pause.is_fixed) {
-                // At the head of the line, it would hold up the other tasks.
-                if let Some(place) = place.take() {
-                    place.forgo_turn();
+            let has_backed_off =
+                Box::pin(undecided.back_off_if_undecided(contender, error, limits)).await;
+            if has_backed_off {
+                match Box::pin(attempt_again(contender, Trigger::First, place, limits)).await {
+                    Ok(won) => return Ok(won),
+                    Err(error) => *refused = Some(error),
                 }
-                sleep(limits.left().min(pause.ends - Instant::now())).await;
+                continue;
             }
-            let queued = place.get_or_insert_with(|| Place::enter(masters, key, access, ticket).0);
-            ticket = Some(queued.ticket());
-            if let Some(refusal_kind) = refusal_kind {
-                queued.with_line(|line| refusal_kind.apply_to(&mut line.status));
+        }
+
+        // 2. Give up if the time or the attempts are used up, or if waiting can't help.
+        let must_check_key = match &*refused {
+            Some(error) if !limits.left().is_zero() => waiter.take_due_key_check(error),
+            _ => false,
+        };
+        if must_check_key {
+            Box::pin(check_key_is_a_lock(contender, limits, refused)).await;
+        }
+        let refusal_kind = refused.as_ref().and_then(kind_of_refusal);
+        if let Some(error) = refused.take() {
+            waiter.record_refusal(&error);
+            record_refusal_or_give_up(error, place.as_ref(), limits)?;
+        }
+
+        // 3. If the masters rejected the write, a paced request sleeps for its whole backoff. It
+        //    leaves the local queue meanwhile, so that it does not hold up the other tasks.
+        if let Some(pause) = limits.pause().filter(|pause| pause.ignores_wake_ups) {
+            if let Some(place) = place.take() {
+                place.forgo_turn();
             }
-            limits.note_queued();
-            let next_attempt = async {
-                match limits.pause() {
-                    Some(pause) => {
-                        Box::pin(pause.run(contender, &mut waiter, queued, limits)).await
-                    }
-                    None => waiter.run(queued, limits).await,
+            sleep(limits.left().min(pause.ends - Instant::now())).await;
+        }
+
+        // 4. Enter the local queue. A request that had left it returns to its old position.
+        let queued = place.get_or_insert_with(|| Place::enter(masters, key, access, arrival).0);
+        arrival = Some(queued.arrival());
+        if let Some(refusal_kind) = refusal_kind {
+            queued.with_queue(|queue| queue.record_refusal(refusal_kind));
+        }
+        limits.record_queued();
+
+        // 5. Sleep until a queue wakes the request, or the waiter has slept in `back_off`.
+        let next_attempt = async {
+            match limits.pause() {
+                Some(pause) => {
+                    Box::pin(pause.until_next_attempt(contender, &mut waiter, queued, limits)).await
                 }
-            };
-            tokio::select! {
-                biased;
-                trigger = timeout(limits.left(), next_attempt) => {
-                    (trigger.unwrap_or(Trigger::Retry), Some(masters.queue.attempts.admit().await))
-                }
-                // Takes no throttle slot: in an outage, the slots are held by attempts that are timing out.
-                () = limits.outage().until_check(queued) => (Trigger::Retry, None),
+                None => waiter.until_next_attempt(queued, limits).await,
             }
         };
-        match Box::pin(contender.attempt(trigger, place, limits)).await {
-            Ok(won) => {
-                limits.note_granted();
-                return Ok(won);
+        let (trigger, _slot) = tokio::select! {
+            biased;
+            // The end of the wait triggers a last attempt, so that the error is up to date.
+            trigger = timeout(limits.left(), next_attempt) => {
+                let slot = masters.local_queues.attempt_throttle.acquire_slot().await;
+                (trigger.unwrap_or(Trigger::Retry), slot)
             }
+            // A check for an outage skips the throttle, whose slots may all be held by attempts
+            // that are timing out.
+            () = limits.outage().until_check_is_due(queued) => (Trigger::Retry, None),
+        };
+
+        // 6. Try again.
+        match Box::pin(attempt_again(contender, trigger, place, limits)).await {
+            Ok(won) => return Ok(won),
             Err(error) => *refused = Some(error),
         }
     }
 }
 
-/// Reads the key, because a request must not wait for one that is no lock.
-async fn check_key(
+/// Sleeps for a jittered backoff, without joining a master's queue. A reconnection, or a release in
+/// this process, ends the sleep early. The waiter calls this in step 5 of the retry loop.
+async fn back_off(waiter: &mut Waiter<'_>, place: &Place, limits: &WaitLimits) {
+    place.with_queue(LocalQueue::begin_backoff);
+    let delay = if limits.is_paced() {
+        // The request's `PacedPause` is already timing the backoff, and will cancel this sleep.
+        POLL_INTERVAL
+    } else {
+        let earlier_failures = limits.attempts().saturating_sub(1);
+        limits.adjust_for_outage(jittered_backoff(limits.backoff, earlier_failures))
+    };
+    let delay = waiter.register_poller_and_scale(delay);
+    let _ = timeout(delay, place.woken()).await;
+}
+
+/// Draws a uniformly random delay between zero and a bound ("full jitter"). The bound doubles with
+/// each earlier failure, by default from 5 ms up to 250 ms.
+fn jittered_backoff(backoff: Backoff, earlier_failures: u32) -> Duration {
+    backoff.delay(earlier_failures, random::number())
+}
+
+async fn attempt_again(
+    contender: &impl Contender,
+    trigger: Trigger,
+    place: &mut Option<Place>,
+    limits: &WaitLimits,
+) -> Result<Arc<LeaseState>, LockError> {
+    let won = contender.attempt(trigger, place, limits).await?;
+    limits.record_granted();
+    Ok(won)
+}
+
+/// Reads the key. If it holds an application's data, which nobody will release, replaces `refused`
+/// with an error that says so.
+async fn check_key_is_a_lock(
     contender: &impl Contender,
     limits: &WaitLimits,
     refused: &mut Option<LockError>,
 ) {
-    let _slot = contender.target().masters.queue.joins.admit().await;
+    let queues = &contender.target().masters.local_queues;
+    let _slot = queues.join_throttle.acquire_slot().await;
     if let Some(error) = refused.take() {
         *refused = Some(explain_key(contender, false, limits, error).await);
     }
 }
 
-/// Counts a refusal. If the request gives up with `NoQuorum`, its line records that; an attempt that the wait cut short does not count.
-fn count(refused: LockError, place: Option<&Place>, limits: &WaitLimits) -> Result<(), LockError> {
-    let status = place.and_then(|place| place.with_line(|line| line.status));
+/// Counts a refusal, and returns an error if the request must give up. If that error is `NoQuorum`,
+/// the other tasks of the local queue learn of the outage. They don't if the wait has run out,
+/// which may have cut the attempt short.
+fn record_refusal_or_give_up(
+    refused: LockError,
+    place: Option<&Place>,
+    limits: &WaitLimits,
+) -> Result<(), LockError> {
+    let status = place.and_then(|place| place.with_queue(|queue| queue.status()));
     let is_busy = refused.is_busy();
-    let counted = limits.count_with(refused, status.unwrap_or_default());
+    let counted = limits.record_refusal_with_status(refused, status.unwrap_or_default());
     if let (Err(LockError::NoQuorum { .. }), Some(place)) = (&counted, place) {
-        place.with_line(|line| line.status.note_no_quorum());
+        place.with_queue(|queue| queue.record_refusal(RefusalKind::NoQuorum));
     }
     if let Some(place) = place
         && counted.is_err()
@@ -223,35 +322,14 @@ fn count(refused: LockError, place: Option<&Place>, limits: &WaitLimits) -> Resu
     counted
 }
 
-/// What a refusal means for the other tasks of the line.
-#[derive(Clone, Copy)]
-enum RefusalKind {
-    /// A quorum voted, and the lock is taken.
-    Taken,
-    /// The lock is taken, but the round ended before a quorum had voted.
-    TakenOnSome,
-    NoQuorum,
-}
-
-impl RefusalKind {
-    fn of(refused: &LockError) -> Option<Self> {
-        match refused {
-            LockError::Taken { report, needed, .. } => Some(if report.voters() >= *needed {
-                Self::Taken
-            } else {
-                Self::TakenOnSome
-            }),
-            LockError::NoQuorum { .. } => Some(Self::NoQuorum),
-            _ => None,
+fn kind_of_refusal(refused: &LockError) -> Option<RefusalKind> {
+    match refused {
+        LockError::Taken { report, needed, .. } if report.voters() >= *needed => {
+            Some(RefusalKind::Taken)
         }
-    }
-
-    fn apply_to(self, status: &mut LockStatus) {
-        match self {
-            Self::Taken => status.note_quorum(Instant::now()),
-            Self::TakenOnSome => status.note_busy(POLL_INTERVAL),
-            Self::NoQuorum => status.note_no_quorum(),
-        }
+        LockError::Taken { .. } => Some(RefusalKind::TakenOnSome),
+        LockError::NoQuorum { .. } => Some(RefusalKind::NoQuorum),
+        _ => None,
     }
 }
 
@@ -261,7 +339,8 @@ pub(crate) async fn explain_refusal(
     limits: &WaitLimits,
     error: LockError,
 ) -> LockError {
-    // A label costs a read of every key, which only a request that has waited won't notice.
+    // Finding the holder's label takes a read of every key. That delay is negligible after a wait.
+    // A request that does not wait accepts it only for one key, and if this client uses labels.
     let has_labels = contender.target().masters.settings.owner.is_some();
     let has_one_key = !matches!(contender.access(), Access::OneOf(_));
     let wants_label = !limits.is_immediate() || has_labels && has_one_key;
@@ -275,9 +354,7 @@ async fn explain_key(
     error: LockError,
 ) -> LockError {
     let Target { masters, key, .. } = contender.target();
-    let (keys, limit) = (
-        contender.access().keys(key),
-        limits.round_timeout(masters, masters.settings.ttl),
-    );
+    let keys = contender.access().keys(key);
+    let limit = limits.round_timeout(masters, masters.settings.ttl);
     explain(masters, &keys, wants_label, limit, error).await
 }

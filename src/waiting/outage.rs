@@ -1,7 +1,9 @@
-//! Lets a request with a [`max_outage`](crate::Request::max_outage) notice an outage, and measures it.
+//! Lets a request with a [`max_outage`](crate::Request::max_outage) notice an outage, and measures
+//! it.
 //!
-//! Only an attempt shows whether a quorum votes, and a waiter makes none while the lock is held. So one such request of each line
-//! makes an attempt every second. If that finds no quorum, or has no verdict in time, each of the others makes its own.
+//! Only an attempt shows whether a quorum votes, and a waiter normally makes no attempts while the
+//! lock is held. So in each local queue, one request with a `max_outage` makes an attempt every
+//! second. If that attempt finds no quorum or takes too long, all such requests make their own.
 
 use std::future::pending;
 use std::time::Duration;
@@ -11,17 +13,17 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::Place;
 use crate::error::LockError;
 use crate::master::Fault;
-use crate::timing::POLL_INTERVAL;
+use crate::settings::timing::POLL_INTERVAL;
 
 /// One request's limit on outages, and the outage that it is in.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Outage {
+pub(super) struct OutageLimit {
     longest: Option<Duration>,
     /// The start of the first attempt that found no quorum, unless a later one found a quorum.
     since: Option<Instant>,
 }
 
-impl Outage {
+impl OutageLimit {
     pub(super) fn limited_to(longest: Option<Duration>) -> Self {
         Self {
             longest,
@@ -29,8 +31,13 @@ impl Outage {
         }
     }
 
-    /// Records a refusal, and returns whether the request must give up. `no_quorum_for` is the remaining quarantine.
-    pub(super) fn note(&mut self, refused: &LockError, no_quorum_for: Duration) -> bool {
+    /// Records a refusal, and returns whether the request must give up. `min_time_until_quorum` is
+    /// the remaining quarantine.
+    pub(super) fn record_refusal(
+        &mut self,
+        refused: &LockError,
+        min_time_until_quorum: Duration,
+    ) -> bool {
         match refused {
             LockError::NoQuorum { elapsed, .. } if self.is_limited() => {
                 // A connection can break while its server is fine, so the first break gets a retry.
@@ -39,7 +46,7 @@ impl Outage {
                 let now = Instant::now();
                 self.since
                     .get_or_insert(now.checked_sub(*elapsed).unwrap_or(now));
-                !is_transient && no_quorum_for >= self.left()
+                !is_transient && min_time_until_quorum >= self.left()
             }
             LockError::Taken { .. } | LockError::HalfWritten { .. } => {
                 self.end();
@@ -67,7 +74,7 @@ impl Outage {
     }
 
     /// Waits until the request must make an attempt to check for an outage, even out of turn.
-    pub(super) async fn until_check(self, place: &Place) {
+    pub(super) async fn until_check_is_due(self, place: &Place) {
         if !self.is_limited() {
             return pending().await;
         } else if self.since.is_some() {
@@ -75,7 +82,7 @@ impl Outage {
         }
         let began = Instant::now();
         while let Some(next) = place
-            .with_line(|line| line.status.next_check(began))
+            .with_queue(|queue| queue.schedule_outage_check(began))
             .flatten()
         {
             sleep_until(next).await;

@@ -1,11 +1,12 @@
 //! A request is *paced* if the user has set both its number of attempts and its backoff.
 //!
-//! It uses up an attempt with each pause. Meanwhile it waits in the queues like
-//! any other request, so it gets its turn (P3). But many wake-ups are false alarms, which would use
-//! up its attempts. So it reads the key first, and ends the pause early only if the lock is free.
+//! Such a request uses up one attempt after each pause, which is a jittered backoff. During the
+//! pause it waits in the queues like any other request, so it gets its turn (P3). But many wake-ups
+//! are false alarms, which would use up its attempts. So it reads the key first, and ends the pause
+//! early only if the lock is free.
 //!
-//! An attempt between a release and the next waiter's turn would overtake that waiter. So while the
-//! request is behind another, its attempts are only counted, except for the last.
+//! An attempt between a release and the next waiter's attempt would overtake that waiter. So while
+//! the request is behind another, its attempts are counted but not sent, except for the last.
 
 use std::pin::pin;
 
@@ -14,24 +15,23 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::limits::WaitLimits;
 use super::waiter::Waiter;
 use super::{Access, Contender, Place, Trigger};
-use crate::coordinator::local_queue::Source;
 use crate::lease::target::Target;
 use crate::master::read::{Content, Query};
 use crate::round::read::Reading;
 
 /// The time from a refusal to the next attempt.
 #[derive(Clone, Copy)]
-pub(super) struct Pause {
+pub(super) struct PacedPause {
     pub(super) ends: Instant,
     /// The masters refused the write, so a free lock is no reason to try early.
-    pub(super) is_fixed: bool,
-    /// The refusal had another cause than a holder.
+    pub(super) ignores_wake_ups: bool,
+    /// The last attempt failed because of a fault, and not because the lock was held.
     pub(super) follows_fault: bool,
 }
 
-impl Pause {
+impl PacedPause {
     /// Waits for the next attempt.
-    pub(super) async fn run(
+    pub(super) async fn until_next_attempt(
         mut self,
         contender: &impl Contender,
         waiter: &mut Waiter<'_>,
@@ -40,14 +40,14 @@ impl Pause {
     ) -> Trigger {
         let mut until_free = pin!(async {
             loop {
-                let trigger = waiter.run(place, limits).await;
+                let trigger = waiter.until_next_attempt(place, limits).await;
                 if is_free(contender, limits).await {
                     return trigger;
                 }
             }
         });
         loop {
-            // The simulation checks each pause by this span.
+            // The simulation reads this span to check the length of each pause.
             let micros = (self.ends - Instant::now()).as_micros() as u64;
             let _span = tracing::trace_span!("pause", attempts = limits.attempts(), micros);
             if let Ok(trigger) = timeout_at(self.ends, &mut until_free).await {
@@ -61,16 +61,15 @@ impl Pause {
     }
 }
 
-/// Counts an attempt as refused if the request is queued behind another. Returns the next pause.
-pub(super) fn skip_attempt(place: &Place, limits: &WaitLimits) -> Option<Pause> {
+/// If the request is queued behind another, counts an attempt without sending it, and returns the
+/// next pause. Returns `None` if the attempt must be sent.
+pub(super) fn skip_attempt(place: &Place, limits: &WaitLimits) -> Option<PacedPause> {
     // A new request comes here only if others are known to wait.
-    let is_behind = limits.attempts() == 0 || limits.is_behind();
-    let is_queued = place.with_line(|line| {
-        let is_contended = line.others_wait || line.status.has_seen_holder();
-        let will_be_woken = line.source != Source::Backoff && line.status.is_busy(is_contended);
-        will_be_woken && (is_behind || !place.is_head(line))
+    let is_behind = limits.attempts() == 0 || limits.is_behind_others();
+    let is_queued = place.with_queue(|queue| {
+        queue.expects_wake_up() && (is_behind || !queue.is_head(place.arrival()))
     })?;
-    is_queued.then(|| limits.count_unsent())?
+    is_queued.then(|| limits.record_skipped_attempt())?
 }
 
 /// Whether a quorum of voting masters has no holder that excludes this request.
@@ -82,7 +81,7 @@ async fn is_free(contender: &impl Contender, limits: &WaitLimits) -> bool {
         ..
     } = contender.target();
     let access = contender.access();
-    let _slot = masters.queue.attempts.admit().await;
+    let _slot = masters.local_queues.attempt_throttle.acquire_slot().await;
     let query = Query {
         keys: &access.keys(key),
         all_members: false,

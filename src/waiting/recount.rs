@@ -1,4 +1,5 @@
-//! Waits for late replies, to distinguish a busy lock from broken masters, and an outage from a missing permission.
+//! Waits for late replies, to distinguish a busy lock from broken masters, and an outage from a
+//! missing permission.
 
 use std::time::Duration;
 
@@ -9,9 +10,10 @@ use crate::round::replies::Replies;
 
 /// Whether masters that have not answered yet may change the meaning of this refusal.
 ///
-/// A round ends as soon as refusals and faults together block a quorum. So one refusal can hide that all other masters are broken,
-/// and a master that is down can hide that all others lack a permission.
-pub(super) fn is_due(refused: &LockError) -> bool {
+/// A round ends as soon as refusals and faults together block a quorum. So one refusal can hide
+/// that all other masters are broken, and a master that is down can hide that all others lack a
+/// permission.
+pub(super) fn may_change_error(refused: &LockError) -> bool {
     match refused {
         LockError::Taken { report, needed, .. } => report.voters() < *needed,
         LockError::NoQuorum { report, .. } => {
@@ -24,7 +26,9 @@ pub(super) fn is_due(refused: &LockError) -> bool {
     }
 }
 
-/// Waits for the other masters, up to `limit` from the start of the round. The lock is taken only if a quorum has voted.
+/// Waits for more votes, up to `limit` from the start of the round. Turns `Taken` into `NoQuorum`
+/// if too few masters have voted. A master that has been silent for less than `limit` counts as a
+/// voter here.
 pub(super) async fn recount(
     claim: &mut Claim,
     mut refused: LockError,
@@ -47,7 +51,7 @@ pub(super) async fn recount(
         return refused;
     };
     let needed = *needed;
-    let attempt = report.attempt;
+    let token_hash = report.token_hash;
     let ttl = claim.ttl();
     let takes = claim.takes();
     if takes.agreed().len() >= needed {
@@ -60,15 +64,16 @@ pub(super) async fn recount(
         takes.time_out();
     }
     *report = takes.explain_quarantine(takes.report(), ttl);
-    report.attempt = attempt;
+    report.token_hash = token_hash;
     let is_transient = |fault: &Fault| matches!(fault, Fault::Silent { since } if *since < limit);
-    match !is_taken || report.has_quorum_despite(needed, is_transient) {
-        true => refused,
-        false => LockError::NoQuorum {
+    if !is_taken || report.has_quorum_despite(needed, is_transient) {
+        refused
+    } else {
+        LockError::NoQuorum {
             resource: resource.clone(),
             needed,
             elapsed: takes.elapsed(),
             report: report.clone(),
-        },
+        }
     }
 }

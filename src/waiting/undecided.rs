@@ -1,5 +1,6 @@
-//! A request that does not wait must still get a lock that is free (P2). So it repeats an attempt that decided nothing: its
-//! connection broke or was only just being made, or the votes were split and nobody has won.
+//! A request that does not wait must still get a lock that is free (P2). So it repeats an attempt
+//! that decided nothing: its connection broke or was only just being made, or the votes were split
+//! and nobody has won.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,27 +12,28 @@ use super::limits::WaitLimits;
 use crate::coordinator::Masters;
 use crate::core::{Backoff, Vote, fnv1a};
 use crate::error::LockError;
+use crate::error::report::RoundReport;
 use crate::lease::target::Target;
 use crate::master::Fault;
 use crate::master::read::Query;
-use crate::report::RoundReport;
 use crate::round::read::{Copies, Reading, Verdict, View};
 use crate::runtime::random;
-use crate::timing::{LONGEST_TIE, SHORT_TIMEOUT, TIE_PAUSE};
+use crate::settings::timing::{LONGEST_TIE, SHORT_TIMEOUT, TIE_PAUSE};
 
 /// The undecided attempts of one request.
 #[derive(Default)]
-pub(crate) struct Undecided {
-    since: Option<Instant>,
+pub(crate) struct UndecidedRetries {
+    first_refused_at: Option<Instant>,
     attempts: u32,
 }
 
-impl Undecided {
+impl UndecidedRetries {
     /// Whether the request does not wait, and this attempt may have decided nothing.
-    pub(crate) fn applies(refused: &LockError, limits: &WaitLimits) -> bool {
+    pub(crate) fn may_be_undecided(refused: &LockError, limits: &WaitLimits) -> bool {
         limits.is_immediate()
             && match refused {
-                // In a split vote, some rival has a grant too and retries. So a request without any grant need not retry.
+                // Only a request with some grants retries. If the votes were split, the rivals that
+                // have the grants retry, and one of them gets the lock.
                 LockError::Taken { report, needed, .. } => {
                     (1..*needed).contains(&report.count(Vote::Yes))
                 }
@@ -41,25 +43,30 @@ impl Undecided {
             }
     }
 
-    /// Returns whether to try again, and if so sleeps for a random time first. Retries end one master timeout after the first refusal.
-    pub(crate) async fn should_retry(
+    /// Returns whether to try again, and if so sleeps for a random time first. Retries end one
+    /// master timeout after the first refusal.
+    pub(crate) async fn back_off_if_undecided(
         &mut self,
         contender: &impl Contender,
         refused: &LockError,
         limits: &WaitLimits,
     ) -> bool {
-        let since = *self.since.get_or_insert_with(Instant::now);
+        let first_refused_at = *self.first_refused_at.get_or_insert_with(Instant::now);
         let Target { masters, terms, .. } = contender.target();
         let ttl = terms.ttl().as_duration();
-        let limit = masters.verdict_timeout(ttl).min(ttl);
-        let left = || limit.saturating_sub(since.elapsed());
+        let limit = masters.long_timeout(ttl).min(ttl);
+        let left = || limit.saturating_sub(first_refused_at.elapsed());
         let (is_undecided, took) = match refused {
-            _ if !Self::applies(refused, limits) || left().is_zero() => return false,
+            _ if !Self::may_be_undecided(refused, limits) || left().is_zero() => return false,
             LockError::Taken {
                 report, elapsed, ..
             } => {
-                let may_succeed = may_succeed(contender, report, *elapsed, left());
-                (timeout(left(), may_succeed).await == Ok(true), *elapsed)
+                let may_succeed_after_split =
+                    may_succeed_after_split(contender, report, *elapsed, left());
+                (
+                    timeout(left(), may_succeed_after_split).await == Ok(true),
+                    *elapsed,
+                )
             }
             LockError::NoQuorum {
                 report,
@@ -88,9 +95,12 @@ impl Undecided {
     }
 }
 
-/// Returns whether a quorum missed the attempt only because its connections broke, or were being opened for the first time.
-/// Waits for those first connections; each of their steps is limited by the connect timeout.
-/// A master that missed a split vote counts too if it answers now, since the tie-break left it out.
+/// Returns whether a quorum may vote in another attempt. A master that missed the last attempt
+/// counts if its connection broke, or was being opened for the first time. It also counts if it
+/// timed out before a tie-break, which then left it out, and can vote now.
+///
+/// Waits for first connections that the quorum needs. The connect timeout limits each of their
+/// steps.
 async fn may_vote_now(
     masters: &Masters,
     report: &RoundReport,
@@ -121,23 +131,26 @@ async fn may_vote_now(
     voters(false) >= needed
 }
 
-/// Returns whether another attempt may succeed after a split vote. The rivals in a tie soon release their keys. A token that stays
-/// is a leftover, or belongs to a holder whose other masters are unreachable. More attempts would only obstruct that holder's repair.
-async fn may_succeed(
+/// Returns whether another attempt may succeed after a split vote. The rivals in a tie soon release
+/// their keys. A token that stays is a leftover, or belongs to a holder whose other masters are
+/// unreachable. More attempts would only obstruct that holder's repair.
+async fn may_succeed_after_split(
     contender: &impl Contender,
     report: &RoundReport,
     took: Duration,
     limit: Duration,
 ) -> bool {
-    let (target, began) = (contender.target(), Instant::now());
-    let (masters, keys) = (&target.masters, contender.access().keys(&target.key));
+    let target = contender.target();
+    let began = Instant::now();
+    let masters = &target.masters;
+    let keys = contender.access().keys(&target.key);
     let query = Query {
         keys: &keys,
         all_members: true,
         voting_on: Some(target.terms.ttl()),
         timeout: limit,
     };
-    let mut persistent: Option<BTreeSet<u64>> = None;
+    let mut seen_in_every_read: Option<BTreeSet<u64>> = None;
     loop {
         let reachable = masters.select(|master| masters.all[master].outage().is_none());
         let mut reading = Reading::new(masters, reachable, query);
@@ -146,13 +159,13 @@ async fn may_succeed(
         let usual = usual.fold(took.max(SHORT_TIMEOUT), Duration::max);
         reading.limit_short_timeout(usual.min(limit / 4));
         reading.decide(Reading::is_decided).await;
-        let Some(mut rivals) = rivals(&reading, report.attempt) else {
+        let Some(mut rivals) = rival_tokens(&reading, report.token_hash) else {
             return false;
         };
         rivals.retain(|token| {
-            persistent
+            seen_in_every_read
                 .as_ref()
-                .is_none_or(|persistent| persistent.contains(token))
+                .is_none_or(|seen_in_every_read| seen_in_every_read.contains(token))
         });
         let is_free = reading.views().any(|view| view.verdict() == Verdict::Free);
         if rivals.is_empty() || is_free {
@@ -160,20 +173,21 @@ async fn may_succeed(
         } else if began.elapsed() >= LONGEST_TIE + 2 * took && !may_be_slow(masters, limit) {
             return false;
         }
-        persistent = Some(rivals);
+        seen_in_every_read = Some(rivals);
         sleep(began.elapsed().clamp(TIE_PAUSE, LONGEST_TIE / 4)).await;
     }
 }
 
-/// Whether a master has been silent for less than `limit`. It may only have become slower, and then completes a quorum.
+/// Whether a master has been silent for less than `limit`. Such a master may just be slow, and its
+/// vote may still complete a quorum.
 fn may_be_slow(masters: &Masters, limit: Duration) -> bool {
     let mut outages = masters.all.iter().filter_map(|master| master.outage());
     outages.any(|outage| matches!(outage, Fault::Silent { since } if since < limit))
 }
 
-/// The hashes of the tokens on keys that nobody holds; `None` if all keys are held. The request's `own` token is ignored, because
-/// the read may overtake its release.
-fn rivals(reading: &Reading<'_>, own: u64) -> Option<BTreeSet<u64>> {
+/// The hashes of the tokens that are on some masters but hold no lock; `None` if all keys are held.
+/// The request's `own` token is ignored, because the read may overtake its release.
+fn rival_tokens(reading: &Reading<'_>, own: u64) -> Option<BTreeSet<u64>> {
     let hash = |copies: &Copies<'_>| fnv1a(copies.token.as_bytes());
     let is_held = |view: &View<'_>| {
         view.verdict() == Verdict::Data || view.holders().any(|holder| hash(holder) != own)

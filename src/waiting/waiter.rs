@@ -1,52 +1,55 @@
 //! Carries out the [steps](super::steps) of a waiting request, until an attempt is worth making.
 
+use std::slice;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use std::{mem, slice};
 
 use futures::future::try_join_all;
 use tokio::time::timeout;
 
 use super::join::Joiner;
 use super::limits::WaitLimits;
-use super::steps::{Event, Facts, State, Step};
-use super::{Access, Place, Trigger};
+use super::steps::{Step, StepContext, StepResult, WaiterState};
+use super::{Access, Place, Trigger, back_off, jittered_backoff};
 use crate::coordinator::Masters;
-use crate::coordinator::local_queue::{Source, Turn};
+use crate::coordinator::local_queue::Turn;
 use crate::core::MasterSet;
 use crate::error::LockError;
 use crate::master::queue::Advice;
 use crate::master::read::{Content, Query};
-use crate::timing::{POLL_INTERVAL, WAKE_REACTION};
+use crate::settings::timing::{POLL_INTERVAL, WAKE_REACTION};
 
-/// The approximate limit on a process's polls per second. If it waits for more locks than that, it polls each less often.
-const POLL_RATE: u32 = 5_000;
+/// The approximate limit on a process's polls per second. If it waits for more locks than that, it
+/// polls each less often.
+const MOST_POLLS_PER_SECOND: u32 = 5_000;
 
-/// The longest poll interval, in units of [`POLL_INTERVAL`]. A queue expires after ten.
-const LONGEST_POLL: u32 = 8;
+/// The longest poll interval, in units of [`POLL_INTERVAL`]. It must stay below ten, because a
+/// master's queue expires after ten intervals without a poll.
+const LONGEST_POLL_FACTOR: u32 = 8;
 
+/// The state of one request between its attempts.
 pub(super) struct Waiter<'a> {
-    state: State,
+    state: WaiterState,
     joiner: Joiner<'a>,
     is_poller: bool,
     #[cfg(feature = "metrics")]
-    _counted: crate::metrics::Counted,
+    _waiting_gauge: crate::metrics::GaugeGuard,
 }
 
 impl<'a> Waiter<'a> {
     pub(super) fn new(masters: &'a Arc<Masters>, key: &'a Arc<[u8]>, access: Access) -> Self {
         Self {
-            state: State::new(masters.every()),
+            state: WaiterState::new(masters.every()),
             joiner: Joiner::new(masters, key, access),
             is_poller: false,
             #[cfg(feature = "metrics")]
-            _counted: crate::metrics::Counted::waiting(),
+            _waiting_gauge: crate::metrics::GaugeGuard::waiting(),
         }
     }
 
     /// Records which masters refused an attempt, and how long they took.
-    pub(super) fn note(&mut self, refused: &LockError) {
+    pub(super) fn record_refusal(&mut self, refused: &LockError) {
         self.state.refusers = None;
         if let LockError::Taken {
             report, elapsed, ..
@@ -57,92 +60,105 @@ impl<'a> Waiter<'a> {
         }
     }
 
-    pub(super) fn should_check_key(&mut self, refused: &LockError) -> bool {
+    pub(super) fn take_due_key_check(&mut self, refused: &LockError) -> bool {
         let is_taken = matches!(refused, LockError::Taken { .. });
         let waited = self.joiner.began.elapsed();
-        self.state.should_check_key(is_taken, waited)
+        self.state.take_due_key_check(is_taken, waited)
     }
 
-    pub(super) async fn run(&mut self, place: &Place, limits: &WaitLimits) -> Trigger {
-        let mut event = Event::Begin;
+    /// Carries out steps until an attempt is due, and returns the reason for that attempt.
+    pub(super) async fn until_next_attempt(
+        &mut self,
+        place: &Place,
+        limits: &WaitLimits,
+    ) -> Trigger {
+        let mut result = StepResult::Begin;
         loop {
-            if let Event::Advised(advice, _) = event {
-                limits.note_behind(matches!(
+            if let StepResult::Advised(advice, _) = result {
+                limits.record_behind(matches!(
                     advice,
                     Advice::Behind(_) | Advice::SleepBehind { .. }
                 ));
             }
-            let facts = Facts {
+            let context = StepContext {
                 waited: self.joiner.began.elapsed(),
-                reaction: WAKE_REACTION + self.joiner.masters.short_timeout().min(WAKE_REACTION),
+                reaction_time: WAKE_REACTION
+                    + self.joiner.masters.short_timeout().min(WAKE_REACTION),
                 tries_at_polls: limits.counts_attempts() && !limits.is_paced(),
                 has_tried: limits.attempts() > 0,
             };
-            event = match self.state.step(self.joiner.access, event, facts) {
+            result = match self.state.step(self.joiner.access, result, context) {
                 Step::Try(trigger) => return trigger,
                 // A request with limited attempts must use them up even if its turn never comes.
-                Step::AwaitTurn if facts.tries_at_polls => {
+                Step::AwaitTurn if context.tries_at_polls => {
                     let turn = timeout(POLL_INTERVAL, place.turn()).await;
-                    Event::Turn(turn.unwrap_or(Turn::Overdue))
+                    StepResult::Turn(turn.unwrap_or(Turn::Overdue))
                 }
-                Step::AwaitTurn => Event::Turn(place.turn().await),
-                Step::TakeOffer(permits) => Event::Offered(place.take_offer(permits)),
+                Step::AwaitTurn => StepResult::Turn(place.turn().await),
+                Step::TakeOffer(permits) => StepResult::Offered(place.take_offer(permits)),
                 Step::Offer(free) => {
                     for number in free.numbers() {
-                        place.with_line(|line| line.offer(*number));
+                        place.with_queue(|queue| queue.offer(*number));
                     }
-                    Event::Done
+                    StepResult::Done
                 }
                 Step::Join(plan) => Box::pin(self.joiner.join(place, plan)).await,
-                Step::Sleep(sleep, polls) => {
-                    let backoff = polls.map_or(sleep, |polls| limits.backoff(polls));
-                    self.sleep(place, sleep.min(backoff)).await
+                Step::Sleep {
+                    longest,
+                    backoff_polls,
+                } => {
+                    let backoff = backoff_polls
+                        .map_or(longest, |polls| jittered_backoff(limits.backoff, polls));
+                    self.sleep(place, longest.min(backoff)).await
                 }
-                // A new connection, or a release in this process, ends this sleep.
                 Step::BackOff => {
-                    place.listen_to(Source::Backoff);
-                    // The backoff of a paced request is timed by its pause.
-                    let delay = if limits.is_paced() {
-                        POLL_INTERVAL
-                    } else {
-                        limits.retry_delay()
-                    };
-                    let _ = timeout(self.scale_sleep(delay), place.woken()).await;
-                    Event::BackedOff
+                    back_off(self, place, limits).await;
+                    StepResult::BackedOff
                 }
                 Step::Probe(refusers) => Box::pin(self.probe(place, refusers)).await,
             };
         }
     }
 
-    async fn sleep(&mut self, place: &Place, sleep: Duration) -> Event {
+    async fn sleep(&mut self, place: &Place, sleep: Duration) -> StepResult {
         if sleep.is_zero() {
-            return Event::Done;
+            return StepResult::Done;
         }
-        let longest = self.scale_sleep(sleep);
-        place.with_line(|line| line.status.note_busy(longest));
+        let longest = self.register_poller_and_scale(sleep);
+        place.with_queue(|queue| queue.record_busy(longest));
         tokio::select! {
             biased;
-            woken = timeout(longest, place.woken()) => woken.map_or(Event::Slept(sleep), |()| Event::Woken),
-            // The preferred master was only slow. Other processes queue there, so this waiter joins there again.
-            true = self.joiner.await_late_reply() => Event::Done,
+            woken = timeout(longest, place.woken()) => {
+                woken.map_or(StepResult::Slept(sleep), |()| StepResult::Woken)
+            }
+            // The preferred master was only slow. Other processes queue there, so this waiter joins
+            // there again.
+            true = self.joiner.await_late_reply() => StepResult::Done,
         }
     }
 
-    /// Counts this task as a poller, and lengthens its sleep if there are very many.
-    fn scale_sleep(&mut self, sleep: Duration) -> Duration {
-        let new = u32::from(!mem::replace(&mut self.is_poller, true));
-        let pollers = &self.joiner.masters.queue.pollers;
-        let pollers = pollers.fetch_add(new, Ordering::Relaxed);
-        sleep.max((POLL_INTERVAL * pollers / POLL_RATE).min(POLL_INTERVAL * LONGEST_POLL))
+    /// Counts this task as a poller, and returns `sleep`, lengthened if the process would otherwise
+    /// exceed [`MOST_POLLS_PER_SECOND`].
+    pub(super) fn register_poller_and_scale(&mut self, sleep: Duration) -> Duration {
+        let added = u32::from(!self.is_poller);
+        self.is_poller = true;
+        let pollers = &self.joiner.masters.local_queues.pollers;
+        let pollers = pollers.fetch_add(added, Ordering::Relaxed);
+        sleep.max(
+            (POLL_INTERVAL * pollers / MOST_POLLS_PER_SECOND)
+                .min(POLL_INTERVAL * LONGEST_POLL_FACTOR),
+        )
     }
 
-    /// Finds out whether the lock may be free although the master with the queue has its key. It reads as many masters as block a
-    /// quorum together with that one, so a lock that is free on a quorum is free on one of them (P3).
-    async fn probe(&self, place: &Place, refusers: MasterSet) -> Event {
+    /// Finds out whether the lock may be free although its key exists on the queue's master. Reads
+    /// the key on N - quorum other masters: if a quorum has no key, at least one of those masters
+    /// belongs to it (P3).
+    async fn probe(&self, place: &Place, refusers: MasterSet) -> StepResult {
         let Joiner { masters, key, .. } = self.joiner;
-        let _slot = masters.queue.joins.admit().await;
-        let joined = place.with_line(|line| line.source.master()).flatten();
+        let _slot = masters.local_queues.join_throttle.acquire_slot().await;
+        let joined = place
+            .with_queue(|queue| queue.wake_source().master())
+            .flatten();
         let others = refusers
             .iter()
             .chain(masters.every().without(refusers).iter())
@@ -158,16 +174,19 @@ impl<'a> Waiter<'a> {
             .take(count)
             .map(|master| masters.all[master].read(query));
         match timeout(query.timeout, try_join_all(reads)).await {
-            Ok(Ok(all)) => Event::Probed(all.iter().any(|one| matches!(one[..], [Content::Free]))),
-            // An attempt waits for a slow master, and detects a silent one.
-            _ => Event::Unanswered,
+            Ok(Ok(all)) => {
+                StepResult::Probed(all.iter().any(|one| matches!(one[..], [Content::Free])))
+            }
+            // The waiter falls back to an attempt, which waits longer for a slow master, and
+            // detects a silent one.
+            _ => StepResult::ProbeUnanswered,
         }
     }
 }
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        let pollers = &self.joiner.masters.queue.pollers;
+        let pollers = &self.joiner.masters.local_queues.pollers;
         pollers.fetch_sub(self.is_poller.into(), Ordering::Relaxed);
     }
 }

@@ -93,7 +93,8 @@ impl Errands {
         self
     }
 
-    /// Has locks of its own that would live for long, and gives them up: nothing of them may be left.
+    /// Has locks of its own that would live for long, and gives them up: nothing of them may be
+    /// left.
     pub async fn part(self, number: usize) {
         for lock in LOCKS.iter().map(|(lock, _)| *lock).chain([Lock::Permit]) {
             let own = format!("{PREFIX}part:{}:{number}:{lock:?}", std::process::id());
@@ -156,8 +157,10 @@ impl Errands {
     }
 
     async fn hold(&mut self, wanted: &Wanted) {
-        let (asked, section) = (ask(wanted), self.section());
-        let (holds, length) = (self.holds.clone(), self.dice.millis(50, 1_200));
+        let asked = ask(wanted);
+        let section = self.section();
+        let holds = self.holds.clone();
+        let length = self.dice.millis(50, 1_200);
         let section = |lease| async move {
             if let Some(hold) = Hold::begin(&holds, lease, wanted, asked, true) {
                 section.run(&hold).await;
@@ -231,7 +234,8 @@ impl Errands {
 
     /// Any of the locks, in any way.
     fn wanted(&mut self) -> Wanted {
-        let (first, second) = (self.name(), self.name());
+        let first = self.name();
+        let second = self.name();
         let (lock, names) = match self.dice.index(self.resources) {
             ..PERMITS => (Lock::Permit, [format!("{PREFIX}permits"), second]),
             _ => (self.dice.weighted(LOCKS), [first, second]),
@@ -279,9 +283,10 @@ impl Errands {
         };
         Section {
             plain: self.plain.clone(),
-            length: match self.dice.index(20) < long {
-                true => self.dice.millis(50, 400),
-                false => self.dice.millis(0, 8),
+            length: if self.dice.index(20) < long {
+                self.dice.millis(50, 400)
+            } else {
+                self.dice.millis(0, 8)
             },
             checked: self.broken != Some(Rule::Check),
         }

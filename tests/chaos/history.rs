@@ -185,7 +185,8 @@ impl History {
         self.counts.longest_wait = self.counts.longest_wait.max(waited);
         let slack = SLACK + self.machine.longest_stall();
         if let Some(allowed) = asked.allowed.filter(|allowed| waited > *allowed + slack) {
-            let (seat, lock) = (worker.seat, asked.lock);
+            let seat = worker.seat;
+            let lock = asked.lock;
             self.violated(
                 Kind::Other,
                 format!(
@@ -198,7 +199,8 @@ impl History {
     fn conflict(&mut self, conflict: &Conflict) {
         let (Conflict::Overlap(first, second) | Conflict::FencesOutOfOrder(first, second)) =
             conflict;
-        let (from, until) = (second.from, first.until.min(second.until));
+        let from = second.from;
+        let until = first.until.min(second.until);
         let pair = format!("{}, {}", self.tell(first), self.tell(second));
         let what = match conflict {
             Conflict::Overlap(..) => {

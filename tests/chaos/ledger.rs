@@ -2,9 +2,10 @@
 //!
 //! What it takes for a tenure is what the owner may have relied on, and never more: from when the
 //! owner knew of the grant, to the end of its lease or to when it began to release it, whichever
-//! came first, but not before the least time for which it was to be held; a lease that was lost ends when it was last seen valid. A worker that is killed had
-//! its locks to the end of their leases, since nobody can have released them. So two tenures that
-//! overlap are always a fault of the library, unless both share the lock.
+//! came first, but not before the least time for which it was to be held; a lease that was lost
+//! ends when it was last seen valid. A worker that is killed had its locks to the end of their
+//! leases, since nobody can have released them. So two tenures that overlap are always a fault of
+//! the library, unless both share the lock.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -137,9 +138,10 @@ fn conflict(one: &Tenure, other: &Tenure) -> Option<Conflict> {
     if are_shares || (one.worker, one.hold) == (other.worker, other.hold) {
         return None;
     }
-    let (first, second) = match one.from <= other.from {
-        true => (one, other),
-        false => (other, one),
+    let (first, second) = if one.from <= other.from {
+        (one, other)
+    } else {
+        (other, one)
     };
     let pair = || (first.clone(), second.clone());
     if second.from < first.until && second.from < second.until {

@@ -17,6 +17,21 @@
 //! | `summary.rs`, `timeline.rs` | what is printed; what is drawn |
 //! | `rule.rs` | the rules that can be switched off |
 //! | `clock.rs` | a clock that processes share |
+//!
+//! Four processes of six tasks compete for locks of all kinds on five masters behind proxies, with
+//! TTLs of 0.5 to 2 s. Masters are killed or stopped, their clocks run ahead within the drift,
+//! connections fail, and workers are killed or paused past their leases. At most two masters lack a
+//! vote at once, except when all restart together. The printed seed fixes the choices, but not the
+//! machine's timing.
+//!
+//! A run fails if two conflicting holds overlap on a clock that all processes share, if fencing
+//! tokens are out of order, if a counter on a sixth server loses an update, or if a wait overruns
+//! its limit by 2 s. After the faults every lock must be granted again, and a released or dropped
+//! lock must leave no key after 1 s. `target/chaos/timeline.svg` shows the holders and faults of
+//! the last 30 s.
+//!
+//! `make chaos SEED=7` repeats a seed. `make chaos BREAK=quarantine` must find a violation within
+//! 60 s. The other rules to break are `quorum`, `fresh-tokens`, `drift` and `check`.
 
 #![allow(unreachable_pub)]
 

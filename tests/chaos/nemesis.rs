@@ -1,8 +1,9 @@
 //! What breaks the masters and the workers, by a seed.
 //!
 //! It keeps to what the library promises to survive: at most two of five masters are without a vote
-//! at any time, be they down, cut off, or up again since less than the quarantine, unless all restart at once; clocks keep within
-//! the drift. Every now and then it rests, to see how fast it goes without faults.
+//! at any time, be they down, cut off, or up again since less than the quarantine, unless all
+//! restart at once; clocks keep within the drift. Every now and then it rests, to see how fast it
+//! goes without faults.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -136,9 +137,10 @@ impl Nemesis {
     }
 
     async fn strike(&mut self, under: &mut Under) {
-        let kinds = match self.masters[0].is_container() {
-            true => OF_CONTAINERS,
-            false => OF_PROCESSES,
+        let kinds = if self.masters[0].is_container() {
+            OF_CONTAINERS
+        } else {
+            OF_PROCESSES
         };
         match self.dice.weighted(kinds) {
             Kind::Clock => self.advance_clocks(&under.victims).await,
@@ -158,8 +160,10 @@ impl Nemesis {
             number = (number + 1) % self.masters.len();
         }
         let victim = Victim::Master(number);
-        let (master, faults) = (self.masters[number].clone(), self.faults.clone());
-        let (max_ttl, length) = (self.max_ttl, self.dice.millis(200, 2_500));
+        let master = self.masters[number].clone();
+        let faults = self.faults.clone();
+        let max_ttl = self.max_ttl;
+        let length = self.dice.millis(200, 2_500);
         let short = length / 8;
         let cut = self.cut(kind);
         under.way.spawn(async move {
@@ -203,7 +207,8 @@ impl Nemesis {
         if !under.victims.insert(victim) {
             return;
         }
-        let (crew, faults) = (self.crew.clone(), self.faults.clone());
+        let crew = self.crew.clone();
+        let faults = self.faults.clone();
         let length = self.max_ttl / 2 + self.dice.millis(0, 2_000);
         under.way.spawn(async move {
             let _mark = faults.begin(kind, victim);
@@ -219,11 +224,12 @@ impl Nemesis {
         });
     }
 
-    /// All masters answer late for a while, so that rounds take longer than the drift. No other fault
-    /// is on meanwhile.
+    /// All masters answer late for a while, so that rounds take longer than the drift. No other
+    /// fault is on meanwhile.
     async fn lag(&mut self, under: &mut Under) {
         under.all_ended().await;
-        let (delay, length) = (self.dice.millis(20, 80), self.dice.millis(500, 1_500));
+        let delay = self.dice.millis(20, 80);
+        let length = self.dice.millis(500, 1_500);
         let masters = self.masters.iter().enumerate();
         let lag = masters.map(async |(number, master)| {
             let _mark = self.faults.begin(Kind::Lag, Victim::Master(number));

@@ -62,7 +62,9 @@ fn is_of_cargo_test(args: &[String]) -> bool {
 /// As the harness of other tests would take them.
 fn of_cargo_test(args: &[String]) -> Command {
     const WITH_VALUE: &[&str] = &["--test-threads", "--color", "--format", "--logfile", "-Z"];
-    let (mut list, mut run, mut filters) = (false, true, Vec::new());
+    let mut list = false;
+    let mut run = true;
+    let mut filters = Vec::new();
     let mut args = args.iter().map(String::as_str);
     while let Some(arg) = args.next() {
         match arg {

@@ -59,9 +59,10 @@ impl Wanted {
             .ttl(self.ttl)
             .wait(self.wait)
             .min_hold(self.min_hold);
-        match self.auto_extend {
-            true => request.auto_extend(),
-            false => request,
+        if self.auto_extend {
+            request.auto_extend()
+        } else {
+            request
         }
     }
 }

@@ -71,9 +71,10 @@ pub async fn run(options: &Options) -> Outcome {
     let peace = clock::now();
     let grants_in_length = stage.history.counts.grants;
     let faulted = stage.history.faults.on_in_all();
-    let recovery = match stage.is_spoilt() {
-        true => None,
-        false => stage.recover(peace, options).await,
+    let recovery = if stage.is_spoilt() {
+        None
+    } else {
+        stage.recover(peace, options).await
     };
     if !stage.is_spoilt() {
         stage.end(options).await;
@@ -91,9 +92,10 @@ pub async fn run(options: &Options) -> Outcome {
 
 impl Stage {
     async fn set(options: &Options) -> Self {
-        let masters = match options.containers {
-            true => containers().await,
-            false => processes().await,
+        let masters = if options.containers {
+            containers().await
+        } else {
+            processes().await
         };
         let plain = Server::start().await;
         let (sender, news) = mpsc::channel(10_000);
@@ -209,9 +211,10 @@ impl Stage {
             }
             left.is_empty()
         });
-        match none.await {
-            true => Ok(()),
-            false => Err(left.join(", ")),
+        if none.await {
+            Ok(())
+        } else {
+            Err(left.join(", "))
         }
     }
 

@@ -58,9 +58,10 @@ impl Section {
 
     async fn write(&mut self, number: u64, hold: &Hold) -> Write {
         let now = clock::time_of_day();
-        let left = match self.checked {
-            true => hold.lease.remaining(),
-            false => Duration::MAX,
+        let left = if self.checked {
+            hold.lease.remaining()
+        } else {
+            Duration::MAX
         };
         let deadline = clock::after(now, left) / 1_000;
         let mut write = redis::cmd("EVAL");

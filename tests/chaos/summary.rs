@@ -24,7 +24,8 @@ pub fn announce(options: &Options) {
 }
 
 pub fn print(options: &Options, outcome: &Outcome) {
-    let (history, counts) = (&outcome.history, &outcome.history.counts);
+    let history = &outcome.history;
+    let counts = &outcome.history.counts;
     let faults = history.faults.counts();
     line(
         "faults",

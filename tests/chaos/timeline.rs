@@ -145,7 +145,8 @@ impl Picture {
     }
 
     fn violation(&mut self, resource: usize, from: u64, until: u64) {
-        let (y, height) = (self.resource(resource), self.workers as f64 * TENURE);
+        let y = self.resource(resource);
+        let height = self.workers as f64 * TENURE;
         let style = "fill='red' fill-opacity='0.35' stroke='red' stroke-width='2'";
         self.bar(
             from,
@@ -183,7 +184,8 @@ impl Picture {
             if at < self.from {
                 continue;
             }
-            let (x, strong) = (self.x(at), second % 5 == 0);
+            let x = self.x(at);
+            let strong = second % 5 == 0;
             let stroke = if strong { "#999" } else { "#ddd" };
             let _ = writeln!(
                 self.svg,
@@ -218,7 +220,8 @@ impl Picture {
         let y = self.worker(self.workers) + 22.0;
         let mut x = LEFT;
         for kind in Kind::ALL {
-            let (name, color) = (kind.name(), kind.color());
+            let name = kind.name();
+            let color = kind.color();
             let _ = writeln!(
                 self.svg,
                 "<rect x='{x:.1}' y='{:.1}' width='11' height='11' fill='{color}'/>",

@@ -20,11 +20,13 @@ enum Ahead {
     Waiter,
     /// A task of its own client, which holds the lock.
     Holder,
-    /// A task of its own client has just given up, so the request queues on a master without an attempt.
+    /// A task of its own client has just given up, so the request queues on a master without an
+    /// attempt.
     Quitter,
 }
 
-/// Whether a request for a held lock is told that it is busy, if the masters stall for the last `stall` ms of its `wait`.
+/// Whether a request for a held lock is told that it is busy, if the masters stall for the last
+/// `stall` ms of its `wait`.
 async fn is_busy(kind: Kind, ahead: Ahead, wait: u64, stall: u64) -> bool {
     let masters = memory_masters();
     let redlock = client(&masters);
@@ -35,7 +37,8 @@ async fn is_busy(kind: Kind, ahead: Ahead, wait: u64, stall: u64) -> bool {
         &other
     };
     let _held = occupy(kind, holder, "a").await;
-    let (call, mut tasks) = (prepare(kind, &redlock, "a").await, JoinSet::new());
+    let call = prepare(kind, &redlock, "a").await;
+    let mut tasks = JoinSet::new();
     match ahead {
         Ahead::Waiter => drop(tasks.spawn(call.clone().hold(Wait::Forever, || ()))),
         Ahead::Quitter => drop(call.clone().hold(ms(100), || ()).await),
@@ -78,7 +81,8 @@ async fn masters_that_have_stalled_for_seconds_are_broken_although_the_lock_was_
 async fn an_old_refusal_does_not_hide_an_outage_that_another_task_has_met() {
     let masters = memory_masters();
     let _held = client(&masters).lock("a").auto_extend().await.unwrap();
-    let (redlock, mut tasks) = (client(&masters), JoinSet::new());
+    let redlock = client(&masters);
+    let mut tasks = JoinSet::new();
     // Readers that arrive together all make an attempt.
     for wait in (0..20).map(|number| ms(6_000 - number)) {
         tasks.spawn(redlock.lock("a").shared().wait(wait).into_future());

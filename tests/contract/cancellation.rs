@@ -47,9 +47,10 @@ async fn nothing_is_left_whenever_a_request_is_dropped() {
                 let left = masters.each_ref().map(locks);
                 // A ticket that was not spent stays, and must still work.
                 let is_ticket = kind == Kind::Resume && left.iter().all(|keys| *keys == ["a"]);
-                let is_clean = match is_ticket {
-                    true => call.hold(Wait::No, || ()).await.is_ok(),
-                    false => left.iter().all(Vec::is_empty),
+                let is_clean = if is_ticket {
+                    call.hold(Wait::No, || ()).await.is_ok()
+                } else {
+                    left.iter().all(Vec::is_empty)
                 };
                 if !is_clean {
                     let case = format!("held: {is_held}, stalled: {has_stalled_master}");

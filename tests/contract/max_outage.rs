@@ -70,8 +70,8 @@ async fn all_who_wait_for_a_holder_notice_an_outage() {
             for (spared, limit) in [(0, ms(0)), (1, ms(300)), (2, ms(3_000))] {
                 let masters = memory_masters();
                 let _held = occupy(kind, &client(&masters), "a").await;
-                let (call, mut head) =
-                    (prepare(kind, &client(&masters), "a").await, JoinSet::new());
+                let call = prepare(kind, &client(&masters), "a").await;
+                let mut head = JoinSet::new();
                 head.spawn(call.clone().hold(Wait::Forever, || ()));
                 sleep(ms(50)).await;
                 let waiters = JoinSet::from_iter((0..10).map(|_| gives_up(call.clone(), limit)));
@@ -79,7 +79,8 @@ async fn all_who_wait_for_a_holder_notice_an_outage() {
                 (0..3)
                     .filter(|index| *index != spared)
                     .for_each(|index| fail(&masters[index]));
-                let (began, allowed) = (Instant::now(), limit..=limit + ms(2_000) + 2 * ATTEMPT);
+                let began = Instant::now();
+                let allowed = limit..=limit + ms(2_000) + 2 * ATTEMPT;
                 for ended in waiters.join_all().await {
                     let took = ended.map(|ended| ended - began);
                     if !took.as_ref().is_ok_and(|took| allowed.contains(took)) {
@@ -173,7 +174,8 @@ async fn the_waiters_of_one_lock_share_their_checks() {
     for kind in waiting_kinds().filter(|kind| !kind.is_once()) {
         let masters = memory_masters();
         let _held = occupy(kind, &client(&masters), "a").await;
-        // These masters wake nobody. With the default backoff, the random number of polls would hide that of the checks.
+        // These masters wake nobody. With the default backoff, the random number of polls would
+        // hide that of the checks.
         let retry = Retry::default().base(ms(1_000)).cap(ms(1_000));
         let redlock = Redlock::builder().memory_masters(&masters).retry(retry);
         let call = prepare(kind, &redlock.build().unwrap(), "a").await;

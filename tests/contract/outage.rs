@@ -12,12 +12,14 @@ use crate::{assert_none, client, memory_masters, ms, occupy, prepare};
 
 const WAIT: Duration = ms(200);
 
-/// The attempt that is under way when the wait ends gets the short timeout, and so does the read that explains a refusal.
+/// The attempt that is under way when the wait ends gets the short timeout, and so does the read
+/// that explains a refusal.
 const LIMIT: Duration = ms(200 + 2 * 50 + 20);
 
 /// How long it takes until the section starts or the request fails, and the error.
 async fn verdict(call: Call) -> (Duration, Option<HoldError>) {
-    let (began, (start, mut started)) = (Instant::now(), oneshot::channel());
+    let began = Instant::now();
+    let (start, mut started) = oneshot::channel();
     let result = call.hold(WAIT, || start.send(Instant::now()).unwrap());
     let result = result.await;
     match started.try_recv() {

@@ -40,17 +40,17 @@ async fn crowd(kind: Kind, count: usize, names: usize) -> Option<(Kind, String)>
         call.run = (number % names).to_string();
         waiters.spawn(call.hold(Wait::Forever, || ()));
     }
-    // Each request may cost some commands when it arrives. After that the number of waiters must not matter.
+    // Each request may cost some commands when it arrives. After that the number of waiters must
+    // not matter.
     let mut rates = Vec::new();
     let is_cheap = until(LIMIT, async || {
-        let (began, before) = (
-            Instant::now(),
-            (calls(&fleet[0]).await, commands(&fleet[0]).await),
-        );
+        let began = Instant::now();
+        let before = (calls(&fleet[0]).await, commands(&fleet[0]).await);
         sleep(ms(2_000)).await;
         let after = (calls(&fleet[0]).await, commands(&fleet[0]).await);
         let rate = |count| count as f64 / began.elapsed().as_secs_f64();
-        let (calls, commands) = (rate(after.0 - before.0), rate(after.1 - before.1));
+        let calls = rate(after.0 - before.0);
+        let commands = rate(after.1 - before.1);
         rates.push((calls.round(), commands.round()));
         calls <= 10.0 && commands <= 100.0
     });

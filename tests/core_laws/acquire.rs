@@ -290,7 +290,8 @@ proptest! {
     #[test]
     fn never_changes_its_verdict(
         (round, replies, later) in rounds().prop_flat_map(|round| {
-            let (replies, later) = (replies_to(&round), replies_to(&round));
+            let replies = replies_to(&round);
+            let later = replies_to(&round);
             (Just(round), replies, later)
         })
     ) {
@@ -347,7 +348,8 @@ proptest! {
 
     #[test]
     fn asked_again_it_forgets_the_refusals_alone(Refused { round, .. } in refused_rounds()) {
-        let (before, after) = (round.tally(), *round.round.again().tally());
+        let before = round.tally();
+        let after = *round.round.again().tally();
         prop_assert_eq!((after.yes(), after.absent()), (before.yes(), before.absent()));
         prop_assert!(after.no().is_empty() && !before.no().is_empty());
         prop_assert_eq!(round.round.again().verdict(), AcquireVerdict::Pending);
@@ -358,7 +360,8 @@ proptest! {
         Refused { round, replies } in refused_rounds()
     ) {
         let mut other = Acquire::new(round.tally().quorum(), round.ask, round.started);
-        let (tally, started) = (round.tally(), round.started);
+        let tally = round.tally();
+        let started = round.started;
         for master in 0..tally.quorum().masters() {
             if tally.yes().contains(master) {
                 other.vote(master, Yes, started);
@@ -368,7 +371,8 @@ proptest! {
         }
         let mut again = round.round.again();
         for Reply { master, vote, now } in replies {
-            let (verdict, others) = (again.vote(master, vote, now), other.vote(master, vote, now));
+            let verdict = again.vote(master, vote, now);
+            let others = other.vote(master, vote, now);
             prop_assert_eq!(Acquire::said(verdict), Acquire::said(others));
             prop_assert_eq!(*again.tally(), other.tally());
         }
@@ -406,11 +410,14 @@ proptest! {
 
         let tally = round.tally();
         let spare = tally.quorum().masters() - tally.quorum().needed();
-        let (no, absent) = (tally.no().len(), tally.absent().len());
-        let cause = match round.is_too_late(now) {
-            true => Refusal::TooLate,
-            false if absent > spare => Refusal::NoQuorum,
-            false => Refusal::Taken,
+        let no = tally.no().len();
+        let absent = tally.absent().len();
+        let cause = if round.is_too_late(now) {
+            Refusal::TooLate
+        } else if absent > spare {
+            Refusal::NoQuorum
+        } else {
+            Refusal::Taken
         };
         prop_assert_eq!(refusal, cause);
         prop_assert!(cause == Refusal::TooLate || no + absent > spare);

@@ -7,7 +7,8 @@ use crate::any_duration;
 
 fn backoffs() -> impl Strategy<Value = (Backoff, Duration, Duration)> {
     (any_duration(), any_duration()).prop_filter_map("a base above zero", |(a, b)| {
-        let (base, cap) = (a.min(b), a.max(b));
+        let base = a.min(b);
+        let cap = a.max(b);
         Some((Backoff::new(base, cap).ok()?, base, cap))
     })
 }

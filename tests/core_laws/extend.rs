@@ -107,7 +107,8 @@ fn rounds() -> impl Strategy<Value = Extend> {
             } else {
                 started + left
             };
-            let (started, old) = (Moment::from_origin(started), Moment::from_origin(old));
+            let started = Moment::from_origin(started);
+            let old = Moment::from_origin(old);
             Extend::new(quorum, ask, started, old)
         },
     )
@@ -223,7 +224,8 @@ proptest! {
     #[test]
     fn never_changes_its_verdict(
         (round, replies, later) in rounds().prop_flat_map(|round| {
-            let (replies, later) = (replies_to(&round), replies_to(&round));
+            let replies = replies_to(&round);
+            let later = replies_to(&round);
             (Just(round), replies, later)
         })
     ) {

@@ -129,7 +129,8 @@ proptest! {
         start in 0..1_000u64,
         later in 0..20_000u64,
     ) {
-        let (started, now) = (at_millis(start), at_millis(start + later));
+        let started = at_millis(start);
+        let now = at_millis(start + later);
         let counts = [(0, 7), (1, 6), (2, 6)];
         let mut round =
             FenceRound::new(three_of_five(), ask.terms(), started, &counts, started).unwrap();

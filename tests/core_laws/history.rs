@@ -1,4 +1,5 @@
-//! The overlaps of a master's servers, and what a connection makes of them (S13, S20). Times are in milliseconds.
+//! The overlaps of a master's servers, and what a connection makes of them (S13, S20). Times are in
+//! milliseconds.
 
 use std::time::Duration;
 
@@ -46,7 +47,8 @@ proptest! {
         let overlaps = Overlaps { restart, planned, forced };
         let history = &mut History::default();
         let mut term = enter(history, "first", false, overlaps, 0);
-        let (mut now, mut ends) = (0, lengths[0]);
+        let mut now = 0;
+        let mut ends = lengths[0];
         for (index, (delay, change)) in changes.into_iter().enumerate() {
             let name = index.to_string();
             if change == 1 {

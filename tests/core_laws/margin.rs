@@ -1,4 +1,5 @@
-//! Keys that outlive their lease (S22): what the margin counts for, and on which server. Times are in milliseconds.
+//! Keys that outlive their lease (S22): what the margin counts for, and on which server. Times are
+//! in milliseconds.
 
 use std::time::Duration;
 
@@ -37,7 +38,8 @@ fn acquire(takeover: Takeover, now: u64) -> Grant {
 
 /// Whether a yes from a server in quarantine counts.
 fn extend(grant: &mut Grant, term: Term, (asked, arrived): (u64, u64), margin: Duration) -> bool {
-    let (reply, takeover) = (ExtendReply::ExtendedInQuarantine, Some(takeover(term)));
+    let reply = ExtendReply::ExtendedInQuarantine;
+    let takeover = Some(takeover(term));
     let vote = grant.count(
         reply,
         takeover,
@@ -65,7 +67,8 @@ fn s22_the_margin_less_its_drift_counts_against_the_overlap_and_nothing_else() {
             };
             let takeover = takeover(enter(&mut History::default(), "b", true, overlaps, 101));
             let case = (margin, now, overlap);
-            let (stands, outlasts) = (now < 110, 101 + overlap < 110 + usable);
+            let stands = now < 110;
+            let outlasts = 101 + overlap < 110 + usable;
             let now = at_millis(now);
             assert_eq!(
                 grant.counts_in_quarantine(takeover, now),

@@ -138,9 +138,11 @@ proptest! {
             }
             set
         };
-        let (left, right) = (set(a), set(b));
+        let left = set(a);
+        let right = set(b);
         for master in 0..9 {
-            let (l, r) = (a[master], b[master]);
+            let l = a[master];
+            let r = b[master];
             prop_assert_eq!(left.union(right).contains(master), l || r);
             prop_assert_eq!(left.intersection(right).contains(master), l && r);
             prop_assert_eq!(left.without(right).contains(master), l && !r);

@@ -1,9 +1,10 @@
-//! The record of a lock: what an extension sends, and when masters are repaired. `record_release.rs` has the release.
+//! The record of a lock: what an extension sends, and when masters are repaired.
+//! `record_release.rs` has the release.
 
 use std::time::Duration;
 
 use redquorum::core::record::{
-    Extension, ExtensionReply, Lengthening, LockRecord, REPAIR_PAUSE, TakeStatus, View,
+    Extension, ExtensionReply, Lengthening, LockRecord, MastersView, REPAIR_PAUSE, TakeStatus,
 };
 use redquorum::core::{
     Age, Drift, ExtendReply, ExtendVerdict, Lease, MasterSet, Quarantine, Quorum, Takeover, Terms,
@@ -42,7 +43,7 @@ impl Servers {
     }
 }
 
-impl View for Servers {
+impl MastersView for Servers {
     fn quorum(&self) -> Quorum {
         Quorum::majority(3).unwrap()
     }
@@ -139,7 +140,8 @@ fn s09_the_key_is_set_first_where_no_grant_stands() {
 
 #[test]
 fn s09_only_a_yes_prolongs_a_grant() {
-    let (mut record, servers) = (held([granted(0); 3]), Servers::healthy());
+    let mut record = held([granted(0); 3]);
+    let servers = Servers::healthy();
     let mut extension = extend(&mut record, &servers, 500);
     let mut round = extension.round(servers.quorum());
     for master in [0, 2] {
@@ -174,7 +176,8 @@ fn s09_a_deleted_key_returns_only_after_a_quorum_has_confirmed_the_lock() {
 
 #[test]
 fn s09_s12_an_ended_lease_is_not_extended() {
-    let (mut record, servers) = (held([granted(0); 3]), Servers::healthy());
+    let mut record = held([granted(0); 3]);
+    let servers = Servers::healthy();
     let mut at = |now| record.extend(&servers, at_millis(now), terms(1_000), until(1_000));
     assert!(at(999).is_some() && at(1_000).is_none());
 }
@@ -198,7 +201,8 @@ fn s22_the_margin_of_a_request_or_an_extension_outlasts_an_overlap() {
 
 #[test]
 fn s10_s13_the_times_of_an_extension() {
-    // The margin, the minimum hold, and the TTL asked for at 500 ms; the life of a set key, the fixed life, and the quarantine.
+    // The margin, the minimum hold, and the TTL asked for at 500 ms; the life of a set key, the
+    // fixed life, and the quarantine.
     for (given, expected) in [
         ((false, 0, 1_000), (1_000, Some(1_000), 1_000)),
         ((false, 0, 300), (300, Some(1_000), 1_000)),
@@ -266,7 +270,8 @@ fn a_minimum_hold_counts_from_its_restart_and_never_shortens_the_key() {
 #[test]
 fn s09_repairs_of_one_master_back_off_without_delaying_another() {
     let mut record = held([TakeStatus::Missed, TakeStatus::Missed, granted(0)]);
-    let (mut servers, now) = (Servers::healthy(), at_millis(10));
+    let mut servers = Servers::healthy();
+    let now = at_millis(10);
     let mut pause = |reachable: &[usize], changed: &[usize]| {
         servers.reachable = set(reachable);
         record.schedule_repairs(&servers, now, set(changed));
@@ -293,7 +298,8 @@ fn s09_repairs_of_one_master_back_off_without_delaying_another() {
 #[test]
 fn s09_a_scheduled_repair_waits_for_its_turn_unless_the_master_leaves() {
     let mut record = held([TakeStatus::Missed, granted(0), granted(0)]);
-    let (mut servers, now) = (Servers::healthy(), at_millis(10));
+    let mut servers = Servers::healthy();
+    let now = at_millis(10);
     for changed in [set(&[0]), set(&[0]), set(&[])] {
         record.schedule_repairs(&servers, now, changed);
         assert_eq!(record.repair_due_in(now), Some(Duration::ZERO));
@@ -305,7 +311,8 @@ fn s09_a_scheduled_repair_waits_for_its_turn_unless_the_master_leaves() {
 
 #[test]
 fn s11_s20_missing_keys_are_a_loss_unless_they_may_be_reclaimed() {
-    let (record, now) = (held([granted(0); 3]), at_millis(200));
+    let record = held([granted(0); 3]);
+    let now = at_millis(200);
     let is_gone = |servers, missing: &[usize]| record.is_gone(&servers, now, now, set(missing));
     assert!(is_gone(Servers::healthy(), &[0, 1]) && !is_gone(Servers::healthy(), &[0]));
     assert!(!is_gone(Servers::replaced(&[0], 0), &[0, 1]));

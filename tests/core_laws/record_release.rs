@@ -1,6 +1,8 @@
 //! The record of a lock: where its release is retried, and what the owner learns.
 
-use redquorum::core::record::{LockRecord, PendingRelease, ReleaseOutcome, TakeStatus, Via, View};
+use redquorum::core::record::{
+    LockRecord, MastersView, PendingRelease, ReleaseOutcome, TakeStatus, Via,
+};
 use redquorum::core::{Refusal, ReleaseVerdict};
 
 use super::at_millis;
@@ -11,7 +13,8 @@ const BACKGROUND: Via = Via::Background;
 
 #[test]
 fn s05_s07_where_a_release_is_retried() {
-    // The request, the repair, the connections of the release, and whether it was answered; the own and the background retry.
+    // The request, the repair, the connections of the release, and whether it was answered; the own
+    // and the background retry.
     for (given, expected) in [
         ((granted(0), None, OWN, true), (false, false)),
         ((granted(0), None, OWN, false), (false, true)),
@@ -90,10 +93,8 @@ fn s07_the_release_of_a_ticket_follows_its_swap() {
 
 #[test]
 fn s12_nothing_but_the_owners_release_follows_a_release() {
-    let (mut record, now) = (
-        held([granted(0), granted(0), TakeStatus::Missed]),
-        at_millis(500),
-    );
+    let mut record = held([granted(0), granted(0), TakeStatus::Missed]);
+    let now = at_millis(500);
     let is_over = |record: &mut LockRecord| {
         assert!(record.release_lost(OWN, now).is_none());
         let extension = record.extend(&Servers::healthy(), now, terms(1_000), until(1_000));
@@ -150,7 +151,8 @@ fn p4_what_the_owner_learns() {
     use ReleaseVerdict::NotHeld;
     // Masters 0 and 1 have no key.
     let outcome = |servers: Servers, min_hold, broken: &[usize], verdict, was_valid| {
-        let (mut record, now) = (held([granted(0); 3]), at_millis(500));
+        let mut record = held([granted(0); 3]);
+        let now = at_millis(500);
         record.set_min_hold(ms(min_hold));
         let mut release = record.release(OWN, now);
         release.record_broken(set(broken));
@@ -158,7 +160,8 @@ fn p4_what_the_owner_learns() {
         release.record_replies(set(&[]), set(&[0, 1]));
         record.release_outcome(&servers, (now, now), &release, verdict, was_valid)
     };
-    let (healthy, restarted) = (Servers::healthy, || Servers::replaced(&[0, 1], 0));
+    let healthy = Servers::healthy;
+    let restarted = || Servers::replaced(&[0, 1], 0);
     assert_eq!(outcome(healthy(), 0, &[], NotHeld, true), Gone);
     assert_eq!(outcome(healthy(), 0, &[], NotHeld, false), Expired);
     assert_eq!(outcome(healthy(), 0, &[0], NotHeld, true), Unconfirmed);
@@ -171,4 +174,31 @@ fn p4_what_the_owner_learns() {
         assert_eq!(outcome(healthy(), 0, &[], verdict, true), if_valid);
         assert_eq!(outcome(healthy(), 0, &[], verdict, false), if_over);
     }
+}
+
+#[test]
+fn s07_a_master_with_a_grant_may_have_the_key_without_a_recorded_set() {
+    let mut record = held([granted(0), granted(0), TakeStatus::Missed]);
+    let (grant, _) = record.grant(&Servers::healthy(), 0);
+    record.set_grant(2, grant);
+    let release = record.release(OWN, at_millis(1));
+    assert!(release.retries().background.contains(2));
+}
+
+#[test]
+#[cfg(debug_assertions)]
+#[should_panic(expected = "must not follow Released")]
+fn s12_a_refusal_after_the_release_fails_an_assertion() {
+    let mut record = held([granted(0); 3]);
+    record.release(OWN, at_millis(1));
+    record.record_refusal(Refusal::TooLate);
+}
+
+#[test]
+#[cfg(debug_assertions)]
+#[should_panic(expected = "the lock is not active")]
+fn s12_a_set_after_the_release_fails_an_assertion() {
+    let mut record = held([granted(0); 3]);
+    record.release(OWN, at_millis(1));
+    record.record_sets(OWN, set(&[0]));
 }

@@ -61,7 +61,8 @@ proptest! {
     #[test]
     fn an_extension_is_due_within_the_lease(ask in asks()) {
         let renewal = Renewal::new(ask.terms());
-        let (period, length) = (renewal.period(), ask.length());
+        let period = renewal.period();
+        let length = ask.length();
         prop_assert!(period < length);
         prop_assert!(period <= length * 4 / 7);
         prop_assert!(period >= (length / 7 * 4).min(Duration::from_millis(112)));

@@ -1,4 +1,5 @@
-//! The repair rule: what an extension sends to a master, and what the reply counts for. Each law is checked for all small times.
+//! The repair rule: what an extension sends to a master, and what the reply counts for. Each law is
+//! checked for all small times.
 
 use std::time::Duration;
 
@@ -67,7 +68,8 @@ impl Case {
     fn count(self, reply: ExtendReply) -> (Vote, Grant) {
         let mut grant = self.grant();
         let lease = Lease::until(at_millis(self.asked + TTL));
-        let (asked, now) = (at_millis(self.asked), at_millis(self.now));
+        let asked = at_millis(self.asked);
+        let now = at_millis(self.now);
         (
             grant.count(reply, self.takeover(), lease, asked, now),
             grant,
@@ -118,9 +120,10 @@ fn s20_a_yes_in_quarantine_counts_only_within_a_grant_that_outlasts_the_overlap(
 fn s20_a_missing_key_is_a_no_unless_it_may_be_reclaimed_or_was_granted_since() {
     for case in cases() {
         let may_reclaim = case.server_changed() && case.now < case.ends;
-        let vote = match may_reclaim || case.asked < case.granted {
-            true => Vote::Absent,
-            false => Vote::No,
+        let vote = if may_reclaim || case.asked < case.granted {
+            Vote::Absent
+        } else {
+            Vote::No
         };
         assert_eq!(
             case.count(ExtendReply::Missing),
@@ -146,9 +149,10 @@ fn s09_a_grant_is_forgotten_unless_it_arrived_after_the_round_began() {
     for case in cases() {
         let mut grant = case.grant();
         grant.forget(at_millis(case.asked));
-        let expected = match case.asked < case.granted {
-            true => case.grant(),
-            false => Grant::default(),
+        let expected = if case.asked < case.granted {
+            case.grant()
+        } else {
+            Grant::default()
         };
         assert_eq!(grant, expected, "{case:?}");
     }

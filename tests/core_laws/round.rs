@@ -82,7 +82,8 @@ impl Votes {
 
     /// How all could vote in the end, if the open ones vote in any way.
     fn completions(&self) -> impl Iterator<Item = Count> {
-        let (Count { yes, no, absent }, open) = (self.count(), self.open().len());
+        let Count { yes, no, absent } = self.count();
+        let open = self.open().len();
         (0..=open).flat_map(move |more_yes| {
             (0..=open - more_yes).map(move |more_no| Count {
                 yes: yes + more_yes,
@@ -153,7 +154,8 @@ pub(crate) fn says_what_is_certain_as_soon_as_it_is<R: Round>(
     let masters = round.tally().quorum().masters();
     let mut votes = Votes::none(masters);
     for reply in replies {
-        let (before, missing) = (round.verdict(), round.tally().missing());
+        let before = round.verdict();
+        let missing = round.tally().missing();
         votes.add(reply);
         let verdict = round.vote(reply.master, reply.vote, reply.now);
         prop_assert_eq!(verdict, round.verdict());

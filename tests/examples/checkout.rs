@@ -81,7 +81,8 @@ impl Shop {
     async fn ask(&self, path: String, patience: Duration) -> Option<(u16, String)> {
         let agent = ureq::Agent::config_builder().timeout_global(Some(patience));
         let agent = agent.proxy(None).http_status_as_error(false).build();
-        let (agent, url) = (agent.new_agent(), format!("{}/{path}", self.url));
+        let agent = agent.new_agent();
+        let url = format!("{}/{path}", self.url);
         let asking = tokio::task::spawn_blocking(move || {
             let mut answer = match path.as_str() {
                 "health" => agent.get(url).call(),
@@ -154,9 +155,11 @@ struct Submission {
     hangs_up_after: Option<Duration>,
 }
 
-/// Each order is sent two or three times, and one of those insists. Half of them are sent at once, the others up to 100 orders later.
+/// Each order is sent two or three times, and one of those insists. Half of them are sent at once,
+/// the others up to 100 orders later.
 fn submissions(orders: usize) -> Vec<Submission> {
-    let (mut dice, mut all) = (Rng::of(random()), Vec::new());
+    let mut dice = Rng::of(random());
+    let mut all = Vec::new();
     for order in 0..orders {
         let copies = 2 + dice.index(2);
         let insisting = dice.index(copies);
@@ -175,7 +178,8 @@ fn submissions(orders: usize) -> Vec<Submission> {
 }
 
 async fn two_shops(build: Build, orders: usize, store_restarts: usize) {
-    let (mut masters, provider) = (Masters::start(&[]).await, Provider::start().await);
+    let mut masters = Masters::start(&[]).await;
+    let provider = Provider::start().await;
     let mut store = Server::start_with(DURABLE).await;
     let open = async || Shop::open(build, &masters, &store, &provider.url).await;
     let mut shops = [open().await, open().await];
@@ -183,10 +187,13 @@ async fn two_shops(build: Build, orders: usize, store_restarts: usize) {
         shop.wait_for_health(200).await;
     }
 
-    let (submissions, began) = (submissions(orders), Instant::now());
-    let (confirmed, hung_up) = (Mutex::new(Vec::new()), Mutex::new(0));
+    let submissions = submissions(orders);
+    let began = Instant::now();
+    let confirmed = Mutex::new(Vec::new());
+    let hung_up = Mutex::new(0);
     let sending = stream::iter(&submissions).for_each_concurrent(24, async |submission| {
-        let (order, shop) = (submission.order, &shops[submission.shop]);
+        let order = submission.order;
+        let shop = &shops[submission.shop];
         let answer = match submission.hangs_up_after {
             Some(patience) => shop.ask(format!("orders/{order}"), patience).await,
             None => Some((200, shop.order_until_confirmed(order).await)),
@@ -213,13 +220,15 @@ async fn two_shops(build: Build, orders: usize, store_restarts: usize) {
     let working = async { tokio::join!(sending, restarting) };
     masters.with_faults(working).await;
     let took = began.elapsed();
-    // Charges go on after their customers have hung up, so the books are complete only when the shops have exited.
+    // Charges go on after their customers have hung up, so the books are complete only when the
+    // shops have exited.
     for shop in &mut shops {
         shop.program.signal(Signal::TERM);
         assert!(shop.program.exit().await.success());
     }
 
-    let (mut receipts, mut store) = (HashMap::new(), store.connection().await);
+    let mut receipts = HashMap::new();
+    let mut store = store.connection().await;
     for order in 0..orders {
         let calls = provider.calls(order);
         assert_eq!(calls.charges.len(), 1, "order {order}: {calls:?}");
@@ -229,7 +238,8 @@ async fn two_shops(build: Build, orders: usize, store_restarts: usize) {
         assert_eq!(stored.as_ref(), Some(&receipt), "order {order}");
         receipts.insert(order, receipt);
     }
-    let (confirmed, hung_up) = (confirmed.lock().unwrap(), *hung_up.lock().unwrap());
+    let confirmed = confirmed.lock().unwrap();
+    let hung_up = *hung_up.lock().unwrap();
     for (order, receipt) in confirmed.iter() {
         assert_eq!(*receipt, receipts[order], "order {order}");
     }
@@ -257,7 +267,8 @@ async fn long_each_of_twenty_thousand_orders_is_charged_once() {
 pub(crate) async fn a_charge_is_stored_though_its_customer_hangs_up_the_store_restarts_and_the_shop_is_terminated(
     build: Build,
 ) {
-    let (masters, provider) = (Masters::start(&[]).await, Provider::start().await);
+    let masters = Masters::start(&[]).await;
+    let provider = Provider::start().await;
     let mut store = Server::start_with(DURABLE).await;
     let mut shop = Shop::open(build, &masters, &store, &provider.url).await;
     shop.wait_for_health(200).await;
@@ -278,7 +289,8 @@ pub(crate) async fn a_charge_is_stored_though_its_customer_hangs_up_the_store_re
 pub(crate) async fn a_charge_is_stored_though_its_lock_is_lost_while_the_store_is_down(
     build: Build,
 ) {
-    let (masters, provider) = (Masters::start(&[]).await, Provider::start().await);
+    let masters = Masters::start(&[]).await;
+    let provider = Provider::start().await;
     let mut store = Server::start_with(DURABLE).await;
     let shop = Shop::open(build, &masters, &store, &provider.url).await;
     shop.wait_for_health(200).await;
@@ -385,7 +397,8 @@ pub(crate) async fn a_paid_order_gets_its_receipt_whatever_became_of_its_lock(bu
 pub(crate) async fn after_a_death_between_charge_and_write_the_retry_has_the_same_idempotency_key(
     build: Build,
 ) {
-    let (masters, provider) = (Masters::start(&[]).await, Provider::start().await);
+    let masters = Masters::start(&[]).await;
+    let provider = Provider::start().await;
     let store = Server::start_with(DURABLE).await;
     let open = async || Shop::open(build, &masters, &store, &provider.url).await;
     let [dying, other] = [open().await, open().await];
@@ -409,7 +422,8 @@ pub(crate) async fn after_a_death_between_charge_and_write_the_retry_has_the_sam
 pub(crate) async fn the_health_follows_the_store_and_the_masters_and_customers_learn_nothing_about_them(
     build: Build,
 ) {
-    let (mut masters, mut store) = (Masters::start(&[]).await, Server::start().await);
+    let mut masters = Masters::start(&[]).await;
+    let mut store = Server::start().await;
     let log = Log::new();
     let _provider = Program::start(example("provider").env("ADDRESS", "127.0.0.1:0"), &log);
     let shop = Shop::open(build, &masters, &store, &log.url().await).await;

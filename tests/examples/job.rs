@@ -14,9 +14,11 @@ const BEGINS: &str = "computing page 1";
 const WRITTEN: &str = "the report is written";
 const SKIPPED: &str = "was written before";
 
-/// Masters as the example's header wants them. It first waits for the next day if that would begin during the test.
+/// Masters as the example's header wants them. It first waits for the next day if that would begin
+/// during the test.
 async fn masters() -> Masters {
-    let (day, skew) = (86_400, 30);
+    let day = 86_400;
+    let skew = 30;
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
     let left = Duration::from_secs(day - (now + skew) % day);
     if left < 3 * LIMIT {
@@ -38,7 +40,9 @@ async fn all_succeed(hosts: Vec<Program>) {
 
 #[tokio::test]
 async fn one_of_ten_hosts_runs_it_and_a_late_one_skips_it() {
-    let (mut masters, log, directory) = (masters().await, Log::new(), tempdir().unwrap());
+    let mut masters = masters().await;
+    let log = Log::new();
+    let directory = tempdir().unwrap();
     let report = directory.path().join("report");
     let punctual = hosts(10, &masters, &report, &log);
     log.line_with(BEGINS).await;
@@ -51,10 +55,12 @@ async fn one_of_ten_hosts_runs_it_and_a_late_one_skips_it() {
     assert_eq!(text, "page 1\npage 2\npage 3\n");
 }
 
-/// The first host can't write, and the second is killed. Each further one starts during the run before its own, and waits.
+/// The first host can't write, and the second is killed. Each further one starts during the run
+/// before its own, and waits.
 #[tokio::test]
 async fn a_run_that_fails_or_is_killed_is_taken_over() {
-    let (mut masters, directory) = (masters().await, tempdir().unwrap());
+    let mut masters = masters().await;
+    let directory = tempdir().unwrap();
     let report = directory.path().join("report");
     let [failing_log, dying_log, log] = [(); 3].map(|()| Log::new());
     let mut failing = hosts(1, &masters, &report.join("nowhere"), &failing_log);

@@ -48,7 +48,8 @@ async fn after(log: &Log, term: u64, what: &str) -> Work {
 
 /// For each outage, says whether the masters are killed, or only stopped.
 async fn three_workers(outages: &[bool]) {
-    let (mut masters, log) = (Masters::start(&[]).await, Log::new());
+    let mut masters = Masters::start(&[]).await;
+    let log = Log::new();
     let mut workers = [0, 1, 2].map(|number| {
         let name = format!("worker-{number}");
         Program::start(masters.example("leader").arg(name), &log)
@@ -75,7 +76,8 @@ async fn three_workers(outages: &[bool]) {
     let candidate = &mut workers[3 - leader.worker - successor.worker];
     candidate.signal(Signal::INT);
     assert!(candidate.exit().await.success());
-    let (batches, finished) = (log.count(BEGINS), log.count(ENDS));
+    let batches = log.count(BEGINS);
+    let finished = log.count(ENDS);
     println!(
         "{batches} batches, {finished} finished; {} faults of masters, {} of them outages",
         masters.faults,

@@ -1,6 +1,9 @@
 //! The examples are run as their users would, with default settings, and judged by their outcome.
 //!
 //! `cargo test` builds them. To run only this suite, first run `cargo build --examples`.
+//!
+//! Masters are killed or stopped meanwhile. No order may be charged twice or confirmed without a
+//! charge, no two leaders may work at once, and a job must be taken over but not repeated.
 #![cfg(feature = "testing")]
 
 mod checkout;
@@ -19,7 +22,8 @@ use redquorum_test_support as support;
 
 #[tokio::test]
 async fn basic() {
-    let (masters, log) = (Masters::start(&[]).await, Log::new());
+    let masters = Masters::start(&[]).await;
+    let log = Log::new();
     let mut basic = Program::start(&mut masters.example("basic"), &log);
     assert!(basic.exit().await.success());
     assert_eq!(log.count("the stock is updated"), 1);

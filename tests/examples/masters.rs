@@ -52,11 +52,13 @@ impl Masters {
         };
         let failing = async {
             while !over.is_cancelled() {
-                // A master that was killed has no vote during its quarantine, so it remains the victim.
+                // A master that was killed has no vote during its quarantine, so it remains the
+                // victim.
                 if self.observer.masters().await.voting() == 3 {
                     self.victim = self.dice.index(3);
                 }
-                let (is_killed, length) = (self.dice.chance(30), self.dice.millis(200, 2_500));
+                let is_killed = self.dice.chance(30);
+                let length = self.dice.millis(200, 2_500);
                 let lasting = over.run_until_cancelled(sleep(length));
                 self.fail(&[self.victim], is_killed, lasting).await;
                 sleep(self.dice.millis(0, 500)).await;

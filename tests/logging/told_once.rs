@@ -62,10 +62,8 @@ async fn a_server_that_may_evict_locks_or_wakes_nobody_is_told_of_once() {
 async fn each_loss_and_return_of_a_vote_is_one_line_for_all_connections() {
     let log = Log::of_process();
     let mut server = Server::start().await;
-    let (address, user) = (
-        server.addr(),
-        "ACL SETUSER app on >S3CRET ~* allchannels +@all",
-    );
+    let address = server.addr();
+    let user = "ACL SETUSER app on >S3CRET ~* allchannels +@all";
     server.run(user).await;
     let builder = support::builder().masters([format!("redis://app:S3CRET@{address}")]);
     let redlock = client::connect(builder.connect_timeout(LIMIT)).await;

@@ -31,7 +31,9 @@ impl Drop for AtWork<'_> {
 
 #[tokio::test(start_paused = true)]
 async fn s11_a_step_that_misses_the_heartbeat_is_dropped_before_the_next_leader_starts() {
-    let (masters, working, steps) = (masters::<3>(), AtomicUsize::new(0), AtomicUsize::new(0));
+    let masters = masters::<3>();
+    let working = AtomicUsize::new(0);
+    let steps = AtomicUsize::new(0);
     let worker = async || {
         let election = redlock(&masters).election(KEY).heartbeat(TTL / 2);
         let step = async |_| {
@@ -49,7 +51,8 @@ async fn s11_a_step_that_misses_the_heartbeat_is_dropped_before_the_next_leader_
 
 #[tokio::test(start_paused = true)]
 async fn it_campaigns_again_after_an_outage() {
-    let (masters, terms) = (masters::<3>(), Mutex::new(Vec::new()));
+    let masters = masters::<3>();
+    let terms = Mutex::new(Vec::new());
     let election = redlock(&masters).election(KEY);
     let working = election.repeat(ms(1_000), async |lease| {
         terms.lock().unwrap().push(lease.fencing_token().unwrap());
@@ -75,7 +78,8 @@ async fn it_campaigns_again_after_an_outage() {
 
 #[tokio::test(start_paused = true)]
 async fn a_pause_may_be_longer_than_the_heartbeat() {
-    let (masters, terms) = (masters::<3>(), Mutex::new(Vec::new()));
+    let masters = masters::<3>();
+    let terms = Mutex::new(Vec::new());
     let election = redlock(&masters).election(KEY).heartbeat(ms(1_000));
     let working = election.repeat(6 * TTL, async |lease| {
         terms.lock().unwrap().push(lease.fencing_token())
@@ -87,7 +91,8 @@ async fn a_pause_may_be_longer_than_the_heartbeat() {
 
 #[tokio::test(start_paused = true)]
 async fn s11_no_step_starts_after_one_that_blocked_past_its_lease() {
-    let (masters, steps) = (masters::<3>(), AtomicUsize::new(0));
+    let masters = masters::<3>();
+    let steps = AtomicUsize::new(0);
     let election = redlock(&masters).election(KEY);
     let working = election.repeat(Duration::ZERO, async |lease| {
         assert!(lease.is_valid());
@@ -105,7 +110,8 @@ async fn s11_no_step_starts_after_one_that_blocked_past_its_lease() {
 async fn a_drain_waits_for_the_step_within_its_limit_and_never_for_the_pause() {
     for (begins, limit, ends, finished) in [(5, 30, 20, 1), (25, 30, 25, 1), (5, 10, 14, 0)] {
         let masters = masters::<3>();
-        let (redlock, began) = (redlock(&masters), Instant::now());
+        let redlock = redlock(&masters);
+        let began = Instant::now();
         let election = redlock.election(KEY);
         let worker = tokio::spawn(async move {
             let steps = AtomicUsize::new(0);
@@ -128,7 +134,8 @@ async fn a_drain_waits_for_the_step_within_its_limit_and_never_for_the_pause() {
 async fn a_candidate_ends_only_at_a_drain_or_for_an_invalid_request() {
     let masters = masters::<3>();
     let leader = redlock(&masters).lock(KEY).auto_extend().await.unwrap();
-    let (redlock, step) = (redlock(&masters), async |_| panic!("it does not lead"));
+    let redlock = redlock(&masters);
+    let step = async |_| panic!("it does not lead");
     let invalid = redlock.election("").repeat(TTL, step).await;
     assert!(matches!(invalid, Err(LockError::Invalid(_))));
     let election = redlock.election(KEY);

@@ -13,7 +13,8 @@ fn owned_by(masters: &[MemoryMaster], owner: &str) -> Redlock {
 #[tokio::test(start_paused = true)]
 async fn it_is_said_who_has_a_lock_and_for_how_long_at_least() {
     let masters = masters::<5>();
-    let (here, there) = (owned_by(&masters, "worker-7"), redlock(&masters));
+    let here = owned_by(&masters, "worker-7");
+    let there = redlock(&masters);
     assert_eq!(there.inspect(KEY).await, Inspection::Free);
     let lock = here.lock(KEY).ttl(ms(5_000)).await.unwrap();
     sleep(ms(1_000)).await;
@@ -45,7 +46,8 @@ async fn s13_a_master_that_came_up_lately_is_not_believed() {
 #[tokio::test(start_paused = true)]
 async fn all_who_share_a_lock_are_found() {
     let masters = masters::<3>();
-    let (here, there) = (owned_by(&masters, "a"), owned_by(&masters, "b"));
+    let here = owned_by(&masters, "a");
+    let there = owned_by(&masters, "b");
     let _shares = (
         here.lock(KEY).shared().await.unwrap(),
         there.lock(KEY).shared().await.unwrap(),
@@ -79,7 +81,8 @@ async fn errors_name_the_holder_where_owners_have_labels() {
 
 #[tokio::test(start_paused = true)]
 async fn a_label_comes_back_unchanged() {
-    let (colons, token) = (":".repeat(64), "0123456789ab4".repeat(4));
+    let colons = ":".repeat(64);
+    let token = "0123456789ab4".repeat(4);
     let addresses = ["node-1:8080", "[::1]:80", "https://a.example:8443/b?c=%3A"];
     let odd = [
         ":",
@@ -91,7 +94,8 @@ async fn a_label_comes_back_unchanged() {
     ];
     for label in addresses.into_iter().chain(odd) {
         let masters = masters::<3>();
-        let (here, there) = (owned_by(&masters, label), owned_by(&masters, "b:1"));
+        let here = owned_by(&masters, label);
+        let there = owned_by(&masters, "b:1");
         let _leader = here.election(KEY).campaign().await.unwrap();
         let _reader = here.lock("read").shared().await.unwrap();
         let _permit = here.lock("permits").one_of(2).await.unwrap();

@@ -198,7 +198,8 @@ async fn too_many_resources_are_refused_at_once() {
 #[tokio::test(start_paused = true)]
 async fn a_program_that_locks_singly_in_the_opposite_order_is_not_deadlocked() {
     let masters = masters::<3>();
-    let (here, there) = (redlock(&masters), redlock(&masters));
+    let here = redlock(&masters);
+    let there = redlock(&masters);
     let b = there.lock("b").auto_extend().await.unwrap();
     let both = tokio::spawn(here.lock_all(["a", "b"]).into_future());
     sleep(ms(100)).await;

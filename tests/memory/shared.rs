@@ -15,7 +15,8 @@ async fn many_share_a_lock_and_nobody_has_it_alone_meanwhile() {
     let masters = masters::<5>();
     let redlock = redlock(&masters);
     let shared = || redlock.lock(KEY).shared().try_once();
-    let (first, second) = (shared().await.unwrap(), shared().await.unwrap());
+    let first = shared().await.unwrap();
+    let second = shared().await.unwrap();
     assert_ne!(first.token(), second.token());
     assert!(is_taken(&redlock.lock(KEY).try_once().await));
     first.release().await.unwrap();
@@ -47,7 +48,8 @@ async fn each_share_has_its_own_time() {
     let masters = masters::<3>();
     let redlock = redlock(&masters);
     let shared = |ttl| redlock.lock(KEY).shared().ttl(ms(ttl)).try_once();
-    let (short, long) = (shared(1_000).await.unwrap(), shared(10_000).await.unwrap());
+    let short = shared(1_000).await.unwrap();
+    let long = shared(10_000).await.unwrap();
     // One with less time doesn't cut that of the others.
     let _shortest = shared(500).await.unwrap();
     assert_eq!(masters[0].expires_in(KEY), Some(ms(10_000)));

@@ -25,7 +25,8 @@ async fn assert_gone(masters: &[MemoryMaster], ticket: &Ticket) {
 async fn a_ticket_keeps_the_lock_and_its_numbers_and_works_once() {
     for count in [1, 2, 5, 64] {
         let masters = &masters::<64>()[..count];
-        let (web, worker) = (redlock(masters), redlock(masters));
+        let web = redlock(masters);
+        let worker = redlock(masters);
         let guards: [Guard; 3] = [
             web.lock(b"a.\xff")
                 .auto_extend()
@@ -90,7 +91,8 @@ async fn every_damaged_ticket_is_refused() {
 #[tokio::test(start_paused = true)]
 async fn a_ticket_survives_an_outage_and_a_master_that_missed_the_swap_is_cleaned_up() {
     let masters = masters::<3>();
-    let (ticket, worker) = (detached(&masters).await, redlock(&masters));
+    let ticket = detached(&masters).await;
+    let worker = redlock(&masters);
     masters[..2].iter().for_each(MemoryMaster::cut_off);
     let error = worker.resume(&ticket).await.unwrap_err();
     assert!(
@@ -253,7 +255,8 @@ fn restart_cleanly(master: &MemoryMaster) {
     reboot(master);
 }
 
-/// Master 1 stalls for 1.2 s at some point of the detach. Master 2 gets all commands late, the acquisition too.
+/// Master 1 stalls for 1.2 s at some point of the detach. Master 2 gets all commands late, the
+/// acquisition too.
 #[tokio::test(start_paused = true)]
 async fn s16_late_commands_do_not_revive_a_ticket_after_the_lock_was_free() {
     let mut were_free = 0;
@@ -303,7 +306,8 @@ async fn a_long_ticket_survives_clean_restarts_without_a_long_quarantine() {
 async fn s26_a_used_ticket_stays_gone_while_one_master_remembers() {
     for count in [3, 4, 5, 64] {
         let masters = &masters::<64>()[..count];
-        let (ticket, quorum) = (detached(masters).await, count / 2 + 1);
+        let ticket = detached(masters).await;
+        let quorum = count / 2 + 1;
         let value = masters[0].get(KEY).unwrap();
         masters.iter().for_each(MemoryMaster::save);
         drop(redlock(masters).resume(&ticket).await.unwrap());
@@ -343,7 +347,8 @@ async fn an_outage_during_a_resume_spends_the_ticket_only_with_ticket_gone() {
     let mut outcomes = std::collections::BTreeSet::new();
     for cut_at in 0..16 {
         let masters = masters::<3>();
-        let (ticket, worker) = (detached(&masters).await, redlock(&masters));
+        let ticket = detached(&masters).await;
+        let worker = redlock(&masters);
         delay(&masters, &[2, 2, 2]);
         let request = worker.resume(&ticket).min_hold(HOUR);
         let (resumed, ()) = tokio::join!(request.retry(Retry::default().attempts(1)), async {
@@ -378,7 +383,8 @@ async fn s17_a_dropped_resume_leaves_the_whole_ticket_or_no_key() {
     let mut released = 0;
     for dropped_at in 0..6 {
         let masters = masters::<3>();
-        let (ticket, worker) = (detached(&masters).await, redlock(&masters));
+        let ticket = detached(&masters).await;
+        let worker = redlock(&masters);
         let value = masters[0].get(KEY).unwrap();
         delay(&masters, &[1, 1]);
         masters[2].cut_off();
@@ -399,7 +405,8 @@ async fn a_drain_runs_the_job_of_a_ticket_or_leaves_the_ticket_usable() {
     let mut results = Vec::new();
     for after in (0..90).step_by(5) {
         let masters = masters::<3>();
-        let (ticket, worker) = (detached(&masters).await, redlock(&masters));
+        let ticket = detached(&masters).await;
+        let worker = redlock(&masters);
         delay(&masters, &[10; 3]);
         let job = worker.resume(&ticket).hold(|_| sleep(ms(500)));
         let (ran, drained) = tokio::join!(job, async {

@@ -50,14 +50,13 @@ pub(crate) struct Ballot<const C: usize = 2> {
 
 impl<const C: usize> Ballot<C> {
     pub(crate) fn new(masters: usize, setting: &Setting<C>) -> Self {
-        let (half, one) = (
-            setting.is(Mutation::HalfQuorum),
-            setting.is(Mutation::OneVoteShares),
-        );
+        let half = setting.is(Mutation::HalfQuorum);
+        let one = setting.is(Mutation::OneVoteShares);
         let quorum = |is_shared| {
-            let voters = match is_shared && one {
-                true => 1,
-                false => masters - usize::from(half),
+            let voters = if is_shared && one {
+                1
+            } else {
+                masters - usize::from(half)
             };
             Quorum::majority(voters).expect("a few masters")
         };
@@ -77,9 +76,10 @@ impl<const C: usize> Ballot<C> {
     }
 
     pub(crate) fn started(&self, elapsed: u8) -> Moment {
-        match self.from_decision {
-            true => NOW,
-            false => ago(elapsed),
+        if self.from_decision {
+            NOW
+        } else {
+            ago(elapsed)
         }
     }
 
@@ -179,9 +179,10 @@ impl<const C: usize> Ballot<C> {
         client: usize,
         master: usize,
     ) -> usize {
-        match self.seats_by_answer {
-            true => votes(world, client).count(),
-            false => master,
+        if self.seats_by_answer {
+            votes(world, client).count()
+        } else {
+            master
         }
     }
 

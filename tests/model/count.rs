@@ -47,9 +47,10 @@ impl Count {
     }
 
     pub(crate) fn higher(self, other: Self) -> Self {
-        match self.value() < other.value() {
-            true => other,
-            false => self,
+        if self.value() < other.value() {
+            other
+        } else {
+            self
         }
     }
 
@@ -130,7 +131,8 @@ impl<const N: usize, const C: usize> World<N, C> {
             }
         });
         let mut compact = [0; LONGEST_AGO];
-        let (mut next, mut changes) = (skew + 1, false);
+        let mut next = skew + 1;
+        let mut changes = false;
         for ago in skew + 1..=oldest {
             let index = usize::from(ago);
             if least[index] != NEVER {

@@ -71,7 +71,8 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
             left: me.validity(),
             elapsed: 0,
         };
-        let (round, extension) = (me.round, me.extension);
+        let round = me.round;
+        let extension = me.extension;
         if let Some(master) = repairs {
             self.send_seed(client, master);
         }
@@ -82,11 +83,12 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
     pub(crate) fn release(&mut self, client: usize) {
         let me = &mut self.world.clients[client];
         let round = me.round;
-        me.phase = match self.setting.confirms {
-            true => Phase::Releasing {
+        me.phase = if self.setting.confirms {
+            Phase::Releasing {
                 left: me.validity(),
-            },
-            false => Phase::Idle,
+            }
+        } else {
+            Phase::Idle
         };
         self.ask_all(client, Kind::Release, round, 0);
     }

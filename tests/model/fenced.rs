@@ -3,6 +3,9 @@
 //! Nothing else is looked at here, but where a setting says so: what the second
 //! round has to do with the other promises is small. With 1 tick, TTL and
 //! quarantine are the least.
+//!
+//! Beside the main model's faults, counters diverge, expire, are lost or come back older, and
+//! clocks are skewed. Tokens must differ even if a clock jump gives a lock two holders.
 
 use super::event::Event::*;
 use super::exploration::explore;

@@ -1,7 +1,8 @@
 //! The core's `Grant` and `History` in terms of ticks left, for `repair/` and `reclaim/`.
 //!
-//! The core works with dates, which would make the state space infinite. So a state stores what is left of a grant or an overlap,
-//! and each step rebuilds the core's value, lets the core decide, and reads the result back.
+//! The core works with dates, which would make the state space infinite. So a state stores what is
+//! left of a grant or an overlap, and each step rebuilds the core's value, lets the core decide,
+//! and reads the result back.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -48,7 +49,8 @@ fn takeover_by(server: Grantor, overlap: u8) -> Takeover {
         let takeovers = |overlap| {
             let mut history = History::default();
             servers.map(|server| {
-                let (at, ends) = (took_over(server), NOW.after(ticks(overlap)));
+                let at = took_over(server);
+                let ends = NOW.after(ticks(overlap));
                 let overlap = match server {
                     Grantor::Same => ends.since(at),
                     _ => Duration::ZERO,
@@ -71,7 +73,8 @@ pub(crate) enum Change {
 }
 
 impl Change {
-    /// The overlap and the quarantine of the new server, if the overlap of the old one has `running` ticks left.
+    /// The overlap and the quarantine of the new server, if the overlap of the old one has
+    /// `running` ticks left.
     pub(crate) fn term(self, running: u8, overlaps: Overlaps, ttl: u8) -> (u8, u8) {
         let mut history = History::default();
         let old = enter(&mut history, Self::Restart, restarts(ticks(running)), NOW);
@@ -118,7 +121,8 @@ pub(crate) struct StoredGrant {
     pub left: u8,
     /// By how much the holder believes the key to outlive the grant.
     pub margin: u8,
-    /// The rest of its server's overlap, if the key on the previous server is known to outlast that.
+    /// The rest of its server's overlap, if the key on the previous server is known to outlast
+    /// that.
     pub outlasts: u8,
 }
 
@@ -149,7 +153,8 @@ impl StoredGrant {
             grant.record(Lease::until(NOW.after(ticks(LONG))), Moment::default());
         }
         let lease = Lease::until(NOW.after(ticks(self.left)));
-        let (takeover, then) = (takeover_by(grantor, 0), took_over(grantor).after(ticks(1)));
+        let takeover = takeover_by(grantor, 0);
+        let then = took_over(grantor).after(ticks(1));
         grant.count(ExtendReply::Extended, Some(takeover), lease, then, then);
         grant.record_margin(lease, ticks(self.margin), drift(0));
         grant

@@ -93,9 +93,10 @@ impl Master {
                 if kind == Kind::Reseed {
                     events.add(Event::Reseeded);
                 }
-                self.keys[client] = match setting.is(Mutation::GivenBackShortens) {
-                    true => key,
-                    false => longer,
+                self.keys[client] = if setting.is(Mutation::GivenBackShortens) {
+                    key
+                } else {
+                    longer
                 };
             }
             _ if !self.holds(token) => return Vote::No,

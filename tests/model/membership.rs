@@ -1,8 +1,11 @@
 //! Changing the list of masters under running clients, with fencing tokens.
 //!
-//! During a rollout, clients use the old list or the new one. An attempt reaches any subset of its list in one step; the
-//! main model covers the order of its messages. A counter that is missing or of another generation starts from the clock,
-//! above all earlier tokens.
+//! During a rollout, clients use the old list or the new one. An attempt reaches any subset of its
+//! list in one step; the main model covers the order of its messages. A counter that is missing or
+//! of another generation starts from the clock, above all earlier tokens.
+//!
+//! There is one holder, and tokens increase, if masters change one at a time and the counters are
+//! refreshed in between.
 
 use redquorum::core::{AcquireVerdict, FenceRound, Quorum, Vote};
 use stateright::{Model, Property};

@@ -18,8 +18,9 @@
 //! | `shared.rs` | the same for clients that share the lock |
 //! | `sound.rs` | the ways of saving states, held against doing without |
 //!
-//! `repair/`, `reclaim/`, `slots.rs`, `membership.rs`, `once.rs`, `switchover.rs` and `ticket.rs` are separate small models of one question each, built on
-//! `small.rs` and `grant.rs`. The rest of this page is about the main model.
+//! `repair/`, `reclaim/`, `slots.rs`, `membership.rs`, `once.rs`, `switchover.rs` and `ticket.rs`
+//! are separate small models of one question each, built on `small.rs` and `grant.rs`. The rest of
+//! this section is about the main model.
 //!
 //! What is in the state, and what is not:
 //!
@@ -35,6 +36,23 @@
 //! - Clients keep no grants: an extension may set the key on any one master, and a
 //!   yes in quarantine never counts. `repair/` and `reclaim/` have the exact rule.
 //! - Nothing follows a broken promise.
+//!
+//! The main model has unbounded delays, broken connections, restarts, replaced servers, clock jumps
+//! and abandoned rounds. It shows that no two holders conflict, that a granted lock is on a quorum,
+//! that no key is renewed after its release or left without one, and that a release reports the
+//! truth.
+//!
+//! # All models
+//!
+//! The bounds are small: up to five masters, a few clients, and TTLs of a few ticks. Each model has
+//! deliberately wrong variants that must give a counterexample, and events that must be reached.
+//! `cargo test --test model -- --nocapture` prints the settings, state counts and counterexamples.
+//!
+//! Not modelled: queues; client crashes (the TTL covers them); several resources; a client that
+//! misses a failover and so does not inherit its overlap; an old primary that outlives its overlap;
+//! how a server is recognised as promoted or as having replicas; drift in a client's measure of the
+//! overlap; and the margin of tickets and minimum holds. A reply from the old primary that arrives
+//! after the holder has found the new one is modelled for one failover only.
 
 mod ballot;
 mod client;

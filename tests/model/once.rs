@@ -1,9 +1,14 @@
 //! The marker of a run that must not repeat (S25), on three masters.
 //!
-//! A client takes the job's lock and reads the marker. It goes on if no master has a committed copy and a quorum has none at all.
-//! Unless only success counts, it then acquires the marker, commits it, and starts the run. Its writes arrive whenever they like, or
-//! never. It can give up at any step, which also stands for a crash or a partition, and then removes what it wrote unless its run
-//! has started. The first client is a released one: it may go on after any read, and always acquires the marker.
+//! A client takes the job's lock and reads the marker. It goes on if no master has a committed copy
+//! and a quorum has none at all. Unless only success counts, it then acquires the marker, commits
+//! it, and starts the run. Its writes arrive whenever they like, or never. It can give up at any
+//! step, which also stands for a crash or a partition, and then removes what it wrote unless its
+//! run has started. The first client is a released one: it may go on after any read, and always
+//! acquires the marker.
+//!
+//! No run may repeat, even if a lock is lost or a master forgets. Only a run that counts, or is
+//! about to start, may make others skip.
 
 use redquorum::core::Quorum;
 use stateright::{Model, Property};
@@ -19,7 +24,8 @@ struct Job {
     until_success: bool,
     /// Clients may hold the job's lock side by side.
     loses_lock: bool,
-    /// One master may forget a marker that a quorum has. Only then must a client hear all masters when it reads.
+    /// One master may forget a marker that a quorum has. Only then must a client hear all masters
+    /// when it reads.
     forgets: bool,
     mistake: Option<Mistake>,
 }
@@ -73,7 +79,8 @@ enum Phase {
 struct State {
     keys: [Key; MASTERS],
     clients: [Phase; 3],
-    /// A quorum has had the committed marker while its run had the lock. Otherwise a success is reported as an error.
+    /// A quorum has had the committed marker while its run had the lock. Otherwise a success is
+    /// reported as an error.
     is_recorded: bool,
     has_forgotten: bool,
     has_repeated: bool,
@@ -146,9 +153,10 @@ impl Job {
             Phase::Reading { free, .. }
                 if is_quorum(free) || self.mistake == Some(Mistake::ReadsTooFew) =>
             {
-                match self.until_success {
-                    true => self.start(state),
-                    false => Phase::Acquiring,
+                if self.until_success {
+                    self.start(state)
+                } else {
+                    Phase::Acquiring
                 }
             }
             Phase::Acquiring if is_acquired && is_released => self.start(state),
@@ -171,7 +179,8 @@ impl Job {
     /// The client's next command arrives at the master.
     fn reach(&self, state: &mut State, client: usize, master: usize) -> Option<()> {
         let key = &mut state.keys[master];
-        let (pending, committed) = (Key::Pending(client), Key::Committed(client));
+        let pending = Key::Pending(client);
+        let committed = Key::Committed(client);
         match &mut state.clients[client] {
             Phase::Reading {
                 heard,
@@ -218,7 +227,8 @@ impl Model for Job {
             actions.extend([Action::Advance { client }, Action::GiveUp { client }]);
             actions.extend((0..MASTERS).map(|master| Action::Reach { client, master }));
         }
-        // The quarantine keeps a master that has just restarted out of an attempt that began before.
+        // The quarantine keeps a master that has just restarted out of an attempt that began
+        // before.
         if self.forgets && state.is_recorded && !state.has_forgotten && !state.is_deciding() {
             actions.extend((0..MASTERS).map(|master| Action::Forget { master }));
         }

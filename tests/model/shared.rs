@@ -1,5 +1,7 @@
 //! A lock that some clients share, and that another wants alone. And why permits are not
 //! counted.
+//!
+//! Two readers and a writer meet the faults of the main model. The writer must always be alone.
 
 use super::event::Event::*;
 use super::exploration::explore_among;

@@ -1,8 +1,11 @@
 //! In a cluster a vote belongs to a slot, wherever the slot lives.
 //!
-//! Three voter slots move freely among the nodes, with their keys. Nodes restart empty. A client counts as a holder as soon
-//! as a quorum of its grants is unexpired, which covers every order of commands and replies. Every client is new: it knows
-//! a node's age, but not where a slot was before.
+//! Three voter slots move freely among the nodes, with their keys. Nodes restart empty. A client
+//! counts as a holder as soon as a quorum of its grants is unexpired, which covers every order of
+//! commands and replies. Every client is new: it knows a node's age, but not where a slot was
+//! before.
+//!
+//! The model shows that there is one holder, unless a slot leaves a node that is in quarantine.
 
 use redquorum::core::{Age, Quarantine, Quorum};
 use stateright::{Model, Property};

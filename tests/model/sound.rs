@@ -289,7 +289,8 @@ fn what_is_left_out_of_fenced_rounds_makes_no_difference() {
         world.in_order(true)
     };
     let seen = |worlds: HashSet<_>| worlds.into_iter().map(looked_at).collect::<HashSet<_>>();
-    let (all, saved) = (reachable(fenced(false)), reachable(fenced(true)));
+    let all = reachable(fenced(false));
+    let saved = reachable(fenced(true));
     assert!(all.len() > saved.len());
     assert_eq!(seen(all), seen(saved));
 }

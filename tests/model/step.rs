@@ -82,14 +82,17 @@ impl<'a, const N: usize, const C: usize> Step<'a, N, C> {
     fn check_holders(&mut self) {
         let holders = (0..C).filter(|client| self.world.clients[*client].validity() > 0);
         let is_shared = holders.clone().all(|client| self.setting.shares[client]);
-        let most = match self.setting.is(Mutation::PermitsCounted) {
-            true => PERMITS,
-            false => 1,
+        let most = if self.setting.is(Mutation::PermitsCounted) {
+            PERMITS
+        } else {
+            1
         };
-        match holders.count() > most {
-            true if is_shared => self.shows(Event::Shared),
-            true => self.breaks(Promise::OneHolder),
-            false => {}
+        if holders.count() > most {
+            if is_shared {
+                self.shows(Event::Shared);
+            } else {
+                self.breaks(Promise::OneHolder);
+            }
         }
     }
 

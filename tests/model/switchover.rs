@@ -1,10 +1,16 @@
-//! A primary and two replicas change their roles in any order, while clients try to prove a switchover (S27).
+//! A primary and two replicas change their roles in any order, while clients try to prove a
+//! switchover (S27).
 //!
-//! The servers follow the rules of Redis for replication ids, offsets and partial resyncs. The clients decide by the core's
-//! [`History`]. Each replica that is promoted has a client of its own, which knew the first primary and nothing since.
+//! The servers follow the rules of Redis for replication ids, offsets and partial resyncs. The
+//! clients decide by the core's [`History`]. Each replica that is promoted has a client of its own,
+//! which knew the first primary and nothing since.
 //!
-//! Server 0 is the first primary. It grants the lock for as long as it accepts writes, up to the overlap after clients find another. The
-//! others grant it when their client has the proof, or after their quarantine. No server syncs from a replica.
+//! Server 0 is the first primary. It grants the lock for as long as it accepts writes, up to the
+//! overlap after clients find another. The others grant it when their client has the proof, or
+//! after their quarantine. No server syncs from a replica.
+//!
+//! The faults include a restart, a writable replica, and a clock that is ahead or is corrected. The
+//! model finds one holder with S27, and two if any one of its conditions is left out.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,11 +132,10 @@ impl Off {
             role: Role::Primary,
             ..Server::default()
         };
-        let (first, mut old) = (first.info(OLD, 0), old.info(OLD, answered));
-        let (mut new, mut confirmed) = (
-            state.servers[number].info(number, state.now),
-            state.confirmed_at,
-        );
+        let first = first.info(OLD, 0);
+        let mut old = old.info(OLD, answered);
+        let mut new = state.servers[number].info(number, state.now);
+        let mut confirmed = state.confirmed_at;
         let mut found = state.servers[number].found_at.expect("it is the master");
         let mut first_reading = Some((found + state.servers[number].first_lead, at(found)));
         match self {
@@ -166,7 +171,8 @@ impl Off {
             history.record_primary(server.clone(), term);
             term
         };
-        let (term, _) = (enter(&first, at(0)), enter(&new, at(found)));
+        let term = enter(&first, at(0));
+        enter(&new, at(found));
         history.record_confirmation(term, at(confirmed));
         history.record_step_down(&old, at(answered));
         if let Some((time, read)) = first_reading {
@@ -186,12 +192,11 @@ impl State {
         self.replaced_at.is_none_or(|at| self.now < at + OVERLAP)
     }
 
-    /// For how long this new primary has been the master. `None` once a later one has replaced it, and the overlap is over.
+    /// For how long this new primary has been the master. `None` once a later one has replaced it,
+    /// and the overlap is over.
     fn tenure(&self, number: usize) -> Option<u8> {
-        let (own, other) = (
-            self.servers[number].found_at?,
-            self.servers[3 - number].found_at,
-        );
+        let own = self.servers[number].found_at?;
+        let other = self.servers[3 - number].found_at;
         let is_replaced = other.is_some_and(|other| own <= other && other + OVERLAP <= self.now);
         (!is_replaced).then(|| self.now - own)
     }
@@ -230,7 +235,8 @@ impl Model for Off {
     }
 
     fn next_state(&self, before: &State, action: Action) -> Option<State> {
-        let (mut state, old) = (*before, before.servers[OLD]);
+        let mut state = *before;
+        let old = before.servers[OLD];
         let is_primary = |number: usize| before.servers[number].role == Role::Primary;
         match action {
             Action::Tick if state.now < END => state.now += 1,

@@ -1,8 +1,13 @@
-//! Handing a lock over by a ticket, on three masters: a holder detaches, two processes resume, and a rival acquires.
+//! Handing a lock over by a ticket, on three masters: a holder detaches, two processes resume, and
+//! a rival acquires.
 //!
-//! Each step swaps one token for another, once on each master, and is judged by the core's `AcquireRound`. Commands and
-//! replies take any time. A master may restart: empty, cleanly, or with the key from before its last swap. A resumer first
-//! counts the ticket's copies on any quorum, and the core's `TicketCopies` says whether it may go on.
+//! Each step swaps one token for another, once on each master, and is judged by the core's
+//! `AcquireRound`. Commands and replies take any time. A master may restart: empty, cleanly, or
+//! with the key from before its last swap. A resumer first counts the ticket's copies on any
+//! quorum, and the core's `TicketCopies` says whether it may go on.
+//!
+//! Only one guard may be valid, and nobody may hold the lock between holder and resumer. A ticket
+//! is resumed once, unless a quorum forgets that.
 
 use redquorum::core::{AcquireRound, Age, Quarantine, Quorum, TicketCopies, Vote};
 use stateright::{Model, Property};
@@ -379,7 +384,8 @@ impl Model for HandOver {
                     Data::Current => master.key,
                 };
                 master.is_doubtful = matches!(master.key, Some((TICKET, _)));
-                // A detach yields no lease, so its swaps may wait for the new connection, and count in quarantine.
+                // A detach yields no lease, so its swaps may wait for the new connection, and count
+                // in quarantine.
                 RESUMERS
                     .iter()
                     .for_each(|party| master.inbox[*party] = false);
@@ -500,8 +506,8 @@ fn deep_a_ticket_gives_at_most_one_guard() {
     .holds();
 }
 
-/// If the holder's key is gone from one master, a rival can come and go before that master executes the holder's delayed
-/// restore and swaps.
+/// If the holder's key is gone from one master, a rival can come and go before that master executes
+/// the holder's delayed restore and swaps.
 #[test]
 #[ignore = "deep: make model"]
 fn deep_s16_a_ticket_must_go_only_to_masters_that_confirmed_in_time() {
@@ -524,7 +530,8 @@ fn deep_s26_a_long_ticket_is_resumed_once_if_a_minority_restarts() {
     .violates(ONE_RESUME);
 }
 
-/// A limit of any protocol: a quorum that has forgotten the resume looks like one that restarted cleanly.
+/// A limit of any protocol: a quorum that has forgotten the resume looks like one that restarted
+/// cleanly.
 #[test]
 #[ignore = "deep: make model"]
 fn deep_s26_a_quorum_of_old_snapshots_revives_a_long_ticket_but_gives_no_second_holder() {

@@ -1,7 +1,11 @@
-//! An operator unlocks a marker that all three masters have, while two requests find it and restore its missing copies (S25).
+//! An operator unlocks a marker that all three masters have, while two requests find it and restore
+//! its missing copies (S25).
 //!
-//! The operator first replaces every copy, and deletes the replacements when all masters have confirmed that. A request first notes
-//! which masters lack the marker, then reads a copy, and then sets it on those. All commands arrive in any order.
+//! The operator first replaces every copy, and deletes the replacements when all masters have
+//! confirmed that. A request first notes which masters lack the marker, then reads a copy, and then
+//! sets it on those. All commands arrive in any order.
+//!
+//! The model shows that an unlocked marker is not restored.
 
 use stateright::{Model, Property};
 

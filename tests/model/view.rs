@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redquorum::core::record::View;
+use redquorum::core::record::MastersView;
 use redquorum::core::{Drift, Quarantine, Quorum, Takeover};
 
 use crate::small::drift;
@@ -26,7 +26,7 @@ impl<const N: usize> Servers<N> {
     }
 }
 
-impl<const N: usize> View for Servers<N> {
+impl<const N: usize> MastersView for Servers<N> {
     fn quorum(&self) -> Quorum {
         Self::majority()
     }

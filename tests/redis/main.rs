@@ -1,6 +1,9 @@
 //! Real servers, which the tests start themselves, some of them behind a proxy that fails.
 //!
 //! `cargo test --test redis waiting::` runs the tests of one feature.
+//!
+//! The suite catches wrong assumptions about Redis, Sentinel, Cluster and permissions, harm to
+//! other data, and broken samples. `parity.rs` checks that in-memory masters behave like real ones.
 #![allow(unreachable_pub)]
 
 #[path = "../../docs/samples/guarded_put.rs"]

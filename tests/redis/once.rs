@@ -31,7 +31,8 @@ async fn charge(redlock: Redlock, order: usize) -> bool {
     outcome.await.unwrap() == Outcome::Ran(())
 }
 
-/// Its first line says whether the quarantine is on. For each further one it tries a batch, and answers with the orders that it charged.
+/// Its first line says whether the quarantine is on. For each further one it tries a batch, and
+/// answers with the orders that it charged.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a child process of other tests"]
 async fn shop() {
@@ -84,7 +85,9 @@ async fn fail_at_random(fleet: &mut Fleet, restarts: bool, faults: &mut usize) {
 /// Two processes get each order at the same time, and the third this many batches later.
 async fn three_processes(mut fleet: Fleet, orders: usize, lag: usize, restarts: bool) {
     let mut shops = [(); 3].map(|()| Process::test("once::shop", &fleet.urls()));
-    let (batches, mut charges, mut faults) = (orders / BATCH, vec![0; orders], 0);
+    let batches = orders / BATCH;
+    let mut charges = vec![0; orders];
+    let mut faults = 0;
     let selling = async {
         for shop in &mut shops {
             shop.tell(&restarts.to_string()).await;
@@ -132,7 +135,8 @@ async fn long_each_of_ten_thousand_orders_is_charged_once() {
     three_processes(fleet, 10_000, 100, true).await;
 }
 
-/// Each restart erases markers, so the third copy of an order must arrive before more masters have restarted.
+/// Each restart erases markers, so the third copy of an order must arrive before more masters have
+/// restarted.
 #[tokio::test]
 #[ignore = "long: make test-long"]
 async fn long_prompt_duplicates_are_refused_without_persistence() {

@@ -96,8 +96,8 @@ async fn s18_every_task_gets_a_permit_of_its_own_while_masters_are_killed() {
     crew.work_during(kill_each).await;
 }
 
-/// Six workers that need two permits and three that need one, each with connections of its own. In each round, a random minority
-/// of masters is killed or stopped.
+/// Six workers that need two permits and three that need one, each with connections of its own. In
+/// each round, a random minority of masters is killed or stopped.
 async fn pairs_and_singles(masters: usize, rounds: usize) {
     let mut fleet = Fleet::start(masters).await;
     let crew = Crew::new(&fleet, 9, &[2, 2, 2, 2, 2, 2, 1, 1, 1]).await;
@@ -153,7 +153,8 @@ async fn neither_large_nor_small_requests_starve() {
             };
             crew.work_during(scenario).await;
             let turns = || crew.workers.iter().map(|worker| worker.turns.get());
-            let (least, most) = (turns().min().unwrap(), turns().max().unwrap());
+            let least = turns().min().unwrap();
+            let most = turns().max().unwrap();
             assert!(most <= 20 * least, "{least} and {most} turns");
             join_all(crew.workers.iter().map(|worker| worker.redlock.settled())).await;
         }

@@ -58,9 +58,10 @@ impl Reply {
             }
             Self::Text(text) => bulk(wire, text.as_bytes()),
             Self::Map(pairs) => {
-                match resp3 {
-                    true => line(wire, format_args!("%{}", pairs.len())),
-                    false => line(wire, format_args!("*{}", 2 * pairs.len())),
+                if resp3 {
+                    line(wire, format_args!("%{}", pairs.len()));
+                } else {
+                    line(wire, format_args!("*{}", 2 * pairs.len()));
                 }
                 for (name, value) in pairs {
                     bulk(wire, name.as_bytes());

@@ -78,7 +78,8 @@ impl Job {
         wait: Wait,
         section: impl AsyncFnOnce(LeaseHandle) -> Result<(), Failure>,
     ) -> Result<Outcome<()>, Failure> {
-        let (asked, succeeded) = (now(), Cell::new(None));
+        let asked = now();
+        let succeeded = Cell::new(None);
         world.waiters.borrow_mut().changed(&self.lock.resource);
         let section = async |handle: RunHandle| {
             world.waiters.borrow_mut().changed(&self.lock.resource);
@@ -137,9 +138,10 @@ impl Job {
         once: Once<K>,
         section: impl AsyncFnOnce(RunHandle) -> Result<(), Failure>,
     ) -> Result<Outcome<()>, Failure> {
-        let once = match self.until_success {
-            true => once.until_success(),
-            false => once,
+        let once = if self.until_success {
+            once.until_success()
+        } else {
+            once
         };
         once.run(|handle| section(handle)).await
     }
@@ -159,7 +161,8 @@ impl Job {
             Schedule::Every(period) => {
                 let number =
                     |time| (wall_time(client, time) + period / 2).as_millis() / period.as_millis();
-                let (own, current) = (number(asked), number(until));
+                let own = number(asked);
+                let current = number(until);
                 let numbers = (own..=current).filter(|number| *number != own + 1);
                 numbers
                     .map(|number| ms((number * period.as_millis()) as u64))
@@ -176,8 +179,8 @@ impl Job {
         }
     }
 
-    /// A run is for the request's own period until the following one ends, and then for the one that is current when the run is
-    /// decided, or later.
+    /// A run is for the request's own period until the following one ends, and then for the one
+    /// that is current when the run is decided, or later.
     pub(crate) fn marker_of(
         &self,
         world: &World,

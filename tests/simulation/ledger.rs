@@ -30,9 +30,11 @@ pub(crate) struct Ledger {
     /// for which key it was used.
     released: HashMap<Vec<u8>, BTreeMap<usize, Duration>>,
     keys: HashMap<Vec<u8>, Vec<u8>>,
-    /// The masters and tokens whose release has left a minimum hold. It has another value, so a repeated release does not end it.
+    /// The masters and tokens whose release has left a minimum hold. It has another value, so a
+    /// repeated release does not end it.
     kept: BTreeSet<(usize, Vec<u8>)>,
-    /// The masters and tokens whose last extension was answered with an error. It may be resent, even behind a release (S7).
+    /// The masters and tokens whose last extension was answered with an error. It may be resent,
+    /// even behind a release (S7).
     refused: BTreeSet<(usize, Vec<u8>)>,
     /// The client of each process that is alive, by the name with which its tokens begin.
     processes: HashMap<String, usize>,
@@ -41,7 +43,8 @@ pub(crate) struct Ledger {
     abandoned: Vec<String>,
     /// The tokens that were given to `unlock`.
     unlocked: BTreeSet<Vec<u8>>,
-    /// The values that other clients than their writer may release. Those releases have no order with the writes.
+    /// The values that other clients than their writer may release. Those releases have no order
+    /// with the writes.
     released_by_others: BTreeSet<Vec<u8>>,
     broken: Option<String>,
 }
@@ -165,7 +168,8 @@ pub(crate) fn look(world: &World, client: usize) {
         if now() + remaining == holding.lease.until {
             continue;
         }
-        let (before, auto_extends) = (holding.lease.clone(), holding.auto_extends);
+        let before = holding.lease.clone();
+        let auto_extends = holding.auto_extends;
         if remaining.is_zero() {
             let reason = holding.handle.loss().unwrap_or(LossReason::Expired);
             (holding.lease.until, holding.auto_extends) = (Duration::ZERO, false);
@@ -211,9 +215,11 @@ fn check_deadline(world: &World, lease: &Lease) {
     }
 }
 
-/// S13: a lock that was requested at `asked` is on a quorum even without the masters that have been in quarantine since.
+/// S13: a lock that was requested at `asked` is on a quorum even without the masters that have been
+/// in quarantine since.
 pub(crate) fn check_quarantine(world: &World, handle: &LeaseHandle, asked: Duration) {
-    let (key, token) = (text(handle.resource()), handle.token());
+    let key = text(handle.resource());
+    let token = handle.token();
     // A master's clock may run fast.
     let quarantine = |master: &Master| (world.setting.longest_ttl() + master.overlap()) * 98 / 100;
     let quorum = world.quorum(|master| match master.lost_data_at.get() {
@@ -228,7 +234,8 @@ pub(crate) fn check_quarantine(world: &World, handle: &LeaseHandle, asked: Durat
     }
 }
 
-/// S16: fencing tokens increase. After a loss of data, that needs clocks that differ by less than the quarantine.
+/// S16: fencing tokens increase. After a loss of data, that needs clocks that differ by less than
+/// the quarantine.
 fn check_fence(world: &World, key: &str, fence: u64) {
     let clocks = || world.setting.skews.iter().map(|skew| skew.read(now()));
     let spread = ms(clocks().max().unwrap() - clocks().min().unwrap());
@@ -313,7 +320,8 @@ impl Ledger {
         }
     }
 
-    /// A master has executed the taking or extending of a token. Returns whether it has executed a release before.
+    /// A master has executed the taking or extending of a token. Returns whether it has executed a
+    /// release before.
     pub(crate) fn renewed(&mut self, master: usize, key: &[u8], token: &[u8]) -> bool {
         let before = self.keys.insert(token.to_vec(), key.to_vec());
         if before.is_some_and(|before| before != key) {
@@ -331,7 +339,8 @@ impl Ledger {
         true
     }
 
-    /// A master has answered the extension of a token. Returns whether it was resent after an error.
+    /// A master has answered the extension of a token. Returns whether it was resent after an
+    /// error.
     pub(crate) fn extended(&mut self, master: usize, token: &[u8], is_refused: bool) -> bool {
         let extension = (master, token.to_vec());
         let is_resent = self.refused.remove(&extension);
@@ -341,7 +350,8 @@ impl Ledger {
         is_resent
     }
 
-    /// A master has executed the release of a token, which it has until then; says whether it had before.
+    /// A master has executed the release of a token, which it has until then; says whether it had
+    /// before.
     pub(crate) fn released(&mut self, master: usize, token: &[u8], until: Duration) -> bool {
         if self.released_by_others.contains(token) {
             return false;

@@ -1,4 +1,5 @@
-//! A key that a dead client left on a minority of masters keeps nobody from a free lock (P2, P3), also on the master with the queue.
+//! A key that a dead client left on a minority of masters keeps nobody from a free lock (P2, P3),
+//! also on the master with the queue.
 
 use std::cell::Cell;
 use std::future::pending;
@@ -42,7 +43,10 @@ const WAITER: Case = Case {
 /// it has queued behind a leftover.
 fn assert_served(case: Case, within: Duration) -> bool {
     let is_served = Rc::new(Cell::new(false));
-    let (shared, kind, wait, held_for) = (is_served.clone(), case.kind, case.wait, case.held_for);
+    let shared = is_served.clone();
+    let kind = case.kind;
+    let wait = case.wait;
+    let held_for = case.held_for;
     let task = move |redlock: Redlock, task| {
         let is_served = shared.clone();
         async move {

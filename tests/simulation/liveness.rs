@@ -1,4 +1,5 @@
-//! On healthy masters nothing stays free while somebody waits for it, nobody starves, and a tie has a winner.
+//! On healthy masters nothing stays free while somebody waits for it, nobody starves, and a tie has
+//! a winner.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -95,11 +96,13 @@ pub(crate) fn simulate<F: Future<Output = ()> + 'static>(
     task: impl Fn(Redlock, usize) -> F + Clone + 'static,
     mut check: impl FnMut(&World) -> bool,
 ) {
-    let (seed, clients) = (setting.seed, setting.clients);
+    let seed = setting.seed;
+    let clients = setting.clients;
     let world = World::new(setting, false);
     let mut sim = Sim::new(&world);
     for index in 0..clients {
-        let (world, task) = (world.clone(), task.clone());
+        let world = world.clone();
+        let task = task.clone();
         sim.start(index, async move {
             let redlock = client::redlock(&world, index);
             redlock.masters().await;

@@ -1,6 +1,35 @@
-//! The whole library, simulated: requests, guards, keepers, waiting and the real
-//! redis crate, over a simulated network, on simulated masters that run the real
-//! scripts, with faults; all of it from a seed. See `tests/README.md`.
+//! Runs the library and the redis crate unchanged on a simulated network and clock, with faults.
+//!
+//! ```sh
+//! make simulate SEEDS=10000               # make test runs 4, CI 150; FROM=… sets the first
+//! make simulate SEEDS=1000 FROM=1000000   # failovers; make test runs 1, CI 24
+//! make simulate SEED=123                  # the full log of one
+//! ```
+//!
+//! A seed decides everything, and replays exactly. It picks 1, 3, 4 or 5 masters, 2 to 4 clients,
+//! TTLs from 75 ms to 30 s, default or explicit timeouts, latencies up to 30 ms, the faults
+//! (`nemesis.rs`, `failover.rs`), and the poll at which a future is dropped. Clients use every kind
+//! of lock, elections, `once`, tickets and `unlock`. The masters speak RESP2 and RESP3, run the
+//! real scripts in Lua 5.1, and have clocks that are up to 0.85 % off.
+//!
+//! # What is checked
+//!
+//! - Safety, throughout: exclusion, keys that last as long as their lease, the quarantine, fencing
+//!   tokens, permit counts, minimum holds and unique tokens. No command follows its release
+//!   (`late_writes.rs`), no section runs past its lease, and nothing panics.
+//! - The results and durations of calls (`worker/`), jobs (`runs.rs`), tickets (`tickets.rs`) and
+//!   drains (`drain.rs`).
+//! - Progress, throughout (`progress.rs`).
+//! - After the faults, every client reconnects and gets every lock, and no key is left.
+//!
+//! `planted.rs` shows that the checks find bugs, and `rare.rs` scripts cases that few seeds reach.
+//!
+//! # What is not covered
+//!
+//! The simulation has no Cluster, no `unlock` of a paused holder beside restarts, no races between
+//! threads, and only one caller's runtime at a time. A runtime does not end while it has a
+//! background task of the library. Random runs rarely hit bugs that need several faults at once;
+//! the models cover those.
 
 mod campaign;
 mod cancellation;

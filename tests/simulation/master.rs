@@ -118,7 +118,8 @@ impl Master {
         if network.master(self.index) == Health::Down {
             return network.reset(connection);
         }
-        let (id, unread) = (self.server.borrow_mut().connect(), Vec::new());
+        let id = self.server.borrow_mut().connect();
+        let unread = Vec::new();
         self.sessions
             .borrow_mut()
             .insert(connection, Session { id, unread });
@@ -280,7 +281,8 @@ impl Master {
 
 /// Replication.
 impl Master {
-    /// Takes over the keys that another server had at that time. Their expiry is a time of day, so it goes by this clock now.
+    /// Takes over the keys that another server had at that time. Their expiry is a time of day, so
+    /// it goes by this clock now.
     pub(crate) fn copy_keys(&self, world: &World, from: &Master, then: Duration) {
         let mut keys = from.server.borrow().store.snapshot(then);
         let time = from.clock(then);
@@ -291,7 +293,8 @@ impl Master {
         self.notify(world);
     }
 
-    /// Promotes a replica that has the writes of `primary` until `then`. That time stands for the offset.
+    /// Promotes a replica that has the writes of `primary` until `then`. That time stands for the
+    /// offset.
     pub(crate) fn promote(&self, world: &World, primary: &Master, then: Duration) {
         self.copy_keys(world, primary, then);
         let previous = (
@@ -301,10 +304,11 @@ impl Master {
         self.server().promote(run_id(self.index, now()), previous);
     }
 
-    /// Takes the ids of a new primary, as a replica does that has synced with it. Returns whether that was a partial resync, which
-    /// needs that this server has no write that the primary lacks.
+    /// Takes the ids of a new primary, as a replica does that has synced with it. Returns whether
+    /// that was a partial resync, which needs that this server has no write that the primary lacks.
     pub(crate) fn take_ids(&self, primary: &Master) -> bool {
-        let (mut server, primary) = (self.server(), &primary.server().replication);
+        let mut server = self.server();
+        let primary = &primary.server().replication;
         let is_partial = primary.previous.as_ref().is_some_and(|(id, end)| {
             *id == server.replication.id
                 && server.store.snapshot(ms(*end)) == server.store.snapshot(now())
@@ -329,7 +333,8 @@ impl Master {
 
 /// What the checks ask.
 impl Master {
-    /// Whether the tokens in a key pass the test at all times between these two. The future is what expiry makes of the present.
+    /// Whether the tokens in a key pass the test at all times between these two. The future is what
+    /// expiry makes of the present.
     pub(crate) fn always(
         &self,
         key: &str,
@@ -367,7 +372,8 @@ impl Master {
 
     /// The first token that a key has now.
     pub(crate) fn token(&self, key: &str) -> Option<String> {
-        let (server, time) = (self.server.borrow(), self.clock(now()));
+        let server = self.server.borrow();
+        let time = self.clock(now());
         let tokens = server.store.get(key.as_bytes(), time)?.tokens(time);
         Some(String::from_utf8_lossy(tokens.first()?).into_owned())
     }

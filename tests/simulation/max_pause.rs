@@ -1,13 +1,15 @@
-//! What clients with `max_pause` are still promised when all masters restart, or the only one fails over.
+//! What clients with `max_pause` are still promised when all masters restart, or the only one fails
+//! over.
 //!
 //! The ledger allows no second holder at all, so these runs have checks of their own:
 //!
 //! - A lock has a second holder only if the first could not reach the new server within the limit.
 //!   That counts from when the server first accepts writes, up to 6 s after its start.
-//! - A holder that could reach it keeps its lock, plain or auto-extended, unless it meets a former holder's key.
+//! - A holder that could reach it keeps its lock, plain or auto-extended, unless it meets a former
+//!   holder's key.
 //! - Fencing tokens rise, if the clocks differ by less than the limit.
-//! - New locks are granted soon after the limit, also to a process that starts during the pause, and also if the new server
-//!   lacks their last release.
+//! - New locks are granted soon after the limit, also to a process that starts during the pause,
+//!   and also if the new server lacks their last release.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -90,23 +92,23 @@ struct Plan {
     demoted: Duration,
     /// The first client is paused from the beginning of the incident until then.
     resumed: Duration,
-    /// The planted fault: the first client has no `max_pause`, so it does not monitor its plain guards.
+    /// The planted fault: the first client has no `max_pause`, so it does not monitor its plain
+    /// guards.
     is_unmonitored: bool,
 }
 
 impl Plan {
     fn of(seed: u64) -> Self {
         let mut dice = Rng::of(seed);
-        let (max_pause, is_failover) = (ms(*dice.pick(&[2000, 3000])), seed.is_multiple_of(2));
+        let max_pause = ms(*dice.pick(&[2000, 3000]));
+        let is_failover = seed.is_multiple_of(2);
         // Events happen at whole ticks.
         let mut up_to = |most: Duration| ms(dice.below(most.as_millis() as u64));
         let begins = ms(1000) + up_to(ms(1000));
         let replaced = begins + ms(1) + up_to(ms(1000));
-        let (demoted, in_time, too_late) = (
-            up_to(max_pause - REACTION),
-            up_to(max_pause - REACTION),
-            max_pause + up_to(ms(2000)),
-        );
+        let demoted = up_to(max_pause - REACTION);
+        let in_time = up_to(max_pause - REACTION);
+        let too_late = max_pause + up_to(ms(2000));
         let ready = replaced + up_to(ms(6000)) * u32::from(!seed.is_multiple_of(5));
         let mut starts = [ms(0); CLIENTS];
         starts[CLIENTS - 2] = begins + up_to(ready + max_pause - begins);
@@ -149,9 +151,10 @@ impl Plan {
 
     /// A release at this time reaches the old servers, and not the new ones.
     fn last_release(&self) -> Duration {
-        match self.is_failover {
-            true => self.replaced - ms(20),
-            false => self.begins - ms(20),
+        if self.is_failover {
+            self.replaced - ms(20)
+        } else {
+            self.begins - ms(20)
         }
     }
 
@@ -208,7 +211,8 @@ impl Plan {
 
     /// The clients stay with the old primary until it refuses them.
     fn fail_over(&self, world: &World) {
-        let (old, new) = (&world.masters[0], &world.masters[1]);
+        let old = &world.masters[0];
+        let new = &world.masters[1];
         let route = |server| {
             (0..CLIENTS).for_each(|client| world.network().set_endpoint(client, &[server]))
         };
@@ -252,7 +256,8 @@ struct Trial {
 }
 
 impl Trial {
-    /// Returns how many locks got a second holder within the rules, or else the first promise that is broken.
+    /// Returns how many locks got a second holder within the rules, or else the first promise that
+    /// is broken.
     fn run(plan: Plan) -> Result<u64, String> {
         let world = World::new(plan.setting(), false);
         let mut sim = Sim::new(&world);
@@ -279,11 +284,13 @@ impl Trial {
     }
 
     async fn client(self: Rc<Self>, client: usize) {
-        let (plan, network) = (self.plan, self.world.network.clone());
+        let plan = self.plan;
+        let network = self.world.network.clone();
         let dialer: Arc<dyn Connector> = Arc::new(Dialer { network, client });
-        let urls = match plan.is_failover {
-            true => vec![format!("redis://{ENDPOINT}")],
-            false => (0..plan.masters).map(socket::url).collect(),
+        let urls = if plan.is_failover {
+            vec![format!("redis://{ENDPOINT}")]
+        } else {
+            (0..plan.masters).map(socket::url).collect()
         };
         let mut builder = Redlock::builder().simulated_masters(urls, &dialer);
         if !(plan.is_unmonitored && client == 0) {
@@ -322,7 +329,8 @@ impl Trial {
         let resource = format!("r{resource}");
         loop {
             sleep(dice.millis(1, 300)).await;
-            let (request, kind) = (redlock.lock(&resource), dice.below(4));
+            let request = redlock.lock(&resource);
+            let kind = dice.below(4);
             let guard = match kind {
                 0 => request.shared().await,
                 1 => request.fenced().await.map(Guard::from),
@@ -384,7 +392,9 @@ impl Trial {
             if is_excused(old) || is_excused(&new) {
                 self.world.saw(SECOND_HOLDER);
             } else {
-                let (resource, first, second) = (&new.resource, old.client, new.client);
+                let resource = &new.resource;
+                let first = old.client;
+                let second = new.client;
                 self.world
                     .breaks(format!("two holders of {resource}: c{first} and c{second}"));
             }

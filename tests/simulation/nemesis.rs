@@ -1,4 +1,15 @@
 //! Starts and ends faults, at random times and on events.
+//!
+//! - Masters restart with all, some or none of their keys, with or without a FIN, and may be
+//!   unreachable for a while afterwards. They also hang, or give way to another server or a
+//!   replica.
+//! - Clients crash, shut down, drain, start anew or are paused.
+//! - Connections are partitioned, delayed, half-open or reset.
+//! - Scripts are flushed. In some seeds, `CLIENT KILL` or `HELLO` is missing, or extensions can't
+//!   compare TTLs.
+//!
+//! The events that can start a fault are a request, a grant, an extension, a release, a
+//! half-written marker or ticket, and the end of a fault or a quarantine.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -43,7 +54,8 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// Some of them: a few faults at a time find more than all at once. Those of a master's process are listed twice.
+    /// Some of them: a few faults at a time find more than all at once. Those of a master's process
+    /// are listed twice.
     pub(crate) fn some(dice: &mut Rng) -> Vec<Self> {
         use Kind::*;
         let share = *dice.pick(&[15, 30, 70]);
@@ -66,7 +78,8 @@ pub(crate) enum Event {
     Release,
     /// The end of a fault or of a quarantine.
     Recovery,
-    /// A master has executed a later round of a marker or a ticket, and the client does not know yet.
+    /// A master has executed a later round of a marker or a ticket, and the client does not know
+    /// yet.
     Halfway,
 }
 
@@ -123,7 +136,8 @@ impl Nemesis {
         }
     }
 
-    /// Does what is due at this tick. Connections that lose packets stay so after the faults: clients have to notice.
+    /// Does what is due at this tick. Connections that lose packets stay so after the faults:
+    /// clients have to notice.
     pub(crate) fn act(&mut self, sim: &mut Sim) {
         let world = self.world.clone();
         let setting = &world.setting;
@@ -201,7 +215,8 @@ impl Nemesis {
         self.world.saw("a caller's runtime ended");
     }
 
-    /// Sometimes starts a fault at once, preferably one of the client's process. Random times would rarely hit one round trip.
+    /// Sometimes starts a fault at once, preferably one of the client's process. Random times would
+    /// rarely hit one round trip.
     fn interrupt(&mut self, client: usize, sim: &mut Sim) {
         let faults = &self.world.setting.faults;
         if faults.is_empty() || !self.dice.chance(20 / self.world.masters.len() as u64) {
@@ -240,7 +255,8 @@ impl Nemesis {
 
     fn roll(&mut self, kind: Kind) {
         let world = self.world.clone();
-        let (count, scale) = (world.masters.len(), world.setting.time_scale());
+        let count = world.masters.len();
+        let scale = world.setting.time_scale();
         let length = scale * 2 / 3 + self.dice.up_to(scale / 2);
         for _ in 0..(count - 1) / 2 {
             self.rolled = (self.rolled + 1) % count;
@@ -267,9 +283,10 @@ impl Nemesis {
         if matches!(kind, Kind::Crash | Kind::Shutdown | Kind::Pause) {
             return self.hit_client(kind, length, sim);
         }
-        let clients = match self.dice.chance(30) {
-            true => 0..world.setting.clients,
-            false => self.victim..self.victim + 1,
+        let clients = if self.dice.chance(30) {
+            0..world.setting.clients
+        } else {
+            self.victim..self.victim + 1
         };
         // Short outages of all masters are common: it is the client's own network or host.
         let hits_all = self.dice.chance(if length <= scale / 10 { 50 } else { 8 });
@@ -314,7 +331,8 @@ impl Nemesis {
     }
 
     fn hit_master(&mut self, kind: Kind, master: &Master, clients: Range<usize>, length: Duration) {
-        let (index, flaw) = (master.index, self.flaw(kind));
+        let index = master.index;
+        let flaw = self.flaw(kind);
         match kind {
             Kind::Kill => self.kill(master, Next::Restarted, length),
             Kind::Replace => self.kill(master, Next::Another, length),
@@ -378,7 +396,8 @@ impl Nemesis {
     }
 
     fn kill(&mut self, master: &Master, next: Next, length: Duration) {
-        let (index, silent) = (master.index, self.dice.chance(25));
+        let index = master.index;
+        let silent = self.dice.chance(25);
         master.kill(&self.world, silent);
         let tail = length + self.dice.millis(0, 1000);
         let kept = match (

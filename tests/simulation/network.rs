@@ -44,7 +44,8 @@ pub(crate) struct Network {
     stale_at: Duration,
 }
 
-/// Whose connections a client uses. A client with one set has only the library's, and uses those for both.
+/// Whose connections a client uses. A client with one set has only the library's, and uses those
+/// for both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Set {
     /// Those of the library's thread: for automatic extensions, watching, and repeated releases.
@@ -92,7 +93,8 @@ struct Path {
     breaks: [u32; 2],
     /// `None` until the client has met the present server.
     votes_from: Option<Duration>,
-    /// When the overlap of the last promotion that the client has seen ends. A later server inherits it.
+    /// When the overlap of the last promotion that the client has seen ends. A later server
+    /// inherits it.
     overlap_ends: Duration,
     history: [Timeline<Status>; 2],
 }
@@ -168,9 +170,10 @@ impl Network {
         let path = &mut self.paths[client][master];
         path.open.push(id);
         self.stale_at = now();
-        match path.flaw.loses() || self.refuses_callers && self.dialing == Set::Caller {
-            true => self.reset(id),
-            false => self.request(id, Payload::Open),
+        if path.flaw.loses() || self.refuses_callers && self.dialing == Set::Caller {
+            self.reset(id);
+        } else {
+            self.request(id, Payload::Open);
         }
         id
     }
@@ -243,7 +246,8 @@ impl Network {
         !path.held && packets.front().is_some_and(is_due)
     }
 
-    /// The next packet for a master, from any connection. The kernel of a stalled master still accepts connections.
+    /// The next packet for a master, from any connection. The kernel of a stalled master still
+    /// accepts connections.
     pub(crate) fn next_request(&mut self, master: usize) -> Option<(usize, Packet)> {
         let ids = &self.to_master[master];
         if ids.is_empty() {
@@ -357,7 +361,8 @@ impl Network {
         self.masters[master]
     }
 
-    /// Each client counts a quarantine from when it meets the new server. One that starts after `mature_at` has none.
+    /// Each client counts a quarantine from when it meets the new server. One that starts after
+    /// `mature_at` has none.
     pub(crate) fn quarantine(&mut self, master: usize, mature_at: Duration, is_promoted: bool) {
         self.mature_at[master] = mature_at;
         let was_promoted = std::mem::replace(&mut self.is_promoted[master], is_promoted);
@@ -402,7 +407,8 @@ impl Network {
         self.reply(id, Payload::Close);
     }
 
-    /// The client gets a reset at once, as from a proxy. What it has sent still arrives, and nothing more.
+    /// The client gets a reset at once, as from a proxy. What it has sent still arrives, and
+    /// nothing more.
     pub(crate) fn abort(&mut self, id: usize) {
         self.reset(id);
         self.connections[id].replies.clear();

@@ -29,7 +29,8 @@ fn setting() -> Setting {
 }
 
 fn job(name: usize, until_success: bool) -> Job {
-    let (name, remember_for) = (name.to_string(), ms(3_600_000));
+    let name = name.to_string();
+    let remember_for = ms(3_600_000);
     Job {
         lock: Wish::of("jobs".to_owned(), Kind::Alone, ms(10_000)),
         schedule: Schedule::Named { name, remember_for },
@@ -68,7 +69,8 @@ fn s25_a_new_process_finds_the_last_copy_on_a_distant_or_stalled_master() {
     for until_success in [false, true] {
         for (delay, stall) in [(15, 0), (50, 0), (0, 100), (0, 800)] {
             let world = World::new(setting(), false);
-            let (mut sim, jobs) = (Sim::new(&world), vec![job(0, until_success)]);
+            let mut sim = Sim::new(&world);
+            let jobs = vec![job(0, until_success)];
             start(&mut sim, &world, 0, jobs.clone(), ms(0));
             run_for(&mut sim, &world, ms(2_000));
             for master in &world.masters[..2] {
@@ -92,7 +94,8 @@ fn s25_a_new_process_finds_the_last_copy_on_a_distant_or_stalled_master() {
     }
 }
 
-/// The commit and its removal reach one master long before the others, and duplicates restore what they find missing.
+/// The commit and its removal reach one master long before the others, and duplicates restore what
+/// they find missing.
 #[test]
 fn s25_a_run_that_is_dropped_before_its_start_does_not_use_up_the_job() {
     for dropped_after in (0..600).step_by(30).map(ms) {
@@ -108,7 +111,8 @@ fn s25_a_run_that_is_dropped_before_its_start_does_not_use_up_the_job() {
         for (client, limit, requests) in [(0, dropped_after, 1), (1, ms(10_000), 100)] {
             let world = world.clone();
             sim.start(client, async move {
-                let (redlock, job) = (client::redlock(&world, client), job(0, false));
+                let redlock = client::redlock(&world, client);
+                let job = job(0, false);
                 redlock.masters().await;
                 sleep(ms(1_000) + ms(100) * client as u32 - now()).await;
                 let section = async |_| {
@@ -128,13 +132,14 @@ fn s25_a_run_that_is_dropped_before_its_start_does_not_use_up_the_job() {
     }
 }
 
-/// Ends the first client's runtime this long after its marker has reached the nearest master. Returns how often the job runs, while
-/// the other client repeats its request.
+/// Ends the first client's runtime this long after its marker has reached the nearest master.
+/// Returns how often the job runs, while the other client repeats its request.
 fn runs_if_runtime_ends(after: Duration, order: DropOrder) -> usize {
     let mut setting = setting();
     setting.has_two_sets = true;
     let world = World::new(setting, false);
-    let (mut sim, job) = (Sim::new(&world), job(0, false));
+    let mut sim = Sim::new(&world);
+    let job = job(0, false);
     for master in [1, 2] {
         let flaw = Flaw {
             delay: ms(20),
@@ -144,7 +149,9 @@ fn runs_if_runtime_ends(after: Duration, order: DropOrder) -> usize {
     }
     let kept = Rc::new(Cell::new(None));
     for (client, requests) in [(0, 1), (1, 100)] {
-        let (world, job, kept) = (world.clone(), job.clone(), kept.clone());
+        let world = world.clone();
+        let job = job.clone();
+        let kept = kept.clone();
         sim.start(client, async move {
             let redlock = client::redlock(&world, client);
             redlock.masters().await;
@@ -177,7 +184,8 @@ fn runs_if_runtime_ends(after: Duration, order: DropOrder) -> usize {
     world.served.get()
 }
 
-/// The commit is taken back over the library's connections. It may be on its way on the others, or be retried.
+/// The commit is taken back over the library's connections. It may be on its way on the others, or
+/// be retried.
 #[test]
 fn s25_a_run_whose_runtime_ends_before_its_start_does_not_use_up_the_job() {
     for order in [DropOrder::TasksFirst, DropOrder::ConnectionsFirst] {
@@ -195,8 +203,10 @@ fn s25_a_run_whose_runtime_ends_before_its_start_does_not_use_up_the_job() {
 #[test]
 fn s25_a_run_that_loses_its_lock_before_its_start_does_not_use_up_the_job() {
     let world = World::new(setting(), false);
-    let (mut sim, job) = (Sim::new(&world), job(0, false));
-    let (shared, first) = (world.clone(), job.clone());
+    let mut sim = Sim::new(&world);
+    let job = job(0, false);
+    let shared = world.clone();
+    let first = job.clone();
     sim.start(0, async move {
         let redlock = client::redlock(&shared, 0);
         let request = first.request((&shared, &redlock, 0), Wait::No, async |_| Ok(()));
@@ -237,7 +247,8 @@ fn p3_a_crowd_of_jobs_waits_cheaply() {
     }
 }
 
-/// A client dies with its marker pending, and another requests the job. Returns the first promise that is broken.
+/// A client dies with its marker pending, and another requests the job. Returns the first promise
+/// that is broken.
 pub(crate) fn after_a_half_written_marker(planted: Planted) -> Result<(), String> {
     let world = World::new(
         Setting {
@@ -246,7 +257,8 @@ pub(crate) fn after_a_half_written_marker(planted: Planted) -> Result<(), String
         },
         false,
     );
-    let (mut sim, job) = (Sim::new(&world), job(0, false));
+    let mut sim = Sim::new(&world);
+    let job = job(0, false);
     start(&mut sim, &world, 0, vec![job.clone()], ms(0));
     let marker = job.markers(0, now()).remove(0).name;
     while world

@@ -27,7 +27,8 @@ const WAITERS: usize = 8;
 fn all_waiters_give_up_when_a_majority_stalls() {
     for seed in 0..6 {
         let setting = healthy(seed, LATENCY);
-        let (clients, limit) = (setting.clients, ms(seed % 3 * 700));
+        let clients = setting.clients;
+        let limit = ms(seed % 3 * 700);
         let refusals = Rc::new(RefCell::new(Vec::new()));
         let shared = refusals.clone();
         // The first task holds the lock, and the second waits without a limit.
@@ -35,7 +36,8 @@ fn all_waiters_give_up_when_a_majority_stalls() {
             let refusals = shared.clone();
             async move {
                 sleep(ms(50 * task as u64)).await;
-                let (request, asked) = (redlock.lock("a").wait(Wait::Forever), now());
+                let request = redlock.lock("a").wait(Wait::Forever);
+                let asked = now();
                 if task < 2 {
                     let _held = request.await;
                     return std::future::pending().await;

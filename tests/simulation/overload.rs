@@ -39,7 +39,8 @@ fn hold_packets(world: &World, held: bool) {
 /// Parks 2 000 requests within 0.2 s. Returns how many have reached a master, and whether
 /// a later `try_once` got its lock.
 fn park_requests(are_masters_silent: bool) -> (usize, bool) {
-    let (is_served, mut sent) = (Rc::new(Cell::new(false)), 0);
+    let is_served = Rc::new(Cell::new(false));
+    let mut sent = 0;
     let shared = is_served.clone();
     let task = move |redlock: Redlock, _| {
         let is_served = shared.clone();

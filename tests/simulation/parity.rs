@@ -105,9 +105,10 @@ fn step() -> impl Strategy<Value = Step> {
     let connection = 0..CONNECTIONS;
     (connection, command()).prop_map(|(connection, (words, then_waits))| Step {
         // Some versions tell a client of all keys of a script that has read one of them.
-        connection: match words.get(2).is_some_and(|keys| keys == "2") {
-            true => CONNECTIONS - 1,
-            false => connection,
+        connection: if words.get(2).is_some_and(|keys| keys == "2") {
+            CONNECTIONS - 1
+        } else {
+            connection
         },
         words,
         then_waits,
@@ -218,7 +219,8 @@ fn queued() -> impl Strategy<Value = Vec<String>> {
             } else {
                 "60000"
             };
-            let (queue, shares) = (queue(key), shares.to_string());
+            let queue = queue(key);
+            let shares = shares.to_string();
             words(&[
                 "EVAL", JOIN, "2", key, &queue, process, "10000", waited, &shares,
             ])
@@ -435,9 +437,10 @@ impl Connection {
         self.send(words).await;
         loop {
             while let Some(frame) = resp::take_frame(&mut self.unread) {
-                match resp::is_push(&frame) {
-                    true => self.pushes.push(frame),
-                    false => return frame,
+                if resp::is_push(&frame) {
+                    self.pushes.push(frame)
+                } else {
+                    return frame;
                 }
             }
             let read = self.stream.read_buf(&mut self.unread).await;
@@ -454,7 +457,8 @@ fn alike(words: &[String], real: &[u8], simulated: &[u8], lag: Duration) -> bool
     match (real.first(), simulated.first()) {
         (Some(b'-'), Some(b'-')) => code(real) == code(simulated),
         _ if has_times => {
-            let (real, simulated) = (text(real), text(simulated));
+            let real = text(real);
+            let simulated = text(simulated);
             let mut lines = real.lines().zip(simulated.lines());
             real.lines().count() == simulated.lines().count()
                 && lines.all(|(real, simulated)| real == simulated || is_near(real, simulated, lag))

@@ -1,4 +1,13 @@
-//! Each planted fault is found by one of the first seeds.
+//! Breaks safety rules and each progress rule on purpose, to show that the checks notice. Each
+//! planted fault must be found within 24 seeds, or within 6 that have failovers. The faults for
+//! failovers are `survive_failover(false)`, an old primary that is never demoted, and a sentinel
+//! that lies about its peers.
+//!
+//! This command prints which seeds find each fault:
+//!
+//! ```sh
+//! MARGIN=1 cargo test --release --test simulation planted -- --nocapture
+//! ```
 
 use std::iter;
 

@@ -1,7 +1,16 @@
 //! A client's process: the library's runtime, and the caller's if it has its own connections.
 //!
-//! Two paused tokio clocks differ by a fraction of a millisecond that no seed decides. So only the library's runtime has a clock,
-//! and it is the current runtime of every task. The caller's runtime is made of [`Executor`]s without one.
+//! Two paused tokio clocks differ by a fraction of a millisecond that no seed decides. So only the
+//! library's runtime has a clock, and it is the current runtime of every task. The caller's runtime
+//! is made of [`Executor`]s without one.
+//!
+//! In three seeds of four, a client has two sets of connections, as under `#[tokio::main]`. In the
+//! others it has only those of the library's thread, as in a current-thread runtime. The log names
+//! the set of each command.
+//!
+//! In one seed of four, a caller's runtime ends with its tasks and connections, and a new one goes
+//! on with the same `Redlock`. Guards outlive the old runtime, and are extended, released or
+//! dropped from the new one.
 
 mod executor;
 
@@ -28,8 +37,9 @@ pub(crate) struct Process {
     main: JoinHandle<()>,
     /// The caller's own tasks.
     tasks: LocalSet,
-    /// Empty with one set of connections. The first has what the library spawns on the caller's runtime. Each of the others keeps
-    /// one connection, because a runtime drops its tasks in an order that no seed decides.
+    /// Empty with one set of connections. The first has what the library spawns on the caller's
+    /// runtime. Each of the others keeps one connection, because a runtime drops its tasks in an
+    /// order that no seed decides.
     caller: Vec<Executor>,
     handover: Arc<Handover>,
     /// Its clock moves only when the process is scheduled.
@@ -91,7 +101,8 @@ impl Process {
         self.main.is_finished()
     }
 
-    /// Whether the first executor has only the supervisors of connections. To drop other tasks among them would not replay.
+    /// Whether the first executor has only the supervisors of connections. To drop other tasks
+    /// among them would not replay.
     pub(crate) fn can_replace_runtime(&self) -> bool {
         let supervisors = self.world.setting.voters();
         self.caller.len() > 1 && self.caller[0].handle().metrics().num_alive_tasks() == supervisors
@@ -105,10 +116,8 @@ impl Process {
         self.install();
         self.world.network().close_callers(self.client);
         self.handover.caller.lock().unwrap().clear();
-        let (tasks, caller) = (
-            std::mem::take(&mut self.tasks),
-            std::mem::take(&mut self.caller),
-        );
+        let tasks = std::mem::take(&mut self.tasks);
+        let caller = std::mem::take(&mut self.caller);
         let entered = self.library.enter();
         match order {
             DropOrder::TasksFirst => drop((tasks, caller)),
@@ -124,7 +133,8 @@ impl Process {
     }
 
     pub(crate) fn tick(&mut self) {
-        let (world, client) = (self.world.clone(), self.client);
+        let world = self.world.clone();
+        let client = self.client;
         let paused_for = now() - self.clock;
         self.install();
         let mut tick = pin!(async {
@@ -156,7 +166,8 @@ impl Process {
     }
 
     fn run_caller(&mut self) {
-        // The first tasks are the supervisors, one for each master. Each spawns the task of its connection on the current runtime.
+        // The first tasks are the supervisors, one for each master. Each spawns the task of its
+        // connection on the current runtime.
         while self.caller.len() <= self.world.setting.voters() && has_work(self.caller[0].handle())
         {
             let connection = Executor::new();

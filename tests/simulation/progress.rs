@@ -1,7 +1,46 @@
-//! The progress rules P1 to P4, checked during the faults.
+//! The progress rules P1 to P4, checked during the faults. `docs/safety.md` has a summary. The
+//! exact promises are in this comment, and in the comments of these files:
 //!
-//! A rule applies while a quorum works. The library's opinion on that does not count: [`View`] reads it from the network's record.
-//! Each check passes what would be a failure to [`unexcused`], and names every [`Exemption`].
+//! | rule | file |
+//! |---|---|
+//! | P1: a lock is kept | `progress/holding.rs` |
+//! | P2: a free lock is granted | `tie.rs` |
+//! | P3: a waiter gets its turn | `progress/waiting.rs` |
+//! | P4: results are true | `progress/results.rs` |
+//! | P1 and P2 in a failover | `failover/checks.rs` |
+//! | `max_outage` | `progress/outage.rs` |
+//!
+//! # Conditions of all rules
+//!
+//! The rules hold during faults, while a quorum *works* for the client: it votes, it answers within
+//! the time T, and its connections don't break. A pause of the client counts as a stall.
+//!
+//! T is `master_timeout` if that is set. Otherwise it is a tenth of the TTL, but at least 50 ms and
+//! at most 1 s, and no more than the request's `wait` unless that is zero.
+//!
+//! Where a rule allows time for connecting, that time is:
+//!
+//! - 6 round trips normally.
+//! - 7 round trips plus 100 ms after a connection broke. An attempt to connect that reaches
+//!   `connect_timeout` counts as a break.
+//! - 11 round trips plus 100 ms after a connection died without a FIN or RST, or while the network
+//!   holds that packet back.
+//!
+//! For P1 and P2, the masters of the quorum must have no other value at the key. Dozens of clients
+//! that poll with `try_once` can occupy a master with their failing attempts, so that a lock on a
+//! bare quorum can't move to that master. Clients that wait don't have this effect. Nobody repairs
+//! a ticket, or a minimum hold after its release.
+//!
+//! # How the rules are checked
+//!
+//! The checks don't ask the library whether a master works. [`View`] reads that from the network's
+//! history of each set of connections. P1 is judged by the connections of the library's thread, and
+//! the other rules by the caller's. Each rule must apply during a fault in at least a fifth of the
+//! seeds.
+//!
+//! Each check passes what would be a failure to [`unexcused`], and names every [`Exemption`]. One
+//! of those, `DeadConnectionNoticedLate`, is a known defect: after a connection has died silently,
+//! a single attempt can fail although P2 applies.
 
 pub(crate) mod backoff;
 mod exemption;
@@ -28,7 +67,8 @@ const REDIAL: Duration = ms(100);
 /// The same for a master that it can do without.
 const LONGEST_REDIAL: Duration = ms(500);
 
-/// What it takes to tell a dead connection from a stalled server: a new one answers, and the old one still does not.
+/// What it takes to tell a dead connection from a stalled server: a new one answers, and the old
+/// one still does not.
 const PROBE_TRIPS: u32 = 5;
 
 /// For timers and packets that are rounded up to ticks.
@@ -99,7 +139,9 @@ impl View<'_> {
     fn span(self, master: &Master, from: Duration, to: Duration) -> Span {
         let network = self.world.network();
         let history = network.history(self.client, self.set, master.index);
-        let (mut worst, mut stalled, mut broke) = (*history.at(from), Duration::ZERO, false);
+        let mut worst = *history.at(from);
+        let mut stalled = Duration::ZERO;
+        let mut broke = false;
         let mut stall_ended = from;
         let mut stall = Duration::ZERO;
         let mut longest_stall = Duration::ZERO;
@@ -139,7 +181,8 @@ impl View<'_> {
         }
     }
 
-    /// Whether the master votes, and its stalls, a handshake if one is needed, so many round trips and `extra` fit into one timeout.
+    /// Whether the master votes, and its stalls, a handshake if one is needed, so many round trips
+    /// and `extra` fit into one timeout.
     pub(crate) fn serves(
         self,
         master: &Master,
@@ -196,14 +239,16 @@ impl View<'_> {
         ms(50).max(2 * round_trip).min(self.timeout() / 2)
     }
 
-    /// Whether a fault delays replies beyond the short timeout. The master is then silent until the client has measured it again.
+    /// Whether a fault delays replies beyond the short timeout. The master is then silent until the
+    /// client has measured it again.
     fn has_slowed_down(self, master: &Master, time: Duration) -> bool {
         let setting = &self.world.setting;
         let short = setting.master_timeout.unwrap_or(ms(50));
         self.span(master, time, time).worst.round_trip > short.max(2 * setting.latency.1)
     }
 
-    /// The master's status, if it answers within the timeout all that time, on new connections at least.
+    /// The master's status, if it answers within the timeout all that time, on new connections at
+    /// least.
     fn answers(
         self,
         master: &Master,
@@ -228,7 +273,8 @@ impl View<'_> {
             .is_some_and(|span| !span.worst.is_half_open && span.stalled.is_zero())
     }
 
-    /// Whether it also answers within the short timeout, and has done so for long enough that the client knows.
+    /// Whether it also answers within the short timeout, and has done so for long enough that the
+    /// client knows.
     pub(crate) fn is_prompt(self, master: &Master, from: Duration, to: Duration) -> bool {
         let from = from.saturating_sub(self.timeout() + REDIAL);
         let worst = self.span(master, from, to).worst;
@@ -239,20 +285,23 @@ impl View<'_> {
             && worst.round_trip + ROUNDING <= ms(50)
     }
 
-    /// Whether its stalls, a handshake and a round trip fit into the time that a request gives it to show a marker (S25). The
-    /// client must have had the time to notice the end of an earlier fault.
+    /// Whether its stalls, a handshake and a round trip fit into the time that a request gives it
+    /// to show a marker (S25). The client must have had the time to notice the end of an earlier
+    /// fault.
     pub(crate) fn is_reachable(self, master: &Master, from: Duration, to: Duration) -> bool {
         let limit = self.world.setting.marker_timeout();
         let started = self.world.network().started_at[self.client];
         let before = from.saturating_sub(limit + LONGEST_REDIAL).max(started);
-        let (span, latest) = (self.span(master, before, to), self.span(master, from, to));
+        let span = self.span(master, before, to);
+        let latest = self.span(master, from, to);
         let exempt = &Exemptions::all();
         let needed = span.stalled + latest.connecting(exempt) + span.worst.round_trip + ROUNDING;
         let is_sound = !span.fails(exempt) && !span.worst.is_half_open;
         is_sound && needed <= limit
     }
 
-    /// Counts this seed for a rule whose condition held, if a fault affected the client at that time.
+    /// Counts this seed for a rule whose condition held, if a fault affected the client at that
+    /// time.
     pub(crate) fn applied(self, rule: &'static str, from: Duration, to: Duration) {
         let is_faulty = |master| {
             let Span { worst, broke, .. } = self.span(master, from, to.min(now()));

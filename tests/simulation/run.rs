@@ -39,7 +39,8 @@ pub(crate) fn run(seed: u64, planted: Planted, logs: bool) -> Outcome {
         world = World::new(Setting::of(seed, planted), logs);
         result = Run::new(&world).until_over();
     }
-    let (broken, simulated) = (result.err(), now());
+    let broken = result.err();
+    let simulated = now();
 
     redquorum::simulation::seed(None);
     redquorum::simulation::set_wall_time(None);

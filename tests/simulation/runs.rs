@@ -1,7 +1,8 @@
 //! S25: a job runs once, and is never skipped without a run.
 //!
-//! A run *counts* from the start of its section or, with `until_success`, when `run` returns `Ran`. Its marker must then be on
-//! a quorum, for `remember_for` or until the following period ends. Another run may start only
+//! A run *counts* from the start of its section or, with `until_success`, when `run` returns `Ran`.
+//! Its marker must then be on a quorum, for `remember_for` or until the following period ends.
+//! Another run may start only
 //!
 //! - after `remember_for`,
 //! - after an `unlock` of the marker, or
@@ -9,8 +10,8 @@
 //!
 //! Even then it must not start while a master that the client can reach has a committed copy.
 //!
-//! A skip follows a run that counts, or the commit that comes right before the start of one. Then that run must start, unless its
-//! request is dropped, or its client dies or loses the lock first.
+//! A skip follows a run that counts, or the commit that comes right before the start of one. Then
+//! that run must start, unless its request is dropped, or its client dies or loses the lock first.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -36,9 +37,11 @@ pub(crate) struct Runs {
     /// The named jobs that workers have requested, in order.
     pub(crate) named: Vec<Job>,
     by_marker: BTreeMap<String, History>,
-    /// The client and the time span of each request that is under way, or was interrupted before its section.
+    /// The client and the time span of each request that is under way, or was interrupted before
+    /// its section.
     unfinished: Vec<Rc<Unfinished>>,
-    /// By the token of its lock, when a run that counts from its start asked for its marker, or a ticket was swapped. Nothing later can prevent it.
+    /// By the token of its lock, when a run that counts from its start asked for its marker, or a
+    /// ticket was swapped. Nothing later can prevent it.
     pub(crate) acquired_at: BTreeMap<String, Duration>,
 }
 
@@ -146,9 +149,10 @@ impl Runs {
         };
         if is_marker(key) {
             let history = self.of(&String::from_utf8_lossy(key));
-            let writes = match is_commit {
-                true => &mut history.commits,
-                false => &mut history.acquisitions,
+            let writes = if is_commit {
+                &mut history.commits
+            } else {
+                &mut history.acquisitions
             };
             writes.push((packet.client, packet.sent));
         }
@@ -211,12 +215,14 @@ impl Run {
         asked: Duration,
         handle: &RunHandle,
     ) -> Self {
-        let decided = match job.until_success {
-            true => now(),
-            false => world.runs.borrow_mut().note_acquisition(client, handle),
+        let decided = if job.until_success {
+            now()
+        } else {
+            world.runs.borrow_mut().note_acquisition(client, handle)
         };
         let marker = job.marker_of(world, client, (asked, decided), handle);
-        let (job, name) = (job.clone(), &marker.name);
+        let job = job.clone();
+        let name = &marker.name;
         world.tell(format_args!("c{client} runs {name}"));
         let mut runs = world.runs.borrow_mut();
         let history = runs.of(name);
@@ -274,9 +280,11 @@ impl Run {
         Success(self.request.clone(), now())
     }
 
-    /// A master that restarted without the job's lock has the marker two timeouts after it has the lock again, if it answers.
+    /// A master that restarted without the job's lock has the marker two timeouts after it has the
+    /// lock again, if it answers.
     fn check_restored(&self, master: &Master) -> Option<()> {
-        let (world, Request { job, marker, .. }) = (&self.world, &self.request);
+        let world = &self.world;
+        let Request { job, marker, .. } = &self.request;
         let restarted = master.lost_data_at.get().filter(|at| *at > self.started)?;
         let mut runs = world.runs.borrow_mut();
         let record = runs.of(&marker.name).record.as_ref()?;
@@ -288,7 +296,8 @@ impl Run {
         {
             world.saw("a marker came back with its job's lock");
             if master.always(&marker.name, due, due, |tokens| tokens.is_empty()) {
-                let (name, master) = (&marker.name, master.index);
+                let name = &marker.name;
+                let master = master.index;
                 world.breaks(format!(
                     "S25: m{master} has the lock since {repaired:?}, but not {name}"
                 ));
@@ -313,7 +322,8 @@ impl Success {
         let Self(request, succeeded) = self;
         world.saw("a job ran");
         if request.job.until_success {
-            // Copies that a reader has restored count towards the quorum. They expire earlier, by up to three timeouts.
+            // Copies that a reader has restored count towards the quorum. They expire earlier, by
+            // up to three timeouts.
             let timeout = world.setting.timeout(request.job.lock.ttl);
             request.count(world, succeeded.saturating_sub(3 * timeout));
         }
@@ -323,7 +333,8 @@ impl Success {
 impl Request {
     /// The run counts from now on. Its marker was written no earlier than `written`.
     fn count(&self, world: &World, written: Duration) {
-        let (name, asked) = (&self.marker.name, self.asked);
+        let name = &self.marker.name;
+        let asked = self.asked;
         let mut runs = world.runs.borrow_mut();
         let history = runs.of(name);
         if history.unlocked_at >= Some(asked) {
@@ -352,7 +363,8 @@ impl Request {
         }
     }
 
-    /// A period never runs again, so its marker must last for as long as any client competes for it.
+    /// A period never runs again, so its marker must last for as long as any client competes for
+    /// it.
     fn needed_until(&self, world: &World, expires: Duration) -> Duration {
         match (&self.job.schedule, self.marker.period_start) {
             (Schedule::Every(period), Some(start)) => {
@@ -367,7 +379,8 @@ impl Request {
 /// A request has returned `AlreadyRan`.
 pub(crate) fn skipped(world: &World, client: usize, job: &Job, asked: Duration) {
     world.saw("a run was skipped");
-    let (view, mut runs) = (world.view(client, job.lock.ttl), world.runs.borrow_mut());
+    let view = world.view(client, job.lock.ttl);
+    let mut runs = world.runs.borrow_mut();
     let markers = job.markers(client, asked);
     let mut done = Vec::new();
     let mut has_run = false;
@@ -387,14 +400,12 @@ pub(crate) fn skipped(world: &World, client: usize, job: &Job, asked: Duration) 
         (!is_true).then_some(())
     });
     if untrue.is_some() {
-        let (name, mode) = (
-            &markers[0].name,
-            if job.until_success {
-                "succeeded"
-            } else {
-                "started"
-            },
-        );
+        let name = &markers[0].name;
+        let mode = if job.until_success {
+            "succeeded"
+        } else {
+            "started"
+        };
         return world.breaks(format!(
             "S25: c{client} skipped {name}, but no run has {mode}"
         ));

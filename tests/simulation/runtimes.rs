@@ -22,7 +22,8 @@ use super::{client, drain, run};
 /// The master that the fault hits, of three.
 const MASTER: usize = 2;
 
-/// The script: the connections of the caller become slow, the late command is sent, and the fault comes while it is on its way.
+/// The script: the connections of the caller become slow, the late command is sent, and the fault
+/// comes while it is on its way.
 const ACQUIRED: Duration = ms(1000);
 const SLOW: Duration = ms(1900);
 const SENT: Duration = ms(2000);
@@ -83,7 +84,8 @@ fn with_two_sets() -> Rc<World> {
     World::new(settings.find(is_suitable).unwrap(), false)
 }
 
-/// Runs the client until the fault is due. Returns its connection of this set, which has become slow.
+/// Runs the client until the fault is due. Returns its connection of this set, which has become
+/// slow.
 fn start<F: Future<Output = ()> + 'static>(
     late: Late,
     set: Set,
@@ -116,9 +118,10 @@ fn start<F: Future<Output = ()> + 'static>(
 fn leaves_no_key(world: &World, sim: &mut Sim) -> Result<(), String> {
     run_until(world, sim, SENT + 10 * DELAY)?;
     let keys: Vec<_> = world.masters.iter().flat_map(Master::keys).collect();
-    match keys.is_empty() {
-        true => Ok(()),
-        false => Err(format!("keys are left: {keys:?}")),
+    if keys.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("keys are left: {keys:?}"))
     }
 }
 
@@ -202,7 +205,8 @@ fn s20_releases_follow_the_repairs_of_the_library_before_the_process_exits() -> 
 fn s12_an_extension_ends_at_the_release() -> Result<(), String> {
     let mut settings = (0..).map(|seed| healthy(seed, LATENCY));
     let world = World::new(settings.find(|each| each.masters == 3).unwrap(), false);
-    let (mut sim, shared) = (Sim::new(&world), world.clone());
+    let mut sim = Sim::new(&world);
+    let shared = world.clone();
     let released = DEFAULT_TTL / 3 + ms(200);
     sim.start(0, async move {
         let redlock = client::redlock(&shared, 0);

@@ -234,7 +234,8 @@ impl Server {
             return Reply::error("ERR no such client");
         };
         client.channels.insert(channel.to_vec());
-        let (name, count) = (Reply::bulk("subscribe"), client.channels.len() as i64);
+        let name = Reply::bulk("subscribe");
+        let count = client.channels.len() as i64;
         Reply::Push(vec![name, Reply::Bulk(channel.to_vec()), Reply::Int(count)])
     }
 

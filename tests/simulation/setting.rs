@@ -48,7 +48,8 @@ pub(crate) struct Setting {
     pub(crate) old: bool,
     pub(crate) durable: Vec<bool>,
     pub(crate) skews: Vec<Skew>,
-    /// If there is one, all `masters` are the servers and sentinels of a single master that fails over.
+    /// If there is one, all `masters` are the servers and sentinels of a single master that fails
+    /// over.
     pub(crate) group: Option<Plan>,
 }
 
@@ -132,9 +133,10 @@ impl Setting {
             // A client that has never been there can't know that another was before.
             faults.retain(|kind| *kind != Kind::Replace);
         }
-        let (fastest, slowest) = match ttls[0] >= ms(4000) && dice.chance(30) {
-            true => (20, 30),
-            false => (1, *dice.pick(&[2, 3, 6, 16])),
+        let (fastest, slowest) = if ttls[0] >= ms(4000) && dice.chance(30) {
+            (20, 30)
+        } else {
+            (1, *dice.pick(&[2, 3, 6, 16]))
         };
         let (master_timeout, connect_timeout) = match dice.below(10) {
             0 => (Some(ms(50).max(ms(3 * slowest))), ms(200)),
@@ -182,12 +184,14 @@ impl Setting {
     pub(crate) fn of_failover(seed: u64, planted: Planted) -> Self {
         let mut dice = Rng::of(seed);
         let plan = Plan::of(seed, &mut dice, planted);
-        let (masters, clock_spread) = (plan.nodes(), *dice.pick(&[50, 2000]));
+        let masters = plan.nodes();
+        let clock_spread = *dice.pick(&[50, 2000]);
         let mut skews: Vec<_> = (0..masters)
             .map(|_| skew(&mut dice, clock_spread, planted))
             .collect();
         if plan.has_switchover() {
-            // S27 leaves half of the drift to the rates of the clocks. Many clocks must be close, or nothing is proved in time.
+            // S27 leaves half of the drift to the rates of the clocks. Many clocks must be close,
+            // or nothing is proved in time.
             let closer = 2 << (seed / 16 % 4 * 3);
             for skew in &mut skews {
                 skew.offset = CLOCK_ORIGIN + (skew.offset - CLOCK_ORIGIN) / closer;
@@ -230,7 +234,8 @@ impl Setting {
         }
     }
 
-    /// Clients run once in so many ticks. A failover is long and mostly idle, and its times are seconds.
+    /// Clients run once in so many ticks. A failover is long and mostly idle, and its times are
+    /// seconds.
     pub(crate) fn scheduling_period(&self) -> u32 {
         if self.group.is_some() { 5 } else { 1 }
     }
@@ -251,7 +256,8 @@ impl Setting {
             .unwrap_or((ttl / 10).clamp(ms(50), ms(1000)))
     }
 
-    /// How long a request waits for a master that may have the only copy of a marker, whatever the TTL.
+    /// How long a request waits for a master that may have the only copy of a marker, whatever the
+    /// TTL.
     pub(crate) fn marker_timeout(&self) -> Duration {
         self.timeout(DEFAULT_TTL)
     }
@@ -299,14 +305,16 @@ impl Setting {
 
     /// How long a key may stay that nobody holds.
     pub(crate) fn remains(&self, memory_was_lost: bool) -> Duration {
-        match memory_was_lost || self.no_kill {
-            true => self.longest_ttl() * 2 + Duration::from_secs(2),
-            false => Duration::ZERO,
+        if memory_was_lost || self.no_kill {
+            self.longest_ttl() * 2 + Duration::from_secs(2)
+        } else {
+            Duration::ZERO
         }
     }
 }
 
-/// Whether clients have two sets of connections (three seeds in four), and whether their runtimes end (a third of those).
+/// Whether clients have two sets of connections (three seeds in four), and whether their runtimes
+/// end (a third of those).
 fn layout(seed: u64) -> (bool, bool) {
     let choice = Rng::of(seed ^ 0x006c_6179_6f75_7400).below(4);
     (choice > 0, choice == 3)
@@ -321,9 +329,10 @@ fn ttls(dice: &mut Rng) -> Vec<Duration> {
         150, 300, 700, 700, 1500, 1500, 1500, 2500, 4000, 4000, 10_000, 30_000,
     ]);
     let shorter = longest / 2;
-    let ttls = match dice.chance(30) {
-        true => vec![longest, shorter],
-        false => vec![longest],
+    let ttls = if dice.chance(30) {
+        vec![longest, shorter]
+    } else {
+        vec![longest]
     };
     ttls.into_iter().map(Duration::from_millis).collect()
 }

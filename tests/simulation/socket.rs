@@ -26,9 +26,10 @@ pub(crate) struct Dialer {
 impl Connector for Dialer {
     fn connect(&self, address: &str) -> Connecting {
         let mut network = self.network.lock().unwrap();
-        let master = match address.starts_with(ENDPOINT) {
-            true => network.resolve_endpoint(self.client),
-            false => address[1..2].parse().expect("the host is m0 to m9"),
+        let master = if address.starts_with(ENDPOINT) {
+            network.resolve_endpoint(self.client)
+        } else {
+            address[1..2].parse().expect("the host is m0 to m9")
         };
         let socket = Socket {
             id: network.dial(self.client, master),

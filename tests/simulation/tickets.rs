@@ -31,7 +31,8 @@ pub(crate) struct Issued {
 pub(crate) struct Tickets {
     /// The token of each key's latest holder.
     latest: BTreeMap<String, String>,
-    /// Until when a key is taken for a ticket that nobody has tried to resume, and the token that was detached.
+    /// Until when a key is taken for a ticket that nobody has tried to resume, and the token that
+    /// was detached.
     reserved: BTreeMap<String, (Duration, String)>,
     unlocked_at: BTreeMap<String, Duration>,
 }
@@ -71,7 +72,8 @@ pub(crate) fn granted(world: &World, Lease { key, token, .. }: &Lease) {
 impl Issued {
     /// The quarantine does not protect a ticket that outlasts it.
     pub(crate) fn reserve(&self, world: &World) {
-        let (mut tickets, began) = (world.tickets.borrow_mut(), self.began);
+        let mut tickets = world.tickets.borrow_mut();
+        let began = self.began;
         let may_be_lost = self.is_long(world) && world.setting.masters_can_restart();
         if !may_be_lost && !tickets.was_unlocked(&self.key, began) && !self.is_unlocked(world) {
             // A master's clock may run fast.
@@ -98,7 +100,8 @@ impl Issued {
         if client != self.client {
             world.saw("a ticket was resumed by another client");
         }
-        // A ticket that outlasts the quarantine is back if all masters that removed it have lost that.
+        // A ticket that outlasts the quarantine is back if all masters that removed it have lost
+        // that.
         let forgetful = world.quorum(|master| master.lost_data_at.get() >= Some(self.began));
         let may_be_back = self.is_long(world) && forgetful.is_some();
         if self.is_resumed.replace(true) && !may_be_back {

@@ -1,4 +1,24 @@
-//! P2: one or more clients make a single attempt at a new lock at the same moment, and one of them must get it.
+//! P2: of those who request a free lock, one gets it. That also holds with `try_once`, for a new
+//! client, and in a tie. To check it, one or more clients make a single attempt at a new lock at
+//! the same moment.
+//!
+//! One quorum must work for all of these clients; `progress.rs` defines "works", T and the time for
+//! connecting. Stalls, connecting and the following times must together fit into T, and also into
+//! half the TTL:
+//!
+//! - A lock takes 1 round trip. A fenced lock or a permit takes 2.
+//! - `once` adds 2 round trips, or 1 with `until_success`.
+//! - An earlier `SCRIPT FLUSH` adds 1 round trip.
+//! - A tie adds 4 round trips and 100 ms.
+//! - A master that was just silent, or has become slower than 50 ms, adds 50 ms or two round trips,
+//!   whichever is more, but at most T/2.
+//!
+//! Some requests have further conditions:
+//!
+//! - In a tie, or if the request takes several rounds, the TTL must be at least 3 T.
+//! - If the request takes several rounds, or is in a tie with `master_timeout` set, the quorum must
+//!   work for 2 T.
+//! - For `once`, the quorum must also work while the request waits for the other masters (S25).
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -25,7 +45,8 @@ use super::world::World;
 use super::{client, run};
 use crate::support::rng::Rng;
 
-/// What a tie takes beyond a single attempt: round trips, and time to go on without a silent master.
+/// What a tie takes beyond a single attempt: round trips, and time to go on without a silent
+/// master.
 const TIE_TRIPS: u32 = 4;
 const TIE_BREAK: Duration = ms(100);
 
@@ -89,14 +110,17 @@ impl Tie {
         let Wish { kind, ttl, .. } = Wish::any(dice, &world.setting);
         let others = *dice.pick(&[0, 0, 1, 2, 2, 3]);
         let resource = format!("t{client}-{}", now().as_millis());
-        let job = (kind == Kind::Alone && dice.chance(40)).then(|| match dice.chance(70) {
-            true => Job::named(resource.clone(), "n".to_owned(), dice, &world.setting),
-            false => Job::new(
-                resource.clone(),
-                Schedule::Every(ms(60_000)),
-                dice,
-                &world.setting,
-            ),
+        let job = (kind == Kind::Alone && dice.chance(40)).then(|| {
+            if dice.chance(70) {
+                Job::named(resource.clone(), "n".to_owned(), dice, &world.setting)
+            } else {
+                Job::new(
+                    resource.clone(),
+                    Schedule::Every(ms(60_000)),
+                    dice,
+                    &world.setting,
+                )
+            }
         });
         Self {
             wish: job
@@ -152,11 +176,13 @@ impl Tie {
 
     fn end(self: &Rc<Self>, world: &World, index: usize, outcome: Outcome) {
         let attempt = &mut self.attempts.borrow_mut()[index];
-        let (client, resource) = (attempt.client, &self.wish.resource);
+        let client = attempt.client;
+        let resource = &self.wish.resource;
         world.tell(format_args!("c{client} tried {resource}: {outcome:?}"));
         attempt.outcome = outcome;
         attempt.ended = Some(now());
-        let (tie, timeout) = (self.clone(), world.setting.timeout(self.wish.ttl));
+        let tie = self.clone();
+        let timeout = world.setting.timeout(self.wish.ttl);
         world.at(now() + 2 * timeout, move |world| tie.judge(world, index));
     }
 
@@ -250,7 +276,8 @@ impl Tie {
     }
 }
 
-/// All masters stall for half a second, just as a connected client tries a lock. Random faults seldom meet an attempt like that.
+/// All masters stall for half a second, just as a connected client tries a lock. Random faults
+/// seldom meet an attempt like that.
 pub(crate) fn in_a_stall(seed: u64, planted: Planted) -> Result<(), String> {
     let world = World::new(
         Setting {
@@ -259,7 +286,8 @@ pub(crate) fn in_a_stall(seed: u64, planted: Planted) -> Result<(), String> {
         },
         false,
     );
-    let (mut sim, shared) = (Sim::new(&world), world.clone());
+    let mut sim = Sim::new(&world);
+    let shared = world.clone();
     sim.start(0, async move {
         let redlock = client::redlock(&shared, 0);
         redlock.masters().await;

@@ -122,9 +122,10 @@ impl Worker {
     }
 
     fn wait(&mut self) -> Duration {
-        match self.dice.chance(25) {
-            true => self.time_left(),
-            false => self.dice.millis(0, 3000),
+        if self.dice.chance(25) {
+            self.time_left()
+        } else {
+            self.dice.millis(0, 3000)
         }
     }
 
@@ -146,7 +147,8 @@ impl Worker {
     }
 
     fn tell(&self, text: fmt::Arguments<'_>) {
-        let (client, number) = (self.client, self.number);
+        let client = self.client;
+        let number = self.number;
         self.world.tell(format_args!("c{client}.{number} {text}"));
     }
 }

@@ -253,7 +253,8 @@ impl World {
             let mut traffic = self.traffic.borrow_mut();
             traffic.last.insert((master, client), last);
         }
-        let (sender, exchange) = (packet.client, Exchange(&words, reply));
+        let sender = packet.client;
+        let exchange = Exchange(&words, reply);
         let set = packet.set;
         self.tell(format_args!(
             "c{sender} to m{master} #{client} ({set:?}): {exchange}"
@@ -373,7 +374,8 @@ impl World {
         token: &[u8],
         reply: &Reply,
     ) {
-        // A marker that `unlock` has left on an unreachable master counts again, and is copied back (S25).
+        // A marker that `unlock` has left on an unreachable master counts again, and is copied back
+        // (S25).
         let has_copy = |other: &Master| {
             other
                 .token(&String::from_utf8_lossy(key))

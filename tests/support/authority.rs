@@ -32,7 +32,8 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// A new one, with a certificate `here` for 127.0.0.1, and one each for the names `localhost` and `elsewhere`.
+    /// A new one, with a certificate `here` for 127.0.0.1, and one each for the names `localhost`
+    /// and `elsewhere`.
     pub fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join("config"), CONFIG).expect("a file");
@@ -80,7 +81,8 @@ impl Authority {
     }
 
     fn sign(&self, name: &str, by: &[&str]) {
-        let (certificate, key) = (self.certificate(name), self.key(name));
+        let certificate = self.certificate(name);
+        let key = self.key(name);
         let made = Command::new("openssl")
             .current_dir(Path::new(self.dir.path()))
             .args(["req", "-x509", "-config", "config", "-extensions", name])

@@ -1,4 +1,5 @@
-//! Relays the bus of a cluster, so that a node can be cut off from its peers while clients still reach it.
+//! Relays the bus of a cluster, so that a node can be cut off from its peers while clients still
+//! reach it.
 
 use tokio::io::{self, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -25,7 +26,8 @@ impl Bus {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let port = listener.local_addr().unwrap().port();
             let id: String = node.ask("CLUSTER MYID").await;
-            let (real, cut) = (node.addr().port() + 10_000, cut.subscribe());
+            let real = node.addr().port() + 10_000;
+            let cut = cut.subscribe();
             tokio::spawn(async move {
                 while let Ok((peer, _)) = listener.accept().await {
                     tokio::spawn(relay(peer, real, id.clone(), cut.clone()));

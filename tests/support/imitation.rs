@@ -1,4 +1,5 @@
-//! Makes a real Redis look like another server, by editing requests, and its `INFO` on the way to the client.
+//! Makes a real Redis look like another server, by editing requests, and its `INFO` on the way to
+//! the client.
 
 use std::net::SocketAddr;
 
@@ -87,8 +88,8 @@ impl Imitation {
         let server = TcpStream::connect(server).await?;
         client.set_nodelay(true)?;
         server.set_nodelay(true)?;
-        let ((requests, to_client), (replies, to_server)) =
-            (client.into_split(), server.into_split());
+        let (requests, to_client) = client.into_split();
+        let (replies, to_server) = server.into_split();
         let edit_request = |frame: &mut Vec<u8>| {
             if let Some(other) = (self.rewrite)(&resp::words(frame)) {
                 *frame = other.get_packed_command();

@@ -1,4 +1,7 @@
 //! What the machine itself does to a test's timing: other programs have it too.
+//!
+//! A limit that a test checks with [`Watch`] may be exceeded by eight times the machine's longest
+//! stall, but by no more than 500 ms.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,7 +11,8 @@ use tokio::sync::{Mutex, MutexGuard};
 
 const STEP: Duration = Duration::from_millis(1);
 
-/// What a test waits for passes through some threads and servers. Each of them may have to wait for the machine.
+/// What a test waits for passes through some threads and servers. Each of them may have to wait for
+/// the machine.
 const STALLS: u32 = 8;
 
 /// Stalls excuse no more than this: half of what a lost wake-up costs.
@@ -28,7 +32,8 @@ impl Watch {
             longest: Arc::default(),
             over: Arc::default(),
         };
-        let (longest, over) = (watch.longest.clone(), watch.over.clone());
+        let longest = watch.longest.clone();
+        let over = watch.over.clone();
         std::thread::spawn(move || {
             while !over.load(Ordering::Relaxed) {
                 let slept = Instant::now();

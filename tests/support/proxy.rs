@@ -1,10 +1,10 @@
 //! A TCP proxy in front of one master that breaks what passes through it.
 //!
 //! It moves whole frames of the protocol, so that a single reply can be lost and a single command
-//! held back. But it keeps to what TCP can do, where a stream has no gaps: once a connection has lost
-//! something in one direction, that direction stays silent. Otherwise a client that matches replies
-//! to requests by their order would take each reply for the one before it, which no network makes
-//! happen.
+//! held back. But it keeps to what TCP can do, where a stream has no gaps: once a connection has
+//! lost something in one direction, that direction stays silent. Otherwise a client that matches
+//! replies to requests by their order would take each reply for the one before it, which no network
+//! makes happen.
 
 use std::collections::VecDeque;
 use std::io;
@@ -298,7 +298,8 @@ type Unanswered = Mutex<VecDeque<Vec<u8>>>;
 
 impl State {
     fn new(upstream: SocketAddr) -> Self {
-        let (requests, replies) = (Flow::Pass, Flow::Pass);
+        let requests = Flow::Pass;
+        let replies = Flow::Pass;
         Self {
             upstream: Mutex::new(upstream),
             rules: watch::Sender::new(Rules {

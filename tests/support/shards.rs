@@ -78,7 +78,8 @@ impl Shards {
 
     /// Adds a shard and rebalances, as an operator would.
     pub async fn grow(&mut self) {
-        let (node, first) = (Server::start_with(SETTINGS).await, self.nodes[0].addr());
+        let node = Server::start_with(SETTINGS).await;
+        let first = self.nodes[0].addr();
         manage(&format!("add-node {} {first}", node.addr()));
         self.nodes.push(node);
         self.until_up().await;

@@ -1,6 +1,7 @@
 //! Finds out, without starting it, that a program can't start.
 //!
-//! It follows `execvp`, and passes whatever it can't judge: only the attempt is exact.
+//! It searches as `execvp` does. In doubt it accepts the program, because only executing it gives a
+//! certain answer.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -12,7 +13,7 @@ use rustix::fs::{Access, AtFlags, CWD, accessat};
 use rustix::io::Errno;
 
 /// Every kernel reads at least this much of a script's first line.
-const FIRST_LINE: u64 = 127;
+const MAX_SHEBANG_LEN: u64 = 127;
 
 /// Fails with the error that starting the program would give.
 pub fn can_start(program: &OsStr) -> io::Result<()> {
@@ -22,12 +23,13 @@ pub fn can_start(program: &OsStr) -> io::Result<()> {
     })
 }
 
-/// Checks the file with this path, or those with this name in the directories of `PATH`, of which one must pass.
+/// Checks the file with this path, or those with this name in the directories of `PATH`, of which
+/// one must pass.
 fn search(name: &OsStr, check: impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
     if name.is_empty() || name.as_bytes().contains(&b'/') {
         return check(Path::new(name));
     }
-    // Each C library has a default of its own.
+    // Without `PATH`, the search path depends on the C library, so accept the program.
     let Some(directories) = std::env::var_os("PATH") else {
         return Ok(());
     };
@@ -49,13 +51,15 @@ fn search(name: &OsStr, check: impl Fn(&Path) -> io::Result<()>) -> io::Result<(
 fn is_executable(file: &Path) -> io::Result<()> {
     let is_allowed =
         || accessat(CWD, file, Access::EXEC_OK, AtFlags::EACCESS) != Err(Errno::ACCESS);
-    match file.metadata()?.is_file() && is_allowed() {
-        true => Ok(()),
-        false => Err(Errno::ACCESS.into()),
+    if file.metadata()?.is_file() && is_allowed() {
+        Ok(())
+    } else {
+        Err(Errno::ACCESS.into())
     }
 }
 
-/// Checks a script's interpreter, and the one that it asks `env` for: `env` itself would start, and exit with 126 or 127.
+/// Checks a script's interpreter, and the one that it asks `env` for: `env` itself would start, and
+/// exit with 126 or 127.
 fn has_interpreter(file: &Path) -> io::Result<()> {
     let Some(line) = interpreter_line(file) else {
         return Ok(());
@@ -82,12 +86,13 @@ fn has_interpreter(file: &Path) -> io::Result<()> {
     }
 }
 
-/// What follows `#!`. `None` for a binary, which need not be readable, and for a line that the kernel may cut short.
+/// What follows `#!`. `None` for a binary, which need not be readable, and for a line that the
+/// kernel may cut short.
 fn interpreter_line(file: &Path) -> Option<Vec<u8>> {
     let mut start = Vec::new();
     File::open(file)
         .ok()?
-        .take(FIRST_LINE)
+        .take(MAX_SHEBANG_LEN)
         .read_to_end(&mut start)
         .ok()?;
     let line = start.strip_prefix(b"#!")?;

@@ -1,4 +1,5 @@
-//! Starts the program through a hidden subcommand, which does in safe code what is usually done between fork and exec.
+//! Starts the program through a hidden subcommand, which does in safe code what is usually done
+//! between fork and exec.
 
 use std::convert::Infallible;
 use std::ffi::OsString;
@@ -32,10 +33,11 @@ pub fn own_command(subcommand: &str) -> Command {
     command
 }
 
-/// Returns the pid and the process group. A placeholder founds the group, because `setsid` as a group's leader forks and
-/// exits at once: the lock would be released under the running job.
+/// Spawns the program in a new process group, and returns its pid and the group. A placeholder
+/// process leads the group. If the program led it and were `setsid`, it would fork and exit at
+/// once, and the lock would be released while the job still ran.
 pub fn spawn_in_new_group(mut command: Command) -> io::Result<(Pid, Pid)> {
-    // A watchdog that is told nothing does nothing.
+    // A watchdog serves as the placeholder, because it does nothing until it gets input.
     let mut founder = own_command("watchdog").stdin(Stdio::piped()).spawn()?;
     let group = founder.id() as i32;
     let program = command.process_group(group).spawn();
@@ -44,13 +46,14 @@ pub fn spawn_in_new_group(mut command: Command) -> io::Result<(Pid, Pid)> {
     Ok((Pid::from_raw(program?.id() as i32), Pid::from_raw(group)))
 }
 
-/// A pipe on which [`Under`] reports that it could not execute the program. Its exit status could also be the program's.
-pub struct Launch(
+/// A pipe on which [`Under`] reports that it could not execute the program. An exit status can't
+/// report that, because the program might exit with the same status.
+pub struct ExecFailurePipe(
     PipeReader,
     #[expect(dead_code, reason = "it is open for the child")] PipeWriter,
 );
 
-impl Launch {
+impl ExecFailurePipe {
     pub fn prepare(under: &mut Command) -> io::Result<Self> {
         let (reader, writer) = io::pipe()?;
         ioctl_fionbio(&reader, true)?;
@@ -59,7 +62,7 @@ impl Launch {
         Ok(Self(reader, writer))
     }
 
-    /// Once the process has exited.
+    /// Whether the program could not be executed. Call it after the child has exited.
     pub fn has_failed(&mut self) -> bool {
         matches!(self.0.read(&mut [0]), Ok(1))
     }
@@ -80,7 +83,8 @@ pub struct Under {
 impl Under {
     /// Becomes the program. Returns only if that fails.
     pub fn exec(&self) -> Exit {
-        // The program must not inherit the pipe, and only a descriptor that is opened here is closed on exec.
+        // Reopen the pipe to get a close-on-exec descriptor, because the program must not inherit
+        // it.
         let pipe = File::options()
             .write(true)
             .open(format!("/dev/fd/{}", self.failures));

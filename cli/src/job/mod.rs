@@ -1,8 +1,9 @@
 //! Supervises a program and its descendants while a lock is held.
 //!
-//! The job has its own process group, so it can be signalled as a whole, and a signal to the supervisor's group
-//! reaches it only once. In return the supervisor does a shell's job control. An interactive job gets the terminal
-//! at once. Any other gets it when it first needs it, so that in `redquorum run … | less` the pager keeps it.
+//! The job has its own process group, so it can be signalled as a whole, and a signal to the
+//! supervisor's group reaches it only once. In return the supervisor does a shell's job control. An
+//! interactive job gets the terminal at once. Any other gets it when it first needs it, so that in
+//! `redquorum run … | less` the pager keeps it.
 
 mod check;
 pub mod launch;
@@ -24,27 +25,29 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::time::{Instant, sleep};
 
 pub use self::check::can_start;
-use self::launch::Launch;
+use self::launch::ExecFailurePipe;
 use self::terminal::Terminal;
-use self::tree::Tree;
+use self::tree::ProcessTree;
 use self::watchdog::Watchdog;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::signals::{Signals, deliver_pending, make_pending, take_default_action};
 
 /// From SIGTERM to SIGKILL if the lock is already lost. Another host may hold it during that time.
-const GRACE: Duration = Duration::from_secs(1);
+const KILL_DELAY_AFTER_LOSS: Duration = Duration::from_secs(1);
 
-/// From SIGTERM to SIGKILL at the time limit, and for the descendants of a program that a signal has ended. The lock is held meanwhile.
-const CLEANUP: Duration = Duration::from_secs(10);
+/// From SIGTERM to SIGKILL at the time limit, and for the descendants of a program that a signal
+/// has ended. The lock is held meanwhile.
+const KILL_DELAY_WHILE_HELD: Duration = Duration::from_secs(10);
 
 /// The job is killed this long before the lease ends, or an eighth of the TTL if that is less.
-const MARGIN: Duration = Duration::from_millis(200);
+const KILL_BEFORE_EXPIRY: Duration = Duration::from_millis(200);
 
 /// How often to check on processes whose exit sends no SIGCHLD to this one.
-const POLL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Variables that only some kinds of lock set. The program must not inherit those of an enclosing `run`.
+/// Variables that only some kinds of lock set. The program must not inherit those of an enclosing
+/// `run`.
 pub const FENCING_TOKEN: &str = "REDQUORUM_FENCING_TOKEN";
 pub const PERMIT: &str = "REDQUORUM_PERMIT";
 
@@ -52,8 +55,8 @@ pub struct Job {
     program: Pid,
     /// The program's process group.
     group: Pid,
-    launch: Launch,
-    tree: Tree,
+    launch: ExecFailurePipe,
+    tree: ProcessTree,
     watchdog: Watchdog,
     terminal: Terminal,
     output: Output,
@@ -62,11 +65,11 @@ pub struct Job {
     status: Option<WaitStatus>,
     /// The signal that has stopped the program, while it is stopped.
     stopped_by: Option<Signal>,
-    /// This process was asked to stop, and will when the program has.
+    /// This process got a stop signal, and will suspend itself once the program has stopped.
     stop_requested: bool,
     /// This process has stopped its group, and its own stop is pending.
     stop_pending: bool,
-    /// SIGTERM if that was forwarded, or else SIGINT if that was.
+    /// The terminating signal that was forwarded to the job. SIGTERM takes precedence over SIGINT.
     cancelled_by: Option<Signal>,
     /// The program was still running at the time limit.
     is_overdue: bool,
@@ -75,23 +78,23 @@ pub struct Job {
 /// For how long a job may run; [`Duration::MAX`] is no limit.
 #[derive(Clone, Copy)]
 pub struct Limits {
-    /// The job is terminated then.
+    /// The `--time-limit`, after which the job is terminated.
     pub time: Duration,
-    /// The library stops extending the lock then.
+    /// The time after which the library stops extending the lock.
     pub max_hold: Duration,
 }
 
 /// What became of the program.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Ending {
+pub enum ProgramEnd {
     NotStarted,
     Exited(u8),
-    /// By this process.
+    /// This process ended the program, at the time limit or because it could not keep the lock.
     Terminated,
 }
 
-impl Ending {
-    pub fn of(result: &Result<Finished, Exit>) -> Self {
+impl ProgramEnd {
+    pub fn of(result: &Result<FinishedJob, Exit>) -> Self {
         match result {
             Ok(finished) if finished.has_started => Self::Exited(finished.status),
             Ok(_) | Err(Exit::Program { .. }) => Self::NotStarted,
@@ -101,21 +104,22 @@ impl Ending {
 }
 
 /// How a job ended that kept its lock.
-pub struct Finished {
+pub struct FinishedJob {
     status: u8,
-    /// Otherwise the status says why the program could not be executed.
+    /// False if the program could not be executed; `status` then says why.
     has_started: bool,
-    /// Ctrl-C ended it.
+    /// Whether Ctrl-C ended the program.
     interrupted: bool,
     /// The job had the terminal to itself, so the calling script has not seen the Ctrl-C.
-    caller_unaware: bool,
+    caller_missed_interrupt: bool,
 }
 
-impl Finished {
-    /// The exit status. After Ctrl-C this process dies of SIGINT instead, because only that ends a shell's loop.
+impl FinishedJob {
+    /// The exit status. After Ctrl-C this process dies of SIGINT instead, because only that ends a
+    /// shell's loop.
     pub fn exit(self) -> u8 {
         if self.interrupted {
-            if self.caller_unaware {
+            if self.caller_missed_interrupt {
                 signal_own_group(SIGINT);
             }
             take_default_action(SIGINT);
@@ -139,7 +143,7 @@ impl Job {
         let mut watchdog = Watchdog::spawn()?;
         let foreground = is_interactive() && terminal.belongs_to(getpgrp());
         let mut command = launch::own_command("under");
-        let launch = Launch::prepare(&mut command)?;
+        let launch = ExecFailurePipe::prepare(&mut command)?;
         command.args(foreground.then_some("--foreground"));
         command.args(output.json.then_some("--json"));
         command
@@ -154,7 +158,7 @@ impl Job {
             program,
             group,
             launch,
-            tree: Tree::new(getpid(), watchdog.pid(), program, group),
+            tree: ProcessTree::new(getpid(), watchdog.pid(), program, group),
             watchdog,
             terminal,
             output,
@@ -168,39 +172,40 @@ impl Job {
         })
     }
 
-    /// Waits for the job, and terminates it at its time limit, or if the lock is lost or only a quarter of the TTL is left.
+    /// Waits for the job, and terminates it at its time limit, or if the lock is lost or only a
+    /// quarter of the TTL is left.
     pub async fn supervise(
         mut self,
         lease: &LeaseHandle,
         ttl: Duration,
         limits: Limits,
         signals: &mut Signals,
-    ) -> Result<Finished, Exit> {
+    ) -> Result<FinishedJob, Exit> {
         let ended = match self.wait(lease, ttl, limits, signals).await {
             Ok(_) if self.is_overdue => Err(Exit::TimeLimit(limits.time)),
             Ok(status) => Ok(status),
             Err(reason) => {
-                let patience = if lease.is_valid() {
+                let kill_delay = if lease.is_valid() {
                     time_allowed(lease, ttl)
                 } else {
-                    GRACE
+                    KILL_DELAY_AFTER_LOSS
                 };
-                let survivors = self.terminate(patience).await;
+                let survivors = self.terminate(kill_delay).await;
                 Err(Exit::Lost { reason, survivors })
             }
         };
-        let had_terminal = self.terminal.pass(self.group, getpgrp());
+        let had_terminal = self.terminal.transfer(self.group, getpgrp());
         self.watchdog.dismiss();
         let status = ended?;
         let signal = status.terminating_signal();
-        Ok(Finished {
+        Ok(FinishedJob {
             status: status
                 .exit_status()
                 .or(signal.map(|number| 128 + number))
                 .unwrap_or(1) as u8,
             has_started: !self.launch.has_failed(),
             interrupted: signal == Some(SIGINT as i32) && self.terminal.belongs_to(getpgrp()),
-            caller_unaware: had_terminal && self.cancelled_by.is_none(),
+            caller_missed_interrupt: had_terminal && self.cancelled_by.is_none(),
         })
     }
 
@@ -212,8 +217,10 @@ impl Job {
         limits: Limits,
         signals: &mut Signals,
     ) -> Result<WaitStatus, String> {
-        let (mut cleanup_ends, mut is_cleaned_up) = (None, false);
-        let (began, margin) = (Instant::now(), ttl / 4);
+        let mut cleanup_ends = None;
+        let mut is_cleaned_up = false;
+        let began = Instant::now();
+        let margin = ttl / 4;
         loop {
             self.reap();
             let left = lease.remaining();
@@ -229,16 +236,16 @@ impl Job {
                 None | Some(LossReason::Expired) => return Err(why_not_extended(lease)),
                 Some(reason) => return Err(reason.to_string()),
             }
-            self.watchdog.allow(time_allowed(lease, ttl));
+            self.watchdog.kill_after(time_allowed(lease, ttl));
             let until_limit = limits.time.saturating_sub(began.elapsed());
             self.is_overdue |= self.status.is_none() && until_limit.is_zero();
             let mut pause = (ttl / 10).min(Duration::from_secs(1));
             if self.status.is_none() && !self.is_overdue {
-                self.follow_stop(lease, ttl).await;
+                self.handle_stopped_program(lease, ttl).await;
                 pause = pause.min(until_limit);
             } else if !is_cleaned_up {
                 is_cleaned_up = self.clean_up(&mut cleanup_ends).await;
-                pause = POLL;
+                pause = POLL_INTERVAL;
             }
             // A program that can't be killed keeps the lock until it exits.
             if let Some(status) = self.status.filter(|_| is_cleaned_up) {
@@ -253,8 +260,8 @@ impl Job {
         }
     }
 
-    /// Ends an overdue job, or what a cancelled or crashed program left running, and returns whether that is done.
-    /// A program that exits by itself may leave a daemon behind on purpose.
+    /// Ends an overdue job, or what a cancelled or crashed program left running, and returns
+    /// whether that is done. A program that exits by itself may leave a daemon behind on purpose.
     async fn clean_up(&mut self, deadline: &mut Option<Instant>) -> bool {
         let was_terminated = self.cancelled_by == Some(SIGTERM);
         let code = self.status.and_then(WaitStatus::exit_status);
@@ -265,17 +272,21 @@ impl Job {
             return true;
         }
         let deadline = deadline.get_or_insert_with(|| {
-            match was_terminated {
-                true => self.tree.signal_outside_group(SIGTERM),
-                false => self.tree.signal(SIGTERM),
+            if was_terminated {
+                self.tree.signal_outside_group(SIGTERM);
+            } else {
+                self.tree.signal(SIGTERM);
             }
             self.tree.signal(SIGCONT);
-            Instant::now() + CLEANUP
+            Instant::now() + KILL_DELAY_WHILE_HELD
         });
         if Instant::now() < *deadline {
             return false;
         }
-        for pid in self.wait_until_gone(GRACE, Some(SIGKILL)).await {
+        for pid in self
+            .wait_until_gone(KILL_DELAY_AFTER_LOSS, Some(SIGKILL))
+            .await
+        {
             self.output.notice(format!(
                 "process {pid} of the job can't be killed and is still running"
             ));
@@ -284,7 +295,7 @@ impl Job {
     }
 
     /// Notices if the program has started a process group of its own, as `timeout` and `setsid` do.
-    fn follow_group(&mut self) {
+    fn update_process_group(&mut self) {
         if self.status.is_none() && getpgid(Some(self.program)) == Ok(self.program) {
             self.group = self.program;
         }
@@ -292,7 +303,7 @@ impl Job {
 
     /// Collects all children, adopted orphans included.
     fn reap(&mut self) {
-        self.follow_group();
+        self.update_process_group();
         let options = WaitOptions::NOHANG | WaitOptions::UNTRACED | WaitOptions::CONTINUED;
         while let Ok(Some((pid, status))) = wait(options) {
             if pid.as_raw_nonzero().get() == self.program.as_raw() {
@@ -307,10 +318,10 @@ impl Job {
     }
 
     fn forward(&mut self, signal: Signal, lease: &LeaseHandle) {
-        self.follow_group();
+        self.update_process_group();
         let sent = match signal {
             // Another command of our pipeline needs the terminal back.
-            SIGTTIN | SIGTTOU if self.terminal.pass(self.group, getpgrp()) => {
+            SIGTTIN | SIGTTOU if self.terminal.transfer(self.group, getpgrp()) => {
                 return signal_own_group(SIGCONT);
             }
             SIGTSTP | SIGTTIN | SIGTTOU => {
@@ -326,7 +337,8 @@ impl Job {
                 killpg(self.group, signal)
             }
             SIGHUP | SIGQUIT | SIGWINCH if self.terminal.exists() => killpg(self.group, signal),
-            // "Reload" or "reopen the log" is meant for the program. It would kill its children.
+            // Signals such as SIGHUP and SIGUSR1 ask the program to reload or to reopen its log.
+            // Send them to the program alone, because they would kill its children.
             _ if self.status.is_none() => kill(self.program, signal),
             _ => return,
         };
@@ -338,31 +350,37 @@ impl Job {
         }
     }
 
-    /// If the program is stopped, gives it the terminal that it waits for, or stops too so that the shell notices.
-    async fn follow_stop(&mut self, lease: &LeaseHandle, ttl: Duration) {
+    /// If the program is stopped, gives it the terminal that it waits for, or stops too so that the
+    /// shell notices.
+    async fn handle_stopped_program(&mut self, lease: &LeaseHandle, ttl: Duration) {
         let Some(signal) = self.stopped_by else {
             return;
         };
         let needs_terminal = matches!(signal, SIGTTIN | SIGTTOU);
-        if std::mem::take(&mut self.stop_requested) {
-            self.terminal.pass(self.group, getpgrp());
+        if self.stop_requested {
+            self.stop_requested = false;
+            self.terminal.transfer(self.group, getpgrp());
             if !needs_terminal {
                 let left = time_allowed(lease, ttl);
                 self.output.notice(format!("suspended: continue the job within {left:.1?}, or it loses the lock and is killed"));
             }
-            match std::mem::take(&mut self.stop_pending) {
-                true => deliver_pending(SIGTSTP),
-                false => take_default_action(SIGTSTP),
+            if self.stop_pending {
+                self.stop_pending = false;
+                deliver_pending(SIGTSTP);
+            } else {
+                take_default_action(SIGTSTP);
             }
-            // Without a shell above it this process does not stop, and the job may stop again at once: don't spin.
-            sleep(POLL).await;
+            // Without a shell above it this process does not stop, and the job may stop again at
+            // once: don't spin.
+            sleep(POLL_INTERVAL).await;
             if lease.is_valid() {
                 self.resume();
             }
-        } else if needs_terminal && self.terminal.pass(getpgrp(), self.group) {
+        } else if needs_terminal && self.terminal.transfer(getpgrp(), self.group) {
             self.resume();
         } else if !self.stop_pending && (needs_terminal || self.terminal.belongs_to(self.group)) {
-            // The shell may continue the group before this process has stopped. That cancels a stop that is already pending.
+            // Make our own SIGTSTP pending first. If the shell continues the group before this
+            // process has stopped, its SIGCONT then cancels the stop.
             make_pending(SIGTSTP);
             self.stop_pending = true;
             // A calling script must stop as well. Our own copy of the signal sets `stop_requested`.
@@ -372,7 +390,7 @@ impl Job {
 
     fn resume(&mut self) {
         if is_interactive() {
-            self.terminal.pass(getpgrp(), self.group);
+            self.terminal.transfer(getpgrp(), self.group);
         }
         self.stopped_by = None;
         self.stop_pending = false;
@@ -381,15 +399,17 @@ impl Job {
     }
 
     /// Sends SIGTERM, and SIGKILL after `patience`. Returns the processes that survive both.
-    async fn terminate(&mut self, patience: Duration) -> Vec<Pid> {
-        self.watchdog.allow(patience);
+    async fn terminate(&mut self, kill_delay: Duration) -> Vec<Pid> {
+        self.watchdog.kill_after(kill_delay);
         self.tree.signal(SIGTERM);
         self.tree.signal(SIGCONT);
-        self.wait_until_gone(patience, None).await;
-        self.wait_until_gone(GRACE, Some(SIGKILL)).await
+        self.wait_until_gone(kill_delay, None).await;
+        self.wait_until_gone(KILL_DELAY_AFTER_LOSS, Some(SIGKILL))
+            .await
     }
 
-    /// Returns the processes that are left after `limit`. The signal is repeated, because the job may fork.
+    /// Returns the processes that are left after `limit`. The signal is repeated, because the job
+    /// may fork.
     async fn wait_until_gone(&mut self, limit: Duration, signal: Option<Signal>) -> Vec<Pid> {
         let began = Instant::now();
         loop {
@@ -402,14 +422,16 @@ impl Job {
             if let Some(signal) = signal {
                 self.tree.signal(signal);
             }
-            sleep(left.min(POLL)).await;
+            sleep(left.min(POLL_INTERVAL)).await;
         }
     }
 }
 
 /// How long the job may run if the lease is not extended again.
 fn time_allowed(lease: &LeaseHandle, ttl: Duration) -> Duration {
-    lease.remaining().saturating_sub(MARGIN.min(ttl / 8))
+    lease
+        .remaining()
+        .saturating_sub(KILL_BEFORE_EXPIRY.min(ttl / 8))
 }
 
 fn is_interactive() -> bool {

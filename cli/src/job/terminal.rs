@@ -1,4 +1,5 @@
-//! The controlling terminal. Only its foreground process group can read from it, and receives Ctrl-C and Ctrl-Z.
+//! The controlling terminal. Only its foreground process group can read from it, and receives
+//! Ctrl-C and Ctrl-Z.
 
 use std::fs::File;
 
@@ -29,7 +30,7 @@ impl Terminal {
     }
 
     /// Passes the terminal on if `from` has it, and returns whether that was so.
-    pub fn pass(&self, from: Pid, to: Pid) -> bool {
+    pub fn transfer(&self, from: Pid, to: Pid) -> bool {
         let has_it = self.belongs_to(from);
         if has_it {
             self.give_to(to);

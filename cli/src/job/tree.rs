@@ -1,6 +1,7 @@
 //! Finds and signals all processes of a job.
 //!
-//! A job is its process group and, on Linux, the descendants that have left the group, as `timeout` and `setsid` do.
+//! A job is its process group and, on Linux, the descendants that have left the group, as `timeout`
+//! and `setsid` do.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,9 +10,10 @@ use nix::errno::Errno;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getpid};
 
-pub struct Tree {
-    /// The program's pid, which names its process group if it starts one, and the group that it was started in.
-    groups: [Pid; 2],
+pub struct ProcessTree {
+    /// The program's pid, which names its process group if it starts one, and the group that it was
+    /// started in.
+    process_groups: [Pid; 2],
     /// The `run` process. It adopts the job's orphans. `None` without a usable `/proc`.
     supervisor: Option<Process>,
     watchdog: Pid,
@@ -19,13 +21,13 @@ pub struct Tree {
     known: Vec<Process>,
 }
 
-impl Tree {
+impl ProcessTree {
     pub fn new(supervisor: Pid, watchdog: Pid, program: Pid, group: Pid) -> Self {
         // A /proc mounted for another pid namespace describes unrelated processes.
         let is_ours =
             fs::read_link("/proc/self").is_ok_and(|pid| pid.as_os_str() == &*getpid().to_string());
         Self {
-            groups: [program, group],
+            process_groups: [program, group],
             supervisor: Process::read(supervisor).filter(|_| is_ours),
             watchdog,
             known: Vec::new(),
@@ -36,7 +38,8 @@ impl Tree {
     pub fn refresh(&mut self) {
         let mut open: Vec<_> = self.known.drain(..).filter_map(Process::reread).collect();
         if let Some(supervisor) = self.supervisor.and_then(Process::reread) {
-            // After `logger & exec redquorum run …`, the supervisor has a child that is no part of the job.
+            // After `logger & exec redquorum run …`, the supervisor has a child that is no part of
+            // the job.
             let since = Process::read(self.watchdog).map_or(0, |watchdog| watchdog.started);
             open.extend(supervisor.children().into_iter().filter(|child| {
                 child.pid != self.watchdog
@@ -53,10 +56,11 @@ impl Tree {
         }
     }
 
-    /// Sends the signal once to each process. One that may not be signalled shows up in `survivors`.
+    /// Sends the signal once to each process. One that may not be signalled shows up in
+    /// `survivors`.
     pub fn signal(&mut self, signal: Signal) {
         self.signal_outside_group(signal);
-        for group in self.groups {
+        for group in self.process_groups {
             let _ = killpg(group, signal);
         }
     }
@@ -67,7 +71,7 @@ impl Tree {
         for process in self
             .known
             .iter()
-            .filter(|process| !self.groups.contains(&process.group))
+            .filter(|process| !self.process_groups.contains(&process.group))
         {
             let _ = kill(process.pid, signal);
         }
@@ -78,11 +82,11 @@ impl Tree {
         self.refresh();
         if self.known.is_empty()
             && self
-                .groups
+                .process_groups
                 .iter()
                 .any(|group| killpg(*group, None) != Err(Errno::ESRCH))
         {
-            return vec![self.groups[0]];
+            return vec![self.process_groups[0]];
         }
         self.known.iter().map(|process| process.pid).collect()
     }
@@ -97,7 +101,8 @@ struct Process {
 }
 
 impl Process {
-    /// Reads fields 5 and 22 of proc_pid_stat(5). Field 2, the name in parentheses, may contain anything.
+    /// Reads fields 5 and 22 of proc_pid_stat(5). Field 2, the name in parentheses, may contain
+    /// anything.
     fn read(pid: Pid) -> Option<Self> {
         let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
         let stat = String::from_utf8_lossy(&stat);

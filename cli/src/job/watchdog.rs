@@ -1,6 +1,8 @@
-//! A second process that kills the job if `run` can't: because it was killed, or is stopped until the lease ends.
+//! A second process that kills the job if `run` can't: because it was killed, or is stopped until
+//! the lease ends.
 //!
-//! It reads lines from a pipe: the program's pid and process group, then again and again the milliseconds for which the job may go on.
+//! It reads lines from a pipe: the program's pid and process group, then again and again the
+//! milliseconds for which the job may go on.
 
 use std::io::{self, Write};
 use std::process::{Child, Stdio};
@@ -11,7 +13,7 @@ use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getpid};
 
 use super::launch::own_command;
-use super::tree::Tree;
+use super::tree::ProcessTree;
 
 /// The supervisor's handle. Dropping it without `dismiss` kills the job.
 pub struct Watchdog(Child);
@@ -36,14 +38,15 @@ impl Watchdog {
         self.send(format_args!("{program}\n{group}"));
     }
 
-    /// Replaces the deadline.
-    pub fn allow(&mut self, time: Duration) {
+    /// Tells the watchdog to kill the job after this time, unless it gets a new deadline first.
+    pub fn kill_after(&mut self, time: Duration) {
         self.send(time.as_millis());
     }
 
     /// Ends the watchdog and leaves the job's processes alone.
     pub fn dismiss(mut self) {
-        // An error means that it was reaped with the job's orphans, and its pid may belong to another process.
+        // An error means that it was reaped with the job's orphans, and its pid may belong to
+        // another process.
         if matches!(self.0.try_wait(), Ok(None)) && self.0.kill().is_ok() {
             let _ = self.0.wait();
         }
@@ -57,7 +60,8 @@ impl Watchdog {
     }
 }
 
-/// The watchdog process. It inherits the blocked signals of `run`, so a SIGTERM to a whole service leaves it running.
+/// The watchdog process. It inherits the blocked signals of `run`, so a SIGTERM to a whole service
+/// leaves it running.
 pub fn watch(supervisor: i32) {
     let supervisor = Pid::from_raw(supervisor);
     let (sender, lines) = mpsc::channel::<u64>();
@@ -72,7 +76,7 @@ pub fn watch(supervisor: i32) {
     else {
         return;
     };
-    let mut tree = Tree::new(
+    let mut tree = ProcessTree::new(
         supervisor,
         getpid(),
         Pid::from_raw(program),

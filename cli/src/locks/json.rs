@@ -1,10 +1,9 @@
 //! Locks and holders as JSON.
 
-use redquorum::{Holder, HolderInfo, LockInfo};
+use redquorum::{Holder, HolderInfo, LockInfo, marker};
 use serde_json::{Value, json};
 
 use crate::once::label::untagged;
-use crate::once::marker;
 
 pub fn lock_json(lock: &LockInfo) -> Value {
     json!({

@@ -124,7 +124,8 @@ fn summarise(mut jobs: Vec<JobMarkers>) -> Vec<String> {
     lines
 }
 
-/// Escaped here already, because that changes its width.
+/// A resource's name for a table cell. It is escaped before the layout, because escaping changes
+/// its width.
 fn name(resource: &[u8]) -> String {
     escape(&String::from_utf8_lossy(resource))
 }

@@ -35,11 +35,13 @@ pub async fn find_markers(
 }
 
 /// Whether it is a committed marker. The library shows that as a minimum hold.
-pub fn is_run(lock: &LockInfo, holder: &HolderInfo) -> bool {
+pub fn is_committed_marker(lock: &LockInfo, holder: &HolderInfo) -> bool {
     holder.state == HolderState::MinHold && is_marker(&lock.resource)
 }
 
 /// Who ran the job, if this is a committed marker.
 pub fn runner(lock: &LockInfo) -> Option<&HolderInfo> {
-    lock.holders.iter().find(|holder| is_run(lock, holder))
+    lock.holders
+        .iter()
+        .find(|holder| is_committed_marker(lock, holder))
 }

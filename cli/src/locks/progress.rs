@@ -22,7 +22,7 @@ pub struct ProgressLine {
 impl ProgressLine {
     pub fn new(output: Output) -> Self {
         Self {
-            // With either flag, stderr has lines of another form.
+            // With --json or --verbose, a progress line would garble the other output on stderr.
             is_wanted: io::stderr().is_terminal() && !output.json && !output.verbose,
             drawn_at: Mutex::new(None),
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redquorum::{HolderInfo, HolderState, LockInfo, MasterStates};
 
-use super::markers::is_run;
+use super::markers::is_committed_marker;
 use crate::once::label::untagged;
 use crate::settings::Settings;
 
@@ -65,7 +65,7 @@ fn state_suffix(holder: &HolderInfo) -> String {
 /// One line for each holder.
 pub fn describe(locks: &[LockInfo]) -> Vec<String> {
     let line = |lock: &LockInfo, holder: &HolderInfo| {
-        let (start, state) = if is_run(lock, holder) {
+        let (start, state) = if is_committed_marker(lock, holder) {
             ("marker of a run: ", String::new())
         } else {
             ("", state_suffix(holder))

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal, Write};
 
 use clap::Args;
 use redquorum::overview::is_marker;
-use redquorum::{Holder, HolderState, Inspection, LockInfo, Redlock};
+use redquorum::{Holder, HolderState, Inspection, LockInfo, Redlock, marker};
 use serde_json::{Value, json};
 
 use super::holders;
@@ -12,7 +12,6 @@ use super::json::holder_json;
 use super::markers::{find_markers, runner};
 use super::text::{describe, label, master_faults, name_and_key};
 use crate::exit::Exit;
-use crate::once::marker;
 use crate::output::Output;
 use crate::settings::Settings;
 
@@ -20,7 +19,8 @@ use crate::settings::Settings;
 pub struct Unlock {
     /// Name of the lock, as `list` shows it.
     name: String,
-    /// Remove the marker of this --once run instead of the lock, so that the job can run again for that name.
+    /// Remove the marker of this --once run instead of the lock, so that the job can run again for
+    /// that name.
     #[arg(long, value_name = "RUN")]
     once: Option<String>,
     /// Remove only the holder with this label or token.
@@ -83,7 +83,10 @@ impl Unlock {
             Some("") => Err(Exit::Usage(
                 "the name of the run is empty; nothing was removed".to_owned(),
             )),
-            Some(run) => Ok(String::from_utf8_lossy(&marker::named(&self.name, run)).into_owned()),
+            Some(run) => {
+                let marker = marker::named(self.name.as_bytes(), run.as_bytes());
+                Ok(String::from_utf8_lossy(&marker).into_owned())
+            }
         }
     }
 
@@ -154,7 +157,8 @@ fn is_named_run(lock: &LockInfo) -> bool {
     marker::run_name(&lock.resource).is_some() && runner(lock).is_some()
 }
 
-/// One copy of a marker counts, so a quorum is not enough to remove it.
+/// Warns if any master does not answer. A single remaining copy of a marker still prevents the run,
+/// so removing it from a quorum is not enough.
 async fn warn_of_silent_masters(redlock: &Redlock, output: Output) {
     let states = redlock.masters().await;
     let mut masters = states.masters().iter();

@@ -28,7 +28,7 @@ pub struct Who {
 }
 
 #[derive(Default)]
-struct Answer {
+struct WhoReport {
     lines: Vec<String>,
     holders: Vec<Value>,
     /// Why the lock is neither free nor held.
@@ -44,7 +44,7 @@ impl Who {
     ) -> Result<u8, Exit> {
         let name = &self.name;
         let mut answer = match redlock.find(name).await {
-            Ok(locks) if !locks.is_empty() => Answer::found(&locks),
+            Ok(locks) if !locks.is_empty() => WhoReport::found(&locks),
             found => self.inspect(redlock, found.err(), settings, output).await,
         };
         let mut json = json!({
@@ -68,10 +68,10 @@ impl Who {
         find_error: Option<AdminError>,
         settings: &Settings,
         output: Output,
-    ) -> Answer {
+    ) -> WhoReport {
         let key = settings.key(&self.name);
         let sought = name_and_key(&self.name, settings);
-        let mut answer = Answer::default();
+        let mut answer = WhoReport::default();
         match redlock.inspect(&self.name).await {
             Inspection::Free => answer.lines.push(format!("nobody has {sought}")),
             Inspection::Held(holders) => {
@@ -87,8 +87,8 @@ impl Who {
             }
             _ => {
                 return match find_error {
-                    Some(error) => Answer::cannot_tell(&sought, error.to_string()),
-                    None => Answer::undecided(&sought, &redlock.masters().await),
+                    Some(error) => WhoReport::cannot_tell(&sought, error.to_string()),
+                    None => WhoReport::undecided(&sought, &redlock.masters().await),
                 };
             }
         }
@@ -114,7 +114,7 @@ impl Who {
     }
 }
 
-impl Answer {
+impl WhoReport {
     fn found(locks: &[LockInfo]) -> Self {
         let mut answer = Self {
             lines: describe(locks),

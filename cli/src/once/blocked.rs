@@ -1,7 +1,9 @@
-//! Tells a job that another host has just started from one that is blocked, which `--quiet` must not hide.
+//! Finds out why a job did not get its lock: another host has just started the same run, which is
+//! normal, or an earlier run blocks it, which `--quiet` must not hide.
 //!
-//! Both find the lock held and no marker. But the winner of a simultaneous start commits its marker within a few round trips, or
-//! with `--until-success` has a [`label`] for this run. Everything here only reads.
+//! In both cases the lock is held and there is no marker. But a host that has just started the run
+//! commits its marker within a few round trips, or with `--until-success` has a [`label`] for this
+//! run. This module only reads from the masters.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -15,12 +17,13 @@ use crate::exit::{BLOCKED, Exit};
 use crate::locks::holder_names;
 use crate::output::Output;
 
-/// How long the winner of a start may take to commit its marker. Beside a hung master it needs about a second.
-const COMMIT_TIME: Duration = Duration::from_secs(3);
+/// How long the host that got the lock may take to commit its marker. If a master hangs, it needs
+/// about a second.
+const MAX_COMMIT_TIME: Duration = Duration::from_secs(3);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-enum State {
+enum RunState {
     AlreadyRan,
     /// A host that started with this one is running the job until it succeeds.
     Running(String),
@@ -39,72 +42,82 @@ pub fn is_refusal(error: &LockError) -> bool {
 impl OnceJob<'_> {
     /// Finds out why the lock or the marker was taken.
     pub async fn explain(&self, redlock: &Redlock, error: LockError) -> Exit {
-        let deadline = Instant::now() + COMMIT_TIME;
-        // The run that refused this one may have failed by the time of a query.
+        let deadline = Instant::now() + MAX_COMMIT_TIME;
+        // Remember the holder that the error names: its run may fail and release the lock before
+        // the queries below see it.
         let refuser = match error.cause() {
             LockError::Taken {
                 resource,
                 holder: Some(holder),
                 ..
-            } if resource == self.lock => self.running_on(holder),
+            } if resource == self.lock => self.owner_if_same_run(holder),
             _ => None,
         };
         let state = loop {
             let is_last = Instant::now() >= deadline;
             let state = match (self.state(redlock).await, &refuser) {
-                // The holder may be a waiter that a half-written marker refuses too.
-                (state @ Ok(State::AlreadyRan | State::Pending(_)), _) | (state, None) => state,
-                (_, Some(owner)) => Ok(State::Running(owner.clone())),
+                // A marker takes precedence over the lock's holder, which may be just another
+                // waiter that a half-written marker blocks.
+                (state @ Ok(RunState::AlreadyRan | RunState::Pending(_)), _) | (state, None) => {
+                    state
+                }
+                (_, Some(owner)) => Ok(RunState::Running(owner.clone())),
             };
             match state {
-                Ok(State::AlreadyRan) => return self.already_ran(),
-                Ok(State::Running(owner)) => {
-                    return Exit::Running(self.lock.to_owned(), self.scope(), owner);
+                Ok(RunState::AlreadyRan) => return self.already_ran(),
+                Ok(RunState::Running(owner)) => {
+                    return Exit::Running(self.lock.to_owned(), self.describe_run(), owner);
                 }
                 _ if !is_last => sleep(POLL_INTERVAL).await,
                 state => break state,
             }
         };
-        let cause = match state.as_ref().map(|state| (state, self.obstacle(state))) {
-            // The library's error says the same, but can't give the whole command.
-            Ok((State::Pending(_), Some(obstacle))) => obstacle,
+        let cause = match state
+            .as_ref()
+            .map(|state| (state, self.describe_obstacle(state)))
+        {
+            // Omit the library's error: it says the same, but lacks the full `unlock` command.
+            Ok((RunState::Pending(_), Some(obstacle))) => obstacle,
             Ok((_, Some(obstacle))) => format!("{error}; {obstacle}"),
             Ok((_, None)) => error.to_string(),
             Err(unread) => format!("{error}; can't tell by what: {unread}"),
         };
-        let (lock, scope) = (self.lock, self.scope());
+        let lock = self.lock;
+        let scope = self.describe_run();
         Exit::Blocked(format!(
             "{lock:?} is blocked, and did not start {scope}: {cause}"
         ))
     }
 
-    /// For a wait without a limit, which never ends in an error: says once that the job is blocked.
+    /// Prints one notice if the job is blocked. A wait without a limit needs this, because it never
+    /// ends in an error that would say so.
     pub async fn report_blocked(&self, redlock: &Redlock, output: Output) -> Infallible {
         let mut earlier = Vec::new();
         sleep(POLL_INTERVAL).await;
         loop {
-            // `Wanted::report` reports masters that don't answer.
-            let state = self.state(redlock).await.unwrap_or(State::Free);
+            // `WantedLock::report` reports masters that don't answer.
+            let state = self.state(redlock).await.unwrap_or(RunState::Free);
             let tokens = match &state {
-                State::Pending(holders) | State::Held(holders) => {
+                RunState::Pending(holders) | RunState::Held(holders) => {
                     holders.iter().map(|holder| holder.token.clone()).collect()
                 }
                 _ => Vec::new(),
             };
             if tokens.iter().any(|token| earlier.contains(token))
-                && let Some(obstacle) = self.obstacle(&state)
+                && let Some(obstacle) = self.describe_obstacle(&state)
             {
-                let (lock, scope) = (self.lock, self.scope());
+                let lock = self.lock;
+                let scope = self.describe_run();
                 let text = format!("{lock:?} is blocked, and waits to run {scope}; {obstacle}");
                 output.message_with_reason("notice", text, Some(BLOCKED));
                 return pending().await;
             }
             earlier = tokens;
-            sleep(COMMIT_TIME).await;
+            sleep(MAX_COMMIT_TIME).await;
         }
     }
 
-    async fn state(&self, redlock: &Redlock) -> Result<State, AdminError> {
+    async fn state(&self, redlock: &Redlock) -> Result<RunState, AdminError> {
         let holders = async |name: &[u8]| -> Result<Vec<_>, AdminError> {
             let locks = redlock.find_without_permits(name).await?.into_iter();
             Ok(locks.flat_map(|lock| lock.holders).collect())
@@ -114,31 +127,31 @@ impl OnceJob<'_> {
         let is_committed = |holder: &HolderInfo| holder.state == HolderState::MinHold;
         let mut owners = lock.iter().filter_map(|holder| holder.owner.as_deref());
         Ok(if marker.iter().any(is_committed) {
-            State::AlreadyRan
+            RunState::AlreadyRan
         } else if !marker.is_empty() {
-            State::Pending(marker)
-        } else if let Some(owner) = owners.find_map(|owner| self.running_on(owner)) {
-            State::Running(owner)
+            RunState::Pending(marker)
+        } else if let Some(owner) = owners.find_map(|owner| self.owner_if_same_run(owner)) {
+            RunState::Running(owner)
         } else if !lock.is_empty() {
-            State::Held(lock)
+            RunState::Held(lock)
         } else {
-            State::Free
+            RunState::Free
         })
     }
 
-    fn running_on(&self, holder: &str) -> Option<String> {
-        label::is_same_start(holder, &self.marker(), self.requested)
+    fn owner_if_same_run(&self, holder: &str) -> Option<String> {
+        label::is_same_scheduled_run(holder, &self.marker(), self.requested)
             .then(|| label::untagged(holder).to_owned())
     }
 
-    fn obstacle(&self, state: &State) -> Option<String> {
+    fn describe_obstacle(&self, state: &RunState) -> Option<String> {
         match state {
-            State::Pending(holders) => Some(format!(
+            RunState::Pending(holders) => Some(format!(
                 "{} left its marker half-written, so check whether the job ran there; to remove that: {}",
                 holder_names(holders),
                 self.settings.unlock_command(&self.marker())
             )),
-            State::Held(holders) => Some(format!(
+            RunState::Held(holders) => Some(format!(
                 "an earlier run on {} still holds the lock; stop it if it hangs",
                 holder_names(holders)
             )),

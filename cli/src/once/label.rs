@@ -1,23 +1,28 @@
-//! With `--until-success` a run has no marker until it has succeeded. So that other hosts can tell it from an earlier run that
-//! hangs, its owner's label ends in a tag: a hash of the marker and the Unix time of the request, as in `web1#5f0c81d2-1798235000`.
-//! A label is written with the lock, so it needs no key or round trip of its own.
+//! Tags the lock's owner label with the run that it is held for.
+//!
+//! With `--until-success`, a run has no marker until it has succeeded, so other hosts could not
+//! distinguish it from an earlier run that hangs. The tag is a hash of the marker's name and the
+//! Unix time of the request, as in `web1#5f0c81d2-1798235000`. The label is written with the lock,
+//! so the tag needs no extra key or round trip.
 
 use std::time::Duration;
 
 /// The library's limit for a label, in bytes.
-const LONGEST: usize = 64;
+const MAX_LABEL_LEN: usize = 64;
 
-/// Requests this close belong to one start of the job, allowing for clocks and a scheduler's random delay.
-const SAME_START: Duration = Duration::from_secs(10 * 60);
+/// Requests within ten minutes count as the same scheduled run. This allows for clock differences
+/// and a scheduler's random delay.
+const SAME_RUN_WINDOW: Duration = Duration::from_secs(10 * 60);
 
-/// Shortens the owner to make room for the tag. One that is too long by itself is left for the library to reject.
+/// Appends the tag to the owner's label, which is shortened to fit. A label that is too long even
+/// without the tag is returned unchanged, for the library to reject.
 pub fn tagged(owner: Option<String>, marker: &[u8], requested: Duration) -> String {
     let tag = format!("#{:08x}-{}", hash(marker), requested.as_secs());
     let mut owner = owner.unwrap_or_else(|| "unknown".to_owned());
-    if owner.len() > LONGEST {
+    if owner.len() > MAX_LABEL_LEN {
         return owner;
     }
-    while owner.len() + tag.len() > LONGEST {
+    while owner.len() + tag.len() > MAX_LABEL_LEN {
         owner.pop();
     }
     owner + &tag
@@ -28,9 +33,9 @@ pub fn untagged(label: &str) -> &str {
 }
 
 /// Whether the label's holder asked for this marker, and not long before this request.
-pub fn is_same_start(label: &str, marker: &[u8], requested: Duration) -> bool {
+pub fn is_same_scheduled_run(label: &str, marker: &[u8], requested: Duration) -> bool {
     parse(label).is_some_and(|(_, run, began)| {
-        run == hash(marker) && requested.saturating_sub(began) <= SAME_START
+        run == hash(marker) && requested.saturating_sub(began) <= SAME_RUN_WINDOW
     })
 }
 

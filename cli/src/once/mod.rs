@@ -2,50 +2,55 @@
 
 pub mod blocked;
 pub mod label;
-pub mod marker;
 mod persistence;
 mod started;
 
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
-use redquorum::{Fenced, Kind, Once, Request};
+use redquorum::{Fenced, Kind, Once, Request, marker};
 
-pub use self::started::Started;
+pub use self::started::StartedRun;
 use crate::exit::Exit;
 use crate::settings::{Settings, duration};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// clap waives a flag's requirement if that conflicts with another flag, so each flag lists its conflicts.
-const OTHER_KINDS: [&str; 3] = ["shared", "permits", "min_hold"];
+/// clap waives a flag's requirement if that conflicts with another flag, so each flag lists its
+/// conflicts.
+const CONFLICTING_FLAGS: [&str; 3] = ["shared", "permits", "min_hold"];
 
 #[derive(Args)]
 pub struct OnceFlags {
-    /// Run at most once for this name across all hosts, as in --once "$(date +%Y-%m)". The others exit with 75.
+    /// Run at most once for this name across all hosts, as in --once "$(date +%Y-%m)". The others
+    /// exit with 75.
     ///
-    /// A failed run also uses up its name, unless --until-success is set. Runs under one lock don't overlap, even with
-    /// different names.
-    #[arg(long, value_name = "RUN", group = "schedule", conflicts_with_all = OTHER_KINDS)]
+    /// A failed run also uses up its name, unless --until-success is set. Runs under one lock don't
+    /// overlap, even with different names.
+    #[arg(long, value_name = "RUN", group = "schedule", conflicts_with_all = CONFLICTING_FLAGS)]
     once: Option<String>,
-    /// How long the masters remember a run of --once: from its start, or with --until-success from its end.
+    /// How long the masters remember a run of --once: from its start, or with --until-success from
+    /// its end.
     #[arg(long, value_name = "DURATION", default_value = "366d", value_parser = duration, requires = "once")]
-    #[arg(conflicts_with = "once_per", conflicts_with_all = OTHER_KINDS)]
+    #[arg(conflicts_with = "once_per", conflicts_with_all = CONFLICTING_FLAGS)]
     remember: Duration,
     /// Run at most once per period across all hosts. The others exit with 75.
     ///
-    /// Periods count from the Unix epoch, so 1d is a UTC day and weeks begin on Thursday. For months, years and local days, use
-    /// --once. A failed run also uses up its period, unless --until-success is set.
-    #[arg(long, value_name = "PERIOD", value_parser = Period::parse, group = "schedule", conflicts_with_all = OTHER_KINDS)]
+    /// Periods count from the Unix epoch, so 1d is a UTC day and weeks begin on Thursday. For
+    /// months, years and local days, use --once. A failed run also uses up its period, unless
+    /// --until-success is set.
+    #[arg(long, value_name = "PERIOD", value_parser = Period::parse, group = "schedule", conflicts_with_all = CONFLICTING_FLAGS)]
     once_per: Option<Period>,
-    /// Begin each period this much earlier, for hosts that start early. Default: 30s, or half the period if that is less.
+    /// Begin each period this much earlier, for hosts that start early. Default: 30s, or half the
+    /// period if that is less.
     #[arg(long, value_name = "DURATION", value_parser = duration, requires = "once_per")]
     #[arg(conflicts_with = "once")]
     skew: Option<Duration>,
     /// With --once or --once-per, count a run only if the program exits with 0.
     ///
-    /// If it fails or is killed, a host that is waiting or starts later runs it again. So it must be safe to repeat.
-    #[arg(long, requires = "schedule", conflicts_with_all = OTHER_KINDS)]
+    /// If it fails or is killed, a host that is waiting or starts later runs it again. So it must
+    /// be safe to repeat.
+    #[arg(long, requires = "schedule", conflicts_with_all = CONFLICTING_FLAGS)]
     until_success: bool,
 }
 
@@ -58,7 +63,8 @@ struct Period {
 
 impl Period {
     fn parse(text: &str) -> Result<Self, String> {
-        let (length, text) = (duration(text)?, text.to_ascii_lowercase());
+        let length = duration(text)?;
+        let text = text.to_ascii_lowercase();
         let mut units = text.split(|c: char| !c.is_alphabetic());
         Ok(Self {
             length,
@@ -80,7 +86,7 @@ pub struct OnceJob<'a> {
     schedule: Schedule<'a>,
     flags: &'a OnceFlags,
     settings: &'a Settings,
-    /// Since the Unix epoch.
+    /// When the request was made, as time since the Unix epoch.
     requested: Duration,
 }
 
@@ -99,9 +105,10 @@ impl<'a> OnceJob<'a> {
 
     /// The owner's label for this request; see [`label`].
     pub fn owner(&self, owner: Option<String>) -> Option<String> {
-        match self.flags.until_success {
-            true => Some(label::tagged(owner, &self.marker(), self.requested)),
-            false => owner,
+        if self.flags.until_success {
+            Some(label::tagged(owner, &self.marker(), self.requested))
+        } else {
+            owner
         }
     }
 
@@ -131,25 +138,27 @@ impl<'a> OnceJob<'a> {
         if let Some(skew) = self.flags.skew {
             once = once.skew(skew);
         }
-        match self.flags.until_success {
-            true => once.until_success(),
-            false => once,
+        if self.flags.until_success {
+            once.until_success()
+        } else {
+            once
         }
     }
 
     /// The marker that this request competes for now.
     fn marker(&self) -> Vec<u8> {
         match self.schedule {
-            Schedule::Named(name) => marker::named(self.lock, name),
+            Schedule::Named(name) => marker::named(self.lock.as_bytes(), name.as_bytes()),
             Schedule::Periodic(Period { length, .. }) => {
-                let skew = self.flags.skew;
-                marker::periodic(self.lock, length, skew, self.requested, wall_time())
+                let skew = self.flags.skew.unwrap_or(marker::default_skew(length));
+                let start = marker::period_start(length, skew, self.requested, wall_time());
+                marker::periodic(self.lock.as_bytes(), length, start)
             }
         }
     }
 
     /// Which run this is, for messages.
-    fn scope(&self) -> String {
+    fn describe_run(&self) -> String {
         match self.schedule {
             Schedule::Named(name) => format!("for {name:?}"),
             Schedule::Periodic(_) => "in this period".to_owned(),
@@ -157,7 +166,7 @@ impl<'a> OnceJob<'a> {
     }
 
     fn already_ran(&self) -> Exit {
-        Exit::AlreadyRan(self.lock.to_owned(), self.scope())
+        Exit::AlreadyRan(self.lock.to_owned(), self.describe_run())
     }
 }
 

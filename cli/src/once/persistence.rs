@@ -7,9 +7,11 @@ use crate::output::Output;
 use crate::risk::Risk;
 
 impl OnceJob<'_> {
-    /// Checks the masters, which takes a few round trips. Eviction has a warning of its own.
+    /// Warns if the masters may lose this run's marker in a restart or a crash. The check takes a
+    /// few round trips. Eviction has a separate warning.
     ///
-    /// Cron mails all output, so `quiet` leaves only a certain risk, and not that of a job that runs several times a day.
+    /// Cron mails all output. So with `quiet` it warns only if the masters are known to lose
+    /// markers, and never for a period under a day.
     pub async fn warn_of_restarts(&self, redlock: &Redlock, quiet: bool, output: Output) {
         let is_frequent =
             matches!(self.schedule, Schedule::Periodic(period) if period.length < DAY);

@@ -4,11 +4,11 @@ use redquorum::MasterStates;
 use serde_json::{Value, json};
 
 use super::history::{Hold, Row};
-use super::view::View;
+use super::view::Dashboard;
 use crate::status::master_json;
 
 /// `locks` is null after a failed sample, so that no program takes stale rows for current ones.
-pub fn sample(time: &str, view: &View, states: &MasterStates) -> Value {
+pub fn sample(time: &str, view: &Dashboard, states: &MasterStates) -> Value {
     let table = view.table.as_ref().filter(|_| view.fault.is_none());
     json!({
         "time": time,

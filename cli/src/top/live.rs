@@ -13,17 +13,17 @@ use tokio::time::{Instant, sleep};
 
 use super::sampler::Sampler;
 use super::screen::Screen;
-use super::view::{Health, View};
+use super::view::{Dashboard, Health};
 use crate::exit::Exit;
 use crate::signals::{Signals, take_default_action};
 
 /// The screen shows the sample's age in seconds.
-const REDRAW: Duration = Duration::from_secs(1);
+const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
 
 pub async fn show(
     redlock: &Redlock,
     sampler: Sampler<'_>,
-    view: View,
+    view: Dashboard,
     signals: Signals,
 ) -> Result<u8, Exit> {
     let interval = sampler.interval();
@@ -39,7 +39,7 @@ pub async fn show(
 }
 
 struct Live {
-    view: RefCell<View>,
+    view: RefCell<Dashboard>,
     changed: Notify,
 }
 
@@ -75,7 +75,7 @@ impl Live {
                 signal = signals.next() => signal,
                 quit = screen.until_quit() => return quit.map(|()| 0),
                 () = self.changed.notified() => continue,
-                () = sleep(REDRAW) => continue,
+                () = sleep(REDRAW_INTERVAL) => continue,
             };
             if signal == Signal::SIGWINCH {
                 continue;

@@ -20,9 +20,9 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use redquorum::Redlock;
 
-use self::history::Rules;
+use self::history::StatusRules;
 use self::sampler::Sampler;
-use self::view::{Health, View};
+use self::view::{Dashboard, Health};
 use crate::exit::Exit;
 use crate::output::{Output, json_line};
 use crate::settings::{self, Settings};
@@ -53,20 +53,21 @@ pub struct Top {
 
 impl Top {
     pub async fn run(&self, settings: &Settings, output: Output) -> Result<u8, Exit> {
-        // Before the library starts a thread.
+        // Block the signals before the library starts a thread, so that all threads inherit the
+        // mask.
         let signals = self.is_live(output).then(Signals::listen);
         let signals = signals.transpose().map_err(Exit::Output)?;
 
         let config = settings.config(output)?;
         let redlock = config.builder().build()?;
         let prefix = self.prefix.as_deref().unwrap_or_default();
-        let rules = Rules {
+        let rules = StatusRules {
             stuck_after: self.stuck_after,
             leaders: self.leader.clone(),
         };
         let sampler = Sampler::new(&redlock, prefix, self.interval, rules);
         let key_prefix = config.key_prefix.as_deref().unwrap_or_default();
-        let view = View::new(key_prefix, prefix, &self.leader);
+        let view = Dashboard::new(key_prefix, prefix, &self.leader);
         match signals {
             Some(signals) => live::show(&redlock, sampler, view, signals).await,
             None => self.print(&redlock, sampler, view, output).await,
@@ -83,7 +84,7 @@ impl Top {
         &self,
         redlock: &Redlock,
         mut sampler: Sampler<'_>,
-        mut view: View,
+        mut view: Dashboard,
         output: Output,
     ) -> Result<u8, Exit> {
         let mut last_error = None;

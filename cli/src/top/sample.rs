@@ -7,12 +7,12 @@ use tokio::time::Instant;
 
 use crate::once::label::untagged;
 
-/// A token without a label starts with so many digits, which are the same throughout a process.
-const PROCESS_DIGITS: usize = 12;
+/// The length of the client name with which an unlabelled token starts.
+const CLIENT_NAME_DIGITS: usize = 12;
 
 /// When a listing ran. Each lock was read at an unknown moment in between.
 #[derive(Clone, Copy)]
-pub struct Span {
+pub struct SampleSpan {
     pub start: Instant,
     pub end: Instant,
 }
@@ -50,7 +50,7 @@ impl From<&HolderInfo> for Holder {
         let name = match &holder.owner {
             Some(owner) => untagged(owner).to_owned(),
             None if holder.is_foreign() => "unknown".to_owned(),
-            None => format!("#{:.PROCESS_DIGITS$}", holder.token),
+            None => format!("#{:.CLIENT_NAME_DIGITS$}", holder.token),
         };
         Self {
             // The start of a minimum hold adds this suffix, and is no change of holder.

@@ -7,14 +7,14 @@ use redquorum::overview::Markers;
 use redquorum::{AdminError, Redlock};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::history::{History, Row, Rules};
-use super::sample::{Lock, Span};
+use super::history::{Row, SampleHistory, StatusRules};
+use super::sample::{Lock, SampleSpan};
 
 /// A pause is at least so many times as long as the listing before it.
-const PAUSE_PER_LISTING: u32 = 4;
+const PAUSE_TO_LISTING_RATIO: u32 = 4;
 
 /// If the process has not run for longer than this, it was suspended.
-const LONGEST_STEP: Duration = Duration::from_millis(500);
+const SUSPENSION_THRESHOLD: Duration = Duration::from_millis(500);
 
 /// What is known after a sample.
 pub struct Table {
@@ -27,17 +27,22 @@ pub struct Table {
 pub struct Sampler<'a> {
     redlock: &'a Redlock,
     prefix: &'a str,
-    pace: Pace,
-    history: History,
+    pace: ListingPacer,
+    history: SampleHistory,
 }
 
 impl<'a> Sampler<'a> {
-    pub fn new(redlock: &'a Redlock, prefix: &'a str, interval: Duration, rules: Rules) -> Self {
+    pub fn new(
+        redlock: &'a Redlock,
+        prefix: &'a str,
+        interval: Duration,
+        rules: StatusRules,
+    ) -> Self {
         Self {
             redlock,
             prefix,
-            pace: Pace::new(interval, rules.stuck_after),
-            history: History::new(rules),
+            pace: ListingPacer::new(interval, rules.stuck_after),
+            history: SampleHistory::new(rules),
         }
     }
 
@@ -59,7 +64,7 @@ impl<'a> Sampler<'a> {
         let end = Instant::now();
         let locks = locks.into_iter().map(Lock::from);
         Ok(Table {
-            rows: self.history.record(Span { start, end }, locks),
+            rows: self.history.record(SampleSpan { start, end }, locks),
             sampled_at: end,
             period: self.pace.period(),
         })
@@ -67,16 +72,17 @@ impl<'a> Sampler<'a> {
 }
 
 /// When the next listing may start.
-struct Pace {
+struct ListingPacer {
     interval: Duration,
-    /// One sample says nothing about stuck or hot locks, so the second is not put off for longer.
+    /// Caps the pause after the first sample, because it takes two samples to show stuck or hot
+    /// locks.
     longest_first_pause: Duration,
     last_end: Option<Instant>,
     last_duration: Duration,
     pause: Duration,
 }
 
-impl Pace {
+impl ListingPacer {
     fn new(interval: Duration, longest_first_pause: Duration) -> Self {
         Self {
             interval,
@@ -99,7 +105,7 @@ impl Pace {
 
     async fn measure<T>(&mut self, listing: impl Future<Output = T>) -> T {
         let (output, duration) = timed(listing).await;
-        let mut pause = duration * PAUSE_PER_LISTING;
+        let mut pause = duration * PAUSE_TO_LISTING_RATIO;
         if self.last_end.is_none() {
             pause = pause.min(self.longest_first_pause);
         }
@@ -110,14 +116,15 @@ impl Pace {
     }
 }
 
-/// Measures in steps, or an hour under Ctrl-Z would be followed by a pause of four.
+/// Measures how long the listing takes, leaving out suspensions of the process. Otherwise an hour
+/// under Ctrl-Z would be followed by a pause of four hours.
 async fn timed<T>(listing: impl Future<Output = T>) -> (T, Duration) {
     let mut listing = pin!(listing);
     let mut duration = Duration::ZERO;
     loop {
         let start = Instant::now();
-        let step = timeout(LONGEST_STEP / 5, &mut listing).await;
-        duration += start.elapsed().min(LONGEST_STEP);
+        let step = timeout(SUSPENSION_THRESHOLD / 5, &mut listing).await;
+        duration += start.elapsed().min(SUSPENSION_THRESHOLD);
         if let Ok(output) = step {
             return (output, duration);
         }
@@ -132,7 +139,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn listings_keep_the_interval_and_take_a_fifth_of_the_time_at_most() {
-        let mut pace = Pace::new(SECOND, 5 * SECOND);
+        let mut pace = ListingPacer::new(SECOND, 5 * SECOND);
         let origin = Instant::now();
         let mut starts = Vec::new();
         for millis in [10, 200, 300, 60_000, 10, 10] {
@@ -145,7 +152,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_the_second_listing_may_come_early() {
-        let mut pace = Pace::new(SECOND, 5 * SECOND);
+        let mut pace = ListingPacer::new(SECOND, 5 * SECOND);
         for period in [7, 10, 10] {
             pace.measure(sleep(2 * SECOND)).await;
             assert_eq!(pace.period(), period * SECOND);
@@ -154,7 +161,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_suspension_does_not_count_as_load() {
-        let mut pace = Pace::new(SECOND, 5 * SECOND);
+        let mut pace = ListingPacer::new(SECOND, 5 * SECOND);
         pace.measure(tokio::time::advance(3_600 * SECOND)).await;
         assert_eq!(pace.period(), Duration::from_millis(2_500));
     }

@@ -11,7 +11,7 @@ use rustix::termios::{
 };
 use tokio::time::sleep;
 
-use super::view::{Line, Size, Style};
+use super::view::{Size, Style, StyledLine};
 
 /// Switches to the alternate screen, hides the cursor, and turns line wrapping off.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l\x1b[?7l";
@@ -65,7 +65,7 @@ impl Screen {
     }
 
     /// Takes over the terminal and replaces all that it shows. In the background it does nothing.
-    pub fn draw(&mut self, lines: &[Line]) -> io::Result<()> {
+    pub fn draw(&mut self, lines: &[StyledLine]) -> io::Result<()> {
         if is_in_background() {
             return Ok(());
         }
@@ -77,7 +77,7 @@ impl Screen {
             frame += &format!("\x1b[{};1H{ERASE_LINE}", row + 1);
             match lines.get(row) {
                 Some(line) if self.has_colours => {
-                    frame.extend([sequence(line.style), &line.text, RESET_STYLE]);
+                    frame.extend([escape_sequence(line.style), &line.text, RESET_STYLE]);
                 }
                 Some(line) => frame += &line.text,
                 None => {}
@@ -142,11 +142,11 @@ fn write(text: &str) -> io::Result<()> {
     stdout.flush()
 }
 
-fn sequence(style: Style) -> &'static str {
+fn escape_sequence(style: Style) -> &'static str {
     match style {
         Style::Plain => "",
         Style::Titles => "\x1b[1m",
-        Style::Alarm => "\x1b[1;31m",
+        Style::Critical => "\x1b[1;31m",
         Style::Warning => "\x1b[33m",
         Style::Busy => "\x1b[36m",
         Style::Faint => "\x1b[2m",

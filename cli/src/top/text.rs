@@ -64,8 +64,8 @@ pub fn wrap(text: &str, width: usize, most_lines: usize) -> Vec<String> {
     lines
 }
 
-/// The length of the first characters that are sure to fit. One without a width of its own can
-/// widen its neighbour to an emoji, so it counts too.
+/// The length in bytes of the leading characters that fit in `width` columns. A zero-width
+/// character counts as one column, because it can widen its neighbour to an emoji.
 fn bytes_within(characters: impl Iterator<Item = char>, width: usize) -> usize {
     let mut used = 0;
     let fitting = characters.take_while(|character| {

@@ -1,4 +1,7 @@
 //! The command on real masters.
+//!
+//! Among other things, no job may outlive its lock. The forecast for markers is checked by
+//! restarting the servers.
 
 mod config;
 mod credentials;

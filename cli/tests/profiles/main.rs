@@ -1,4 +1,8 @@
-//! On the servers that people rent, each feature works or fails at once with its remedy, and `status` says which.
+//! On the servers that people rent, each feature works or fails at once with its remedy, and
+//! `status` says which.
+//!
+//! The servers are imitations of those in `docs/servers.md`. `messages.rs` compares real messages
+//! with `docs/troubleshooting.md`.
 
 mod faults;
 mod feature;
@@ -19,7 +23,8 @@ use crate::feature::Feature;
 use crate::profile::{Profile, Rented};
 use crate::site::Site;
 
-/// Compares the table, the prediction of `status` and what happens. Then follows the advice of `status`.
+/// Compares the table, the prediction of `status` and what happens. Then follows the advice of
+/// `status`.
 async fn check(profile: Profile, mut site: Site) {
     let failures = site.failures().await;
     let failed = BTreeSet::from_iter(failures.keys().copied());
@@ -90,7 +95,8 @@ profiles! {
     an_unknown_authority: Profile::UNKNOWN_AUTHORITY;
 }
 
-/// `status` may be too careful here, because a lock that can't be extended still works for a moment.
+/// `status` may be too careful here, because a lock that can't be extended still works for a
+/// moment.
 #[tokio::test]
 async fn whichever_permission_is_missing_status_names_all_that_fails() {
     let documented = include_str!("../../../docs/permissions.md").lines();

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+use crate::error::report::RoundReport;
 use crate::format::value::Value;
-use crate::report::RoundReport;
 
 /// A lock or semaphore in use; see [`Redlock::list`](crate::Redlock::list).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,8 +19,8 @@ pub struct LockInfo {
     pub kind: LockKind,
     /// Its holders: one for each share, or for each permit in use.
     pub holders: Vec<HolderInfo>,
-    /// The number of processes in its queue. The tasks of one process count once, and waiters that only poll
-    /// are not counted.
+    /// The number of processes in its queue. The tasks of one process count once, and waiters that
+    /// only poll are not counted.
     pub waiters: usize,
 }
 
@@ -54,7 +54,8 @@ pub struct HolderInfo {
 }
 
 impl HolderInfo {
-    /// Whether the token is a bare UUID. The first release wrote those, but so do applications, so don't display it.
+    /// Whether the token is a bare UUID. The first release wrote those, but so do applications, so
+    /// don't display it.
     pub fn is_foreign(&self) -> bool {
         Value::is_foreign(&self.token)
     }
@@ -70,8 +71,8 @@ pub enum HolderState {
     MinHold,
     /// It was detached, and its ticket has not been resumed yet.
     Detached,
-    /// It is on too few masters to be a lock, but together with other keys it keeps the lock from being free. An attempt is
-    /// under way, or its client died.
+    /// It is on too few masters to be a lock, but together with other keys it keeps the lock from
+    /// being free. An attempt is under way, or its client died.
     Leftover,
 }
 

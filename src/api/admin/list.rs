@@ -3,21 +3,23 @@
 use tokio::runtime::Handle;
 
 use super::overview::{Markers, Overview, Progress};
-use super::reader::Reader;
+use super::reader::LockLister;
 use super::scan::Search;
 use super::{AdminError, LockInfo};
 use crate::api::redlock::Redlock;
-use crate::format::{key, permits};
+use crate::format::{key, marker, permits};
 
 impl Redlock {
-    /// Lists the locks whose names start with `prefix`, sorted by name; `""` lists all. Permits and the
-    /// [markers](Self::markers) of jobs match by the name of their semaphore or job.
+    /// Lists the locks whose names start with `prefix`, sorted by name; `""` lists all. Permits and
+    /// the [markers](Self::markers) of jobs match by the name of their semaphore or job.
     ///
-    /// It runs `SCAN` under the [key prefix](crate::Builder::key_prefix) on each master, so it needs the
-    /// permission `+scan`, and its time grows with the size of the database. Only keys that expire and hold a
-    /// token of this library are shown. For a lock of another library, use [`inspect`](Self::inspect).
+    /// It runs `SCAN` under the [key prefix](crate::Builder::key_prefix) on each master, so it
+    /// needs the permission `+scan`, and its time grows with the size of the database. Only keys
+    /// that expire and hold a token of this library are shown. For a lock of another library, use
+    /// [`inspect`](Self::inspect).
     ///
-    /// The result is for people, and is no snapshot: a lock that changes hands during the call may be missing.
+    /// The result is for people, and is no snapshot: a lock that changes hands during the call may
+    /// be missing.
     ///
     /// # Errors
     ///
@@ -49,40 +51,42 @@ impl Redlock {
             Some((semaphore, _)) => semaphore.starts_with(prefix),
             None => {
                 name.starts_with(prefix)
-                    || key::job_of(name).is_some_and(|job| job.starts_with(prefix))
+                    || marker::job_of(name).is_some_and(|job| job.starts_with(prefix))
             }
         };
         let masters = self.coordinator.masters(&Handle::current());
         let search = Search {
-            stem: &[],
+            name_prefix: &[],
             filter: &matches,
             markers,
         };
-        let mut reader = Reader::new(&masters).with_progress(&on_progress);
+        let mut reader = LockLister::new(&masters).with_progress(&on_progress);
         reader.list(search).await
     }
 
-    /// The markers that [`once`](crate::Request::once) and `once_every` have left for this job: one for each run that is remembered.
+    /// The markers that [`once`](crate::Request::once) and `once_every` have left for this job: one
+    /// for each run that is remembered.
     ///
     /// # Errors
     ///
     /// As for [`list`](Self::list), which also describes permissions, panics and cancel safety.
     pub async fn markers(&self, job: impl AsRef<[u8]>) -> Result<Vec<LockInfo>, AdminError> {
-        let stem = key::marker_stem(job.as_ref());
+        let name_prefix = marker::common_prefix(job.as_ref());
         // Another job's name may start with the stem too.
-        let is_own =
-            |name: &[u8]| key::job_of(name).is_some_and(|job| key::marker_stem(job) == stem);
+        let is_own = |name: &[u8]| {
+            marker::job_of(name).is_some_and(|job| marker::common_prefix(job) == name_prefix)
+        };
         let masters = self.coordinator.masters(&Handle::current());
         let search = Search {
-            stem: &stem,
+            name_prefix: &name_prefix,
             filter: &is_own,
             markers: Markers::Listed,
         };
-        Ok(Reader::new(&masters).list(search).await?.locks)
+        Ok(LockLister::new(&masters).list(search).await?.locks)
     }
 
-    /// Like [`list`](Self::list) for one exact name, and without `SCAN`. The result is empty if the name is free.
-    /// It has two entries if a lock and a semaphore have the same name.
+    /// Like [`list`](Self::list) for one exact name, and without `SCAN`. The result is empty if the
+    /// name is free. It has two entries if a lock and a semaphore have the same name.
     ///
     /// # Errors
     ///
@@ -90,20 +94,22 @@ impl Redlock {
     pub async fn find(&self, resource: impl AsRef<[u8]>) -> Result<Vec<LockInfo>, AdminError> {
         let resource = resource.as_ref();
         let semaphore = permits::semaphore(resource);
-        let names = (0..permits::MOST).map(|number| permits::permit(&semaphore, number as u16));
+        let names =
+            (0..permits::MAX_PERMITS).map(|number| permits::permit(&semaphore, number as u16));
         let keys: Vec<_> = names
             .chain([resource.into()])
             .map(|name| self.coordinator.key(&name))
             .collect();
         let masters = self.coordinator.masters(&Handle::current());
-        Reader::new(&masters).locks(&keys).await
+        LockLister::new(&masters).locks(&keys).await
     }
 
-    /// For the polls of the `redquorum` command: like `find`, but reads one key, and none of the 1 024 that a semaphore may have.
+    /// For the polls of the `redquorum` command: like `find`, but reads one key, and none of the
+    /// 1 024 that a semaphore may have.
     #[doc(hidden)]
     pub async fn find_without_permits(&self, resource: &[u8]) -> Result<Vec<LockInfo>, AdminError> {
         let masters = self.coordinator.masters(&Handle::current());
         let key = self.coordinator.key(&resource.into());
-        Reader::new(&masters).locks(&[key]).await
+        LockLister::new(&masters).locks(&[key]).await
     }
 }

@@ -2,11 +2,11 @@
 //! part of the stable API.
 
 use super::LockInfo;
-use crate::format::key;
+use crate::format::marker;
 
 /// Whether this is the name of a run's marker.
 pub fn is_marker(resource: &[u8]) -> bool {
-    key::job_of(resource).is_some()
+    marker::job_of(resource).is_some()
 }
 
 /// What a listing does with the markers of runs.

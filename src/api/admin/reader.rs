@@ -8,18 +8,18 @@ use std::sync::atomic::AtomicUsize;
 use futures::future::join_all;
 
 use super::overview::{JobMarkers, Overview, Progress};
-use super::scan::{Found, Scan, Search};
+use super::scan::{FoundKeys, Scan, Search};
 use super::{AdminError, HolderInfo, HolderState, LockInfo, LockKind};
 use crate::coordinator::Masters;
 use crate::core::{MasterSet, Vote};
-use crate::format::token::ProcessName;
-use crate::format::value::{State, Value};
-use crate::format::{key, permits};
+use crate::error::report::{MasterReport, RoundReport};
+use crate::format::token::ClientName;
+use crate::format::value::{Value, ValueState};
+use crate::format::{key, marker, permits};
 use crate::master::Fault;
 use crate::master::read::{Content, Query};
-use crate::report::{MasterReport, RoundReport};
 use crate::round::read::{Copies, Reading, Verdict, View};
-use crate::timing::PAGE_TIMEOUT;
+use crate::settings::timing::ADMIN_COMMAND_TIMEOUT;
 
 /// Keys that are read at a time in the second pass.
 const BATCH: usize = 512;
@@ -30,13 +30,13 @@ pub(super) type OnProgress<'a> = &'a (dyn Fn(Progress) + Sync);
 type Queues = BTreeMap<Arc<[u8]>, BTreeSet<String>>;
 
 /// Reads from the masters. A master that fails is not asked again.
-pub(super) struct Reader<'a> {
+pub(super) struct LockLister<'a> {
     masters: &'a Masters,
     faults: BTreeMap<usize, Fault>,
     on_progress: OnProgress<'a>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> LockLister<'a> {
     pub(super) fn new(masters: &'a Masters) -> Self {
         Self {
             masters,
@@ -61,11 +61,11 @@ impl<'a> Reader<'a> {
         let found = self.scan(search).await?;
         let locks = self.locks(&found.to_read).await?;
         let markers = found.to_count.iter().map(|key| self.name(key));
-        let jobs = JobMarkers::count(markers.filter_map(key::job_of).collect());
+        let jobs = JobMarkers::count(markers.filter_map(marker::job_of).collect());
         Ok(Overview { locks, jobs })
     }
 
-    async fn scan(&mut self, search: Search<'_>) -> Result<Found, AdminError> {
+    async fn scan(&mut self, search: Search<'_>) -> Result<FoundKeys, AdminError> {
         let scan = Scan {
             search,
             key_prefix: &self.masters.settings.key_prefix,
@@ -81,7 +81,7 @@ impl<'a> Reader<'a> {
             }
         }
         self.require_quorum()?;
-        Ok(Found::merge(complete))
+        Ok(FoundKeys::merge(complete))
     }
 
     pub(super) async fn locks(&mut self, keys: &[Arc<[u8]>]) -> Result<Vec<LockInfo>, AdminError> {
@@ -126,7 +126,8 @@ impl<'a> Reader<'a> {
         Ok(locks.collect())
     }
 
-    /// The holder with this token, if the token may be on a quorum or keeps others from getting one.
+    /// The holder with this token, if the token may be on a quorum or keeps others from getting
+    /// one.
     fn holder(
         &self,
         key: &Arc<[u8]>,
@@ -134,16 +135,18 @@ impl<'a> Reader<'a> {
         view: &View<'_>,
         copies: &Copies<'_>,
     ) -> Option<HolderInfo> {
-        // A bare UUID on one server may be application data, such as a session id. The same UUID on independent masters is a lock.
+        // A bare UUID on one server may be application data, such as a session id. The same UUID on
+        // independent masters is a lock.
         let value = Value::parse(copies.token)
-            .filter(|value| !value.is_ambiguous() || copies.count() > 1)?;
-        // Masters that did not answer may have the token too. One copy of a committed marker counts (S25).
+            .filter(|value| !value.is_bare_uuid() || copies.count() > 1)?;
+        // Assume that masters which did not answer have the token too. A committed marker needs no
+        // quorum: one copy proves the run (S25).
         let counts = copies.has_quorum(self.faults.len())
-            || value.state == State::MinHold && key::job_of(self.name(key)).is_some();
+            || value.state == ValueState::MinHold && marker::job_of(self.name(key)).is_some();
         let state = match (counts, value.state) {
-            (true, State::Held) => HolderState::Held,
-            (true, State::MinHold) => HolderState::MinHold,
-            (true, State::Detached) => HolderState::Detached,
+            (true, ValueState::Held) => HolderState::Held,
+            (true, ValueState::MinHold) => HolderState::MinHold,
+            (true, ValueState::Detached) => HolderState::Detached,
             (false, _) if view.verdict() == Verdict::Unclear => HolderState::Leftover,
             (false, _) => return None,
         };
@@ -161,7 +164,8 @@ impl<'a> Reader<'a> {
         let mut queues = Queues::new();
         for batch in keys.chunks(BATCH) {
             // Permanent faults are ignored: if an ACL forbids the queues, they are empty.
-            let mut reading = Reading::new(self.masters, self.working(), query(batch, true));
+            let mut reading =
+                Reading::new(self.masters, self.working_masters(), query(batch, true));
             reading.until(|_| false).await;
             let faults = reading.faults.drain(..);
             self.faults
@@ -185,13 +189,13 @@ impl<'a> Reader<'a> {
     where
         'a: 'k,
     {
-        let mut reading = Reading::new(self.masters, self.working(), query(keys, true));
+        let mut reading = Reading::new(self.masters, self.working_masters(), query(keys, true));
         reading.until(|_| false).await;
         self.faults.extend(reading.faults.drain(..));
         self.require_quorum().map(|()| reading)
     }
 
-    fn working(&self) -> MasterSet {
+    fn working_masters(&self) -> MasterSet {
         self.masters
             .select(|master| !self.faults.contains_key(&master))
     }
@@ -210,7 +214,8 @@ impl<'a> Reader<'a> {
                 fault: fault.cloned(),
             }
         });
-        let (needed, report) = (quorum.needed(), RoundReport::new(reports.collect()));
+        let needed = quorum.needed();
+        let report = RoundReport::new(reports.collect());
         Err(AdminError { needed, report })
     }
 }
@@ -221,31 +226,31 @@ pub(super) fn query(keys: &[Arc<[u8]>], all_members: bool) -> Query<'_> {
         keys,
         all_members,
         voting_on: None,
-        timeout: PAGE_TIMEOUT,
+        timeout: ADMIN_COMMAND_TIMEOUT,
     }
 }
 
 fn queue_key(holder: &HolderInfo) -> Arc<[u8]> {
-    match permits::of(&holder.key) {
+    match permits::parse_key(&holder.key) {
         Some((semaphore, _)) => key::queue(&semaphore).into(),
         None => key::queue(&holder.key).into(),
     }
 }
 
-/// Counts the processes in the queues. A process stays in a lock's queue until it releases, so holders are subtracted, except
-/// those of permits.
+/// Counts the processes in the queues. A process stays in a lock's queue until it releases, so
+/// holders are subtracted, except those of permits.
 fn count_waiters(holders: &[HolderInfo], queues: &Queues) -> usize {
     let keys: BTreeSet<_> = holders.iter().map(queue_key).collect();
     let channels = keys.iter().filter_map(|key| queues.get(key)).flatten();
     let mut processes: BTreeSet<&str> = channels
-        .filter_map(|channel| ProcessName::of_channel(channel))
+        .filter_map(|channel| ClientName::of_channel(channel))
         .collect();
     let values = holders
         .iter()
         .filter(|holder| holder.permit.is_none())
         .filter_map(|holder| Value::parse(&holder.token));
-    for process in values.filter_map(|value| value.process) {
-        processes.remove(process);
+    for client_name in values.filter_map(|value| value.client_name) {
+        processes.remove(client_name);
     }
     processes.len()
 }

@@ -7,16 +7,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::overview::{Markers, Progress};
 use super::reader::{OnProgress, query};
 use crate::core::is_helper_key;
-use crate::format::key;
-use crate::format::value::{State, Value};
+use crate::format::marker;
+use crate::format::value::{Value, ValueState};
 use crate::master::read::{Content, KEYS_PER_SCAN};
 use crate::master::{Fault, Master};
 
 /// Which names a listing covers.
 pub(super) struct Search<'a> {
-    /// What all of them start with. The masters check this.
-    pub(super) stem: &'a [u8],
-    /// Applied before any value is read.
+    /// The prefix of all wanted names. The masters match it during `SCAN`.
+    pub(super) name_prefix: &'a [u8],
+    /// Selects keys by name, before any value is read.
     pub(super) filter: &'a (dyn Fn(&[u8]) -> bool + Sync),
     pub(super) markers: Markers,
 }
@@ -32,13 +32,14 @@ pub(super) struct Scan<'a> {
 /// Keys that were found. They repeat, because masters have the same keys and `SCAN` may return one
 /// twice.
 #[derive(Default)]
-pub(super) struct Found {
-    /// For the second pass.
+pub(super) struct FoundKeys {
+    /// The keys that the second pass reads from all masters.
     pub(super) to_read: Vec<Arc<[u8]>>,
+    /// The markers that are counted instead of listed.
     pub(super) to_count: Vec<Arc<[u8]>>,
 }
 
-impl Found {
+impl FoundKeys {
     /// The keys of all masters, each once.
     pub(super) fn merge(scans: Vec<Self>) -> Self {
         let mut to_read = HashSet::new();
@@ -58,9 +59,9 @@ impl Found {
 }
 
 impl Scan<'_> {
-    pub(super) async fn run(&self, master: &dyn Master) -> Result<Found, Fault> {
-        let prefix = [self.key_prefix, self.search.stem].concat();
-        let mut found = Found::default();
+    pub(super) async fn run(&self, master: &dyn Master) -> Result<FoundKeys, Fault> {
+        let prefix = [self.key_prefix, self.search.name_prefix].concat();
+        let mut found = FoundKeys::default();
         let mut cursor = 0;
         loop {
             let page = master.scan(&prefix, cursor).await?;
@@ -68,7 +69,7 @@ impl Scan<'_> {
             let contents = master.read(query(&undecided, false)).await?;
             for (key, content) in undecided.into_iter().zip(contents) {
                 match state(&content) {
-                    Some(State::MinHold) if self.is_marker(&key) => found.to_count.push(key),
+                    Some(ValueState::MinHold) if self.is_marker(&key) => found.to_count.push(key),
                     Some(_) => found.to_read.push(key),
                     None => {}
                 }
@@ -83,8 +84,9 @@ impl Scan<'_> {
         }
     }
 
-    /// Adds the keys to `found` whose names say enough. Returns those whose values must decide.
-    fn classify_by_name(&self, keys: Vec<Arc<[u8]>>, found: &mut Found) -> Vec<Arc<[u8]>> {
+    /// Adds to `found` the keys that can be classified by name alone. Returns the other wanted
+    /// keys, whose values must be read.
+    fn classify_by_name(&self, keys: Vec<Arc<[u8]>>, found: &mut FoundKeys) -> Vec<Arc<[u8]>> {
         let is_wanted = |key: &[u8]| !is_helper_key(key) && (self.search.filter)(self.name(key));
         let mut undecided = Vec::new();
         for key in keys.into_iter().filter(|key| is_wanted(key)) {
@@ -98,7 +100,7 @@ impl Scan<'_> {
     }
 
     fn is_marker(&self, key: &[u8]) -> bool {
-        key::job_of(self.name(key)).is_some()
+        marker::job_of(self.name(key)).is_some()
     }
 
     fn name<'k>(&self, key: &'k [u8]) -> &'k [u8] {
@@ -107,10 +109,10 @@ impl Scan<'_> {
 }
 
 /// `None` unless the key holds a token of this library.
-fn state(content: &Content) -> Option<State> {
+fn state(content: &Content) -> Option<ValueState> {
     match content {
         Content::Exclusive(share) => Value::parse(&share.token).map(|value| value.state),
-        Content::Shared(_) => Some(State::Held),
+        Content::Shared(_) => Some(ValueState::Held),
         Content::Free | Content::Data | Content::Queue(_) => None,
     }
 }
@@ -122,7 +124,7 @@ mod tests {
     #[test]
     fn a_key_that_one_master_returns_twice_is_found_once() {
         let keys = |names: &str| Vec::from_iter(names.bytes().map(|name| Arc::from([name])));
-        let found = Found::merge(vec![Found {
+        let found = FoundKeys::merge(vec![FoundKeys {
             to_read: keys("bmab"),
             to_count: keys("mm"),
         }]);

@@ -10,29 +10,33 @@ use crate::api::redlock::Redlock;
 use crate::coordinator::Masters;
 use crate::core::Ttl;
 use crate::error::as_text;
-use crate::format::key;
+use crate::format::marker;
 use crate::format::swap::{Swap, TicketId};
-use crate::format::token::{ProcessName, Token};
+use crate::format::token::{ClientName, Token};
 use crate::master::{Action, Command};
 use crate::round::replies::Replies;
-use crate::timing::{PAGE_TIMEOUT, SHORT_TIMEOUT};
+use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, SHORT_TIMEOUT};
 
 impl Redlock {
-    /// Frees a lock by force. To release a lock that you hold, call [`Guard::release`](crate::Guard::release) instead.
+    /// Frees a lock by force. To release a lock that you hold, call
+    /// [`Guard::release`](crate::Guard::release) instead.
     ///
-    /// Removes the holders that [`list`](Self::list) or [`find`](Self::find) showed, and wakes the next waiter.
-    /// Returns how many were still there. Whoever has acquired the lock since then keeps it. To free a single
-    /// share or permit, remove the others from [`holders`](LockInfo::holders) first.
+    /// Removes the holders that [`list`](Self::list) or [`find`](Self::find) showed, and wakes the
+    /// next waiter. Returns how many were still there. Whoever has acquired the lock since then
+    /// keeps it. To free a single share or permit, remove the others from
+    /// [`holders`](LockInfo::holders) first.
     ///
-    /// **This breaks mutual exclusion if the holder is still working.** Its guard stays valid until it notices
-    /// the [loss](crate::Guard::lost). Stop the holder first.
+    /// **This breaks mutual exclusion if the holder is still working.** Its guard stays valid until
+    /// it notices the [loss](crate::Guard::lost). Stop the holder first.
     ///
-    /// A master that can't be reached keeps its key until that expires. A holder that still runs may then repair its lock,
-    /// and a [marker](Self::markers) counts again when that master returns.
+    /// A master that can't be reached keeps its key until that expires. A holder that still runs
+    /// may then repair its lock, and a [marker](Self::markers) counts again when that master
+    /// returns.
     ///
     /// # Errors
     ///
-    /// [`AdminError`] if no quorum answers within two seconds, or four for a marker. It is safe to call again.
+    /// [`AdminError`] if no quorum answers within two seconds, or four for a marker. It is safe to
+    /// call again.
     ///
     /// # Panics
     ///
@@ -60,23 +64,27 @@ async fn remove(
 ) -> Result<bool, AdminError> {
     let token = Token::stored(&holder.token, lock.kind == LockKind::Shared);
     let command = |action, token| Command::new(action, holder.key.clone(), token);
-    // A release takes its sender out of the queue. Under a fresh name, a waiter in this process keeps its place.
-    let release = |token| command(Action::ReleaseAndWake(ProcessName::fresh()), token);
-    let (mut was_held, resource) = (false, as_text(&lock.resource));
-    let replies = if holder.state == HolderState::MinHold && key::job_of(&lock.resource).is_some() {
-        // A request restores a missing marker from another master's copy (S25). So replace all copies before deleting any.
-        let stand_in = TicketId::random();
-        let ttl = Ttl::new(2 * PAGE_TIMEOUT).expect("a valid TTL");
-        let swap = command(Action::Swap(ttl, Swap::Detach(stand_in)), token.clone());
-        was_held = !send(masters, &swap).await.agreed().is_empty();
-        let releases = [release(token), release(stand_in.token())];
-        let (missed, replies) =
-            tokio::join!(send(masters, &releases[0]), send(masters, &releases[1]));
-        was_held |= !missed.agreed().is_empty();
-        replies
-    } else {
-        send(masters, &release(token)).await
-    };
+    // A release takes its sender out of the queue. Under a fresh name, a waiter in this process
+    // keeps its place.
+    let release = |token| command(Action::ReleaseAndWake(ClientName::fresh()), token);
+    let mut was_held = false;
+    let resource = as_text(&lock.resource);
+    let replies =
+        if holder.state == HolderState::MinHold && marker::job_of(&lock.resource).is_some() {
+            // A request restores a missing marker from another master's copy (S25). So replace all
+            // copies before deleting any.
+            let stand_in = TicketId::random();
+            let ttl = Ttl::new(2 * ADMIN_COMMAND_TIMEOUT).expect("a valid TTL");
+            let swap = command(Action::Swap(ttl, Swap::Detach(stand_in)), token.clone());
+            was_held = !send(masters, &swap).await.agreed().is_empty();
+            let releases = [release(token), release(stand_in.token())];
+            let (missed, replies) =
+                tokio::join!(send(masters, &releases[0]), send(masters, &releases[1]));
+            was_held |= !missed.agreed().is_empty();
+            replies
+        } else {
+            send(masters, &release(token)).await
+        };
     was_held |= !replies.agreed().is_empty();
     if was_held {
         tracing::warn!(resource, token = holder.token, "a lock was freed by force");
@@ -97,7 +105,9 @@ async fn send(masters: &Arc<Masters>, command: &Arc<Command>) -> Replies {
     // Masters that are known to be down get the full timeout only if a quorum needs them.
     let are_needed = masters.settings.quorum.is_blocked_by(skipped.len());
     let is_awaited = |master| are_needed || !skipped.contains(master);
-    replies.await_replies(PAGE_TIMEOUT, is_awaited).await;
+    replies
+        .await_replies(ADMIN_COMMAND_TIMEOUT, is_awaited)
+        .await;
     replies.settle_within(SHORT_TIMEOUT).await;
     replies
 }

@@ -5,20 +5,21 @@ use std::time::Duration;
 
 use super::{Builder, ConfigError};
 use crate::api::redlock::Redlock;
-use crate::api::source::{Source, check_distinct, clock_for, name_apart};
+use crate::api::source::{MasterSource, check_distinct, clock_for, disambiguate_sentinel_groups};
 use crate::core::{Drift, Quorum, Ttl};
 use crate::error::as_text;
-use crate::master::{Eligibility, Network, Timeouts};
+use crate::master::{ConnectionTimeouts, Eligibility, Network};
 use crate::settings::LongestOverlap;
-use crate::timing::{DEFAULT_TTL, FOR_EVER, LEAST_TIMEOUT};
+use crate::settings::timing::{DEFAULT_TTL, FOR_EVER, SHORTEST_ALLOWED_TIMEOUT};
 
 /// The maximum length of an owner label in bytes. The label is sent with each command.
 const LONGEST_OWNER: usize = 64;
 
 impl Builder {
-    /// Checks the configuration and the files that it names. It opens no connection, so it succeeds even if all masters are down;
-    /// the first request finds that out. Needs no runtime. With the feature `metrics`, the first
-    /// call starts the thread that [updates gauges](crate::guide::monitoring#metrics-and-traces).
+    /// Checks the configuration and the files that it names. It opens no connection, so it succeeds
+    /// even if all masters are down; the first request finds that out. Needs no runtime. With the
+    /// feature `metrics`, the first call starts the thread that updates the
+    /// [gauges](crate::guide::monitoring#metrics-and-traces).
     ///
     /// # Errors
     ///
@@ -32,7 +33,7 @@ impl Builder {
         check_timeout("connect", self.connect_timeout)?;
         check_owner(settings.owner.as_deref())?;
         let mut sources = self.sources.into_iter().collect::<Result<Vec<_>, _>>()?;
-        name_apart(&mut sources)?;
+        disambiguate_sentinel_groups(&mut sources)?;
         check_distinct(&sources)?;
         settings.quorum = match self.quorum {
             Some(needed) => Quorum::new(sources.len(), needed)?,
@@ -45,11 +46,12 @@ impl Builder {
             return Err(ConfigError::MaxPause);
         }
         settings.terms(settings.ttl)?;
-        if !self.tls.is_empty() && !sources.iter().any(Source::uses_tls) {
+        if !self.tls.is_empty() && !sources.iter().any(MasterSource::uses_tls) {
             return Err(ConfigError::TlsUnused);
         }
         let clock = clock_for(&sources)?;
-        // Clones of this builder share the value but may have other masters, so start with a new one.
+        // Clones of this builder share the value but may have other masters, so start with a new
+        // one.
         settings.longest_overlap = LongestOverlap::default();
         let eligibility = Eligibility {
             longest_overlap: settings.longest_overlap.clone(),
@@ -57,13 +59,13 @@ impl Builder {
             quarantine: settings.quarantine(),
             voters: Arc::default(),
             is_quarantine_logged: Arc::default(),
-            observer: settings.observer,
+            on_warning: self.observer.warning_callback(),
             drift: settings.drift,
             key_prefix: settings.key_prefix.as_slice().into(),
         };
-        let timeouts = Timeouts {
-            command: settings.short_timeout(),
-            verdict: settings.verdict_timeout(DEFAULT_TTL),
+        let timeouts = ConnectionTimeouts {
+            short: settings.short_timeout(),
+            long: settings.long_timeout(DEFAULT_TTL),
             connect: self.connect_timeout.min(FOR_EVER),
         };
         let mut network = Network::new(timeouts, self.credentials, self.tls).map_err(|error| {
@@ -72,21 +74,21 @@ impl Builder {
                 reason: error.reason,
             }
         })?;
-        let open = |(master, source): (usize, Source)| {
+        let open = |(master, source): (usize, MasterSource)| {
             let address = source.address().clone();
             (address, source.opener(master, &mut network, &eligibility))
         };
         let sources = sources.into_iter().enumerate().map(open).collect();
-        Ok(Redlock::assemble(sources, settings, clock))
+        Ok(Redlock::assemble(sources, settings, self.observer, clock))
     }
 }
 
 fn check_timeout(of: &'static str, timeout: Duration) -> Result<(), ConfigError> {
-    if timeout < LEAST_TIMEOUT {
+    if timeout < SHORTEST_ALLOWED_TIMEOUT {
         return Err(ConfigError::TimeoutTooShort {
             of,
             timeout,
-            least: LEAST_TIMEOUT,
+            least: SHORTEST_ALLOWED_TIMEOUT,
         });
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! The builder's options that add masters.
 
 use super::{Builder, ConfigError};
-use crate::api::source::Source;
+use crate::api::source::MasterSource;
 use crate::core::Quorum;
 use crate::master::{RedisClient, Route};
 
@@ -14,21 +14,37 @@ impl Builder {
     ///
     /// URLs that don't parse, and servers given twice, are reported by
     /// [`build`](Self::build).
+    ///
+    /// The default port is 6379, the default database is 0, and `valkey://` is the same as
+    /// `redis://`. A trailing separator is ignored. Any other empty entry is refused, because
+    /// clients with different masters may not exclude each other. `?db=` (except for a socket),
+    /// `?ssl=`, `?password=` and several hosts in one URL are refused too. Other unknown parameters
+    /// are ignored with a warning.
+    ///
+    /// The client retries a failed connection at least every half second, also if its password was
+    /// refused. It follows an address that moves when the connection breaks or hangs, or the server
+    /// becomes a replica. While the server refuses writes, the client opens another connection up
+    /// to once a second, to see whether the address has moved.
     pub fn masters<U: AsRef<str>>(self, urls: impl IntoIterator<Item = U>) -> Self {
         Route::split(urls).into_iter().fold(self, |builder, url| {
             let source = Route::parse(url.as_ref());
-            builder.source(source.map(Source::Redis).map_err(ConfigError::from))
+            builder.add_source(source.map(MasterSource::Redis).map_err(ConfigError::from))
         })
     }
 
-    /// Adds one master: the primary of a group of servers behind Sentinel. `master` is its URL with the name of the
-    /// group in the place of the host, `redis://user:password@mymaster`. List all sentinels if you can. One is enough:
-    /// the client learns the others from it, and ignores it while it is cut off from them.
+    /// Adds one master: the primary of a group of servers behind Sentinel. `master` is its URL with
+    /// the name of the group in the place of the host, `redis://user:password@mymaster`. List all
+    /// sentinels if you can. One is enough: the client learns the others from it, and ignores it
+    /// while it is cut off from them.
     ///
     /// Independent groups may have the same name. Reports then add a sentinel's address to it.
     ///
-    /// After a failover, the new primary has no vote for the [quarantine](Self::restart_quarantine) and ten seconds
-    /// more, unless it has provably lost nothing. So a group alone grants no locks for that time. Held locks [survive it](Self::survive_failover).
+    /// After a failover, the new primary has no vote for the [quarantine](Self::restart_quarantine)
+    /// and ten seconds more, unless it has provably lost nothing. So a group alone grants no locks
+    /// for that time. Held locks [survive it](Self::survive_failover).
+    ///
+    /// The client asks the sentinels every second, and uses the same login for those that it
+    /// learns.
     ///
     /// ```
     /// use redquorum::Redlock;
@@ -45,14 +61,16 @@ impl Builder {
         let sentinels = Route::split(sentinels);
         let sentinels = sentinels.iter().map(AsRef::as_ref);
         let source = Route::of_sentinels(master.as_ref(), sentinels);
-        self.source(source.map(Source::Redis).map_err(ConfigError::from))
+        self.add_source(source.map(MasterSource::Redis).map_err(ConfigError::from))
     }
 
-    /// Adds a Redis Cluster that counts as `masters` masters, usually three. Some of its nodes are enough. All clients must name the
-    /// same number of masters. [`build`](Self::build) fails if the URLs name different databases.
+    /// Adds a Redis Cluster that counts as `masters` masters, usually three. Some of its nodes are
+    /// enough. All clients must name the same number of masters. [`build`](Self::build) fails if
+    /// the URLs name different databases.
     ///
-    /// Each master is a fixed slot, and a lock has a key in each. That is safe with any number of shards. If the slots are
-    /// on different shards, locks are granted while one fails over; otherwise [`Redlock::masters`](crate::Redlock::masters) names the slots to move.
+    /// Each master is a fixed slot, and a lock has a key in each. That is safe with any number of
+    /// shards. If the slots are on different shards, locks are granted while one fails over;
+    /// otherwise [`Redlock::masters`](crate::Redlock::masters) names the slots to move.
     ///
     /// ```
     /// use redquorum::Redlock;
@@ -68,14 +86,14 @@ impl Builder {
         masters: usize,
     ) -> Self {
         if let Err(too_many) = Quorum::majority(masters.max(1)) {
-            return self.source(Err(too_many.into()));
+            return self.add_source(Err(too_many.into()));
         }
         let nodes = Route::split(nodes);
         match Route::of_cluster(nodes.iter().map(AsRef::as_ref), masters) {
             Ok(sources) => sources.into_iter().fold(self, |builder, source| {
-                builder.source(Ok(Source::Redis(source)))
+                builder.add_source(Ok(MasterSource::Redis(source)))
             }),
-            Err(invalid) => self.source(Err(invalid.into())),
+            Err(invalid) => self.add_source(Err(invalid.into())),
         }
     }
 
@@ -86,7 +104,7 @@ impl Builder {
     #[doc(alias = "from_clients")]
     pub fn redis_clients(self, clients: impl IntoIterator<Item = RedisClient>) -> Self {
         clients.into_iter().fold(self, |builder, client| {
-            builder.source(Ok(Source::Redis(Route::new(client))))
+            builder.add_source(Ok(MasterSource::Redis(Route::new(client))))
         })
     }
 
@@ -98,7 +116,7 @@ impl Builder {
         masters: impl IntoIterator<Item = &'a crate::MemoryMaster>,
     ) -> Self {
         masters.into_iter().fold(self, |builder, master| {
-            builder.source(Ok(Source::Memory(master.clone())))
+            builder.add_source(Ok(MasterSource::Memory(master.clone())))
         })
     }
 
@@ -113,8 +131,8 @@ impl Builder {
     ) -> Self {
         urls.into_iter().fold(self, |builder, url| {
             let source = Route::parse(url.as_ref());
-            let source = source.map(|source| Source::Redis(source.over(connector.clone())));
-            builder.source(source.map_err(ConfigError::from))
+            let source = source.map(|source| MasterSource::Redis(source.over(connector.clone())));
+            builder.add_source(source.map_err(ConfigError::from))
         })
     }
 
@@ -128,11 +146,11 @@ impl Builder {
         connector: &std::sync::Arc<dyn crate::runtime::simulation::Connector>,
     ) -> Self {
         let source = Route::of_sentinels(master, sentinels.iter().map(String::as_str));
-        let source = source.map(|source| Source::Redis(source.over(connector.clone())));
-        self.source(source.map_err(ConfigError::from))
+        let source = source.map(|source| MasterSource::Redis(source.over(connector.clone())));
+        self.add_source(source.map_err(ConfigError::from))
     }
 
-    fn source(mut self, source: Result<Source, ConfigError>) -> Self {
+    fn add_source(mut self, source: Result<MasterSource, ConfigError>) -> Self {
         self.sources.push(source);
         self
     }

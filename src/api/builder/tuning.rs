@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Builder;
-use crate::events::{Event, Observer};
+use crate::coordinator::events::{Event, Observer};
 use crate::settings::Retry;
 
 impl Builder {
@@ -14,9 +14,10 @@ impl Builder {
         self
     }
 
-    /// How long one round waits for a master. By default a round goes on without a slow master after 50 ms if a quorum has
-    /// answered: the *short* timeout. Otherwise it waits for the *long* one: a tenth of the TTL, between 50 ms and 1 s, and within
-    /// a nonzero [wait](Self::wait). This setting replaces both.
+    /// How long one round waits for a master. By default a round goes on without a slow master
+    /// after 50 ms if a quorum has answered: the *short* timeout. Otherwise it waits for the *long*
+    /// one: a tenth of the TTL, between 50 ms and 1 s, and within a nonzero [wait](Self::wait).
+    /// This setting replaces both.
     ///
     /// The client measures the round trip to each master (`PING`) when it connects, and
     /// after a master was silent. If two round trips and 10 ms are more than this
@@ -27,16 +28,17 @@ impl Builder {
         self
     }
 
-    /// The limit for each step of making a connection: TCP, TLS and login together; each of the two steps of the
-    /// handshake; a query to a sentinel or cluster node.
-    /// A round waits for a connection only within the long [master timeout](Self::master_timeout).
+    /// The limit for each step of making a connection: TCP, TLS and login together; each of the two
+    /// steps of the handshake; a query to a sentinel or cluster node. A round waits for a
+    /// connection only within the long [master timeout](Self::master_timeout).
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
     }
 
-    /// Limits the time for which a master grants no locks after a restart or a failover, **at the risk of a second holder**. By
-    /// default there is no limit, and the [quarantine](Self::restart_quarantine) and the overlap take 10 to 35 s.
+    /// Limits the time for which a master grants no locks after a restart or a failover, **at the
+    /// risk of a second holder**. By default there is no limit, and the
+    /// [quarantine](Self::restart_quarantine) and the overlap take 10 to 35 s.
     ///
     /// With a limit, the new server votes this long after the client has found that it accepts
     /// writes. A new process counts from when the first such client found that. Holders use the
@@ -51,22 +53,29 @@ impl Builder {
     /// the proxy leads to both primaries for 10 s or more, and a healthy holder's lock gets a
     /// second holder. Use [`sentinel`](Self::sentinel) instead.
     ///
-    /// Use it for locks that only save work, or whose writes are [fenced](crate::Request::fenced). Allow a few seconds: a holder
-    /// needs up to 0.5 s to reconnect, 1 to 2 s to notice a failover, and over 5 s if its connection died without a reset.
+    /// Use it for locks that only save work, or whose writes are [fenced](crate::Request::fenced).
+    /// Allow a few seconds: a holder needs up to 0.5 s to reconnect, 1 to 2 s to notice a failover,
+    /// and over 5 s if its connection died without a reset.
     ///
-    /// - Set it in all clients of a lock. A client without it keeps the full pause, but its locks are at the same risk, and it does
-    ///   not monitor its plain guards. If it is late, it may end its successor's lock instead of
-    ///   giving way: beside release 0.1.4, after two restarts within one lease, or if its ACL
-    ///   forbids some keys under the prefix.
+    /// - Set it in all clients of a lock. A client without it keeps the full pause, but its locks
+    ///   are at the same risk, and it does not monitor its plain guards. If it is late, it may end
+    ///   its successor's lock instead of giving way: beside release 0.1.4, after two restarts
+    ///   within one lease, or if its ACL forbids some keys under the prefix.
     /// - With such an ACL, the limit has no effect, and the client warns of that.
-    /// - Fencing tokens keep their order through a restart if the servers' clocks differ by less than the limit.
-    /// - The quarantine no longer covers a short minimum hold, or the marker of a run, that a master has forgotten.
-    /// - A lock that is older than the limit is lost if the new server has a former holder's key, from a snapshot for example.
-    /// - The client repeats its recent releases on a new server. It keeps up to 100 000 for each connection. A release that a
-    ///   failover has lost still blocks others until the key expires if its process has ended.
-    /// - [Resuming](crate::Redlock::resume) a ticket still waits for the full quarantine, and the default [wait](Self::wait) stays the same.
+    /// - Fencing tokens keep their order through a restart if the servers' clocks differ by less
+    ///   than the limit.
+    /// - The quarantine no longer covers a short minimum hold, or the marker of a run, that a
+    ///   master has forgotten.
+    /// - A lock that is older than the limit is lost if the new server has a former holder's key,
+    ///   from a snapshot for example.
+    /// - The client repeats its recent releases on a new server. It keeps up to 100 000 for each
+    ///   connection. A release that a failover has lost still blocks others until the key expires
+    ///   if its process has ended.
+    /// - [Resuming](crate::Redlock::resume) a ticket still waits for the full quarantine, and the
+    ///   default [wait](Self::wait) stays the same.
     ///
-    /// It has no effect without the quarantine. [`build`](Self::build) refuses zero, and [`Duration::MAX`] is no limit.
+    /// It has no effect without the quarantine. [`build`](Self::build) refuses zero, and
+    /// [`Duration::MAX`] is no limit.
     ///
     /// ```
     /// use std::time::Duration;
@@ -92,9 +101,9 @@ impl Builder {
         self
     }
 
-    /// The share of the TTL by which the clocks of masters and client may
-    /// disagree while it runs. If masters can fail over, set a factor below the default in all clients or in none: the pause after
-    /// a switchover goes by it.
+    /// The share of the TTL by which the clocks of masters and client may disagree while it runs.
+    /// If masters can fail over, set a factor below the default in all clients or in none: the
+    /// pause after a switchover goes by it.
     pub fn drift_factor(mut self, factor: f64) -> Self {
         self.drift_factor = factor;
         self
@@ -124,10 +133,10 @@ impl Builder {
         self
     }
 
-    /// For the `redquorum` command; see [`events`](crate::events).
+    /// For the `redquorum` command; see [`events`](crate::coordinator::events).
     #[doc(hidden)]
     pub fn on_event(mut self, observe: fn(Event<'_>)) -> Self {
-        self.settings.observer = Observer(Some(observe));
+        self.observer = Observer(Some(observe));
         self
     }
 }

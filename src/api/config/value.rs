@@ -1,4 +1,5 @@
-//! Parses the values of settings. An error says what was expected and never quotes the value, which may be a secret.
+//! Parses the values of settings. An error says what was expected and never quotes the value, which
+//! may be a secret.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -9,19 +10,19 @@ use serde::{Deserialize, Deserializer};
 
 use crate::master::Route;
 
-const DURATION: &str =
+const EXPECTED_DURATION: &str =
     r#"expected a duration with a unit, such as "500ms", "30s", "5m", "1h 30m" or "2d""#;
 
 /// A value in its own type, or as the string that an environment variable has.
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Given<T> {
+enum TypedOrText<T> {
     Text(String),
     Typed(T),
 }
 
 /// Reads a typed value, or parses it from a string. An empty string counts as unset.
-fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+fn typed_or_parsed<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     from: D,
     expected: &str,
     parse: impl FnOnce(&str) -> Option<T>,
@@ -29,15 +30,15 @@ fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     let refused = || D::Error::custom(expected);
     match Option::deserialize(from).map_err(|_| refused())? {
         None => Ok(None),
-        Some(Given::Typed(value)) => Ok(Some(value)),
-        Some(Given::Text(text)) if text.trim().is_empty() => Ok(None),
-        Some(Given::Text(text)) => parse(text.trim()).map(Some).ok_or_else(refused),
+        Some(TypedOrText::Typed(value)) => Ok(Some(value)),
+        Some(TypedOrText::Text(text)) if text.trim().is_empty() => Ok(None),
+        Some(TypedOrText::Text(text)) => parse(text.trim()).map(Some).ok_or_else(refused),
     }
 }
 
 pub(super) fn urls<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
     let expected = r#"expected a list of URLs, such as ["redis://a", "redis://b"]"#;
-    Ok(given(from, expected, |list| Some(Route::split([list])))?.unwrap_or_default())
+    Ok(typed_or_parsed(from, expected, |list| Some(Route::split([list])))?.unwrap_or_default())
 }
 
 pub(super) fn names<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
@@ -45,13 +46,13 @@ pub(super) fn names<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D
         let names = list.split(',').flat_map(str::split_whitespace);
         Some(names.map(str::to_owned).collect())
     };
-    Ok(given(from, "expected a list of names", split)?.unwrap_or_default())
+    Ok(typed_or_parsed(from, "expected a list of names", split)?.unwrap_or_default())
 }
 
 pub(super) fn count<'de, D: Deserializer<'de>, T: Deserialize<'de> + FromStr>(
     from: D,
 ) -> Result<Option<T>, D::Error> {
-    given(from, "expected a positive whole number", |text| {
+    typed_or_parsed(from, "expected a positive whole number", |text| {
         text.parse().ok()
     })
 }
@@ -61,7 +62,7 @@ pub(super) fn required_count<'de, D: Deserializer<'de>>(from: D) -> Result<usize
 }
 
 pub(super) fn fraction<'de, D: Deserializer<'de>>(from: D) -> Result<Option<f64>, D::Error> {
-    given(from, "expected a number such as 0.01", |text| {
+    typed_or_parsed(from, "expected a number such as 0.01", |text| {
         text.parse().ok()
     })
 }
@@ -73,7 +74,7 @@ pub(super) fn switch<'de, D: Deserializer<'de>>(from: D) -> Result<Option<bool>,
         Boolean(bool),
         Number(i64),
     }
-    let switch = given(from, "expected true or false", |text| {
+    let switch = typed_or_parsed(from, "expected true or false", |text| {
         match &*text.to_ascii_lowercase() {
             "true" | "yes" | "on" | "1" => Some(Switch::Boolean(true)),
             "false" | "no" | "off" | "0" => Some(Switch::Boolean(false)),
@@ -94,18 +95,21 @@ pub(super) fn label<'de, D: Deserializer<'de>, T: From<String>>(
 }
 
 pub(super) fn duration<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
-    text(from, DURATION)?
+    text(from, EXPECTED_DURATION)?
         .map(|text| parse_duration(&text))
         .transpose()
 }
 
 /// A duration, or "forever".
 pub(super) fn limit<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
-    let parse = |text: String| match text.trim().eq_ignore_ascii_case("forever") {
-        true => Ok(Duration::MAX),
-        false => parse_duration(&text),
+    let parse = |text: String| {
+        if text.trim().eq_ignore_ascii_case("forever") {
+            Ok(Duration::MAX)
+        } else {
+            parse_duration(&text)
+        }
     };
-    text(from, DURATION)?.map(parse).transpose()
+    text(from, EXPECTED_DURATION)?.map(parse).transpose()
 }
 
 fn text<'de, D: Deserializer<'de>>(from: D, expected: &str) -> Result<Option<String>, D::Error> {
@@ -132,7 +136,8 @@ fn parse_duration<E: Error>(text: &str) -> Result<Duration, E> {
         pair[0].ends_with(char::is_numeric) && pair[1].starts_with(char::is_numeric)
     };
     if words.windows(2).any(lacks_unit) {
-        return Err(E::custom(DURATION));
+        return Err(E::custom(EXPECTED_DURATION));
     }
-    humantime::parse_duration(&text.trim().to_ascii_lowercase()).map_err(|_| E::custom(DURATION))
+    humantime::parse_duration(&text.trim().to_ascii_lowercase())
+        .map_err(|_| E::custom(EXPECTED_DURATION))
 }

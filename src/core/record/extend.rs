@@ -3,25 +3,27 @@
 use std::mem;
 use std::time::Duration;
 
-use super::{ExtendReply, ExtendStep, LockRecord, Via, View};
+use super::{ExtendReply, ExtendStep, LockRecord, MastersView, Via};
 use crate::core::{ExtendRound, Lease, MasterSet, Moment, Quorum, Terms, Ttl, Vote};
 
 /// One round that extends a lock. Several may run at a time, because none shortens a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extension {
-    /// What the round asks for.
+    /// The TTL, drift and minimum validity of the new lease.
     pub terms: Terms,
-    /// When it began.
+    /// When the round began.
     pub asked: Moment,
-    /// The lease that it extends.
+    /// The lease before this extension.
     pub old: Lease,
     /// These masters are sent `SET NX` before the extension.
     pub set_first: MasterSet,
-    /// The life of a key that is set.
+    /// The TTL of that `SET NX`.
     pub set_life: Ttl,
-    /// The life that a server gives the key if it can't compare TTLs. With `None`, such a server refuses.
+    /// The TTL to write on a server that can't compare the new TTL with the key's current one.
+    /// `None` if that could shorten the key; such a server then refuses the extension.
     pub fixed_life: Option<Ttl>,
-    /// The TTL that the quarantine goes by. A short round must not shorten it (S13).
+    /// The TTL from which a master's quarantine is computed. It is at least the lock's original
+    /// TTL, so that a short extension does not let a restarted master vote early (S13).
     pub voting_on: Ttl,
     /// The masters that have voted no since the last call of [`LockRecord::drop_denied_grants`].
     pub voted_no: MasterSet,
@@ -32,7 +34,7 @@ pub struct Extension {
 pub struct ExtensionReply {
     /// Whether the key was extended.
     pub reply: ExtendReply,
-    /// When it arrived.
+    /// When the reply arrived.
     pub arrived: Moment,
     /// By how much the key outlives its lease on that server (S22).
     pub margin: Duration,
@@ -43,7 +45,7 @@ pub struct ExtensionReply {
 pub struct Lengthening {
     /// These masters missed the request, and are first sent `SET NX` with the request's TTL.
     pub set_first: MasterSet,
-    /// The new life of the key.
+    /// The new TTL of the key.
     pub life: Ttl,
 }
 
@@ -53,18 +55,19 @@ impl Extension {
         ExtendRound::new(quorum, self.terms, self.asked, self.old)
     }
 
-    /// Whether the lease that a quorum has confirmed replaces the `present` one. If another extension has moved the deadline
-    /// meanwhile, the later deadline stands.
+    /// Whether the lease that a quorum has confirmed replaces the `present` one. If another
+    /// extension has moved the deadline meanwhile, the later deadline stands.
     pub fn replaces(&self, present: Lease, confirmed: Lease) -> bool {
         present == self.old || present.deadline() <= confirmed.deadline()
     }
 }
 
 impl LockRecord {
-    /// Begins an extension of the lease `old`. `None` if that has run out, or a release was sent (S9, S12).
+    /// Begins an extension of the lease `old`. `None` if that has run out, or a release was sent
+    /// (S9, S12).
     pub fn extend(
         &mut self,
-        view: &impl View,
+        view: &impl MastersView,
         now: Moment,
         terms: Terms,
         old: Lease,
@@ -73,9 +76,12 @@ impl LockRecord {
             return None;
         }
         let or_min_hold = |ttl: Ttl| self.min_hold_left(now).map_or(ttl, |hold| hold.max(ttl));
-        let (set_life, fixed_life) = (or_min_hold(terms.ttl()), or_min_hold(self.ttl));
-        // The fixed life must cover both leases, and be the same in each extension (S10). With a margin it grows with the TTL
-        // that is asked for, so that must not exceed the first TTL, even under a longer minimum hold.
+        let set_life = or_min_hold(terms.ttl());
+        let fixed_life = or_min_hold(self.ttl);
+        // A server that can't compare TTLs overwrites the key's TTL with `fixed_life`. That must
+        // outlast both the old and the new lease, and be the same in each extension (S10). The
+        // failover margin grows with the requested TTL, so with a margin that TTL must not exceed
+        // the lock's first TTL, even under a longer minimum hold.
         let covered = if self.has_margin {
             self.ttl
         } else {
@@ -83,8 +89,8 @@ impl LockRecord {
         };
         let is_covered = Terms::new(covered, view.drift(), Duration::ZERO)
             .is_ok_and(|fixed| fixed.covers(terms.ttl(), old, now));
-        self.longest_life = self.longest_life.max(set_life);
-        Some(Extension {
+        self.longest_key_ttl = self.longest_key_ttl.max(set_life);
+        let extension = Extension {
             terms,
             asked: now,
             old,
@@ -93,41 +99,48 @@ impl LockRecord {
             fixed_life: is_covered.then_some(fixed_life),
             voting_on: terms.ttl().max(self.ttl),
             voted_no: MasterSet::EMPTY,
-        })
+        };
+        self.assert_extension_allowed(&extension);
+        Some(extension)
     }
 
-    /// Plans a minimum hold. `None` if its time is over, or the request's own key lasts as long.
+    /// Plans the commands that make the key last for a minimum hold. `None` if the hold is already
+    /// over, or the key's first TTL covers it.
     pub fn lengthen(&mut self, now: Moment, min_hold: Duration) -> Option<Lengthening> {
-        let is_covered = Ttl::new(min_hold).is_ok_and(|hold| hold <= self.first_life);
-        if is_covered && self.min_hold_from == self.asked_at {
+        let is_covered = Ttl::new(min_hold).is_ok_and(|hold| hold <= self.first_key_ttl);
+        if is_covered && self.min_hold_from == self.requested_at {
             return None;
         }
         let left = Ttl::new(min_hold.saturating_sub(now.since(self.min_hold_from))).ok()?;
-        self.longest_life = self.longest_life.max(left);
+        self.longest_key_ttl = self.longest_key_ttl.max(left);
+        self.assert_ttls_ascend();
         Some(Lengthening {
-            set_first: self.select(|_, row| row.missed_take && self.is_active()),
-            life: self.longest_life,
+            set_first: self.masters_where(|_, row| row.missed_request && self.is_active()),
+            life: self.longest_key_ttl,
         })
     }
 
-    /// Records that a `SET NX` of an extension or a lengthening went to these masters, so that the release follows it.
+    /// Records that a `SET NX` of an extension or a lengthening went to these masters, so that the
+    /// release follows it.
     pub fn record_sets(&mut self, via: Via, masters: MasterSet) {
-        debug_assert!(self.is_active() || masters.is_empty(), "S12");
         for master in masters.iter() {
+            self.assert_active();
             self.rows[master].record_repair(via);
         }
     }
 
-    /// Returns what a reply counts for. A yes becomes the master's grant.
+    /// Turns a master's reply to an extension into its vote. A yes is stored as the master's new
+    /// grant, and a no is added to `extension.voted_no`.
     pub fn count(
         &mut self,
-        view: &impl View,
+        view: &impl MastersView,
         extension: &mut Extension,
         master: usize,
         reply: ExtensionReply,
     ) -> Vote {
         let (mut grant, takeover) = self.grant(view, master);
-        let (asked, lease) = (extension.asked, extension.terms.lease(extension.asked));
+        let asked = extension.asked;
+        let lease = extension.terms.lease(extension.asked);
         let vote = grant.count(reply.reply, takeover, lease, asked, reply.arrived);
         match vote {
             Vote::Yes => {
@@ -140,9 +153,13 @@ impl LockRecord {
         vote
     }
 
-    /// Call this only after a quorum has confirmed the lock in this extension (S9). Drops the grants of the masters that voted no,
-    /// and returns these masters, which are due for repair.
-    pub fn drop_denied_grants(&mut self, view: &impl View, extension: &mut Extension) -> MasterSet {
+    /// Call this only after a quorum has confirmed the lock in this extension (S9). Drops the
+    /// grants of the masters that voted no, and returns these masters, which are due for repair.
+    pub fn drop_denied_grants(
+        &mut self,
+        view: &impl MastersView,
+        extension: &mut Extension,
+    ) -> MasterSet {
         let denied = mem::take(&mut extension.voted_no);
         for master in denied.iter() {
             let (before, _) = self.grant(view, master);
@@ -155,9 +172,10 @@ impl LockRecord {
         denied
     }
 
-    /// The masters without a standing grant.
-    pub fn without_grant(&self, view: &impl View, now: Moment) -> MasterSet {
-        self.select(|master, _| {
+    /// The masters that have no valid grant: they never gave one, it has run out or was dropped, or
+    /// their server was replaced since.
+    pub fn without_grant(&self, view: &impl MastersView, now: Moment) -> MasterSet {
+        self.masters_where(|master, _| {
             let (grant, takeover) = self.grant(view, master);
             grant.step(takeover, now) == ExtendStep::SetAndExtend
         })

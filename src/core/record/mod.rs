@@ -1,11 +1,19 @@
-//! The record of one lock: what each master has of its token, and what is sent there next.
+//! The record of one lock: which masters have its key, and which commands each master is sent next.
 //!
-//! A [`LockRecord`] has a row for each master. Replies, the time and the owner's calls go in; plans of what to send, votes and
-//! verdicts come out. `round/` and `lease/` carry the plans out. This module is public only for the models, and may change.
+//! A [`LockRecord`] has a row for each master. Its methods take the masters' replies, the time and
+//! the owner's calls. They return votes, verdicts, and plans of what to send. `round/` and `lease/`
+//! carry the plans out. This module is public only for the models, and may change.
+//!
+//! A *grant* is a master's yes to the request or to an extension. It is *standing* until its lease
+//! ends, or another server takes over that master. A *repair* sets the key on a master without a
+//! standing grant. The *life* of a key is the TTL that is written to Redis.
+//!
+//! `invariants.rs` states what is true of a record at all times, and asserts it in debug builds.
 //!
 //! # A master that was away
 //!
-//! While a master is silent or disconnected, each round skips it, unless the verdict needs its vote (`round/mod.rs`). Otherwise:
+//! While a master is silent or disconnected, each round skips it, unless the verdict needs its vote
+//! (`round/mod.rs`). Otherwise:
 //!
 //! | when the lock is | the master is sent | see |
 //! |---|---|---|
@@ -15,6 +23,7 @@
 //! | lost | the release, with the same retries. After that it gets nothing but the owner's release (S12) | `release.rs` |
 
 mod extend;
+mod invariants;
 mod monitor;
 mod reclaim;
 mod release;
@@ -29,12 +38,15 @@ pub use self::reclaim::{Grant, Takeover};
 pub use self::release::{PendingRelease, ReleaseOutcome, Retries};
 pub use self::repair::{ExtendReply, ExtendStep};
 pub use self::row::TakeStatus;
+/// The name of [`MastersView`] in release 0.1.4.
+pub use MastersView as View;
 
 use self::monitor::RepairBackoff;
-use self::row::Row;
+use self::row::MasterRow;
 use super::{Drift, Lease, MasterSet, Moment, Quarantine, Quorum, Refusal, Ttl};
 
-/// One of the two sets of connections that a lock uses. Commands for a master keep their order only within one set (S7).
+/// One of the two sets of connections that a lock uses. Commands for a master keep their order only
+/// within one set (S7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Via {
     /// The connections over which the lock was requested. They end with the caller's runtime.
@@ -43,15 +55,17 @@ pub enum Via {
     Background,
 }
 
-/// The settings, and what one set of connections knows of the masters.
-pub trait View {
+/// What a [`LockRecord`] needs from its surroundings: the settings, and the state of each master as
+/// one set of connections sees it.
+pub trait MastersView {
     /// The quorum that decides.
     fn quorum(&self) -> Quorum;
     /// The allowance for the drift of clocks.
     fn drift(&self) -> Drift;
     /// The quarantine of new servers.
     fn quarantine(&self) -> Quarantine;
-    /// When the master's present server took over. `None` without a quarantine, or if no server is known.
+    /// When the master's present server took over. `None` without a quarantine, or if no server is
+    /// known.
     fn takeover(&self, master: usize) -> Option<Takeover>;
     /// Whether the master is connected or connecting, and not silent.
     fn is_reachable(&self, master: usize) -> bool;
@@ -60,9 +74,10 @@ pub trait View {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Phase {
+enum LockPhase {
     /// The lock is requested or held. Only in this phase may its key be set or extended.
     Active,
+    /// The request has failed for this reason.
     Refused(Refusal),
     /// The lock was lost, and its remaining keys were released.
     Lost,
@@ -73,91 +88,105 @@ enum Phase {
 /// The state of one token on all masters, from its request to its release.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LockRecord {
-    rows: Box<[Row]>,
-    phase: Phase,
-    asked_at: Moment,
+    rows: Box<[MasterRow]>,
+    phase: LockPhase,
+    requested_at: Moment,
     /// The TTL of the request.
     ttl: Ttl,
-    /// The life that the request gave its key. That of a resumed ticket may include a minimum hold.
-    first_life: Ttl,
-    /// The longest life that any command gave the key, without a margin.
-    longest_life: Ttl,
-    /// The keys outlive their lease on masters that can fail over (S22).
+    /// The TTL that the request wrote to the key. For a resumed ticket it may exceed `ttl`, to
+    /// cover a minimum hold.
+    first_key_ttl: Ttl,
+    /// The longest TTL that any command wrote to the key, not counting the failover margin.
+    longest_key_ttl: Ttl,
+    /// Whether the key gets extra TTL beyond the lease, the *margin*, on masters that can fail over
+    /// (S22).
     has_margin: bool,
     /// The lease that the request won.
-    acquired: Lease,
+    first_lease: Lease,
+    /// When the minimum hold begins: at the request, unless `restart_min_hold` has moved it.
     min_hold_from: Moment,
     /// The end of the minimum hold. A release before it leaves the key in place.
     min_hold_until: Moment,
-    repairs: RepairBackoff,
+    repair_backoff: RepairBackoff,
 }
 
 impl LockRecord {
-    /// The record of a request that was sent to all `masters` at `now`, over its [own](Via::Own) connections.
+    /// The record of a request that was sent to all `masters` at `now`, over its [own](Via::Own)
+    /// connections.
     pub fn new(masters: usize, now: Moment, ttl: Ttl, key_life: Ttl, has_margin: bool) -> Self {
-        Self {
-            rows: vec![Row::default(); masters].into(),
-            phase: Phase::Active,
-            asked_at: now,
+        let record = Self {
+            rows: vec![MasterRow::default(); masters].into(),
+            phase: LockPhase::Active,
+            requested_at: now,
             ttl,
-            first_life: key_life,
-            longest_life: key_life,
+            first_key_ttl: key_life,
+            longest_key_ttl: key_life,
             has_margin,
-            acquired: Lease::until(Moment::default()),
+            first_lease: Lease::until(Moment::default()),
             min_hold_from: now,
             min_hold_until: Moment::default(),
-            repairs: RepairBackoff::default(),
-        }
+            repair_backoff: RepairBackoff::default(),
+        };
+        record.assert_ttls_ascend();
+        record
     }
 
-    /// Records how the request stands on one master. Replies may arrive long after the verdict (S8).
+    /// Records one master's reply to the request for the lock, or the lack of a reply. Replies may
+    /// arrive long after the verdict (S8).
     pub fn record_take(&mut self, master: usize, take: TakeStatus) {
         self.rows[master].record_take(take);
     }
 
-    /// The request has won this lease.
+    /// Records that a quorum has granted the request, for this lease.
     pub fn record_win(&mut self, lease: Lease) {
-        self.acquired = lease;
+        self.assert_active();
+        self.first_lease = lease;
     }
 
-    /// The request has failed.
+    /// Records that the request has failed.
     pub fn record_refusal(&mut self, refusal: Refusal) {
-        self.phase = Phase::Refused(refusal);
+        self.set_phase(LockPhase::Refused(refusal));
     }
 
-    /// Why the request has failed, until it is released.
+    /// Why the request has failed. `None` if it has not, or after the owner's release.
     pub fn refusal(&self) -> Option<Refusal> {
         match self.phase {
-            Phase::Refused(refusal) => Some(refusal),
+            LockPhase::Refused(refusal) => Some(refusal),
             _ => None,
         }
     }
 
     /// Whether the key may still be set or extended (S12).
     pub fn is_active(&self) -> bool {
-        self.phase == Phase::Active
+        self.phase == LockPhase::Active
     }
 
     /// Whether the owner has released the lock.
     pub fn is_released(&self) -> bool {
-        self.phase == Phase::Released
+        self.phase == LockPhase::Released
     }
 
-    /// Keeps the lock taken for this time from its request, even if it is released before.
-    pub fn set_min_hold(&mut self, least: Duration) {
-        self.min_hold_until = self.min_hold_from.after(least);
+    /// Sets the minimum hold: the key stays for this long after the request, even if the owner
+    /// releases the lock earlier.
+    pub fn set_min_hold(&mut self, min_hold: Duration) {
+        self.min_hold_until = self.min_hold_from.after(min_hold);
     }
 
-    /// Makes a minimum hold that is set later count from `now`.
+    /// Makes later calls of `set_min_hold` count from `now`, instead of from the request.
     pub fn restart_min_hold(&mut self, now: Moment) {
         self.min_hold_from = now;
+    }
+
+    fn set_phase(&mut self, next: LockPhase) {
+        self.assert_phase_may_become(next);
+        self.phase = next;
     }
 
     fn min_hold_left(&self, now: Moment) -> Option<Ttl> {
         Ttl::new(self.min_hold_until.since(now)).ok()
     }
 
-    fn select(&self, is_wanted: impl Fn(usize, &Row) -> bool) -> MasterSet {
+    fn masters_where(&self, is_wanted: impl Fn(usize, &MasterRow) -> bool) -> MasterSet {
         MasterSet::of(self.rows.len(), |master| {
             is_wanted(master, &self.rows[master])
         })

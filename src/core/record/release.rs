@@ -1,46 +1,56 @@
 //! The release (S5 to S7, P4): where it must be retried, and what its replies mean to the owner.
 //!
-//! A release goes to all masters, over the caller's connections unless their runtime has ended. Three rules say where that is not enough:
+//! A release goes to all masters, over the caller's connections unless their runtime has ended.
+//! Three rules say where that is not enough:
 //!
-//! 1. A master that may have the key, and has not replied, gets the release again over the background connections.
-//! 2. If a `SET` may be on its way over a caller's connection, the release must be confirmed over that same connection. Say a repair
-//!    is held up there, and the connection breaks. A release over the background connection finds no key, and the repair arrives after it.
-//! 3. If the background connections have sent a repair, they get a release of their own, to which rule 1 applies.
+//! 1. A master that may have the key, and has not replied, gets the release again over the
+//!    background connections.
+//! 2. If a `SET` may be on its way over a caller's connection, the release must be confirmed over
+//!    that same connection. Say a repair is held up there, and the connection breaks. A release
+//!    over the background connection finds no key, and the repair arrives after it.
+//! 3. If the background connections have sent a repair, they get a release of their own, to which
+//!    rule 1 applies.
 //!
-//! A connection retries a release until the master confirms it, or the `Redlock` is gone (`master/unconfirmed.rs`).
+//! A connection retries a release until the master confirms it, or the `Redlock` is gone
+//! (`master/unconfirmed.rs`).
 
-use super::{LockRecord, Phase, Via, View};
+use super::{LockPhase, LockRecord, MastersView, Via};
 use crate::core::{MasterSet, Moment, Quorum, ReleaseVerdict, Ttl};
 
-/// A release that is sent to all masters, and their replies so far. It outlives the [`LockRecord`] that it is made from.
+/// A release that is sent to all masters, and their replies so far. It outlives the [`LockRecord`]
+/// that it is made from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PendingRelease {
-    /// The rest of the minimum hold. The key then stays for this time, in place of being deleted.
+    /// What is left of the minimum hold, if anything. The release then gives the key this TTL
+    /// instead of deleting it.
     pub keep_for: Option<Ttl>,
-    /// The longest life that the key was given, without a margin.
+    /// The longest TTL that was written to the key, not counting the failover margin.
     pub key_life: Ttl,
     /// The masters that have the key, or may yet get it.
     pub may_have_key: MasterSet,
+    /// The connections over which this release is sent.
     via: Via,
-    /// For each [`Via`], the masters on which the release must be confirmed over it (rules 2 and 3).
-    may_be_set_via: [MasterSet; 2],
-    replied: MasterSet,
-    /// Those of them that did not have the key.
-    missing: MasterSet,
-    /// The masters whose connection broke under the release.
+    /// For each set of connections, indexed by [`Via`]: the masters that a `SET` may reach over it.
+    /// They must confirm the release over that same set (rules 2 and 3 above).
+    pub(super) may_be_set_via: [MasterSet; 2],
+    pub(super) replied: MasterSet,
+    /// The masters that replied that they did not have the key.
+    pub(super) missing: MasterSet,
+    /// The masters whose connection broke while the release was in flight.
     broken: MasterSet,
 }
 
 /// The masters on which each set of connections must retry a release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retries {
-    /// Over the connections of the request. If their runtime ends, the background connections kill them and take over.
+    /// The masters to retry over the connections of the request. If the caller's runtime ends, the
+    /// library's thread kills those connections on the server, and takes the retries over.
     pub own: MasterSet,
-    /// Over the connections of the library's thread.
+    /// The masters to retry over the connections of the library's thread.
     pub background: MasterSet,
 }
 
-/// What the owner learns of its release.
+/// The result of a release, as it is reported to the lock's owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ReleaseOutcome {
     /// A quorum is free of the token.
@@ -54,35 +64,40 @@ pub enum ReleaseOutcome {
 }
 
 impl LockRecord {
-    /// The owner's release, over these connections. Nothing but another release may follow it (S12).
+    /// Records that the owner releases the lock, and returns the release to send over `via`. No
+    /// command but another release may follow (S12).
     pub fn release(&mut self, via: Via, now: Moment) -> PendingRelease {
-        self.phase = Phase::Released;
+        self.set_phase(LockPhase::Released);
         self.pending_release(via, now)
     }
 
-    /// The release of a lost lock's remaining keys. `None` if a release was sent before.
+    /// Records that the lock is lost, and returns the release of its remaining keys. `None` if the
+    /// lock is no longer active.
     pub fn release_lost(&mut self, via: Via, now: Moment) -> Option<PendingRelease> {
         self.is_active().then(|| {
-            self.phase = Phase::Lost;
+            self.set_phase(LockPhase::Lost);
             self.pending_release(via, now)
         })
     }
 
     fn pending_release(&self, via: Via, now: Moment) -> PendingRelease {
-        let may_be_set = |via| self.select(|_, row| row.may_be_set_via(via));
-        PendingRelease {
+        let may_be_set = |via| self.masters_where(|_, row| row.may_be_set_via(via));
+        let release = PendingRelease {
             keep_for: self.min_hold_left(now),
-            may_have_key: self.select(|_, row| row.may_have_key()),
+            may_have_key: self.masters_where(|_, row| row.may_have_key()),
             via,
             may_be_set_via: [may_be_set(Via::Own), may_be_set(Via::Background)],
-            ..PendingRelease::of_value(MasterSet::EMPTY, self.longest_life)
-        }
+            ..PendingRelease::of_value(MasterSet::EMPTY, self.longest_key_ttl)
+        };
+        release.assert_consistent();
+        release
     }
 
-    /// Judges a release that was sent at `asked`. `was_valid`: the lease was valid until then.
+    /// Decides what to tell the owner about a release that was sent at `asked`. `was_valid` says
+    /// whether the lease was still valid then.
     pub fn release_outcome(
         &self,
-        view: &impl View,
+        view: &impl MastersView,
         (asked, now): (Moment, Moment),
         release: &PendingRelease,
         verdict: ReleaseVerdict,
@@ -93,21 +108,25 @@ impl LockRecord {
             ReleaseVerdict::Released => ReleaseOutcome::Released,
             _ if !was_valid => ReleaseOutcome::Expired,
             ReleaseVerdict::Pending | ReleaseVerdict::Unconfirmed => ReleaseOutcome::Unconfirmed,
-            // Masters that restarted lack the key, but their quarantine has kept others out (S20). A minimum hold, however, needs the key.
+            // Masters that restarted lack the key, but their quarantine has kept others out (S20).
+            // A minimum hold, however, needs the key.
             ReleaseVerdict::NotHeld
                 if release.keep_for.is_none()
                     && !self.is_gone(view, now, asked, release.missing) =>
             {
-                match release.has_freed(quorum) {
-                    true => ReleaseOutcome::Released,
-                    false => ReleaseOutcome::Unconfirmed,
+                if release.has_freed(quorum) {
+                    ReleaseOutcome::Released
+                } else {
+                    ReleaseOutcome::Unconfirmed
                 }
             }
-            // A release that is sent again also misses a key that the first one deleted.
+            // Ignore masters whose connection broke: the release was sent to them twice, and the
+            // first one may have deleted the key.
             ReleaseVerdict::NotHeld => {
-                match quorum.is_blocked_by(release.missing.without(release.broken).len()) {
-                    true => ReleaseOutcome::Gone,
-                    false => ReleaseOutcome::Unconfirmed,
+                if quorum.is_blocked_by(release.missing.without(release.broken).len()) {
+                    ReleaseOutcome::Gone
+                } else {
+                    ReleaseOutcome::Unconfirmed
                 }
             }
         }
@@ -115,7 +134,8 @@ impl LockRecord {
 }
 
 impl PendingRelease {
-    /// The release of a value that has no record, such as a ticket. It follows the commands that may write the value on these masters.
+    /// The release of a value that has no record, such as a ticket. `masters` are those that may
+    /// have the value, or may yet get it.
     pub fn of_value(masters: MasterSet, key_life: Ttl) -> Self {
         Self {
             keep_for: None,
@@ -133,10 +153,11 @@ impl PendingRelease {
     pub fn record_replies(&mut self, removed: MasterSet, missing: MasterSet) {
         self.replied = self.replied.union(removed).union(missing);
         self.missing = self.missing.union(missing);
+        self.assert_consistent();
     }
 
-    /// Records that these connections broke. Returns those that did so for the first time: if the verdict needs such a master,
-    /// the release is sent again on its next connection.
+    /// Records that these connections broke. Returns those that did so for the first time: if the
+    /// verdict needs such a master, the release is sent again on its next connection.
     pub fn record_broken(&mut self, masters: MasterSet) -> MasterSet {
         let first = masters.without(self.broken);
         self.broken = self.broken.union(masters);
@@ -153,7 +174,8 @@ impl PendingRelease {
         self.may_have_key.without(self.replied)
     }
 
-    /// The retries that are left when no further replies are awaited (rules 1 and 2).
+    /// Where the release must be retried, once the round has stopped waiting for replies (rules 1
+    /// and 2 above).
     pub fn retries(&self) -> Retries {
         let own = self.may_be_set_via[Via::Own as usize];
         Retries {
@@ -165,8 +187,9 @@ impl PendingRelease {
         }
     }
 
-    /// The release for the background connections (rule 3). Send it when no further replies to this one are awaited, because
-    /// these show whether the lock was still held.
+    /// A second release, for the background connections, if they have sent a repair (rule 3 above).
+    /// Send it only after the wait for this release's replies. Otherwise it could delete the key
+    /// first, and the lock would seem to have been lost.
     pub fn follow_up(&self) -> Option<Self> {
         let repaired = self.may_be_set_via[Via::Background as usize];
         (self.via == Via::Own && !repaired.is_empty()).then(|| Self {

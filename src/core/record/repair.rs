@@ -1,8 +1,10 @@
-//! The repair rule (S9): an extension also sets the key, if it is free, on each master where the holder has no standing grant.
+//! The repair rule (S9): an extension also sets the key, if it is free, on each master where the
+//! holder has no standing grant.
 //!
-//! Say A holds a lock on M1 and M2, because M3 was down. M3 returns, and M2 fails. A's next extension sets the key on M3. That
-//! is a grant like any other, so M1 and M3 renew the lease. But if the key is missing from M1, whose grant stands, somebody
-//! deleted it. That is a no, and the key returns there only after a quorum has confirmed the lock without M1.
+//! Say A holds a lock on M1 and M2, because M3 was down. M3 returns, and M2 fails. A's next
+//! extension sets the key on M3. That is a grant like any other, so M1 and M3 renew the lease. But
+//! if the key is missing from M1, whose grant stands, somebody deleted it. That is a no, and the
+//! key returns there only after a quorum has confirmed the lock without M1.
 
 use super::{Grant, Takeover};
 use crate::core::{Lease, Moment, Vote};
@@ -29,18 +31,21 @@ pub enum ExtendReply {
     Occupied,
 }
 
-/// In these methods, `takeover` is `None` if there is no quarantine, or the server is not known yet.
+/// In these methods, `takeover` is `None` if there is no quarantine, or the server is not known
+/// yet.
 impl Grant {
-    /// What to send to the master of this grant. The grant stands until it ends, or another server takes over.
+    /// What to send to the master of this grant. The grant stands until it ends, or another server
+    /// takes over.
     pub fn step(self, takeover: Option<Takeover>, now: Moment) -> ExtendStep {
-        match now < self.ends && !self.is_of_previous_server(takeover) {
-            true => ExtendStep::Extend,
-            false => ExtendStep::SetAndExtend,
+        if now < self.ends && !self.is_of_previous_server(takeover) {
+            ExtendStep::Extend
+        } else {
+            ExtendStep::SetAndExtend
         }
     }
 
-    /// What the reply to an extension counts for. A yes becomes the master's grant. The round began at `asked`, and wins `lease`
-    /// if a quorum says yes.
+    /// Turns the reply to an extension into a vote, and updates this grant if that is a yes. The
+    /// round began at `asked`, and wins `lease` if a quorum says yes.
     pub fn count(
         &mut self,
         reply: ExtendReply,
@@ -55,10 +60,12 @@ impl Grant {
             ExtendReply::ExtendedInQuarantine if !keeps_vote => Vote::Absent,
             ExtendReply::Extended | ExtendReply::ExtendedInQuarantine => {
                 if self.is_of_previous_server(takeover) {
-                    // The old key may have had longer to live than the new one.
+                    // Start afresh: the previous server's grant may end later than the key on the
+                    // new server.
                     *self = Self::default();
                 }
-                self.outlasted = takeover.filter(|_| keeps_vote).map(|takeover| takeover.at);
+                self.outlasted_takeover =
+                    takeover.filter(|_| keeps_vote).map(|takeover| takeover.at);
                 self.record(lease, arrived);
                 self.record_server(takeover.unwrap_or_default(), asked);
                 Vote::Yes
@@ -68,15 +75,17 @@ impl Grant {
         }
     }
 
-    /// A command sent at `asked` found no key. Returns whether that is harmless, because the key may be reclaimed or was set since.
+    /// Whether it is harmless that a command sent at `asked` found no key. It is if the server was
+    /// replaced and the holder may put the key back, or if the key was set after `asked`.
     pub fn is_excused(self, takeover: Option<Takeover>, asked: Moment, now: Moment) -> bool {
         takeover.map_or(asked < self.arrived, |takeover| {
             self.excuses_missing_key(takeover, asked, now)
         })
     }
 
-    /// Drops the grant of a master that voted no in a round that began at `asked` and was won, so that the next extension sets the
-    /// key there. A grant that has arrived since then stays.
+    /// Drops this grant, so that the next extension sets the key again. Call it when the master
+    /// voted no in a round that a quorum confirmed. A grant that arrived after that round began, at
+    /// `asked`, is kept.
     pub fn forget(&mut self, asked: Moment) {
         if self.arrived <= asked {
             *self = Self::default();

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::{Grant, LockRecord, Takeover, Via, View};
+use super::{Grant, LockRecord, MastersView, Takeover, Via};
 use crate::core::{Drift, Lease, Moment};
 
-/// How the request for the lock stands on one master.
+/// What became of the request for the lock (the *take*) on one master.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TakeStatus {
     /// There is no reply, so the key may be set at any later time (S5).
@@ -25,39 +25,42 @@ pub enum TakeStatus {
     Declined,
 }
 
+/// The state of one lock on one master.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Row {
+pub(super) struct MasterRow {
     grant: LastGrant,
-    /// The request failed here because the connection was down or broke.
-    pub(super) missed_take: bool,
-    is_take_unanswered: bool,
-    /// For each [`Via`], whether a repair has set the key over it, or may yet.
+    /// The request failed on this master because the connection was down or broke.
+    pub(super) missed_request: bool,
+    is_request_unanswered: bool,
+    /// For each set of connections, indexed by [`Via`]: whether a repair's `SET` was sent over it.
     repaired_via: [bool; 2],
-    /// The master lacks a grant, and has returned or reported a change since the last repair.
+    /// A repair is scheduled: the master lacks a grant, and has reconnected or reported a change of
+    /// the key since the last repair.
     pub(super) wants_repair: bool,
-    /// It still lacks a grant after a repair.
-    pub(super) was_tried: bool,
-    has_granted_take: bool,
+    /// A repair has already run, and the master still lacks a grant. Further repairs back off.
+    pub(super) was_repair_tried: bool,
+    has_granted_request: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 enum LastGrant {
     #[default]
     None,
-    /// Which server made this grant depends on takeovers that may become known later, so it is kept as it arrived.
-    OfTake { arrived: Moment, margin: Duration },
+    /// The master granted the request. The raw reply is stored, because a restart or failover that
+    /// we learn of later can change which server the grant is attributed to.
+    FromRequest { arrived: Moment, margin: Duration },
     /// An extension has renewed the request's grant, or has found its key deleted.
-    OfExtension(Grant),
+    FromExtension(Grant),
 }
 
-impl Row {
+impl MasterRow {
     pub(super) fn record_take(&mut self, take: TakeStatus) {
-        self.missed_take = matches!(take, TakeStatus::Broken | TakeStatus::Missed);
-        self.is_take_unanswered = matches!(take, TakeStatus::Unanswered | TakeStatus::Broken);
+        self.missed_request = matches!(take, TakeStatus::Broken | TakeStatus::Missed);
+        self.is_request_unanswered = matches!(take, TakeStatus::Unanswered | TakeStatus::Broken);
         if let TakeStatus::Granted { arrived, margin } = take {
-            self.has_granted_take = true;
+            self.has_granted_request = true;
             if self.grant == LastGrant::None {
-                self.grant = LastGrant::OfTake { arrived, margin };
+                self.grant = LastGrant::FromRequest { arrived, margin };
             }
         }
     }
@@ -66,41 +69,57 @@ impl Row {
         self.repaired_via[via as usize] = true;
     }
 
+    /// Whether a grant is stored for this master, even one that has run out.
+    fn has_grant(&self) -> bool {
+        match self.grant {
+            LastGrant::None => false,
+            LastGrant::FromRequest { .. } => true,
+            LastGrant::FromExtension(grant) => grant != Grant::default(),
+        }
+    }
+
+    /// A master can grant an extension without having been sent a `SET`, if it got the key as a
+    /// replica.
     pub(super) fn may_have_key(&self) -> bool {
-        self.has_granted_take
+        self.has_granted_request
+            || self.has_grant()
             || self.may_be_set_via(Via::Own)
             || self.may_be_set_via(Via::Background)
     }
 
-    /// Whether a release must go over these connections, because over the others it could miss the key. A repair counts even after
-    /// its reply: in a failover, the two sets of connections may lead to different servers.
+    /// Whether a `SET` sent over these connections may have written the key, or may yet. The
+    /// release must then use the same connections, so that it can't overtake the `SET`. A repair
+    /// counts even after its reply: in a failover, the two sets of connections may lead to
+    /// different servers.
     pub(super) fn may_be_set_via(&self, via: Via) -> bool {
-        self.repaired_via[via as usize] || via == Via::Own && self.is_take_unanswered
+        self.repaired_via[via as usize] || via == Via::Own && self.is_request_unanswered
     }
 
-    fn grant(&self, acquired: Lease, takeover: Option<Takeover>, drift: Drift) -> Grant {
+    fn grant(&self, first_lease: Lease, takeover: Option<Takeover>, drift: Drift) -> Grant {
         match self.grant {
             LastGrant::None => Grant::default(),
-            LastGrant::OfTake { arrived, margin } => {
-                let mut grant = Grant::acquired(acquired, arrived, takeover.unwrap_or_default());
-                grant.record_margin(acquired, margin, drift);
+            LastGrant::FromRequest { arrived, margin } => {
+                let mut grant = Grant::acquired(first_lease, arrived, takeover.unwrap_or_default());
+                grant.record_margin(first_lease, margin, drift);
                 grant
             }
-            LastGrant::OfExtension(grant) => grant,
+            LastGrant::FromExtension(grant) => grant,
         }
     }
 }
 
 impl LockRecord {
-    /// A master's last grant that counted as a vote, and the takeover that it must be judged by.
-    pub fn grant(&self, view: &impl View, master: usize) -> (Grant, Option<Takeover>) {
+    /// Returns the master's last grant that counted as a vote, and when its current server took
+    /// over. Comparing the two shows whether that server made the grant.
+    pub fn grant(&self, view: &impl MastersView, master: usize) -> (Grant, Option<Takeover>) {
         let takeover = view.takeover(master);
-        let grant = self.rows[master].grant(self.acquired, takeover, view.drift());
+        let grant = self.rows[master].grant(self.first_lease, takeover, view.drift());
         (grant, takeover)
     }
 
-    /// Replaces a master's grant for good: a late reply to the request no longer counts.
+    /// Replaces a master's grant. A reply to the original request that arrives later won't
+    /// overwrite it.
     pub fn set_grant(&mut self, master: usize, grant: Grant) {
-        self.rows[master].grant = LastGrant::OfExtension(grant);
+        self.rows[master].grant = LastGrant::FromExtension(grant);
     }
 }

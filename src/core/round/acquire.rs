@@ -11,15 +11,15 @@ pub struct Acquire {
     pub(super) started: Moment,
 }
 
-/// What is known of an attempt.
+/// The result of an attempt, given the votes so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AcquireVerdict {
     /// Nothing is certain yet.
     Pending,
-    /// A quorum granted it in time: it is held for the lease.
+    /// A quorum granted the lock in time. It is held until this lease ends.
     Won(Lease),
-    /// It can't be won any more. Whatever was granted, or will be, must be
-    /// released on all masters.
+    /// The attempt can't be won any more. Whatever was granted, or will be, must be released on all
+    /// masters.
     Lost(Refusal),
 }
 
@@ -41,12 +41,11 @@ impl AcquireVerdict {
 /// Why an attempt was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
-    /// A quorum of masters could be reached, but others hold the lock on so
-    /// many that a quorum of grants can't be had.
+    /// Enough masters could be reached, but others hold the lock on too many of them.
     Taken,
     /// So many masters have no vote that no quorum is left.
     NoQuorum,
-    /// The validity was used up before a quorum had granted it.
+    /// The validity was used up before a quorum had granted the lock.
     TooLate,
 }
 
@@ -57,12 +56,13 @@ impl AcquireRound {
         Self::begin(quorum, Acquire { terms, started })
     }
 
-    /// A copy of this round for retrying the masters that voted no. It keeps the start time and the other votes. Earlier grants
-    /// still count, because the lease runs from the start of the first attempt.
+    /// A copy of this round for retrying the masters that voted no. It keeps the start time and the
+    /// other votes. Earlier grants still count, because the lease runs from the start of the first
+    /// attempt.
     #[must_use]
     pub fn again(&self) -> Self {
         let mut round = *self;
-        round.tally.ask_again();
+        round.tally.clear_no_votes();
         round.verdict = AcquireVerdict::Pending;
         round
     }
@@ -86,9 +86,10 @@ impl Operation for Acquire {
         if quorum.is_blocked_by(not_granted) {
             return AcquireVerdict::Lost(Refusal::Taken);
         }
-        match quorum.is_met_by(tally.yes().len()) {
-            true => AcquireVerdict::Won(lease),
-            false => AcquireVerdict::Pending,
+        if quorum.is_met_by(tally.yes().len()) {
+            AcquireVerdict::Won(lease)
+        } else {
+            AcquireVerdict::Pending
         }
     }
 }

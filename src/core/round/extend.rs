@@ -12,7 +12,7 @@ pub struct Extend {
     pub(in crate::core) old: Lease,
 }
 
-/// What is known of an extension.
+/// The result of an extension, given the votes so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExtendVerdict {
     /// Nothing is certain yet.
@@ -21,8 +21,8 @@ pub enum ExtendVerdict {
     Renewed(Lease),
     /// The lock is not held any more.
     Lost(LeaseLoss),
-    /// Neither is certain. The lock is held until its old deadline, and another
-    /// attempt may be made until then.
+    /// The votes show neither a renewal nor a loss. The lock is held until its old deadline, and
+    /// another attempt may be made until then.
     Unknown,
 }
 
@@ -31,7 +31,7 @@ pub enum ExtendVerdict {
 pub enum LeaseLoss {
     /// So many masters no longer have the token that a quorum can't have it.
     Gone,
-    /// Its deadline passed before the extension was decided.
+    /// The lease's deadline passed before the extension was decided.
     Expired,
 }
 

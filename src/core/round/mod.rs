@@ -1,5 +1,5 @@
-//! State machines for rounds. Each is fed timestamped votes, and returns a verdict as soon as that is certain. A verdict never
-//! changes.
+//! State machines for rounds. Each is fed timestamped votes, and returns a verdict as soon as that
+//! is certain. A verdict never changes.
 
 mod acquire;
 mod extend;
@@ -15,7 +15,7 @@ use super::{Moment, Quorum, Tally, Vote};
 
 /// What a round asks of the masters, and how their votes are judged.
 pub trait Operation {
-    /// What is known of the round.
+    /// The result of the round, given the votes so far.
     type Verdict: Copy + PartialEq;
 
     /// Nothing is certain yet.
@@ -42,8 +42,8 @@ impl<O: Operation> Round<O> {
         }
     }
 
-    /// Counts a vote that was processed at `now`. A vote that comes after the verdict is counted, but
-    /// changes nothing.
+    /// Counts a vote that was processed at `now`. A vote that comes after the verdict is counted,
+    /// but changes nothing.
     ///
     /// # Panics
     ///
@@ -69,7 +69,7 @@ impl<O: Operation> Round<O> {
         self.verdict != O::PENDING
     }
 
-    /// The votes so far, those after the verdict too.
+    /// The votes so far, including those that arrived after the verdict.
     pub const fn tally(&self) -> &Tally {
         &self.tally
     }

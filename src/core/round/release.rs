@@ -4,11 +4,12 @@ use crate::core::{Moment, Quorum, Tally};
 /// The release of a lock on all masters.
 pub type ReleaseRound = Round<Release>;
 
-/// A lock is released. A vote is yes if the token was removed, and no if it was not there.
+/// The operation that releases a lock. A vote is yes if the token was removed, and no if it was not
+/// there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Release;
 
-/// What is known of a release.
+/// The result of a release, given the votes so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReleaseVerdict {
     /// Nothing is certain yet.
@@ -16,10 +17,10 @@ pub enum ReleaseVerdict {
     /// So many masters don't have the token any more that others can take the
     /// lock, and nothing says that it was lost before.
     Released,
-    /// It was not held any more: so many masters had lost the token before the
-    /// release that no quorum had it.
+    /// The lock was not held any more: so many masters had lost the token before the release that
+    /// no quorum had it.
     NotHeld,
-    /// Too many masters did not answer to say either.
+    /// Too few masters answered to tell whether the lock was released.
     Unconfirmed,
 }
 

@@ -1,7 +1,7 @@
 //! Notifications from an in-process master to its clients: invalidations and wake-ups.
 //!
-//! Waiters poll with backoff and join no queue. The order in which they were refused stands in for it, and decides who is
-//! woken first.
+//! Waiters poll with backoff and join no queue. The order in which they were refused stands in for
+//! it, and decides who is woken first.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -9,24 +9,24 @@ use std::sync::{Arc, Weak};
 use tokio::time::Instant;
 
 use crate::format::permits;
-use crate::format::token::ProcessName;
+use crate::format::token::ClientName;
 use crate::master::{Action, Answer, Command, Listener};
-use crate::timing::POLL_INTERVAL;
+use crate::settings::timing::POLL_INTERVAL;
 
-/// One connection. It is closed when its view is dropped.
+/// One client's connection. It closes when the client's `MemoryMasterView` is dropped.
 pub(super) type Client = Weak<dyn Listener>;
 
 #[derive(Default)]
 pub(super) struct Clients {
     all: Vec<Client>,
-    /// By lock or semaphore, in the order of their first refusal.
-    refused: HashMap<Vec<u8>, Vec<Refused>>,
+    /// The refused clients of each lock or semaphore, in the order of their first refusal.
+    refused: HashMap<Vec<u8>, Vec<RefusedClient>>,
     /// How often a waiter was woken.
     pub(super) wake_ups: usize,
 }
 
 /// A client that may be waiting. Only the client itself knows whether it still is.
-struct Refused {
+struct RefusedClient {
     client: Client,
     is_reader: bool,
     last_attempt: Instant,
@@ -38,11 +38,11 @@ impl Clients {
         self.all.push(client);
     }
 
-    pub(super) fn changed(&self, key: &[u8]) {
+    pub(super) fn notify_changed(&self, key: &[u8]) {
         self.listeners().for_each(|client| client.on_changed(key));
     }
 
-    pub(super) fn all_changed(&self) {
+    pub(super) fn notify_all_changed(&self) {
         self.listeners().for_each(|client| client.on_all_changed());
     }
 
@@ -50,7 +50,8 @@ impl Clients {
         self.all.iter().filter_map(Weak::upgrade)
     }
 
-    /// Whether this is a request for a read lock, and another client came first and still waits for the exclusive lock.
+    /// Whether this is a request for a read lock, and another client came first and still waits for
+    /// the exclusive lock.
     pub(super) fn is_behind_writer(
         &self,
         client: &Client,
@@ -67,7 +68,7 @@ impl Clients {
     }
 
     /// Records the result of an attempt. Other commands are ignored.
-    pub(super) fn record(
+    pub(super) fn record_attempt(
         &mut self,
         client: &Client,
         command: &Command,
@@ -76,7 +77,7 @@ impl Clients {
     ) {
         let is_reader = match command.action {
             // The client's queue entry belongs to its waiting writer, so leave it alone.
-            Action::TakeShared(_, Some(ProcessName::NOBODY)) => return,
+            Action::TakeShared(_, Some(ClientName::NOBODY)) => return,
             Action::TakeShared(..) => true,
             Action::Take(_) | Action::TakeFenced(_) => false,
             _ => return,
@@ -88,7 +89,7 @@ impl Clients {
             refused.remove(position);
         }
         if answer.is_no() {
-            let entry = Refused {
+            let entry = RefusedClient {
                 client: client.clone(),
                 is_reader,
                 last_attempt: now,
@@ -109,7 +110,7 @@ impl Clients {
     pub(super) fn wake_first(&mut self, key: &[u8]) {
         let queue = queue_of(key);
         let mut refused = self.refused.remove(&queue).unwrap_or_default();
-        let wake = |entry: &Refused| {
+        let wake = |entry: &RefusedClient| {
             entry
                 .client
                 .upgrade()
@@ -125,5 +126,5 @@ impl Clients {
 
 /// All permits of a semaphore have one queue.
 fn queue_of(key: &[u8]) -> Vec<u8> {
-    permits::of(key).map_or_else(|| key.to_vec(), |(semaphore, _)| semaphore.to_vec())
+    permits::parse_key(key).map_or_else(|| key.to_vec(), |(semaphore, _)| semaphore.to_vec())
 }

@@ -1,4 +1,5 @@
-//! The fencing counter of an in-process master, mirroring the scripts. It is a hash with one field, `generation => count`.
+//! The fencing counter of an in-process master, mirroring the scripts. It is a hash with one field,
+//! `generation => count`.
 
 use std::collections::BTreeMap;
 
@@ -6,15 +7,16 @@ use std::collections::BTreeMap;
 pub(super) type Fields = BTreeMap<String, String>;
 
 /// Counts must stay below this.
-const TOO_HIGH: u64 = 1 << 53;
+const COUNT_LIMIT: u64 = 1 << 53;
 
 /// Counters start at the time in microseconds, so a count below 10^15 is new.
-const LEAST_CLOCK_COUNT: i64 = 1_000_000_000_000_000;
+const MIN_CLOCK_BASED_COUNT: i64 = 1_000_000_000_000_000;
 
-/// Increments the counter, as `take_fenced.lua` does. A generation's first count starts at the clock.
-pub(super) fn count(fields: &mut Fields, generation: &str, micros: u64) -> Result<u64, String> {
+/// Increments the counter, as `take_fenced.lua` does. A generation's first count starts at the
+/// clock.
+pub(super) fn increment(fields: &mut Fields, generation: &str, micros: u64) -> Result<u64, String> {
     let is_count = |(field, value): (&String, &String)| {
-        field == generation || parse_count(value) >= Some(LEAST_CLOCK_COUNT as u64)
+        field == generation || parse_count(value) >= Some(MIN_CLOCK_BASED_COUNT as u64)
     };
     let are_numbers = fields.values().all(|value| parse_count(value).is_some());
     if !(fields.is_empty() || are_numbers && fields.iter().any(is_count)) {
@@ -25,15 +27,15 @@ pub(super) fn count(fields: &mut Fields, generation: &str, micros: u64) -> Resul
     let next = before.checked_add(1);
     let next = next.ok_or("increment or decrement would overflow")?;
     fields.insert(generation.to_owned(), next.to_string());
-    if next >= LEAST_CLOCK_COUNT {
+    if next >= MIN_CLOCK_BASED_COUNT {
         return below_limit(next.unsigned_abs());
     }
-    let highest = fields
+    let highest_count = fields
         .values()
         .filter_map(|value| parse_count(value))
         .max()
         .unwrap_or(0);
-    let count = below_limit(micros.max(highest.saturating_add(1)))?;
+    let count = below_limit(micros.max(highest_count.saturating_add(1)))?;
     *fields = Fields::from([(generation.to_owned(), count.to_string())]);
     Ok(count)
 }
@@ -52,9 +54,10 @@ pub(super) fn raise(fields: &mut Fields, generation: &str, count: u64) -> bool {
 }
 
 fn below_limit(count: u64) -> Result<u64, String> {
-    match count < TOO_HIGH {
-        true => Ok(count),
-        false => Err(format!("{count} is not below 2^53")),
+    if count < COUNT_LIMIT {
+        Ok(count)
+    } else {
+        Err(format!("{count} is not below 2^53"))
     }
 }
 
@@ -70,9 +73,10 @@ fn parse_count(value: &str) -> Option<u64> {
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    match value.starts_with('-') {
-        true => Some(0),
-        false => Some(digits.parse().unwrap_or(u64::MAX)),
+    if value.starts_with('-') {
+        Some(0)
+    } else {
+        Some(digits.parse().unwrap_or(u64::MAX))
     }
 }
 

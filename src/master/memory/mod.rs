@@ -17,28 +17,30 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::clients::Client;
-use self::server::{Entry, Memory, Reach, TimedReply, Value};
+use self::server::{MemoryServer, Reachability, StoredKey, TimedReply, Value};
 use self::view::MemoryMasterView;
 use super::read::Content;
-use super::{Action, Caller, Command, Eligibility, Fault, Reply};
+use super::{Action, Command, ConnectionOwner, Eligibility, Fault, Reply};
 use crate::runtime::mutex::lock;
-use crate::timing::FOR_EVER;
+use crate::settings::timing::FOR_EVER;
 
 /// A master in the memory of this process, whose keys expire by tokio's clock,
 /// so that a test with paused time is exact and takes no time. It can be made
 /// to fail in the ways that real ones do.
 ///
-/// A new one counts as having been up forever. After [`kill`](Self::kill) and [`restart`](Self::restart) it has no vote until the
-/// [quarantine](crate::Builder::restart_quarantine) is over. It comes back empty, or with what was last [saved](Self::save).
+/// A new one counts as having been up forever. After [`kill`](Self::kill) and
+/// [`restart`](Self::restart) it has no vote until the
+/// [quarantine](crate::Builder::restart_quarantine) is over. It comes back empty, or with what was
+/// last [saved](Self::save).
 ///
-/// As on real masters, a holder notices at once when its key is deleted, a release wakes the next waiter, and a lock is
-/// extended while its section blocks the thread. These things differ:
+/// As on real masters, a holder notices at once when its key is deleted, a release wakes the next
+/// waiter, and a lock is extended while its section blocks the thread. These things differ:
 ///
-/// - Once time has been paused, locks are extended on the test's runtime, and so not while that is blocked.
-///   [`blocking`](crate::blocking) always runs in real time.
-/// - There is no queue on the master. A waiter finds an expired lock, or a key that is no lock, at its next
-///   [retry](crate::Retry). [`list`](crate::Redlock::list) shows no waiters. A new request can overtake a waiter of another
-///   `Redlock` that has been woken and has not run yet.
+/// - Once time has been paused, locks are extended on the test's runtime, and so not while that is
+///   blocked. [`blocking`](crate::blocking) always runs in real time.
+/// - There is no queue on the master. A waiter finds an expired lock, or a key that is no lock, at
+///   its next [retry](crate::Retry). [`list`](crate::Redlock::list) shows no waiters. A new request
+///   can overtake a waiter of another `Redlock` that has been woken and has not run yet.
 /// - There are no replicas, failovers, ACLs or evictions.
 ///
 /// Clones are the same master: keep one, and give the other to the builder. To pause
@@ -69,7 +71,7 @@ pub struct MemoryMaster {
 struct Shared {
     address: Arc<str>,
     origin: Instant,
-    memory: Mutex<Memory>,
+    memory: Mutex<MemoryServer>,
 }
 
 impl MemoryMaster {
@@ -80,12 +82,13 @@ impl MemoryMaster {
             shared: Arc::new(Shared {
                 address: name.into().into(),
                 origin: now,
-                memory: Mutex::new(Memory::new(now)),
+                memory: Mutex::new(MemoryServer::new(now)),
             }),
         }
     }
 
-    /// Kills the server: connections break, and all data is lost except what was [saved](Self::save).
+    /// Kills the server: connections break, and all data is lost except what was
+    /// [saved](Self::save).
     pub fn kill(&self) {
         let mut memory = self.memory();
         memory.break_connection();
@@ -112,22 +115,25 @@ impl MemoryMaster {
         self.resume();
     }
 
-    /// Pauses the server: it accepts commands, but executes and answers none until [`resume`](Self::resume). Keys still expire.
+    /// Pauses the server: it accepts commands, but executes and answers none until
+    /// [`resume`](Self::resume). Keys still expire.
     pub fn stall(&self) {
-        self.memory().reach = Reach::Stalled;
+        self.memory().reachability = Reachability::Stalled;
     }
 
     /// Resumes the server: pending commands are executed now, in order.
     pub fn resume(&self) {
         {
             let mut memory = self.memory();
-            if mem::replace(&mut memory.reach, Reach::Healthy) != Reach::Healthy {
-                memory.clients.all_changed();
+            if memory.reachability != Reachability::Healthy {
+                memory.reachability = Reachability::Healthy;
+                memory.clients.notify_all_changed();
             }
-            memory.resumed = Instant::now();
-            memory.silent = None;
-            if std::mem::take(&mut memory.killed) {
-                memory.came_up = Some(Instant::now());
+            memory.resumed_at = Instant::now();
+            memory.silent_since = None;
+            if memory.killed {
+                memory.killed = false;
+                memory.restarted_at = Some(Instant::now());
             }
         }
         self.retry_releases();
@@ -137,7 +143,7 @@ impl MemoryMaster {
     pub fn wipe(&self) {
         let mut memory = self.memory();
         memory.keys.clear();
-        memory.clients.all_changed();
+        memory.clients.notify_all_changed();
     }
 
     /// Delays each command and each answer by this much.
@@ -168,14 +174,14 @@ impl MemoryMaster {
     /// [hashes](Self::get_hash).
     pub fn get(&self, key: impl AsRef<[u8]>) -> Option<String> {
         let memory = self.memory();
-        let entry = memory.live(key.as_ref(), Instant::now())?;
+        let entry = memory.unexpired(key.as_ref(), Instant::now())?;
         entry.text().map(str::to_owned)
     }
 
     /// The fields of a key that is a hash, if there is one.
     pub fn get_hash(&self, key: impl AsRef<[u8]>) -> Option<BTreeMap<String, String>> {
         let memory = self.memory();
-        let entry = memory.live(key.as_ref(), Instant::now())?;
+        let entry = memory.unexpired(key.as_ref(), Instant::now())?;
         match &entry.value {
             Value::Hash(fields) => Some(fields.clone()),
             Value::Text(_) | Value::Shares(_) => None,
@@ -187,11 +193,12 @@ impl MemoryMaster {
     pub fn expires_in(&self, key: impl AsRef<[u8]>) -> Option<Duration> {
         let now = Instant::now();
         let memory = self.memory();
-        let expires = memory.live(key.as_ref(), now)?.expires?;
+        let expires = memory.unexpired(key.as_ref(), now)?.expires?;
         Some(expires - now)
     }
 
-    /// Sets a key, as another client could. Without a TTL it is [not a lock](crate::LockError::NotALock).
+    /// Sets a key, as another client could. Without a TTL it is [not a
+    /// lock](crate::LockError::NotALock).
     pub fn set(&self, key: impl AsRef<[u8]>, value: impl Into<String>, ttl: Option<Duration>) {
         self.set_entry(key.as_ref(), Value::Text(value.into()), ttl);
     }
@@ -209,38 +216,43 @@ impl MemoryMaster {
     }
 
     fn set_entry(&self, key: &[u8], value: Value, ttl: Option<Duration>) {
-        let entry = Entry {
+        let entry = StoredKey {
             value,
             expires: ttl.map(|ttl| Instant::now() + ttl.min(FOR_EVER)),
         };
         let mut memory = self.memory();
         memory.keys.insert(key.to_vec(), entry);
-        memory.clients.changed(key);
+        memory.clients.notify_changed(key);
     }
 
     /// Deletes a key, as an operator could.
     pub fn delete(&self, key: impl AsRef<[u8]>) {
         let mut memory = self.memory();
         memory.keys.remove(key.as_ref());
-        memory.clients.changed(key.as_ref());
+        memory.clients.notify_changed(key.as_ref());
     }
 
     /// The keys that it has.
     pub fn keys(&self) -> Vec<Vec<u8>> {
         let now = Instant::now();
         let memory = self.memory();
-        let live = |key: &&Vec<u8>| memory.live(key, now).is_some();
+        let live = |key: &&Vec<u8>| memory.unexpired(key, now).is_some();
         memory.keys.keys().filter(live).cloned().collect()
     }
 
-    /// How many commands it has executed. The checks with which a holder watches its key, and the reads of markers, are not counted here, nor by
-    /// [`lose_requests`](Self::lose_requests) and [`lose_replies`](Self::lose_replies).
+    /// How many commands it has executed. The checks with which a holder watches its key, and the
+    /// reads of markers, are not counted here, nor by [`lose_requests`](Self::lose_requests) and
+    /// [`lose_replies`](Self::lose_replies).
     pub fn executed(&self) -> usize {
         self.memory().executed
     }
 
     /// One coordinator's view of this master.
-    pub(crate) fn seen_by(self, eligibility: Eligibility, caller: Caller) -> MemoryMasterView {
+    pub(crate) fn seen_by(
+        self,
+        eligibility: Eligibility,
+        caller: ConnectionOwner,
+    ) -> MemoryMasterView {
         MemoryMasterView::new(self, eligibility, caller)
     }
 
@@ -249,9 +261,9 @@ impl MemoryMaster {
     }
 
     /// Locks the state, and first executes all commands that have arrived.
-    fn memory(&self) -> MutexGuard<'_, Memory> {
+    fn memory(&self) -> MutexGuard<'_, MemoryServer> {
         let mut memory = lock(&self.shared.memory);
-        memory.catch_up(Instant::now());
+        memory.execute_arrived(Instant::now());
         memory
     }
 
@@ -259,7 +271,7 @@ impl MemoryMaster {
     fn retry_releases(&self) {
         let now = Instant::now();
         let mut memory = self.memory();
-        if memory.reach == Reach::Healthy && !memory.rejects {
+        if memory.reachability == Reachability::Healthy && !memory.rejects {
             for unconfirmed in mem::take(&mut memory.unconfirmed) {
                 let release = unconfirmed.command(Action::Release);
                 // Whatever the reply, the token is gone.
@@ -284,9 +296,11 @@ impl MemoryMaster {
     ) -> Either<Reply, impl Future<Output = Reply> + use<>> {
         let mut memory = self.memory();
         let (mut reply, arrives) = memory.enqueue(client, command);
-        let (delay, wake_ups) = (memory.delay, memory.clients.wake_ups);
-        memory.catch_up(Instant::now());
-        // The sender yields to a waiter that it has woken, or it could take the lock again before that one runs.
+        let delay = memory.delay;
+        let wake_ups = memory.clients.wake_ups;
+        memory.execute_arrived(Instant::now());
+        // The sender yields to a waiter that it has woken, or it could take the lock again before
+        // that one runs.
         let has_woken = memory.clients.wake_ups != wake_ups;
         drop(memory);
         if delay.is_zero()
@@ -298,15 +312,15 @@ impl MemoryMaster {
         Either::Right(await_reply(self.clone(), arrives, reply, delay))
     }
 
-    /// Why commands are not sent to it, if so.
+    /// The fault if this master is cut off or silent.
     pub(super) fn fault(&self) -> Option<Fault> {
         self.memory().refusal()
     }
 
-    /// What it has at each key.
+    /// Reads the content of each key, after the simulated round trip and any stall.
     pub(super) async fn read(&self, keys: &[Arc<[u8]>]) -> Vec<Content> {
         sleep(self.round_trip()).await;
-        while self.memory().reach == Reach::Stalled {
+        while self.memory().reachability == Reachability::Stalled {
             sleep(Duration::from_millis(1)).await;
         }
         let now = Instant::now();
@@ -321,7 +335,9 @@ impl MemoryMaster {
 
     /// The uptime since the last kill, if it was ever killed.
     pub(super) fn up_for(&self) -> Option<Duration> {
-        self.memory().came_up.map(|came_up| came_up.elapsed())
+        self.memory()
+            .restarted_at
+            .map(|restarted_at| restarted_at.elapsed())
     }
 }
 

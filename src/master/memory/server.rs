@@ -10,39 +10,41 @@ use tokio::time::Instant;
 use super::clients::{Client, Clients};
 use super::counter::{self, Fields};
 use crate::core::Ttl;
-use crate::format::token::ProcessName;
+use crate::format::token::ClientName;
 use crate::format::value;
 use crate::master::read::{Content, Share};
 use crate::master::{Action, Answer, Command, Fault, Reply, UnconfirmedRelease};
 
 /// The server's keys, pending commands and injected faults.
-pub(super) struct Memory {
+pub(super) struct MemoryServer {
     /// When it was created, and the Unix time then.
     created: (Instant, Duration),
-    /// The highest count so far. The simulated clock stays ahead of it, as a real one does because each increment takes time.
-    highest: u64,
+    /// The highest count so far. The simulated clock stays ahead of it, as a real one does because
+    /// each increment takes time.
+    highest_count: u64,
     /// How often it was killed.
     pub(super) kills: usize,
-    pub(super) keys: HashMap<Vec<u8>, Entry>,
-    /// What is on its disk.
-    pub(super) saved: HashMap<Vec<u8>, Entry>,
+    pub(super) keys: HashMap<Vec<u8>, StoredKey>,
+    /// The last snapshot, which the server restores after a kill.
+    pub(super) saved: HashMap<Vec<u8>, StoredKey>,
     /// Commands that were sent and are not executed yet, in order.
-    pub(super) inbox: VecDeque<Delivery>,
+    pub(super) inbox: VecDeque<QueuedCommand>,
     /// Reply channels of lost commands and replies. They are dropped when the connection breaks.
-    lost: Vec<oneshot::Sender<TimedReply>>,
+    lost_replies: Vec<oneshot::Sender<TimedReply>>,
     /// Releases that it has not confirmed.
     pub(super) unconfirmed: Vec<UnconfirmedRelease>,
     pub(super) clients: Clients,
-    pub(super) reach: Reach,
-    /// Nothing is executed before this.
-    pub(super) resumed: Instant,
+    pub(super) reachability: Reachability,
+    /// When the server last resumed. Commands that arrived during a stall are executed at this
+    /// time.
+    pub(super) resumed_at: Instant,
     /// When it last restarted after a kill.
-    pub(super) came_up: Option<Instant>,
+    pub(super) restarted_at: Option<Instant>,
     /// The lowest `max_pause` of its clients.
-    pub(super) shortest_pause: Duration,
+    pub(super) lowest_max_pause: Duration,
     pub(super) killed: bool,
-    /// Since when it has been known to leave commands unanswered.
-    pub(super) silent: Option<Instant>,
+    /// When a client first reported that the stalled server does not answer.
+    pub(super) silent_since: Option<Instant>,
     pub(super) delay: Duration,
     pub(super) requests_to_lose: usize,
     pub(super) replies_to_lose: usize,
@@ -51,14 +53,14 @@ pub(super) struct Memory {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reach {
+pub(super) enum Reachability {
     Healthy,
     Stalled,
     CutOff,
 }
 
 #[derive(Clone)]
-pub(super) struct Entry {
+pub(super) struct StoredKey {
     pub(super) value: Value,
     pub(super) expires: Option<Instant>,
 }
@@ -71,7 +73,7 @@ pub(super) enum Value {
     Shares(BTreeMap<String, Instant>),
 }
 
-impl Entry {
+impl StoredKey {
     pub(super) fn text(&self) -> Option<&str> {
         match &self.value {
             Value::Text(text) => Some(text),
@@ -80,7 +82,7 @@ impl Entry {
     }
 }
 
-pub(super) struct Delivery {
+pub(super) struct QueuedCommand {
     arrives: Instant,
     client: Client,
     command: Arc<Command>,
@@ -101,31 +103,32 @@ fn needs_free_key(action: Action) -> bool {
     )
 }
 
-/// Whether a test can count or lose this command. Reads are sent in the background, at times that it does not choose.
-fn is_counted(command: &Command) -> bool {
+/// Whether `executed`, `lose_requests` and `lose_replies` apply to this command. Background reads
+/// are exempt, because a test can't control when they are sent.
+fn is_visible_to_tests(command: &Command) -> bool {
     !matches!(command.action, Action::Check | Action::ReadMarker)
 }
 
-impl Memory {
+impl MemoryServer {
     /// A healthy server that starts now.
     pub(super) fn new(now: Instant) -> Self {
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
         Self {
             created: (now, since_1970.unwrap_or_default()),
-            highest: 0,
+            highest_count: 0,
             kills: 0,
             keys: HashMap::new(),
             saved: HashMap::new(),
             inbox: VecDeque::new(),
-            lost: Vec::new(),
+            lost_replies: Vec::new(),
             unconfirmed: Vec::new(),
             clients: Clients::default(),
-            reach: Reach::Healthy,
-            resumed: now,
-            came_up: None,
-            shortest_pause: Duration::MAX,
+            reachability: Reachability::Healthy,
+            resumed_at: now,
+            restarted_at: None,
+            lowest_max_pause: Duration::MAX,
             killed: false,
-            silent: None,
+            silent_since: None,
             delay: Duration::ZERO,
             requests_to_lose: 0,
             replies_to_lose: 0,
@@ -135,19 +138,19 @@ impl Memory {
     }
 
     /// Executes what has arrived, each command at the time of its arrival.
-    pub(super) fn catch_up(&mut self, now: Instant) {
-        while self.reach == Reach::Healthy
+    pub(super) fn execute_arrived(&mut self, now: Instant) {
+        while self.reachability == Reachability::Healthy
             && self
                 .inbox
                 .front()
                 .is_some_and(|delivery| delivery.arrives <= now)
             && let Some(delivery) = self.inbox.pop_front()
         {
-            let executed = delivery.arrives.max(self.resumed);
+            let executed = delivery.arrives.max(self.resumed_at);
             let answer = self.reply(&delivery.client, &delivery.command, executed);
-            if self.replies_to_lose > 0 && is_counted(&delivery.command) {
+            if self.replies_to_lose > 0 && is_visible_to_tests(&delivery.command) {
                 self.replies_to_lose -= 1;
-                self.lost.push(delivery.answer);
+                self.lost_replies.push(delivery.answer);
             } else {
                 // The receiver may be gone.
                 let _ = delivery.answer.send((answer, executed));
@@ -171,19 +174,19 @@ impl Memory {
         } else {
             self.execute(command, now)?
         };
-        self.clients.record(client, command, answer, now);
+        self.clients.record_attempt(client, command, answer, now);
         Ok(answer)
     }
 
     /// Executes a command, and notifies the clients if it frees a lock.
     pub(super) fn execute(&mut self, command: &Command, now: Instant) -> Reply {
-        self.executed += usize::from(is_counted(command));
+        self.executed += usize::from(is_visible_to_tests(command));
         let answer = self.apply(command, now)?;
         if command.action.is_release()
             && answer == Answer::Yes
-            && self.live(&command.key, now).is_none()
+            && self.unexpired(&command.key, now).is_none()
         {
-            self.clients.changed(&command.key);
+            self.clients.notify_changed(&command.key);
             self.clients.wake_first(&command.key);
         }
         Ok(answer)
@@ -191,11 +194,11 @@ impl Memory {
 
     fn apply(&mut self, command: &Command, now: Instant) -> Reply {
         if command.token.is_shared() && !matches!(command.action, Action::Join(..)) {
-            return Ok(self.share(command, now));
+            return Ok(self.apply_to_read_lock(command, now));
         }
-        let held = self.live(&command.key, now);
+        let held = self.unexpired(&command.key, now);
         match command.action {
-            // It keeps no queue.
+            // An in-memory master keeps no queue of waiters.
             Action::Join(..)
             | Action::JoinSemaphore { .. }
             | Action::Leave(_)
@@ -212,7 +215,7 @@ impl Memory {
                 return Ok(Answer::No);
             }
             Action::TakeFenced(ask) => {
-                let count = self.count(&command.counter(), ask.life, now)?;
+                let count = self.increment(&command.counter(), ask.life, now)?;
                 self.set(&command.key, command.token.as_str(), ask.ttl, now);
                 return Ok(Answer::Counted(count));
             }
@@ -221,18 +224,19 @@ impl Memory {
             }
             Action::Swap(ttl, swap) => {
                 let (old, new) = swap.values(&command.token);
-                if held.and_then(Entry::text) != Some(&old) {
+                if held.and_then(StoredKey::text) != Some(&old) {
                     return Ok(Answer::No);
                 }
                 self.set(&command.key, &new, swap.life(ttl), now);
             }
-            _ if held.and_then(Entry::text) != Some(command.token.as_str()) => {
+            _ if held.and_then(StoredKey::text) != Some(command.token.as_str()) => {
                 return Ok(Answer::No);
             }
             Action::Extend { ttl, .. } => {
                 if let Some(entry) = self.keys.get_mut(&*command.key) {
                     let asked = now.checked_add(ttl.as_duration());
-                    // A key without an expiry keeps none, and so does one whose new expiry overflows.
+                    // A key without an expiry keeps none, and so does one whose new expiry
+                    // overflows.
                     entry.expires = entry.expires.and_then(|old| Some(old.max(asked?)));
                 }
             }
@@ -252,12 +256,12 @@ impl Memory {
     }
 
     /// Does what the scripts of shared locks do.
-    fn share(&mut self, command: &Command, now: Instant) -> Answer {
-        if let Action::TakeShared(_, Some(ProcessName::NOBODY)) = command.action {
+    fn apply_to_read_lock(&mut self, command: &Command, now: Instant) -> Answer {
+        if let Action::TakeShared(_, Some(ClientName::NOBODY)) = command.action {
             // A real master would have the waiting writer in its queue.
             return Answer::OthersWait;
         }
-        let mut shares = match self.live(&command.key, now).map(|entry| &entry.value) {
+        let mut shares = match self.unexpired(&command.key, now).map(|entry| &entry.value) {
             None => BTreeMap::new(),
             Some(Value::Shares(shares)) => shares.clone(),
             Some(_) => return Answer::No,
@@ -270,7 +274,7 @@ impl Memory {
             && (is_taken || before.is_some())
         {
             let ends = now.checked_add(ttl.as_duration());
-            // So far away that it makes no difference.
+            // If the expiry overflows, use one that is over a century away.
             let ends = ends.unwrap_or(now + Duration::from_secs(1 << 32));
             shares.insert(token.to_owned(), before.unwrap_or(ends).max(ends));
         }
@@ -281,22 +285,23 @@ impl Memory {
                 let value = Value::Shares(shares);
                 self.keys.insert(
                     command.key.to_vec(),
-                    Entry {
+                    StoredKey {
                         value,
                         expires: last,
                     },
                 )
             }
         };
-        match is_taken || before.is_some() {
-            true => Answer::Yes,
-            false => Answer::No,
+        if is_taken || before.is_some() {
+            Answer::Yes
+        } else {
+            Answer::No
         }
     }
 
     /// Does what `read.lua` does.
     pub(super) fn content(&self, key: &[u8], now: Instant) -> Content {
-        let Some(entry) = self.live(key, now) else {
+        let Some(entry) = self.unexpired(key, now) else {
             return Content::Free;
         };
         let share = |(token, ends): (&String, &Instant)| Share {
@@ -304,7 +309,7 @@ impl Memory {
             remaining: *ends - now,
         };
         match (&entry.value, &entry.expires) {
-            (Value::Text(token), Some(ends)) if token.len() <= value::LONGEST => {
+            (Value::Text(token), Some(ends)) if token.len() <= value::MAX_VALUE_LEN => {
                 Content::Exclusive(share((token, ends)))
             }
             (Value::Shares(shares), _) => Content::Shared(
@@ -319,7 +324,7 @@ impl Memory {
     }
 
     fn set(&mut self, key: &[u8], value: &str, ttl: Ttl, now: Instant) {
-        let entry = Entry {
+        let entry = StoredKey {
             value: Value::Text(value.to_owned()),
             expires: now.checked_add(ttl.as_duration()),
         };
@@ -327,10 +332,11 @@ impl Memory {
     }
 
     /// Increments a counter, as `take_fenced.lua` does.
-    fn count(&mut self, counter: &[u8], life: Ttl, now: Instant) -> Result<u64, Fault> {
-        let (generation, micros) = (self.generation(), self.micros(now));
+    fn increment(&mut self, counter: &[u8], life: Ttl, now: Instant) -> Result<u64, Fault> {
+        let generation = self.generation();
+        let micros = self.micros(now);
         let counted = match &mut self.counter(counter, now).value {
-            Value::Hash(fields) => counter::count(fields, &generation, micros),
+            Value::Hash(fields) => counter::increment(fields, &generation, micros),
             _ => Err(WRONG_TYPE.to_owned()),
         };
         let count = counted.map_err(|cause| Fault::Counter {
@@ -359,11 +365,11 @@ impl Memory {
     }
 
     /// The counter's entry, created empty if it is missing, because both scripts then write one.
-    fn counter(&mut self, counter: &[u8], now: Instant) -> &mut Entry {
-        if self.live(counter, now).is_none() {
+    fn counter(&mut self, counter: &[u8], now: Instant) -> &mut StoredKey {
+        if self.unexpired(counter, now).is_none() {
             self.keys.remove(counter);
         }
-        let none = || Entry {
+        let none = || StoredKey {
             value: Value::Hash(Fields::new()),
             expires: None,
         };
@@ -372,7 +378,7 @@ impl Memory {
 
     /// Records a new count, and resets the counter's TTL.
     fn record_count(&mut self, counter: &[u8], count: u64, life: Ttl, now: Instant) {
-        self.highest = count.max(self.highest);
+        self.highest_count = count.max(self.highest_count);
         self.counter(counter, now).expires = now.checked_add(life.as_duration());
     }
 
@@ -385,19 +391,19 @@ impl Memory {
     fn micros(&self, now: Instant) -> u64 {
         let since = now.saturating_duration_since(self.created.0);
         let micros = (self.created.1 + since).as_micros() as u64;
-        micros.max(self.highest + 1)
+        micros.max(self.highest_count + 1)
     }
 
-    pub(super) fn live(&self, key: &[u8], now: Instant) -> Option<&Entry> {
+    pub(super) fn unexpired(&self, key: &[u8], now: Instant) -> Option<&StoredKey> {
         self.keys
             .get(key)
             .filter(|entry| entry.expires.is_none_or(|expires| expires > now))
     }
 
     pub(super) fn break_connection(&mut self) {
-        self.reach = Reach::CutOff;
+        self.reachability = Reachability::CutOff;
         self.inbox.clear();
-        self.lost.clear();
+        self.lost_replies.clear();
     }
 
     /// Sends the command. Returns the reply channel and the time of arrival.
@@ -408,11 +414,11 @@ impl Memory {
     ) -> (oneshot::Receiver<TimedReply>, Instant) {
         let (answer, reply) = oneshot::channel();
         let arrives = Instant::now() + self.delay;
-        if self.requests_to_lose > 0 && is_counted(command) {
+        if self.requests_to_lose > 0 && is_visible_to_tests(command) {
             self.requests_to_lose -= 1;
-            self.lost.push(answer);
+            self.lost_replies.push(answer);
         } else {
-            self.inbox.push_back(Delivery {
+            self.inbox.push_back(QueuedCommand {
                 arrives,
                 client: client.clone(),
                 command: command.clone(),
@@ -422,10 +428,10 @@ impl Memory {
         (reply, arrives)
     }
 
-    /// Why a command is not sent, if it is not.
+    /// The fault if this server is cut off or silent.
     pub(super) fn refusal(&self) -> Option<Fault> {
-        match (self.reach, self.silent) {
-            (Reach::CutOff, _) => Some(Fault::Unreachable {
+        match (self.reachability, self.silent_since) {
+            (Reachability::CutOff, _) => Some(Fault::Unreachable {
                 cause: "cut off".into(),
             }),
             (_, Some(since)) => Some(Fault::Silent {

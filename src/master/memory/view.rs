@@ -1,4 +1,5 @@
-//! One coordinator's view of an in-process master. Each coordinator decides for itself whether the master has a vote.
+//! One coordinator's view of an in-process master. Each coordinator decides for itself whether the
+//! master has a vote.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -12,14 +13,14 @@ use tokio::time::{Instant, timeout};
 
 use super::MemoryMaster;
 use super::clients::Client;
-use super::server::Reach;
+use super::server::Reachability;
 use crate::core::{Age, Moment, Takeover, Term, Ttl};
-use crate::master::read::{Content, Page, Pending, Query};
+use crate::master::read::{Content, Page, Query, ReadFuture};
 use crate::master::{
-    Caller, Command, Eligibility, Fault, Listener, Master, MasterState, Need, Persistence, ReplyTo,
-    Setup, UnconfirmedRelease,
+    Command, ConnectionOwner, Eligibility, Fault, Listener, Master, MasterState, Need, Persistence,
+    ReplyTo, Setup, UnconfirmedRelease,
 };
-use crate::timing::{LONGEST_TIMEOUT, PAGE_TIMEOUT};
+use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, LONG_TIMEOUT};
 
 pub(crate) struct MemoryMasterView {
     master: MemoryMaster,
@@ -30,12 +31,16 @@ pub(crate) struct MemoryMasterView {
 }
 
 impl MemoryMasterView {
-    pub(super) fn new(master: MemoryMaster, eligibility: Eligibility, caller: Caller) -> Self {
+    pub(super) fn new(
+        master: MemoryMaster,
+        eligibility: Eligibility,
+        caller: ConnectionOwner,
+    ) -> Self {
         let listener = Arc::from(caller.listener);
         master.memory().clients.connect(Arc::downgrade(&listener));
         if let Some(pause) = eligibility.quarantine.max_pause() {
             let mut memory = master.memory();
-            memory.shortest_pause = memory.shortest_pause.min(pause);
+            memory.lowest_max_pause = memory.lowest_max_pause.min(pause);
         }
         Self {
             master,
@@ -54,8 +59,9 @@ impl MemoryMasterView {
             .filter(|fault| need == Need::Optional || !matches!(fault, Fault::Silent { .. }))
     }
 
-    fn term(&self) -> Term {
-        let (up_for, now) = (self.master.up_for(), self.eligibility.clock.now());
+    fn server_term(&self) -> Term {
+        let up_for = self.master.up_for();
+        let now = self.eligibility.clock.now();
         Term::new(
             Age::known(up_for.unwrap_or(Duration::MAX), now),
             Duration::ZERO,
@@ -70,13 +76,17 @@ impl Master for MemoryMasterView {
     }
 
     fn send(&self, command: &Arc<Command>, now: Moment, need: Need, mut reply: ReplyTo) {
-        let (action, term, eligibility) = (command.action, self.term(), self.eligibility.clone());
+        let action = command.action;
+        let server_term = self.server_term();
+        let eligibility = self.eligibility.clone();
         let fault = self.refusal(need);
-        if let Some(fault) = fault.or_else(|| eligibility.refusal(action, term, now)) {
+        if let Some(fault) =
+            fault.or_else(|| eligibility.quarantine_refusal(action, server_term, now))
+        {
             return reply.refuse(fault);
         }
         let mut deliver = move |answer| {
-            let answer = eligibility.mark_quarantine(action, answer, term, now);
+            let answer = eligibility.flag_quarantined_extension(action, answer, server_term, now);
             reply.answer(answer, eligibility.clock.now());
         };
         match self.master.send(&self.client(), command) {
@@ -97,12 +107,10 @@ impl Master for MemoryMasterView {
     }
 
     fn can_vote(&self) -> bool {
-        let (eligibility, shortest) = (
-            &self.eligibility,
-            Ttl::new(Duration::from_millis(1)).expect("a valid TTL"),
-        );
+        let eligibility = &self.eligibility;
+        let shortest = Ttl::new(Duration::from_millis(1)).expect("a valid TTL");
         self.outage()
-            .or(eligibility.quarantined(shortest, self.term(), eligibility.clock.now()))
+            .or(eligibility.quarantine_fault(shortest, self.server_term(), eligibility.clock.now()))
             .is_none()
     }
 
@@ -118,7 +126,7 @@ impl Master for MemoryMasterView {
         self.master.retry_releases();
     }
 
-    /// It restarts empty, so no released key comes back.
+    /// Does nothing: an in-memory master has no replica that could have missed a release.
     fn remember_release(&self, _: UnconfirmedRelease) {}
 
     fn has_ended(&self) -> bool {
@@ -127,12 +135,15 @@ impl Master for MemoryMasterView {
 
     fn takeover(&self) -> Option<Takeover> {
         self.master.up_for()?;
-        self.term().takeover(self.eligibility.quarantine)
+        self.server_term().takeover(self.eligibility.quarantine)
     }
 
     fn full_quarantine(&self, time: Ttl) -> Option<Duration> {
         let now = self.eligibility.clock.now();
-        Some(self.eligibility.full_quarantine(time, self.term(), now))
+        Some(
+            self.eligibility
+                .full_quarantine(time, self.server_term(), now),
+        )
     }
 
     fn backlog(&self) -> usize {
@@ -151,12 +162,12 @@ impl Master for MemoryMasterView {
         false
     }
 
-    fn tracks(&self) -> bool {
+    fn tracks_keys(&self) -> bool {
         true
     }
 
-    /// It keeps no queue: waiters poll, and a release ends their pause.
-    fn queue_server(&self) -> Option<u64> {
+    /// An in-memory master keeps no queue: waiters poll, and a release ends their backoff early.
+    fn queue_server_id(&self) -> Option<u64> {
         None
     }
 
@@ -173,8 +184,8 @@ impl Master for MemoryMasterView {
             let mut state = MasterState::new(address);
             state.connected = true;
             state.age = self.master.up_for();
-            let is_stalled = self.master.memory().reach == Reach::Stalled;
-            let after = LONGEST_TIMEOUT;
+            let is_stalled = self.master.memory().reachability == Reachability::Stalled;
+            let after = LONG_TIMEOUT;
             if is_stalled && timeout(after, self.master.read(&[])).await.is_err() {
                 state.fault = Some(Fault::TimedOut { after });
                 return state;
@@ -183,7 +194,9 @@ impl Master for MemoryMasterView {
             state.fault = self.master.memory().rejection();
             if state.fault.is_none() {
                 let now = self.eligibility.clock.now();
-                state.fault = self.eligibility.quarantined(ttl, self.term(), now);
+                state.fault = self
+                    .eligibility
+                    .quarantine_fault(ttl, self.server_term(), now);
                 state.setup = Some(Setup {
                     evicts: Some(false),
                     persistence: Persistence::NoLastSnapshot,
@@ -194,11 +207,14 @@ impl Master for MemoryMasterView {
         })
     }
 
-    fn read<'a>(&'a self, query: Query<'a>) -> Pending<'a, Vec<Content>> {
+    fn read<'a>(&'a self, query: Query<'a>) -> ReadFuture<'a, Vec<Content>> {
         Box::pin(async move {
             let quarantined = |ttl| {
-                self.eligibility
-                    .quarantined(ttl, self.term(), self.eligibility.clock.now())
+                self.eligibility.quarantine_fault(
+                    ttl,
+                    self.server_term(),
+                    self.eligibility.clock.now(),
+                )
             };
             if let Some(fault) = self
                 .refusal(Need::Needed)
@@ -213,18 +229,18 @@ impl Master for MemoryMasterView {
         })
     }
 
-    fn has_voted_early(&self, _: Duration) -> Pending<'_, bool> {
-        let pause = self.master.memory().shortest_pause;
+    fn has_voted_early(&self, _: Duration) -> ReadFuture<'_, bool> {
+        let pause = self.master.memory().lowest_max_pause;
         std::future::ready(Ok(self.master.up_for() >= Some(pause))).boxed()
     }
 
-    fn scan<'a>(&'a self, prefix: &'a [u8], _: u64) -> Pending<'a, Page> {
+    fn scan<'a>(&'a self, prefix: &'a [u8], _: u64) -> ReadFuture<'a, Page> {
         Box::pin(async move {
             let round_trip = Query {
                 keys: &[],
                 all_members: false,
                 voting_on: None,
-                timeout: PAGE_TIMEOUT,
+                timeout: ADMIN_COMMAND_TIMEOUT,
             };
             self.read(round_trip).await?;
             let keys = self
@@ -241,8 +257,8 @@ impl Master for MemoryMasterView {
 
     fn report_silence(&self, _: Duration) {
         let mut memory = self.master.memory();
-        if memory.reach == Reach::Stalled {
-            memory.silent.get_or_insert_with(Instant::now);
+        if memory.reachability == Reachability::Stalled {
+            memory.silent_since.get_or_insert_with(Instant::now);
         }
     }
 }

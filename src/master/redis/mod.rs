@@ -1,16 +1,20 @@
 //! A real master, over one multiplexed connection. This folder is the only
 //! place that names the redis crate.
 //!
-//! | folder | job |
+//! Each row imports only the rows below it.
+//!
+//! | module | job |
 //! |---|---|
+//! | `mod.rs`, `network.rs` | implements `Master`, and builds the masters of one `Redlock` |
+//! | `query/` | reads locks, and checks health |
+//! | `link/` | one master across reconnections: its command queue, and the tasks that connect, send, watch the connection and retry releases |
+//! | `session/` | one open connection: whether it may vote, and how commands are encoded and their replies delivered |
+//! | `server_info/` | what all connections to a master share: which server it is, since when it has had its data, and what was logged about it |
 //! | `route/` | URLs, discovery, TLS, credentials: everything up to an authenticated connection |
-//! | `server_info/` | what a server tells of itself before its first vote, and since when it has its data |
-//! | `session/` | one connection: its handshake, and sending commands over it in pipelines and batches |
-//! | `link/` | one master through all its connections: its queue of commands, reconnection, silence, and unconfirmed releases |
-//! | `wire/` | commands, scripts, answers and errors as they go over the wire; the permissions that they need |
-//! | `query/` | reading locks, and health checks |
+//! | `wire/` | the raw connection; commands, scripts, replies and errors, and the permissions that commands need |
 
 mod link;
+mod network;
 mod query;
 mod route;
 mod server_info;
@@ -27,9 +31,9 @@ pub(crate) use ::redis::Client as RedisClient;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use self::link::{Link, State};
-pub(crate) use self::route::network::Network;
-pub(crate) use self::route::timeouts::Timeouts;
+use self::link::{Link, LinkState};
+pub(crate) use self::network::Network;
+pub(crate) use self::route::timeouts::ConnectionTimeouts;
 pub use self::route::url::InvalidUrl;
 pub(crate) use self::route::{CredentialSources, Route, TlsFiles};
 pub use self::route::{Credentials, CredentialsRequest};
@@ -37,7 +41,7 @@ pub(super) use self::session::encoding::Encoded;
 pub(super) use self::wire::server_error::ServerError;
 use super::{Command, Fault, Master, MasterState, Need, ReplyTo, UnconfirmedRelease};
 use crate::core::{Moment, Takeover, Ttl};
-use crate::master::read::{Content, Page, Pending, Query};
+use crate::master::read::{Content, Page, Query, ReadFuture};
 
 pub(crate) struct RedisMaster {
     link: Arc<Link>,
@@ -65,15 +69,15 @@ impl Master for RedisMaster {
 
     fn outage(&self) -> Option<Fault> {
         match self.link.state() {
-            State::Up(_) | State::Connecting => None,
+            LinkState::Up(_) | LinkState::Connecting => None,
             state => Some(state.fault()),
         }
     }
 
     fn can_vote(&self) -> bool {
         match self.link.state() {
-            State::Up(session) => session.default_vote_fault().is_none(),
-            state => matches!(state, State::Connecting),
+            LinkState::Up(session) => session.default_vote_fault().is_none(),
+            state => matches!(state, LinkState::Connecting),
         }
     }
 
@@ -90,7 +94,7 @@ impl Master for RedisMaster {
     }
 
     fn remember_release(&self, release: UnconfirmedRelease) {
-        self.link.recent.push(release);
+        self.link.recent_releases.push(release);
     }
 
     fn has_ended(&self) -> bool {
@@ -110,7 +114,7 @@ impl Master for RedisMaster {
     }
 
     fn is_connecting(&self) -> bool {
-        matches!(self.link.state(), State::Connecting)
+        matches!(self.link.state(), LinkState::Connecting)
     }
 
     fn first_connected(&self) -> Option<Instant> {
@@ -119,23 +123,23 @@ impl Master for RedisMaster {
 
     fn is_catching_up(&self, within: Duration) -> bool {
         match self.link.state() {
-            State::Up(_) | State::Connecting => true,
-            State::Silent { .. } => self.link.backlog.silence() < within,
-            State::Down { .. } => false,
+            LinkState::Up(_) | LinkState::Connecting => true,
+            LinkState::Silent { .. } => self.link.backlog.silence() < within,
+            LinkState::Down { .. } => false,
         }
     }
 
-    fn tracks(&self) -> bool {
+    fn tracks_keys(&self) -> bool {
         let session = self.link.session();
         session.is_ok_and(|session| {
-            session.status.disqualified.is_none() && session.capabilities.tracks
+            session.status.disqualified.is_none() && session.capabilities.tracks_keys
         })
     }
 
-    fn queue_server(&self) -> Option<u64> {
+    fn queue_server_id(&self) -> Option<u64> {
         let session = self.link.session().ok()?;
-        let is_able = session.status.disqualified.is_none() && session.wakes();
-        is_able.then_some(session.server)
+        let is_able = session.status.disqualified.is_none() && session.can_wake();
+        is_able.then_some(session.server_hash)
     }
 
     fn reply_timeout(&self) -> Duration {
@@ -146,24 +150,27 @@ impl Master for RedisMaster {
         Box::pin(query::health::check(&self.link, ttl))
     }
 
-    fn read<'a>(&'a self, query: Query<'a>) -> Pending<'a, Vec<Content>> {
+    fn read<'a>(&'a self, query: Query<'a>) -> ReadFuture<'a, Vec<Content>> {
         Box::pin(query::read::read(&self.link, query))
     }
 
-    fn has_voted_early(&self, timeout: Duration) -> Pending<'_, bool> {
+    fn has_voted_early(&self, timeout: Duration) -> ReadFuture<'_, bool> {
         Box::pin(query::read::has_voted_early(&self.link, timeout))
     }
 
-    fn scan<'a>(&'a self, prefix: &'a [u8], cursor: u64) -> Pending<'a, Page> {
+    fn scan<'a>(&'a self, prefix: &'a [u8], cursor: u64) -> ReadFuture<'a, Page> {
         Box::pin(query::read::scan(&self.link, prefix, cursor))
     }
 
-    fn report_silence(&self, replace_after: Duration) {
+    fn report_silence(&self, redial_after: Duration) {
         // A master without a connection has not been sent anything, so it is not silent.
-        if let State::Up(session) | State::Silent { session, .. } = self.link.state()
-            && !self.link.backlog.is_moving(self.link.timeouts.command)
+        if let LinkState::Up(session) | LinkState::Silent { session, .. } = self.link.state()
+            && !self
+                .link
+                .backlog
+                .is_busy_but_replying(self.link.timeouts.short)
         {
-            session.silence.report(replace_after);
+            session.silence.report(redial_after);
         }
     }
 }

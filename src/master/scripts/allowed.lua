@@ -1,5 +1,6 @@
 -- Finds out which commands the server knows and allows this user. It changes nothing.
--- KEYS[1]: a key that does not exist; ARGV: one command each, with its arguments, in which KEY stands for that key.
+-- KEYS[1]: a key that does not exist; ARGV: one command each, with its arguments, in which KEY
+-- stands for that key.
 -- Returns each command's error, or an empty string.
 local errors = {}
 for index, line in ipairs(ARGV) do

@@ -1,8 +1,8 @@
 -- Releases, extends or checks many exclusive locks in one call.
 -- KEYS: the locks, each once; ARGV[i]: the token for KEYS[i];
 -- the last of ARGV: 'release', 'check', or the milliseconds of an extension.
--- Returns one character for each lock: 1 if it had the token, else 0. A '!' follows if this server or user lacks MGET or PEXPIRE GT:
--- the work is done, but single commands are cheaper here.
+-- Returns one character for each lock: 1 if it had the token, else 0. A '!' follows if this server
+-- or user lacks MGET or PEXPIRE GT: the work is done, but single commands are cheaper here.
 local action = ARGV[#ARGV]
 local is_slow = false
 

@@ -1,7 +1,9 @@
--- Joins the queue of the processes that want a lock. The score is the time of arrival, in microseconds.
--- KEYS[1]: the lock; KEYS[2]: its queue; ARGV[1]: the process; ARGV[2]: the poll interval in milliseconds;
--- ARGV[3]: the milliseconds it has waited; ARGV[4]: 1 for a read lock;
--- ARGV[5]: optional, a score that the first process has kept for so long that it must be unresponsive.
+-- Joins the queue of the processes that want a lock. The score is the time of arrival, in
+-- microseconds.
+-- KEYS[1]: the lock; KEYS[2]: its queue; ARGV[1]: the process; ARGV[2]: the poll interval in
+-- milliseconds; ARGV[3]: the milliseconds it has waited; ARGV[4]: 1 for a read lock;
+-- ARGV[5]: optional, a score that the first process has kept for so long that it must be
+-- unresponsive.
 -- Returns one of:
 -- 0: the lock is available, and nobody is ahead. Another number: the milliseconds to sleep.
 -- {1, milliseconds, 0}: this process is first, but the holder will not wake it.
@@ -23,8 +25,8 @@ if left == -1 or token == nil and not read_lock_end(lock) or token and #token > 
 end
 local is_available = token == false or token == nil and ARGV[4] == '1'
 local first, score = first_or_own()
--- More unresponsive processes may be behind the first, so drop all that are ahead of this one. Live ones get a notification, and
--- join again at their old position.
+-- More unresponsive processes may be behind the first, so drop all that are ahead of this one. Live
+-- ones get a notification, and join again at their old position.
 local is_silent = ARGV[5] and score == tonumber(ARGV[5])
 while first ~= process do
   if not first then
@@ -44,7 +46,8 @@ end
 -- PUBLISH comes before ZADD: a process that may not publish stays out of this queue.
 local will_wake = true
 if token then
-  -- A holder that was woken is still first, and knows that others wait. A minimum hold ends by expiry.
+  -- A holder that was woken is still first, and knows that others wait. A minimum hold ends by
+  -- expiry.
   local holder = 'redquorum:' .. string.sub(token, -44, -33)
   if holder ~= first and not is_min_hold(token) then
     will_wake = is_token(token) and redis.call('PUBLISH', holder, 'wanted:' .. lock) > 0

@@ -1,6 +1,7 @@
 -- Reads locks and queues. The work is bounded, so the reply may cover only the first of the keys.
 -- KEYS: the keys; ARGV[1], ARGV[2]: the first and last rank to read of a sorted set.
--- Returns {the time in milliseconds, rows}. A row is {kind, milliseconds left, the value or the members and scores}.
+-- Returns {the time in milliseconds, rows}. A row is {kind, milliseconds left, the value or the
+-- members and scores}.
 local FREE, DATA, STRING, SHARES, QUEUE = {0, 0, {}}, {1, 0, {}}, 2, 3, 4
 -- In bytes. A member of a set costs as much time as 1 000 bytes of a string.
 local budget = 500000

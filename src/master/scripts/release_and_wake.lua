@@ -3,7 +3,8 @@
 -- Returns 0: not the holder's, 1: deleted, 2: deleted, and another process was woken.
 local token = call_typed('GET', KEYS[1])
 if token == ARGV[1] then
-  -- The queue comes first: if the ACL forbids it, the plain release that follows still finds the key.
+  -- The queue comes first: if the ACL forbids it, the plain release that follows still finds the
+  -- key.
   local is_woken = wake(KEYS[1], KEYS[2], ARGV[2])
   redis.call('DEL', KEYS[1])
   return is_woken and 2 or 1

@@ -1,4 +1,5 @@
--- Removes a process from a lock's queue, and wakes the first remaining one. Returns whether one was woken.
+-- Removes a process from a lock's queue, and wakes the first remaining one. Returns whether one was
+-- woken.
 -- A woken process stays first, with its score negated, until it has had the lock or joins again.
 -- If it has done neither by the next release, it is dropped, unless `again` has it woken once more.
 local function wake(lock, queue, leaving, again)
@@ -20,19 +21,22 @@ local function owns(process, token)
   return string.sub(token, -44, -33) == string.sub(process, -12)
 end
 
--- Takes a process out of the queue when it has no lock to release: it gave up, or was notified too late.
--- `token`: the lock's value; false if there is no key, nil if it is no string. `released`: the token that was to be deleted.
+-- Takes a process out of the queue when it has no lock to release: it gave up, or was notified too
+-- late.
+-- `token`: the lock's value; false if there is no key, nil if it is no string. `released`: the
+-- token that was to be deleted.
 local function leave(lock, queue, leaving, token, released)
   local first, score = head(queue)
   if not first then
     return false
   end
-  -- A retried release names no process. If its owner was woken and is still first, that turn is over all the same.
+  -- A retried release names no process. If its owner was woken and is still first, that turn is
+  -- over all the same.
   local has_had_turn = score < 0 and owns(first, released)
   if first ~= leaving and not has_had_turn then
     local was_behind = redis.call('ZREM', queue, leaving) == 1
-    -- While the lock is held, the first process is woken only so that it notifies a new holder. If the holder is this
-    -- process, the two would notify each other without end.
+    -- While the lock is held, the first process is woken only so that it notifies a new holder. If
+    -- the holder is this process, the two would notify each other without end.
     local is_holder = token and owns(leaving, token)
     -- Waking the first process twice would cost it its place.
     if score < 0 or is_holder or was_behind and token ~= false then

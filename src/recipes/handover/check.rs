@@ -1,5 +1,5 @@
-//! Checks a ticket before it is resumed. A failed swap would spend the ticket, and a swap alone can't detect that a master has
-//! forgotten an earlier resume (S26).
+//! Checks a ticket before it is resumed. A failed swap would spend the ticket, and a swap alone
+//! can't detect that a master has forgotten an earlier resume (S26).
 
 use std::slice;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::timeout;
 
-use super::decide;
+use super::await_verdict;
 use crate::core::{Age, MasterSet, TicketCopies, Ttl, Vote};
 use crate::error::{LockError, as_text};
 use crate::format::swap::TicketId;
@@ -17,47 +17,54 @@ use crate::master::{Action, Command, Fault};
 use crate::round::claim::Claim;
 use crate::round::cleanup::Cleanup;
 use crate::round::replies::Replies;
-use crate::timing::SWAP_TIMEOUT;
+use crate::settings::timing::SWAP_TIMEOUT;
 use crate::waiting::limits::WaitLimits;
 
-/// One check of a ticket, by the resumer that holds the turn (the lock among its resumers).
-pub(super) struct Check<'a> {
+/// One check that a ticket exists and is unused. The caller holds `resume_lock`, which keeps out
+/// other resumers of the same ticket.
+pub(super) struct TicketCheck<'a> {
     pub(super) target: &'a Target<'a>,
     pub(super) ticket: TicketId,
-    pub(super) turn: &'a Claim,
+    pub(super) resume_lock: &'a Claim,
     pub(super) limits: &'a WaitLimits,
 }
 
-impl Check<'_> {
-    /// A master's vote on the swap. It counts only if the master was out of quarantine before the check began: any resume that it
-    /// has forgotten was over by then, so the check has seen it.
+impl TicketCheck<'_> {
+    /// A master's vote on the swap. It counts only if the master was out of quarantine before the
+    /// check began: any resume that it has forgotten was over by then, so the check has seen it.
     pub(super) fn vote_on_swap(&self, replies: &Replies, master: usize) -> Vote {
-        let (now, quarantine) = (replies.now(), self.target.masters.settings.quarantine());
+        let now = replies.now();
+        let quarantine = self.target.masters.settings.quarantine();
         let quarantine =
             quarantine
                 .in_full()
                 .remaining(self.target.terms.ttl(), Age::since(now), now);
-        let needed = quarantine.saturating_add(now.since(self.turn.asked_at()));
-        match self.has_kept_data(master, needed) {
-            true => replies.vote(master),
-            false => Vote::Absent,
+        let needed = quarantine.saturating_add(now.since(self.resume_lock.asked_at()));
+        if self.has_kept_data_for(master, needed) {
+            replies.vote(master)
+        } else {
+            Vote::Absent
         }
     }
 
-    /// A master's vote on the check. It counts only if the master granted the turn, which shows that it accepts writes.
-    fn vote(&self, replies: &Replies, master: usize) -> Vote {
-        match self.turn.granted_by().contains(master) {
-            true => self.vote_on_swap(replies, master),
-            false => Vote::Absent,
+    /// A master's vote on the check. It counts only if the master granted the resume lock, which
+    /// shows that it accepts writes.
+    fn vote_on_check(&self, replies: &Replies, master: usize) -> Vote {
+        if self.resume_lock.granted_by().contains(master) {
+            self.vote_on_swap(replies, master)
+        } else {
+            Vote::Absent
         }
     }
 
-    fn has_kept_data(&self, master: usize, time: Duration) -> bool {
+    /// Whether the master has had the same data for `time`, and has finished its full quarantine.
+    fn has_kept_data_for(&self, master: usize, time: Duration) -> bool {
         let time = Ttl::new(time.max(Duration::from_millis(1))).unwrap_or(Ttl::MAX);
         self.target.masters.all[master].full_quarantine(time) == Some(Duration::ZERO)
     }
 
-    /// Succeeds if a quorum has the ticket, and it is unused. Only `TicketGone` is final.
+    /// Succeeds if a quorum has the ticket, and it is unused. After any error but `TicketGone`, the
+    /// request may try again.
     pub(super) async fn run(&self) -> Result<(), LockError> {
         let Target {
             masters,
@@ -68,9 +75,9 @@ impl Check<'_> {
         let quorum = masters.settings.quorum;
         let command = Command::new(Action::Check, key.clone(), self.ticket.token());
         let mut replies = Replies::send(masters, &command);
-        let count = |replies: &Replies, master| self.vote(replies, master);
+        let count = |replies: &Replies, master| self.vote_on_check(replies, master);
         let limit = SWAP_TIMEOUT.min(self.limits.attempt_timeout());
-        let decided = decide(
+        let decided = await_verdict(
             "check the ticket",
             key,
             &mut replies,
@@ -82,20 +89,24 @@ impl Check<'_> {
         .await;
         if decided.is_err() {
             replies.settle().await;
-            return Err(match quorum.is_blocked_by(replies.refused().len()) {
-                true => self.gone(&replies),
-                false => self.no_quorum(&replies, quorum.needed()),
+            return Err(if quorum.is_blocked_by(replies.refused().len()) {
+                self.delete_and_report_gone(&replies)
+            } else {
+                self.no_quorum_error(&replies, quorum.needed())
             });
         }
         match self.ticket.ttl_and_copies() {
-            Some((ttl, written)) => self.count_copies(replies, ttl, written).await,
-            // An older client wrote the ticket without a count of its copies, so only the quarantine protects it.
+            Some((ttl, written)) => self.verify_unused(replies, ttl, written).await,
+            // An older client wrote the ticket without a count of its copies, so only the
+            // quarantine protects it.
             None => Ok(()),
         }
     }
 
-    /// Applies [`TicketCopies::allow_resume`]. Reads the age of copies, and waits for slow masters, only if that is needed to accept.
-    async fn count_copies(
+    /// Checks by [`TicketCopies::allow_resume`] that the ticket was not resumed before. Only if the
+    /// replies so far don't show that, it reads the age of each copy, and then waits for slow
+    /// masters.
+    async fn verify_unused(
         &self,
         mut replies: Replies,
         ttl: Ttl,
@@ -103,7 +114,8 @@ impl Check<'_> {
     ) -> Result<(), LockError> {
         let masters = &self.target.masters;
         let allow = |found: MasterSet, intact: MasterSet| {
-            let (found, intact) = (found.len(), intact.len());
+            let found = found.len();
+            let intact = intact.len();
             TicketCopies {
                 written,
                 found,
@@ -115,24 +127,26 @@ impl Check<'_> {
             self.limits
                 .round_timeout(masters, self.target.terms.ttl().as_duration())
         };
-        let (mut intact, mut restarted) = (MasterSet::EMPTY, MasterSet::EMPTY);
+        let mut intact = MasterSet::EMPTY;
+        let mut restarted = MasterSet::EMPTY;
         for waits_for_all in [false, true] {
             if waits_for_all {
                 replies.settle_within(limit()).await;
             }
             let found = replies.agreed();
-            let is_old = masters.select(|master| self.has_kept_data(master, ttl.as_duration()));
+            let is_old = masters.select(|master| self.has_kept_data_for(master, ttl.as_duration()));
             intact = intact.union(found.intersection(is_old));
             if allow(found, intact) {
                 return Ok(());
             }
             let unknown = found.without(intact.union(restarted)).iter();
-            let ages = unknown.map(async |master| (master, self.age(master, ttl, limit()).await));
+            let ages = unknown
+                .map(async |master| (master, self.read_ticket_age(master, ttl, limit()).await));
             for (master, age) in join_all(ages).await {
                 let Some(age) = age else { continue };
-                if self.has_kept_data(master, age) {
+                if self.has_kept_data_for(master, age) {
                     intact.insert(master);
-                } else if self.vote(&replies, master) == Vote::Yes {
+                } else if self.vote_on_check(&replies, master) == Vote::Yes {
                     restarted.insert(master);
                 }
             }
@@ -142,13 +156,14 @@ impl Check<'_> {
         }
         let may_have_it = masters.every().without(replies.refused());
         if allow(may_have_it, may_have_it.without(restarted)) {
-            return Err(self.no_quorum(&replies, written));
+            return Err(self.no_quorum_error(&replies, written));
         }
-        Err(self.gone(&replies))
+        Err(self.delete_and_report_gone(&replies))
     }
 
-    /// An upper bound on how long this master has had the ticket, from its remaining TTL. `None` if the ticket can't be read there.
-    async fn age(&self, master: usize, ttl: Ttl, limit: Duration) -> Option<Duration> {
+    /// An upper bound on how long this master has had the ticket, from its remaining TTL. `None` if
+    /// the ticket can't be read there.
+    async fn read_ticket_age(&self, master: usize, ttl: Ttl, limit: Duration) -> Option<Duration> {
         let masters = &self.target.masters;
         let query = Query {
             keys: slice::from_ref(&self.target.key),
@@ -168,25 +183,26 @@ impl Check<'_> {
     }
 
     /// Returns `TicketGone`, and deletes the remaining copies, since nobody can resume the ticket.
-    fn gone(&self, replies: &Replies) -> LockError {
+    fn delete_and_report_gone(&self, replies: &Replies) -> LockError {
         let ttl = self.ticket.ttl_and_copies().map(|(ttl, _)| ttl);
         let ttl = ttl.unwrap_or(self.target.terms.ttl());
         drop(Cleanup::new(
-            self.turn,
+            self.resume_lock,
             &self.target.key,
             self.ticket.token(),
             ttl,
         ));
         LockError::TicketGone {
             resource: as_text(&self.target.resource),
-            report: replies.report().with_faults_of(&self.turn.report()),
+            report: replies.report().with_faults_of(&self.resume_lock.report()),
         }
     }
 
-    fn no_quorum(&self, replies: &Replies, needed: usize) -> LockError {
+    fn no_quorum_error(&self, replies: &Replies, needed: usize) -> LockError {
         let Target { masters, terms, .. } = self.target;
-        let mut report = replies.report().with_faults_of(&self.turn.report());
-        // With `max_pause`, a master grants the turn before it may vote on a ticket.
+        let mut report = replies.report().with_faults_of(&self.resume_lock.report());
+        // With `max_pause`, a master may grant the resume lock while it is still in the full
+        // quarantine that tickets need. Report that quarantine as its fault.
         for master in replies.agreed().iter() {
             let remaining = masters.all[master].full_quarantine(terms.ttl());
             if let Some(fault) = remaining.and_then(Fault::quarantine) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Ticket, decide};
+use super::{Ticket, await_verdict};
 use crate::coordinator::Masters;
 use crate::core::{Terms, Ttl};
 use crate::format::swap::{Swap, TicketId};
@@ -15,7 +15,7 @@ use crate::master::{Action, Command};
 use crate::round::cleanup::Cleanup;
 use crate::round::replies::Replies;
 use crate::settings::Settings;
-use crate::timing::{REPAIR_PAUSE, SHORT_TIMEOUT, SWAP_TIMEOUT, TIE_PAUSE};
+use crate::settings::timing::{REPAIR_PAUSE, SHORT_TIMEOUT, SWAP_TIMEOUT, TIE_PAUSE};
 use crate::{FencedGuard, Guard, InvalidTime, LossReason, Permit, RoundReport};
 
 /// Why [`Guard::detach`] gave no ticket.
@@ -31,13 +31,14 @@ pub enum DetachError {
     /// The TTL can't be used. Nothing was sent.
     #[error("{cause}")]
     Invalid {
-        /// What is wrong with it.
+        /// What is wrong with the TTL.
         cause: InvalidTime,
         /// The lock, still held.
         guard: Guard,
     },
-    /// The lock was already lost, or no quorum confirmed the ticket in time. What was left of it is released.
-    #[error("the lock was lost before a quorum confirmed its ticket{}; acquire it again", report.further_faults())]
+    /// The lock was already lost, or no quorum confirmed the ticket in time. What was left of it is
+    /// released.
+    #[error("the lock was lost before a quorum confirmed its ticket{}; acquire it again", report.faults_suffix())]
     Lost {
         /// What each master said; empty if the lease had ended before.
         report: RoundReport,
@@ -46,20 +47,24 @@ pub enum DetachError {
 
 impl Guard {
     /// Gives up the guard but keeps the lock taken for `ttl`, so that another process can
-    /// [resume](crate::Redlock::resume) it with the ticket. Plain locks, fenced locks and permits support this.
+    /// [resume](crate::Redlock::resume) it with the ticket. Plain locks, fenced locks and permits
+    /// support this.
     ///
-    /// `ttl` has the bounds of [`Request::ttl`](crate::Request::ttl), but may exceed [`max_ttl`](crate::Builder::max_ttl),
-    /// and does not lengthen the quarantine. Automatic extension and a minimum hold end here, and the
-    /// [handles](Self::lease) of this guard report [`LossReason::Released`].
+    /// `ttl` has the bounds of [`Request::ttl`](crate::Request::ttl), but may exceed
+    /// [`max_ttl`](crate::Builder::max_ttl), and does not lengthen the quarantine. Automatic
+    /// extension and a minimum hold end here, and the [handles](Self::lease) of this guard report
+    /// [`LossReason::Released`].
     ///
-    /// A master that restarts or fails over takes part in a resume only after its quarantine, so `ttl` must cover that. In
-    /// return, a ticket that outlasts the quarantine can be resumed a second time if *all* masters that executed the resume
-    /// return to a state from before it. No client can tell that from a clean restart. It never gives two holders at once.
+    /// A master that restarts or fails over takes part in a resume only after its quarantine, so
+    /// `ttl` must cover that. In return, a ticket that outlasts the quarantine can be resumed a
+    /// second time if *all* masters that executed the resume return to a state from before it. No
+    /// client can tell that from a clean restart. It never gives two holders at once.
     ///
     /// # Errors
     ///
-    /// See [`DetachError`]. Masters have two seconds to confirm the lock, and two to replace its value, or the master timeout if that is longer.
-    /// The quorum that takes the first swap must also take the second. Nobody repairs a ticket, so each step also waits for slow masters
+    /// See [`DetachError`]. Masters have two seconds to confirm the lock, and two to replace its
+    /// value, or the master timeout if that is longer. The quorum that takes the first swap must
+    /// also take the second. Nobody repairs a ticket, so each step also waits for slow masters
     /// beyond the quorum, for up to 1 s of silence with default settings.
     ///
     /// # Panics
@@ -70,7 +75,8 @@ impl Guard {
     ///
     /// If the future is dropped, the lock is released in the background.
     pub async fn detach(self, ttl: Duration) -> Result<Ticket, DetachError> {
-        let (lease, claim) = (self.state(), self.state().claim());
+        let lease = self.state();
+        let claim = self.state().claim();
         if claim.token().is_shared() {
             return Err(DetachError::Shared { guard: self });
         }
@@ -79,7 +85,8 @@ impl Guard {
             Err(cause) => return Err(DetachError::Invalid { cause, guard: self }),
         };
         let masters = claim.live_masters();
-        // A failed swap loses the lock. So first confirm that a quorum answers and has the token, which may take a repair (S9).
+        // A failed swap loses the lock. So first confirm that a quorum answers and has the token,
+        // which may take a repair (S9).
         let confirmed = async {
             let mut pause = REPAIR_PAUSE;
             while self.is_valid() && !lease.repair(&masters).await {
@@ -89,7 +96,7 @@ impl Guard {
         };
         let _ = timeout(SWAP_TIMEOUT, confirmed).await;
         // Nobody repairs a ticket, so it should reach every master that works.
-        let grace = masters.verdict_timeout(claim.ttl().as_duration());
+        let grace = masters.long_timeout(claim.ttl().as_duration());
         self.repair_everywhere(&masters, grace.min(self.remaining() / 4))
             .await;
         let old = lease.lease();
@@ -98,10 +105,11 @@ impl Guard {
             let report = RoundReport::default();
             return Err(DetachError::Lost { report });
         }
-        lease.mark_detached();
+        lease.set_detached();
         // Dropping the guard then deletes the old token from masters that missed the swap.
         claim.keep_taken_for(Duration::ZERO);
-        let (key, pending) = (&claim.key, TicketId::random());
+        let key = &claim.key;
+        let pending = TicketId::random();
         let swap = |among, from: &Token, to, terms: Terms| {
             let action = Action::Swap(terms.ttl(), Swap::Detach(to));
             let command = Command::new(action, key.clone(), from.clone());
@@ -114,17 +122,20 @@ impl Guard {
             let report = swaps.report();
             DetachError::Lost { report }
         };
-        // The grace counts from the verdict, because one round trip may be longer than a tenth of a short ticket.
+        // Slow masters get a grace period, counted from the quorum's verdict. Counted from the
+        // send, it could be over within one round trip, as it is at most a tenth of the ticket's
+        // TTL.
         let with_grace =
             |swaps: &Replies| (swaps.elapsed() + grace.min(ttl / 10)).min(SWAP_TIMEOUT / 2);
 
-        // If this process dies between the swaps, nobody has a ticket. So the pending value gets a short TTL, not the ticket's.
+        // If this process dies between the swaps, nobody has a ticket. So the pending value gets a
+        // short TTL, not the ticket's.
         let swaps_take = 2 * SWAP_TIMEOUT.max(masters.short_timeout());
         let brief = ttl.min(masters.settings.ttl.max(swaps_take));
         let brief = ticket_terms(&masters.settings, brief).unwrap_or(terms);
 
         let (mut first, _removes_pending) = swap(masters.every(), claim.token(), pending, brief);
-        let decided = decide(
+        let decided = await_verdict(
             "begin to detach",
             &claim.key,
             &mut first,
@@ -150,7 +161,7 @@ impl Guard {
         let id = TicketId::new(terms.ttl(), confirmed.len());
         let (mut second, removes_ticket) = swap(confirmed, &pending.token(), id, terms);
         let limit = SWAP_TIMEOUT.saturating_sub(first.elapsed());
-        if decide(
+        if await_verdict(
             "detach",
             &claim.key,
             &mut second,
@@ -176,9 +187,12 @@ impl Guard {
         })
     }
 
-    /// Repairs the lock until all reachable masters have it, for at most `limit`. Retries, as a rival's attempt may briefly occupy the key.
+    /// Repairs the lock until all reachable masters have it, for at most `limit`. Retries, as a
+    /// rival's attempt may briefly occupy the key.
     async fn repair_everywhere(&self, masters: &Arc<Masters>, limit: Duration) {
-        let (lease, began, mut pause) = (self.state(), Instant::now(), TIE_PAUSE);
+        let lease = self.state();
+        let began = Instant::now();
+        let mut pause = TIE_PAUSE;
         let left = || limit.saturating_sub(began.elapsed());
         while self.is_valid() && !left().is_zero() {
             let mut checks = lease.claim().check(masters, masters.every());
@@ -194,7 +208,8 @@ impl Guard {
     }
 }
 
-/// The terms of a ticket. `max_ttl` does not apply, because nobody works under a ticket.
+/// The terms of a ticket. `max_ttl` does not apply, because no work relies on the lock while it is
+/// detached.
 fn ticket_terms(settings: &Settings, ttl: Duration) -> Result<Terms, InvalidTime> {
     Ok(Terms::new(
         Ttl::new(ttl)?,
@@ -204,14 +219,16 @@ fn ticket_terms(settings: &Settings, ttl: Duration) -> Result<Terms, InvalidTime
 }
 
 impl FencedGuard {
-    /// See [`Guard::detach`], also for errors, panics and cancel safety. The ticket carries the fencing token.
+    /// See [`Guard::detach`], also for errors, panics and cancel safety. The ticket carries the
+    /// fencing token.
     pub async fn detach(self, ttl: Duration) -> Result<Ticket, DetachError> {
         Guard::from(self).detach(ttl).await
     }
 }
 
 impl Permit {
-    /// See [`Guard::detach`], also for errors, panics and cancel safety. The ticket carries the number.
+    /// See [`Guard::detach`], also for errors, panics and cancel safety. The ticket carries the
+    /// number.
     pub async fn detach(self, ttl: Duration) -> Result<Ticket, DetachError> {
         Guard::from(self).detach(ttl).await
     }

@@ -4,12 +4,14 @@
 //! the holder's token ──detach──► a pending value ──detach──► the ticket's value ──resume──► a fresh token
 //! ```
 //!
-//! Nobody extends or restores the two values in the middle, so each master has the ticket at most once, and at most one resumer
-//! gets a quorum. Late commands of the old holder carry the old token, and can't touch any later value.
+//! Nobody extends or restores the two values in the middle, so each master has the ticket at most
+//! once, and at most one resumer gets a quorum. Late commands of the old holder carry the old
+//! token, and can't touch any later value.
 //!
-//! A late `SET` can put the holder's token on a master after another client has had that master's vote, and the first swap can follow
-//! it. So the ticket goes only to masters that confirmed the pending value while the lock was still held. A master that has the
-//! ticket has been occupied ever since, and nobody can have held the lock in between.
+//! A late `SET` can put the holder's token on a master after another client has had that master's
+//! vote, and the first swap can follow it. So the ticket goes only to masters that confirmed the
+//! pending value while the lock was still held. A master that has the ticket has been occupied ever
+//! since, and nobody can have held the lock in between.
 
 mod check;
 mod detach;
@@ -24,9 +26,10 @@ pub use self::ticket::{InvalidTicket, Ticket};
 use crate::core::{AcquireRound, Lease, MasterSet, Refusal, Terms, Vote};
 use crate::round::replies::Replies;
 
-/// Waits for the verdict on a command that was sent to the `asked` masters. The timeout is `limit`, but at least the short master
-/// timeout and at most the validity. `count` turns each master's reply into its vote.
-async fn decide(
+/// Waits for the verdict on a command that was sent to the `asked` masters. The timeout is `limit`,
+/// but at least the short master timeout and at most the validity. `count` turns each master's
+/// reply into its vote.
+async fn await_verdict(
     purpose: &str,
     key: &[u8],
     replies: &mut Replies,

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::check::Check;
-use super::{Ticket, decide};
+use super::check::TicketCheck;
+use super::{Ticket, await_verdict};
 use crate::api::kind::sealed;
+use crate::attempt;
 use crate::core::Ttl;
 use crate::error::as_text;
 use crate::format::key;
@@ -17,29 +18,36 @@ use crate::lease::target::Target;
 use crate::master::Action;
 use crate::round::cleanup::Cleanup;
 use crate::round::replies::Replies;
-use crate::timing::SWAP_TIMEOUT;
+use crate::settings::timing::SWAP_TIMEOUT;
 use crate::waiting::limits::WaitLimits;
 use crate::waiting::{Access, Contender, Place, Trigger};
 use crate::{Guard, Kind, LockError, Redlock, Request};
 
 impl Redlock {
-    /// Takes over a lock that was [detached](Guard::detach) on the same masters, with the same key prefix.
+    /// Takes over a lock that was [detached](Guard::detach) on the same masters, with the same key
+    /// prefix.
     ///
-    /// The request has the usual options, and the lease starts anew. The fencing token and the permit number stay
-    /// the same; read them from [`Guard::lease`].
+    /// The request has the usual options, and the lease starts anew. The fencing token and the
+    /// permit number stay the same; read them from [`Guard::lease`].
     ///
-    /// At most one request for a ticket succeeds, and only if nobody has held the lock since the detach; see
-    /// [`Guard::detach`] for the one exception. The [wait](Request::wait) is for masters, and for other resumers to finish.
+    /// At most one request for a ticket succeeds, and only if nobody has held the lock since the
+    /// detach; see [`Guard::detach`] for the one exception. The [wait](Request::wait) is for
+    /// masters, and for other resumers to finish.
+    ///
+    /// A ticket resumes only while a quorum has it. If a crash leaves copies that block the lock,
+    /// [`list`](Self::list) shows them, and you can [`unlock`](Self::unlock) them.
     ///
     /// # Errors
     ///
-    /// [`LockError::TicketGone`] if the ticket has expired or is spent, or the quorum failed during the swap itself. After any
-    /// other error of a [request](Request) the ticket stays usable, except that a shutdown acts like dropping the request. A
-    /// [drain](Self::drain) grants a request whose swap has begun.
+    /// [`LockError::TicketGone`] if the ticket has expired or is spent, or the quorum failed during
+    /// the swap itself. After any other error of a [request](Request) the ticket stays usable,
+    /// except that a shutdown acts like dropping the request. A [drain](Self::drain) grants a
+    /// request whose swap has begun.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the request leaves the ticket as it was, or else releases the lock on all masters, as dropping its guard would.
+    /// Dropping the request leaves the ticket as it was, or else releases the lock on all masters,
+    /// as dropping its guard would.
     pub fn resume(&self, ticket: &Ticket) -> Request<Resume> {
         self.lock(ticket.resource()).of_kind(Resume(ticket.clone()))
     }
@@ -57,12 +65,13 @@ impl Kind for Resume {
     const HANDLES_DRAIN: bool = true;
 
     async fn acquire(request: &Request<Self>, limits: &WaitLimits) -> Result<Guard, LockError> {
-        let (ticket, target) = (&request.kind.0, request.target(&request.resource)?);
-        let turn = request.target(&key::resume_turn(ticket.id).into())?;
+        let ticket = &request.kind.0;
+        let target = request.target(&request.resource)?;
+        let resume_lock = request.target(&key::resume_lock(ticket.id).into())?;
         let resumer = Resumer {
             ticket,
             target,
-            turn: Exclusive::new(turn),
+            resume_lock: Exclusive::new(resume_lock),
             min_hold: Ttl::new(request.options.min_hold).ok(),
             is_swapping: watch::Sender::new(false),
         };
@@ -74,26 +83,31 @@ impl Kind for Resume {
         tokio::select! {
             biased;
             () = drained => Err(LockError::Shutdown),
-            resumed = request.acquire(&resumer, limits) => resumed.map_err(|error| error.for_resource(&request.resource)),
+            resumed = request.acquire(&resumer, limits) => {
+                resumed.map_err(|error| error.for_resource(&request.resource))
+            }
         }
     }
 }
 
-/// A request to resume a ticket. It queues for `turn`, not behind the waiters for the lock itself.
+/// A request to resume a ticket. It queues for `resume_lock`, not behind the waiters for the lock
+/// itself.
 struct Resumer<'a> {
     ticket: &'a Ticket,
     target: Target<'a>,
-    /// A lock among the resumers of this ticket. Without it, two of them could each swap two of four masters, and nobody would
-    /// run the job.
-    turn: Exclusive<'a>,
+    /// A lock among the resumers of this ticket. Without it, two of them could each swap two of
+    /// four masters, and nobody would run the job.
+    resume_lock: Exclusive<'a>,
     min_hold: Option<Ttl>,
     is_swapping: watch::Sender<bool>,
 }
 
 impl Resumer<'_> {
-    /// Replaces the ticket by a fresh token. Once any master may have done that, the ticket is spent.
-    async fn swap(&self, check: &Check<'_>) -> Result<Arc<LeaseState>, LockError> {
-        let (ticket, target) = (self.ticket, &self.target);
+    /// Replaces the ticket by a fresh token. Once any master may have done that, the ticket is
+    /// spent.
+    async fn swap(&self, check: &TicketCheck<'_>) -> Result<Arc<LeaseState>, LockError> {
+        let ticket = self.ticket;
+        let target = &self.target;
         let Target {
             masters,
             key,
@@ -102,14 +116,14 @@ impl Resumer<'_> {
             ..
         } = target;
         let swap = Swap::Resume(ticket.id, self.min_hold);
-        let mut claim = target.claim(Action::Swap(terms.ttl(), swap));
-        // Deletes the ticket from masters that miss the swap, which would otherwise refuse this lock until the ticket expires.
-        // It is dropped before the claim, whose release wakes the next waiter.
+        let mut claim = attempt::send_to_all(target, Action::Swap(terms.ttl(), swap));
+        // Deletes the ticket from masters that miss the swap, which would otherwise refuse this
+        // lock until the ticket expires. It is dropped before the claim, whose release wakes the
+        // next waiter.
         let cleanup = Cleanup::new(&claim, key, ticket.id.token(), terms.ttl());
-        let (swaps, count) = (claim.takes(), |swaps: &Replies, master| {
-            check.vote_on_swap(swaps, master)
-        });
-        let lease = match decide(
+        let swaps = claim.takes();
+        let count = |swaps: &Replies, master| check.vote_on_swap(swaps, master);
+        let lease = match await_verdict(
             "resume",
             key,
             swaps,
@@ -126,7 +140,8 @@ impl Resumer<'_> {
                 return Err(claim.refused(refusal, claim.report(), resource, *terms));
             }
             Err(_) => {
-                let (resource, report) = (as_text(resource), claim.report());
+                let resource = as_text(resource);
+                let report = claim.report();
                 return Err(LockError::TicketGone { resource, report });
             }
         };
@@ -141,11 +156,11 @@ impl Resumer<'_> {
 
 impl Contender for Resumer<'_> {
     fn target(&self) -> &Target<'_> {
-        self.turn.target()
+        self.resume_lock.target()
     }
 
     fn access(&self) -> Access {
-        self.turn.access()
+        self.resume_lock.access()
     }
 
     async fn attempt(
@@ -154,11 +169,11 @@ impl Contender for Resumer<'_> {
         place: &mut Option<Place>,
         limits: &WaitLimits,
     ) -> Result<Arc<LeaseState>, LockError> {
-        let turn = Guard::new(self.turn.attempt(trigger, place, limits).await?);
-        let check = Check {
+        let resume_lock = Guard::new(self.resume_lock.attempt(trigger, place, limits).await?);
+        let check = TicketCheck {
             target: &self.target,
             ticket: self.ticket.id,
-            turn: turn.state().claim(),
+            resume_lock: resume_lock.state().claim(),
             limits,
         };
         check.run().await?;

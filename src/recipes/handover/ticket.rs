@@ -1,4 +1,7 @@
 //! A ticket and its text: `rq1.<resource in hex>.<id>.<fencing token>.<permit>.<checksum>`.
+//!
+//! Absent numbers are empty. The checksum is the 64-bit FNV-1a of the text before the last dot, in
+//! 16 hex digits.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,8 +13,9 @@ use crate::format::swap::TicketId;
 
 /// The right to [resume](crate::Redlock::resume) a [detached](crate::Guard::detach) lock, once.
 ///
-/// `to_string` gives lower-case letters, digits and dots, and `parse` reads them back. The text has a checksum
-/// against damage. It is not signed, so don't accept tickets from clients that you don't trust.
+/// `to_string` gives lower-case letters, digits and dots, and `parse` reads them back. The text has
+/// a checksum against damage. It is not signed, so don't accept tickets from clients that you don't
+/// trust.
 #[derive(Clone, PartialEq, Eq)]
 #[must_use = "the lock stays taken until the ticket is resumed or expires"]
 pub struct Ticket {
@@ -30,7 +34,8 @@ pub struct Ticket {
 pub struct InvalidTicket;
 
 impl Ticket {
-    /// What is locked, without the key prefix. For a permit it is the name of that permit's lock, such as `{gpu}:permit:0`.
+    /// What is locked, without the key prefix. For a permit it is the name of that permit's lock,
+    /// such as `{gpu}:permit:0`.
     pub fn resource(&self) -> &[u8] {
         &self.resource
     }

@@ -1,4 +1,4 @@
-//! `once_per`, whose results are too easy to ignore.
+//! The deprecated `once_per`. A caller that ignores its `None` runs the job on every host.
 
 #![allow(deprecated)]
 
@@ -10,7 +10,8 @@ use crate::api::section::hold;
 use crate::{Fenced, Guard, HoldError, Kind, LeaseHandle, LockError, Plain, Request, Wait};
 
 impl Request<Plain> {
-    /// Like [`once_every`](Self::once_every), with which it shares its markers. Awaiting it gives `None` if the period already has its run.
+    /// Like [`once_every`](Self::once_every), with which it shares its markers. Awaiting it gives
+    /// `None` if the period already has its run.
     #[deprecated(
         note = "use `once_every(period).run(..)`: here a job runs on every host if the `None` is ignored"
     )]
@@ -29,13 +30,14 @@ impl Request<Fenced> {
     }
 }
 
-/// A request made by [`Request::once_per`]. Await it for an `Option<`[`Run`]`>`, or call [`hold`](Self::hold).
+/// A request made by [`Request::once_per`]. Await it for an `Option<`[`Run`]`>`, or call
+/// [`hold`](Self::hold).
 ///
 /// # Errors
 ///
-/// As for a [`Request`]. The cause [`LockError::Taken`] means that an earlier run still holds the lock or, if the
-/// request does not wait, that another client is just starting this one. If a client stopped
-/// halfway through that, the cause is [`LockError::HalfWritten`].
+/// As for a [`Request`]. The cause [`LockError::Taken`] means that an earlier run still holds the
+/// lock or, if the request does not wait, that another client is just starting this one. If a
+/// client stopped halfway through that, the cause is [`LockError::HalfWritten`].
 ///
 /// # Cancel safety
 ///
@@ -55,7 +57,8 @@ pub struct Run<G = Guard> {
     pub guard: G,
     /// The nominal start of the period: a multiple of the period after the Unix epoch.
     pub period_start: SystemTime,
-    /// The name of the period's marker. [Unlock](crate::Redlock::unlock) it to allow another run in this period.
+    /// The name of the period's marker. [Unlock](crate::Redlock::unlock) it to allow another run in
+    /// this period.
     pub marker: Vec<u8>,
 }
 
@@ -102,10 +105,10 @@ impl<K: Kind> IntoFuture for OncePer<K> {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let Some(start) = self.0.start().await? else {
+            let Some(prepared) = self.0.prepare_run().await? else {
                 return Ok(None);
             };
-            let (guard, marker) = start.commit().await?;
+            let (guard, marker) = prepared.commit().await?;
             Ok(Some(Run {
                 guard,
                 period_start: marker.period_start.expect("the schedule is periodic"),

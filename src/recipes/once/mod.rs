@@ -1,8 +1,9 @@
 //! Runs a job once for a name, or once in each period.
 //!
-//! The job's own lock keeps runs from overlapping. Its holder reads the run's [marker](crate::round::marker), and skips the run if any master has it
-//! committed (S25). Otherwise it [commits](crate::kinds::marker) the marker before the run, or after the run has succeeded. All of this is one request,
-//! with one wait and one place in the lock's queue.
+//! The job's own lock keeps runs from overlapping. Its holder reads the run's
+//! [marker](crate::round::marker), and skips the run if any master has it committed (S25).
+//! Otherwise it [commits](crate::kinds::marker) the marker before the run, or after the run has
+//! succeeded. All of this is one request, with one wait and one place in the lock's queue.
 
 mod deprecated;
 mod schedule;
@@ -15,32 +16,35 @@ use std::time::{Duration, SystemTime};
 #[allow(deprecated)]
 pub use self::deprecated::{OncePer, Run};
 use self::schedule::Schedule;
-use self::start::Start;
+use self::start::PreparedRun;
 use crate::api::section::{flatten, release, spawn, supervise};
 use crate::kinds::marker;
 use crate::round::marker::Marker;
 use crate::{Fenced, Guard, HoldError, Kind, LeaseHandle, Plain, Request, Wait};
 
 impl Request<Plain> {
-    /// Runs a section under this lock once for `name`, among all clients: for an order, a message, or a month such as `2027-03`.
+    /// Runs a section under this lock once for `name`, among all clients: for an order, a message,
+    /// or a month such as `2027-03`.
     ///
-    /// Runs under one lock don't overlap, so give independent work different locks: `lock("order:42").once("charge", ..)`.
-    /// The name must not be empty, and the locks `j` and `{j}` share their names.
+    /// Runs under one lock don't overlap, so give independent work different locks:
+    /// `lock("order:42").once("charge", ..)`. The name must not be empty, and the locks `j` and
+    /// `{j}` share their names.
     ///
-    /// The masters remember the run for `remember_for` from when it [counts](Once::until_success), unless they
-    /// [lose their data](crate::guide::jobs#how-long-the-masters-remember). It must be at least 100 ms and less than 2^62 ms,
-    /// and should be longer than the run.
+    /// The masters remember the run for `remember_for` from when it [counts](Once::until_success),
+    /// unless they [lose their data](crate::guide::jobs#how-long-the-masters-remember). It must be
+    /// at least 100 ms and less than 2^62 ms, and should be longer than the run.
     pub fn once(self, name: impl AsRef<[u8]>, remember_for: Duration) -> Once {
         Once::new(self, Schedule::named(name.as_ref(), remember_for))
     }
 
     /// Like [`once`](Self::once), with the current period as the name.
     ///
-    /// The period is 100 ms to 366 days, in whole milliseconds. Periods count from the Unix epoch on the caller's wall clock,
-    /// and begin early by the [skew](Once::skew). For calendar weeks, months or local days, pass the date to `once`.
+    /// The period is 100 ms to 366 days, in whole milliseconds. Periods count from the Unix epoch
+    /// on the caller's wall clock, and begin early by the [skew](Once::skew). For calendar weeks,
+    /// months or local days, pass the date to `once`.
     ///
-    /// A run belongs to the period in which the request is first polled. A request that is still waiting when the following
-    /// period ends competes for the current period instead.
+    /// A run belongs to the period in which the request is first polled. A request that is still
+    /// waiting when the following period ends competes for the current period instead.
     pub fn once_every(self, period: Duration) -> Once {
         Once::new(self, Schedule::periodic(period))
     }
@@ -75,8 +79,8 @@ pub struct Once<K = Plain> {
 pub enum Outcome<T> {
     /// The section ran here, and returned this.
     Ran(T),
-    /// Another run has started, and may still be going or have failed. With [`until_success`](Once::until_success) in all
-    /// clients, it has succeeded.
+    /// Another run has started, and may still be going or have failed. With
+    /// [`until_success`](Once::until_success) in all clients, it has succeeded.
     AlreadyRan,
 }
 
@@ -89,28 +93,33 @@ impl<K: Kind> Once<K> {
         }
     }
 
-    /// Counts a run only if its section returns `Ok`. If it fails, is dropped or its process dies, the next request for the same
-    /// name runs the job. So the job may run again after a part of its work is done, or all of it.
+    /// Counts a run only if its section returns `Ok`. If it fails, is dropped or its process dies,
+    /// the next request for the same name runs the job. So the job may run again after a part of
+    /// its work is done, or all of it.
     ///
-    /// Other requests [wait](Self::wait) for the result of a run. Nothing is retried without another request.
+    /// Other requests [wait](Self::wait) for the result of a run. Nothing is retried without
+    /// another request.
     pub fn until_success(mut self) -> Self {
         self.until_success = true;
         self
     }
 
-    /// How long to wait for the lock while another run has it, or for a quorum of masters; see [`Request::wait`].
+    /// How long to wait for the lock while another run has it, or for a quorum of masters; see
+    /// [`Request::wait`].
     ///
-    /// A single master may have the last copy of the marker. So a request that has the lock also waits for each slow master, however
-    /// short its wait is, until that has been silent for one second or the [master timeout](crate::Builder::master_timeout). If the
-    /// connection is replaced meanwhile, it waits for the new one, and asks once more.
+    /// A single master may have the last copy of the marker. So a request that has the lock also
+    /// waits for each slow master, however short its wait is, until that has been silent for one
+    /// second or the [master timeout](crate::Builder::master_timeout). If the connection is
+    /// replaced meanwhile, it waits for the new one, and asks once more.
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
         self.request = self.request.wait(wait);
         self
     }
 
-    /// How long before its nominal start a [period](Request::once_every) begins, so that a host that starts early counts for the
-    /// right one. The default is 30 s, or half the period if that is less. It must be less than the period, and the same in all
-    /// clients. It has no effect on a named run.
+    /// How long before its nominal start a [period](Request::once_every) begins, so that a host
+    /// that starts early counts for the right one. The default is 30 s, or half the period if that
+    /// is less. It must be less than the period, and the same in all clients. It has no effect on a
+    /// named run.
     pub fn skew(mut self, skew: Duration) -> Self {
         self.schedule.set_skew(skew);
         self
@@ -132,25 +141,27 @@ impl<K: Kind> Once<K> {
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future drops the section and releases the lock. Before the section starts, that does not count as a run.
-    /// But by default the marker is committed in the last round trip before the section. If the future is dropped just then, the marker
-    /// is removed again, and a duplicate that arrives meanwhile gets `AlreadyRan`. Once the section has succeeded, that is recorded
-    /// in the background. Web handlers should use [`run_spawned`](Self::run_spawned): if that is dropped before the commit, nothing
-    /// has happened, and from the commit on the request goes on without its caller.
+    /// Dropping the future drops the section and releases the lock. Before the section starts, that
+    /// does not count as a run. But by default the marker is committed in the last round trip
+    /// before the section. If the future is dropped just then, the marker is removed again, and a
+    /// duplicate that arrives meanwhile gets `AlreadyRan`. Once the section has succeeded, that is
+    /// recorded in the background. Web handlers should use [`run_spawned`](Self::run_spawned): if
+    /// that is dropped before the commit, nothing has happened, and from the commit on the request
+    /// goes on without its caller.
     pub async fn run<F, S, T, E>(self, section: F) -> Result<Outcome<T>, E>
     where
         F: FnOnce(RunHandle) -> S,
         S: Future<Output = Result<T, E>>,
         E: From<HoldError>,
     {
-        match self.start().await.map_err(HoldError::Lock)? {
-            Some(start) => self.finish(start, section).await,
+        match self.prepare_run().await.map_err(HoldError::Lock)? {
+            Some(prepared) => self.run_prepared(prepared, section).await,
             None => Ok(Outcome::AlreadyRan),
         }
     }
 
-    /// Like [`run`](Self::run), also for errors, but a section that has started finishes even if the caller is dropped. Panics
-    /// and cancel safety are those of [`Request::run_spawned`].
+    /// Like [`run`](Self::run), also for errors, but a section that has started finishes even if
+    /// the caller is dropped. Panics and cancel safety are those of [`Request::run_spawned`].
     pub async fn run_spawned<F, S, T, E>(self, section: F) -> Result<Outcome<T>, E>
     where
         F: FnOnce(RunHandle) -> S + Send + 'static,
@@ -158,19 +169,31 @@ impl<K: Kind> Once<K> {
         T: Send + 'static,
         E: From<HoldError> + Send + 'static,
     {
-        match self.start().await.map_err(HoldError::Lock)? {
-            Some(start) => spawn(start.lease().clone(), self.finish(start, section)).await,
+        match self.prepare_run().await.map_err(HoldError::Lock)? {
+            Some(prepared) => {
+                spawn(
+                    prepared.lease().clone(),
+                    self.run_prepared(prepared, section),
+                )
+                .await
+            }
             None => Ok(Outcome::AlreadyRan),
         }
     }
 
-    async fn finish<F, S, T, E>(self, start: Start<K::Guard>, section: F) -> Result<Outcome<T>, E>
+    /// Runs the section, and releases the lock. The marker is committed before the section, or with
+    /// `until_success` after it has succeeded.
+    async fn run_prepared<F, S, T, E>(
+        self,
+        prepared: PreparedRun<K::Guard>,
+        section: F,
+    ) -> Result<Outcome<T>, E>
     where
         F: FnOnce(RunHandle) -> S,
         S: Future<Output = Result<T, E>>,
         E: From<HoldError>,
     {
-        let (guard, marker) = start.commit().await.map_err(HoldError::Lock)?;
+        let (guard, marker) = prepared.commit().await.map_err(HoldError::Lock)?;
         let mut guards = K::into_guards(guard);
         let section = |lease| {
             section(RunHandle {
@@ -189,7 +212,7 @@ impl<K: Kind> Once<K> {
                 })
         );
         if self.until_success && has_succeeded {
-            guards = record(marker, guards).await?;
+            guards = commit_success(marker, guards).await?;
         }
         let released = match ended {
             Ok(result) => release(guards, result).await,
@@ -199,11 +222,12 @@ impl<K: Kind> Once<K> {
     }
 }
 
-/// Commits the marker of a successful run, and returns the job's guards. If the future is dropped, the commit continues in the background.
-async fn record(marker: Marker, job: Vec<Guard>) -> Result<Vec<Guard>, HoldError> {
-    struct Success(Option<(Marker, Vec<Guard>)>);
+/// Commits the marker of a successful run, and returns the job's guards. If the future is dropped,
+/// the commit continues in the background.
+async fn commit_success(marker: Marker, job: Vec<Guard>) -> Result<Vec<Guard>, HoldError> {
+    struct CommitOnDrop(Option<(Marker, Vec<Guard>)>);
 
-    impl Drop for Success {
+    impl Drop for CommitOnDrop {
         fn drop(&mut self) {
             if let Some((marker, job)) = self.0.take()
                 && !job[0].state().masters().is_forked()
@@ -214,7 +238,7 @@ async fn record(marker: Marker, job: Vec<Guard>) -> Result<Vec<Guard>, HoldError
         }
     }
 
-    let mut success = Success(None);
+    let mut success = CommitOnDrop(None);
     let (marker, job) = success.0.insert((marker, job));
     let recorded = marker::record(marker, job[0].state()).await;
     let (_, job) = success.0.take().expect("it was inserted");
@@ -222,7 +246,8 @@ async fn record(marker: Marker, job: Vec<Guard>) -> Result<Vec<Guard>, HoldError
     Ok(job)
 }
 
-/// What the section of [`Once::run`] sees: the [`LeaseHandle`] of the job's lock, and which run this is.
+/// What the section of [`Once::run`] sees: the [`LeaseHandle`] of the job's lock, and which run
+/// this is.
 #[derive(Clone)]
 pub struct RunHandle {
     lease: LeaseHandle,
@@ -236,7 +261,8 @@ impl RunHandle {
         &self.marker
     }
 
-    /// The nominal start of the [period](Request::once_every), a multiple of it after the Unix epoch. `None` for a named run.
+    /// The nominal start of the [period](Request::once_every), a multiple of it after the Unix
+    /// epoch. `None` for a named run.
     pub fn period_start(&self) -> Option<SystemTime> {
         self.period_start
     }

@@ -5,12 +5,13 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use crate::InvalidRequest;
 use crate::core::Ttl;
-use crate::format::key;
+use crate::format::marker;
 use crate::lease::target::Target;
 use crate::round::marker::{Life, Marker};
-use crate::timing::{LONGEST_PERIOD, PERIOD_SKEW, SHORTEST_PERIOD};
+use crate::settings::timing::{LONGEST_PERIOD, SHORTEST_PERIOD};
 
-/// Wall-clock times here are durations since the Unix epoch.
+/// How often a job may run: once for a name, or once in each period. Wall-clock times in this file
+/// are durations since the Unix epoch.
 #[derive(Clone, Debug)]
 pub(super) enum Schedule {
     Named {
@@ -33,7 +34,7 @@ impl Schedule {
         let fraction = Duration::from_nanos((period.subsec_nanos() % 1_000_000).into());
         Self::Periodic {
             period: period - fraction,
-            skew: PERIOD_SKEW.min(period / 2),
+            skew: marker::default_skew(period),
         }
     }
 
@@ -60,22 +61,28 @@ impl Schedule {
         }
     }
 
-    /// Returns a function that gives the marker that is due at the time of each call, for a request that begins now.
-    pub(super) fn markers(&self, lock: &Target<'_>) -> impl Fn() -> Marker + Clone + use<> {
-        let (schedule, coordinator) = (self.clone(), lock.coordinator.clone());
-        let (job, terms, requested) = (lock.resource.clone(), lock.terms, coordinator.wall_time());
+    /// Returns a function that computes which marker a request that begins now competes for. For a
+    /// periodic job, the answer changes if the request waits beyond the end of the next period.
+    pub(super) fn due_marker_fn(&self, lock: &Target<'_>) -> impl Fn() -> Marker + Clone + use<> {
+        let schedule = self.clone();
+        let coordinator = lock.coordinator.clone();
+        let job = lock.resource.clone();
+        let terms = lock.terms;
+        let requested = coordinator.wall_time();
         move || {
             let (name, start, life) = match schedule {
                 Self::Named {
                     ref name,
                     remember_for,
-                } => (key::named_marker(&job, name), None, Life::For(remember_for)),
+                } => (marker::named(&job, name), None, Life::For(remember_for)),
                 Self::Periodic { period, skew } => {
-                    let start = due(period, requested + skew, coordinator.wall_time() + skew);
-                    // The marker outlives its period by two more: one for requests that had to wait, and one for hosts whose clocks are behind.
+                    let start =
+                        marker::period_start(period, skew, requested, coordinator.wall_time());
+                    // The marker outlives its period by two more: one for requests that had to
+                    // wait, and one for hosts whose clocks are behind.
                     let life = Life::Until(start + 3 * period - skew);
                     (
-                        key::marker(&job, period, start),
+                        marker::periodic(&job, period, start),
                         Some(UNIX_EPOCH + start),
                         life,
                     )
@@ -93,20 +100,10 @@ impl Schedule {
     }
 
     /// The minimum time for which a run prevents a repeat.
-    pub(super) fn span(&self) -> Duration {
+    pub(super) fn min_repeat_interval(&self) -> Duration {
         match *self {
             Self::Named { remember_for, .. } => remember_for,
             Self::Periodic { period, .. } => period,
         }
     }
-}
-
-/// The nominal start of the period that a request competes for. That is the period in which it was made, as long as that period's
-/// marker is sure to exist, and afterwards the current one.
-fn due(period: Duration, requested: Duration, now: Duration) -> Duration {
-    let [own, current] = [requested, now].map(|time| {
-        let millis = time.as_millis();
-        Duration::from_millis((millis - millis % period.as_millis()) as u64)
-    });
-    if current > own + period { current } else { own }
 }

@@ -10,28 +10,31 @@ use crate::lease::LeaseState;
 use crate::lease::target::Target;
 use crate::round::marker::Marker;
 use crate::waiting::limits::{Failure, WaitLimits};
-use crate::waiting::marker::until_run;
+use crate::waiting::marker::until_job_has_run;
 use crate::{Kind, LockError};
 
-/// For how many periods one attempt decides. The first decision may wait for a hung master, and the
-/// second may begin just before its period ends. The third has a whole period.
-const DECISIONS: usize = 3;
+/// How often one attempt may decide whether to run, if the period keeps changing meanwhile. The
+/// first decision may be delayed by a hung master, and the second may begin just before its period
+/// ends. The third has a whole period.
+const MAX_PERIODS_PER_ATTEMPT: usize = 3;
 
-/// The right to run a job.
-pub(super) struct Start<G> {
-    /// The uncommitted marker; `None` with `until_success`. Declared first, so that a drop removes it before the lock is released.
+/// A run that may start: the job's lock is held, and the marker shows no earlier run.
+pub(super) struct PreparedRun<G> {
+    /// The uncommitted marker; `None` with `until_success`. Declared first, so that a drop removes
+    /// it before the lock is released.
     pending: Option<Pending>,
     guard: G,
     marker: Marker,
     min_hold: Duration,
 }
 
-impl<G: Held> Start<G> {
+impl<G: Held> PreparedRun<G> {
     pub(super) fn lease(&self) -> &Arc<LeaseState> {
         self.guard.first().state()
     }
 
-    /// Commits any pending marker, and returns the job's lock and the marker. The caller must start the run without another `.await`.
+    /// Commits any pending marker, and returns the job's lock and the marker. The caller must start
+    /// the run without another `.await`.
     pub(super) async fn commit(mut self) -> Result<(G, Marker), LockError> {
         let job = self.guard.first().state();
         if let Some(pending) = self.pending.take() {
@@ -43,49 +46,57 @@ impl<G: Held> Start<G> {
 }
 
 impl<K: Kind> Once<K> {
-    /// `None` if the job has already run.
-    pub(super) async fn start(&self) -> Result<Option<Start<K::Guard>>, LockError> {
-        self.request.serve(|| self.decide()).await
+    /// Acquires the job's lock, and checks the marker. Returns `None` if the job has already run.
+    pub(super) async fn prepare_run(&self) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
+        self.request.run_tracked(|| self.lock_and_decide()).await
     }
 
-    async fn decide(&self) -> Result<Option<Start<K::Guard>>, LockError> {
-        let (request, schedule) = (&self.request, &self.schedule);
+    async fn lock_and_decide(&self) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
+        let request = &self.request;
+        let schedule = &self.schedule;
         schedule.check()?;
-        let (lock, limits) = (&request.target(&request.resource)?, &request.limits()?);
-        let due = &schedule.markers(lock);
-        request.check(&due().name)?;
+        let lock = &request.target(&request.resource)?;
+        let limits = &request.limits()?;
+        let due_marker = &schedule.due_marker_fn(lock);
+        request.check(&due_marker().name)?;
         let attempt = || async move {
+            let interval = schedule.min_repeat_interval();
             let guard = tokio::select! {
                 biased;
                 acquired = K::acquire(request, limits) => acquired?,
-                () = until_run(lock, due.clone(), schedule.span(), limits) => return Ok(None),
+                () = until_job_has_run(lock, due_marker.clone(), interval, limits) => return Ok(None),
             };
-            // After a failure the lock is released, since another client may have better luck with the masters.
-            let decided = self.decide_under(guard, lock, due, limits).await;
+            // After a failure the lock is released, since another client may have better luck with
+            // the masters.
+            let decided = self
+                .decide_under_lock(guard, lock, due_marker, limits)
+                .await;
             decided.map_err(Failure::Retry)
         };
-        match limits.retry(attempt).await {
+        match limits.run_with_restarts(attempt).await {
             Err(error) => {
-                Box::pin(fail_unless_run(error, lock, due(), limits)).await?;
+                Box::pin(fail_unless_already_ran(error, lock, due_marker(), limits)).await?;
                 Ok(None)
             }
             decided => decided,
         }
     }
 
-    /// Decides while it holds the job's lock. `due` returns the marker that is due now.
-    async fn decide_under(
+    /// Decides from the marker whether the job runs. `guard` is the job's lock. `due_marker`
+    /// returns the marker that is due now.
+    async fn decide_under_lock(
         &self,
         guard: K::Guard,
         lock: &Target<'_>,
-        due: &impl Fn() -> Marker,
+        due_marker: &impl Fn() -> Marker,
         limits: &WaitLimits,
-    ) -> Result<Option<Start<K::Guard>>, LockError> {
+    ) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
         let job = guard.first().state();
-        // Only a run that starts has the minimum hold.
+        // Clear the minimum hold, so that a skipped run frees the lock at once. `commit` sets it
+        // again if the run starts.
         job.claim().keep_taken_for(Duration::ZERO);
-        for _ in 0..DECISIONS {
-            let marker = due();
+        for _ in 0..MAX_PERIODS_PER_ATTEMPT {
+            let marker = due_marker();
             let decision = marker::decide(&marker, job, self.until_success, limits).await?;
             let Decision::Run(pending) = decision else {
                 return Ok(None);
@@ -93,10 +104,11 @@ impl<K: Kind> Once<K> {
             if job.loss().is_some() {
                 break;
             }
-            // If another period is due by now, the marker of this one's run may have expired.
-            if marker.period_start.is_none() || due().name == marker.name {
+            // If a later period is due by now, decide again: the marker that we found missing may
+            // just have expired.
+            if marker.period_start.is_none() || due_marker().name == marker.name {
                 let min_hold = self.request.options.min_hold;
-                return Ok(Some(Start {
+                return Ok(Some(PreparedRun {
                     pending,
                     guard,
                     marker,
@@ -104,12 +116,13 @@ impl<K: Kind> Once<K> {
                 }));
             }
         }
-        Err(lock.too_late(job))
+        Err(lock.refuse_as_too_late(job))
     }
 }
 
-/// Reads the marker once more for a request that others have refused. `Ok` proves a run.
-async fn fail_unless_run(
+/// If the request failed on another client's lock or half-written marker, reads the marker once
+/// more. Returns `Ok` if it shows that the job has already run, and otherwise the error.
+async fn fail_unless_already_ran(
     mut error: LockError,
     lock: &Target<'_>,
     marker: Marker,
@@ -125,7 +138,8 @@ async fn fail_unless_run(
     let limit = limits.round_timeout(masters, lock.terms.ttl().as_duration());
     match marker.is_committed(masters, limit, limit).await {
         Ok(true) => return Ok(()),
-        // The lock's holder is refused by the same marker.
+        // The half-written marker also blocks whoever holds the lock now, so report the marker as
+        // the cause.
         Err(pending) if pending.is_busy() && error.is_busy() && limits.met_half_written() => {
             *error.cause_mut() = marker::explain_refusal(&marker, masters, limit, pending).await;
         }

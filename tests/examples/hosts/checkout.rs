@@ -1,4 +1,6 @@
 //! The checkout passes the same tests under actix-web as under axum.
+//!
+//! Every charge must be stored, also after timeouts, resets and a stop.
 
 use rustix::process::Signal;
 

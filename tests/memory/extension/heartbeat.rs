@@ -161,7 +161,8 @@ async fn s12_no_extension_is_repeated_after_the_timeout() {
         masters[0].save();
         former.release().await.unwrap();
         let request = redlock(&masters).lock(KEY).heartbeat(ms(1_000));
-        let (lock, began) = (request.await.unwrap(), Instant::now());
+        let lock = request.await.unwrap();
+        let began = Instant::now();
         let latest = ms(1_000) + lock.remaining();
         masters[0].delay(ms(10));
         sleep(restarts_after).await;

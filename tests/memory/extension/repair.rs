@@ -64,3 +64,20 @@ async fn s13_a_short_extension_does_not_shorten_the_quarantine() {
         "{extended:?}"
     );
 }
+
+/// A replica that is promoted can have the token without having been sent a `SET`.
+#[tokio::test(start_paused = true)]
+async fn s07_a_release_is_retried_on_a_master_that_granted_only_an_extension() {
+    let masters = masters::<3>();
+    let redlock = redlock(&masters);
+    masters[2].reject(true);
+    let lock = redlock.lock(KEY).await.unwrap();
+    masters[2].reject(false);
+    masters[2].set(KEY, lock.token(), Some(ms(10_000)));
+    lock.extend(ms(10_000)).await.unwrap();
+    masters[2].cut_off();
+    lock.release().await.unwrap();
+    masters[2].restart();
+    sleep(ms(1_000)).await;
+    assert_no_keys(&masters);
+}

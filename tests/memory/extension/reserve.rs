@@ -62,7 +62,8 @@ async fn s12_nothing_is_sent_if_enough_is_left_or_no_extension_may_help() {
     ] {
         let guard = request.auto_extend().await.unwrap();
         sleep(ms(2_000)).await;
-        let (before, asked) = (executed(&masters), Instant::now());
+        let before = executed(&masters);
+        let asked = Instant::now();
         assert_eq!(guard.reserve(wanted).await.is_ok(), is_granted, "{guard:?}");
         assert_eq!(asked.elapsed(), Duration::ZERO);
         sleep(ms(100)).await;
@@ -105,7 +106,8 @@ async fn it_waits_through_an_outage_until_the_lease_ends() {
 
     sleep(ms(3_000)).await;
     masters.iter().for_each(MemoryMaster::stall);
-    let (remaining, wanted) = (Duration::ZERO, ms(9_000));
+    let remaining = Duration::ZERO;
+    let wanted = ms(9_000);
     let refused = timeout(TTL, guard.reserve(wanted)).await.unwrap();
     assert_eq!(refused, Err(LeaseTooShort { remaining, wanted }));
     assert!(!refused.unwrap_err().to_string().contains("TTL"));

@@ -93,7 +93,8 @@ async fn any_one_of_several_locks_gives_the_warning() {
         assert_eq!(guards[count - 1].remaining(), ms(2_500));
         guards.release().await.unwrap();
 
-        let (masters, last) = (&masters, &names[count - 1]);
+        let masters = &masters;
+        let last = &names[count - 1];
         let held = request.finish_on_loss().hold(async |lease| {
             let mut warning = Box::pin(lease.expiring(ms(2_500)));
             timeout(ms(30_500), &mut warning).await.unwrap_err();

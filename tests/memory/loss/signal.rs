@@ -19,7 +19,8 @@ async fn told(lock: &Guard) -> (LossReason, Duration) {
     let began = Instant::now();
     let until = lock.remaining();
     let lost = timeout(100 * SECOND, lock.lost()).await;
-    let (reason, after) = (lost.expect("it is told"), began.elapsed());
+    let reason = lost.expect("it is told");
+    let after = began.elapsed();
     if until > Duration::ZERO && reason == LossReason::Expired {
         assert!(after < until, "told after {after:?} of {until:?}");
     }
@@ -189,7 +190,8 @@ async fn a_release_is_an_end_too() {
     let masters = masters::<3>();
     for released in [true, false] {
         let lock = hold(&masters, SECOND).await;
-        let (lease, token) = (lock.lease(), lock.lost_token());
+        let lease = lock.lease();
+        let token = lock.lost_token();
         let lost = tokio::spawn(lock.lost());
         if released {
             lock.release().await.unwrap();

@@ -73,7 +73,8 @@ async fn a_run_that_is_delayed_past_a_boundary_leaves_the_next_period_open() {
 #[tokio::test(start_paused = true)]
 async fn a_period_has_one_run_until_its_marker_is_unlocked() {
     let masters = masters::<3>();
-    let (here, there) = (redlock(&masters), redlock(&masters));
+    let here = redlock(&masters);
+    let there = redlock(&masters);
     let other = || there.lock(KEY).once_per(year()).hold(async |_| 7);
     let run = here
         .lock(KEY)

@@ -142,7 +142,8 @@ async fn s25_a_request_that_is_cut_off_or_dropped_never_makes_another_skip_in_va
         for after in (0..130).step_by(5) {
             let masters = masters::<3>();
             masters.iter().for_each(|master| master.delay(ms(10)));
-            let (redlock, started) = (redlock(&masters), Cell::new(0));
+            let redlock = redlock(&masters);
+            let started = Cell::new(0);
             let request = || {
                 charge(&redlock, until_success).run(async |_| {
                     started.set(started.get() + 1);
@@ -187,7 +188,8 @@ async fn s25_duplicates_do_not_bring_back_a_marker_that_is_unlocked() {
     for (until_success, each_way) in [(false, [0, 1, 2]), (true, [0, 1, 2]), (true, [0, 0, 20])] {
         for after in 0..8 * each_way[2] {
             let masters = masters::<3>();
-            let (operator, shop) = (redlock(&masters), redlock(&masters));
+            let operator = redlock(&masters);
+            let shop = redlock(&masters);
             assert!(runs(charge(&shop, until_success)).await);
             let marker = operator.find(MARKER).await.unwrap().remove(0);
             let is_old = |master: &MemoryMaster| {
@@ -212,7 +214,8 @@ async fn s25_duplicates_do_not_bring_back_a_marker_that_is_unlocked() {
 #[tokio::test(start_paused = true)]
 async fn a_waiter_leaves_when_its_own_marker_is_committed_whoever_polls() {
     let masters = masters::<3>();
-    let (here, there) = (redlock(&masters), redlock(&masters));
+    let here = redlock(&masters);
+    let there = redlock(&masters);
     let _other_run = here.lock(KEY).auto_extend().await.unwrap();
     let waiter = |name| tokio::spawn(succeed(there.lock(KEY).once(name, DAY).wait(Wait::Forever)));
     let [leaves, stays, duplicate, second] = ["a", "b", "charge", "charge"].map(waiter);

@@ -148,9 +148,10 @@ async fn parts_are_extended_during_the_wait_and_afterwards_only_on_request() {
         let masters = masters::<3>();
         let taken = occupy(&redlock(&masters), 2).await;
         let request = redlock(&masters).lock("gpu").some_of(3, 3);
-        let waiter = spawn(match auto_extend {
-            true => request.auto_extend(),
-            false => request,
+        let waiter = spawn(if auto_extend {
+            request.auto_extend()
+        } else {
+            request
         });
         sleep(ms(100)).await;
         let tokens = || [permit(0), TURNSTILE.into()].map(|key| masters[0].get(key).unwrap());
@@ -175,9 +176,10 @@ async fn a_lost_part_is_replaced() {
         let waiter = spawn(redlock(&masters).lock("gpu").some_of(3, 3));
         sleep(ms(100)).await;
         for master in &masters {
-            match is_taken_over {
-                true => master.set(permit(0), "other", Some(ms(2_000))),
-                false => master.delete(permit(0)),
+            if is_taken_over {
+                master.set(permit(0), "other", Some(ms(2_000)))
+            } else {
+                master.delete(permit(0))
             }
         }
         sleep(ms(400)).await;

@@ -23,7 +23,8 @@ enum Error {
 
 #[tokio::test(start_paused = true)]
 async fn one_question_mark_is_enough_whatever_the_value() -> anyhow::Result<()> {
-    let (redlock, text) = (redlock(&masters::<1>()), String::from("borrowed"));
+    let redlock = redlock(&masters::<1>());
+    let text = String::from("borrowed");
     let borrowed = redlock.lock(KEY).run(async |_| anyhow::Ok(&text)).await?;
     let local = redlock
         .lock(KEY)
@@ -93,8 +94,10 @@ async fn a_spawned_section_runs_wholly_under_its_lock_or_not_at_all() {
         for patience in (5..130).step_by(10) {
             let masters = masters::<3>();
             masters.iter().for_each(|master| master.delay(ms(10)));
-            let (redlock, writes) = (redlock(&masters), Arc::new(AtomicU32::new(0)));
-            let (request, counted) = (redlock.lock(KEY).fenced(), writes.clone());
+            let redlock = redlock(&masters);
+            let writes = Arc::new(AtomicU32::new(0));
+            let request = redlock.lock(KEY).fenced();
+            let counted = writes.clone();
             let caller = async {
                 if is_once {
                     let once = request.once("a", 10 * MINUTE).until_success();
@@ -109,7 +112,8 @@ async fn a_spawned_section_runs_wholly_under_its_lock_or_not_at_all() {
             };
             timeout(ms(patience), caller).await.unwrap_err();
             redlock.drain(2 * MINUTE).await.unwrap();
-            let (writes, markers) = (writes.load(SeqCst), redlock.markers(KEY).await.unwrap());
+            let writes = writes.load(SeqCst);
+            let markers = redlock.markers(KEY).await.unwrap();
             assert_eq!(markers.len(), usize::from(is_once && writes > 0));
             assert_eq!(masters[0].get(KEY), None);
             totals.push(writes);
@@ -161,13 +165,16 @@ async fn all_guards_have_the_same_methods() {
             guard.ensure(ms(1_000)).unwrap();
             assert!(guard.is_valid() && guard.remaining() > ms(1_000) && guard.loss().is_none());
             let token: CancellationToken = guard.lost_token();
-            let (lease, lost, expiring) = (guard.lease(), guard.lost(), guard.expiring(ms(1)));
+            let lease = guard.lease();
+            let lost = guard.lost();
+            let expiring = guard.expiring(ms(1));
             guard.release().await.unwrap();
             tokio::join!(lost, expiring, token.cancelled());
             assert!(!lease.is_valid());
         )+};
     }
-    let (request, election) = (|| redlock.lock(KEY), redlock.election(KEY));
+    let request = || redlock.lock(KEY);
+    let election = redlock.election(KEY);
     check!(
         request(),
         request().fenced(),
@@ -225,10 +232,8 @@ fn a_task_of_a_blocking_program_does_not_run_on_the_thread_that_extends_locks() 
 #[tokio::test(start_paused = true)]
 async fn one_refusal_beside_two_hung_masters_is_not_busy() {
     let masters = masters::<3>();
-    let (_holder, other) = (
-        redlock(&masters).lock(KEY).await.unwrap(),
-        redlock(&masters),
-    );
+    let _holder = redlock(&masters).lock(KEY).await.unwrap();
+    let other = redlock(&masters);
     masters[2].stall();
     drop(other.lock("finds it silent").await.unwrap());
     sleep(ms(1_000)).await;

@@ -44,7 +44,8 @@ async fn sections_finish_under_their_locks_and_requests_fail() {
 async fn a_run_finishes_and_its_success_is_recorded() {
     let masters = masters::<3>();
     delay(&masters, &[5, 5, 5]);
-    let (here, there) = (redlock(&masters), redlock(&masters));
+    let here = redlock(&masters);
+    let there = redlock(&masters);
     let run = |redlock: &redquorum::Redlock| {
         let once = redlock.lock(KEY).once("charge", ms(600_000));
         once.until_success().run(async |_| {
@@ -62,7 +63,8 @@ async fn a_run_finishes_and_its_success_is_recorded() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_finishes_its_step_and_hands_over() {
     let masters = masters::<3>();
-    let (here, there) = (redlock(&masters), redlock(&masters));
+    let here = redlock(&masters);
+    let there = redlock(&masters);
     let leader = here.clone();
     let leading = spawn(async move {
         let work = async |_| {
@@ -72,7 +74,8 @@ async fn a_leader_finishes_its_step_and_hands_over() {
         leader.election(KEY).lead(work).await
     });
     sleep(ms(100)).await;
-    let (began, election) = (Instant::now(), there.election(KEY));
+    let began = Instant::now();
+    let election = there.election(KEY);
     let (drained, successor) = tokio::join!(here.drain(ms(30_000)), election.campaign());
     assert!(drained.is_ok() && successor.unwrap().is_valid());
     // Memory masters wake nobody, and a waiter polls every 250 ms at most.

@@ -57,7 +57,8 @@ async fn a_guard_keeps_its_lock_until_its_owner_drops_it() {
     assert!(guard.is_valid());
     assert_backed(&guard, &masters);
 
-    let (_handle, owner) = (guard.lease(), redlock.clone());
+    let _handle = guard.lease();
+    let owner = redlock.clone();
     spawn(async move {
         owner.shutting_down().await;
         drop(guard);

@@ -1,4 +1,5 @@
-//! What a client sends, and what it makes of the reply. It decides by the core's `Grant` and `Terms`.
+//! What a client sends, and what it makes of the reply. It decides by the core's `Grant` and
+//! `Terms`.
 
 use redquorum::core::{ExtendReply, ExtendStep, Vote};
 
@@ -10,7 +11,8 @@ use crate::small::{NOW, ago, drift, terms, ticks};
 impl Reclaim {
     /// Acquires if the client is idle, and extends otherwise.
     pub(super) fn send(&self, state: &mut State, client: usize, to: usize, ttl: u8) -> Option<()> {
-        let (server, me) = (state.servers[to]?, &state.clients[client]);
+        let server = state.servers[to]?;
+        let me = &state.clients[client];
         let step = || {
             let grant = me.grant.rebuild(me.granted_by.seen_from(Origin::at(to)));
             grant.step(Some(takeover(server.overlap)), NOW)
@@ -26,7 +28,8 @@ impl Reclaim {
         self.dispatch(state, client, to, command, (ttl, self.margin(client)))
     }
 
-    /// A server in its overlap has refused the writes of an extension, which is sent again without the margin.
+    /// A server in its overlap has refused the writes of an extension, which is sent again without
+    /// the margin.
     pub(super) fn fall_back(&self, state: &mut State, client: usize, to: usize) -> Option<()> {
         (state.servers[to]?.overlap > 0).then_some(())?;
         self.dispatch(state, client, to, Command::Extend, (self.ttl, 0))
@@ -40,7 +43,8 @@ impl Reclaim {
         command: Command,
         (ttl, margin): (u8, u8),
     ) -> Option<()> {
-        let (server, me) = (state.servers[to]?, &mut state.clients[client]);
+        let server = state.servers[to]?;
+        let me = &mut state.clients[client];
         let slots = &me.requests[..self.in_flight[client].max(1)];
         let slot = slots.iter().position(Option::is_none)?;
         me.phase = Phase::Active;
@@ -100,13 +104,15 @@ impl Reclaim {
             Some(_) if !skips_quarantine => ExtendReply::ExtendedInQuarantine,
             _ => ExtendReply::Extended,
         };
-        let overlap = match self.makes(Mistake::OverlapIgnored) {
-            true => 0,
-            false => request.quarantined.unwrap_or_default(),
+        let overlap = if self.makes(Mistake::OverlapIgnored) {
+            0
+        } else {
+            request.quarantined.unwrap_or_default()
         };
-        let margin = match self.makes(Mistake::FallbackRecordsMargin) {
-            true => self.margin(client),
-            false => request.margin,
+        let margin = if self.makes(Mistake::FallbackRecordsMargin) {
+            self.margin(client)
+        } else {
+            request.margin
         };
         let ignores_drift = self.makes(Mistake::DriftIgnored) && request.quarantined.is_some();
         let allowance = if ignores_drift { 0 } else { self.drift };

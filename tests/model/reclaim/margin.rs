@@ -1,11 +1,20 @@
 //! Keys that outlive their lease (S22).
+//!
+//! With the margin, a holder that moves to the new primary keeps its lock through an overlap of a
+//! TTL or more. Without the margin it never does.
+//!
+//! The quarantine covers a lease but not its margin, so S22 needs two more conditions. The holder
+//! must notice every primary. And a restart must have an overlap of at least the margin, which is
+//! not so at a fixed address. If either condition fails, the model shows two holders, unless every
+//! client's `max_ttl` is at least the TTL plus the margin.
 
 use super::{
     ALL_KINDS, FAILOVERS, FENCED, KEEPS_LOCK, Mistake, ONE_VOTE, READERS, RENEWED, Reclaim,
 };
 use crate::small::Explore;
 
-/// The overlap is as long as the TTL, like the defaults. The second client has no margin, like an older release.
+/// The overlap is as long as the TTL, like the defaults. The second client has no margin, like an
+/// older release.
 const MARGIN: Reclaim = Reclaim {
     in_flight: [0; 3],
     overlap: 2,
@@ -148,8 +157,9 @@ fn s22_a_second_failover_must_not_cut_the_overlap_short() {
     FORCED.with(Mistake::FailoverEndsOverlap).violates(ONE_VOTE);
 }
 
-/// A fails over to B, and goes on renewing the holder's key. Late in its quarantine B fails over to C. The holder takes C for A's
-/// successor, and relies on its key on A. But B lacks the key, and leaves its quarantine during C's overlap.
+/// A fails over to B, and goes on renewing the holder's key. Late in its quarantine B fails over to
+/// C. The holder takes C for A's successor, and relies on its key on A. But B lacks the key, and
+/// leaves its quarantine during C's overlap.
 #[test]
 fn a_primary_that_the_holder_never_sees_can_give_two_holders() {
     Reclaim {
@@ -160,7 +170,8 @@ fn a_primary_that_the_holder_never_sees_can_give_two_holders() {
     .violates(ONE_VOTE);
 }
 
-/// The holder relies on its key on the old primary, which restarts empty and leaves its quarantine during the overlap.
+/// The holder relies on its key on the old primary, which restarts empty and leaves its quarantine
+/// during the overlap.
 #[test]
 fn a_restart_with_less_overlap_than_the_margin_can_give_two_holders() {
     Reclaim {

@@ -1,11 +1,22 @@
-//! Stale keys (S24): a new server has a token that the previous one no longer had, and the holder releases it.
+//! Stale keys (S24): a new server has a token that the previous one no longer had, and the holder
+//! releases it.
 //!
-//! The first client reads the key whenever its grant allows a reclaim, refused or not. Any server may execute the read, and the
-//! read, its answer and the releases may each take any time.
+//! The first client reads the key whenever its grant allows a reclaim, refused or not. Any server
+//! may execute the read, and the read, its answer and the releases may each take any time.
 //!
-//! The rule depends on the holder's lease, which rests on the other masters. So the lease may be valid whenever the holder checks
-//! it. Exclusion has held up to then, so each rival that has had a lease has lost it for good. A rival whose acquisition is still
-//! undecided may win later. `repair/stale.rs` has real leases on three masters instead of this induction.
+//! The rule depends on the holder's lease, which rests on the other masters. So the lease may be
+//! valid whenever the holder checks it. Exclusion has held up to then, so each rival that has had a
+//! lease has lost it for good. A rival whose acquisition is still undecided may win later.
+//! `repair/stale.rs` has real leases on three masters instead of this induction.
+//!
+//! The model shows that the holder releases no token that can still have a lease, for exclusive,
+//! read and fenced locks. It keeps its lock despite a stale key, and can lose it without the rule.
+//!
+//! S24 needs both of its checks. Without a valid lease, the token may be that of a holder that has
+//! repaired the master. Without a standing grant, it may be that of an acquisition that is won
+//! later. An unlocked holder passes both, and can release its successor's token. In both models
+//! only one client follows S24, a refusal never ends a lease early, and no token changes, as it
+//! does for a ticket or a minimum hold.
 
 use redquorum::core::ExtendStep;
 
@@ -69,7 +80,8 @@ impl State {
 }
 
 impl Reclaim {
-    /// A new server may have any tokens that can share the key, each with no more life than it was ever given.
+    /// A new server may have any tokens that can share the key, each with no more life than it was
+    /// ever given.
     pub(super) fn older_states(&self, state: &State) -> Vec<Event> {
         if !self.snapshots {
             return Vec::new();
@@ -152,9 +164,12 @@ impl Reclaim {
             }
             Event::ExecuteRead { server } => {
                 let keys = state.servers[server]?.keys;
-                let spares = |token| match self.makes(Mistake::ReleasesOtherReaders) {
-                    true => token == 0,
-                    false => !self.conflict(0, token),
+                let spares = |token| {
+                    if self.makes(Mistake::ReleasesOtherReaders) {
+                        token == 0
+                    } else {
+                        !self.conflict(0, token)
+                    }
                 };
                 let found = std::array::from_fn(|token| keys[token] > 0 && !spares(token));
                 state.read = found.contains(&true).then_some(Read::Found(found));
@@ -162,9 +177,10 @@ impl Reclaim {
             Event::Answer { server } => self.answer(state, server)?,
             Event::ExecuteRelease { token, server } => {
                 let keys = &mut state.servers[server].as_mut()?.keys;
-                match self.makes(Mistake::DeletesAnyToken) {
-                    true => *keys = [0; TOKENS],
-                    false => keys[token] = 0,
+                if self.makes(Mistake::DeletesAnyToken) {
+                    *keys = [0; TOKENS];
+                } else {
+                    keys[token] = 0;
                 }
             }
         }
@@ -342,7 +358,8 @@ fn s24_the_release_must_compare_the_token() {
     }
 }
 
-/// The holder's grant outlasts its lease. A rival wins on the other masters and repairs this one, and the holder reads its token.
+/// The holder's grant outlasts its lease. A rival wins on the other masters and repairs this one,
+/// and the holder reads its token.
 #[test]
 fn s24_the_lease_must_be_valid_when_the_answer_arrives() {
     let checks = Checks {
@@ -354,8 +371,8 @@ fn s24_the_lease_must_be_valid_when_the_answer_arrives() {
     }
 }
 
-/// The read is late, and finds the token of an acquisition that is won after the holder's lease. The master restarts again, so
-/// it is in quarantine when the answer arrives.
+/// The read is late, and finds the token of an acquisition that is won after the holder's lease.
+/// The master restarts again, so it is in quarantine when the answer arrives.
 #[test]
 fn s24_the_grant_must_stand_when_the_answer_arrives() {
     let checks = Checks {

@@ -1,9 +1,13 @@
-//! The release of one lock over two sets of connections (S5 to S7, P4). The library's `LockRecord` and `PendingRelease` are part
-//! of the state, and make all of the client's decisions.
+//! The release of one lock over two sets of connections (S5 to S7, P4). The library's `LockRecord`
+//! and `PendingRelease` are part of the state, and make all of the client's decisions.
 //!
-//! Time stands still, so no key expires: each must be released. A command of a broken connection may still be executed, until the
-//! next connection of its set kills it. The caller's runtime may end at any step. A lock that is lost is released twice, but the
-//! owner's release begins only when nobody waits for the first any more.
+//! Time stands still, so no key expires: each must be released. A command of a broken connection
+//! may still be executed, until the next connection of its set kills it. The caller's runtime may
+//! end at any step. A lock that is lost is released twice, but the owner's release begins only when
+//! nobody waits for the first any more.
+//!
+//! No key may stay, and a release must report the truth, also with delayed repairs and an old
+//! primary.
 
 mod protocol;
 mod state;
@@ -31,7 +35,8 @@ impl<const N: usize> Explore for Releases<N> {}
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Mistake {
-    /// The caller's connections retry a release only behind an unanswered request, and not behind a repair.
+    /// The caller's connections retry a release only behind an unanswered request, and not behind a
+    /// repair.
     OwnRepairNotFollowed,
     /// The background connections get no release of their own after a repair.
     NoFollowUp,

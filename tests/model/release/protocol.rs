@@ -89,7 +89,8 @@ impl<const N: usize> Model for Releases<N> {
 
     fn next_state(&self, state: &State<N>, action: Action) -> Option<State<N>> {
         let mut next = state.clone();
-        let (live, is_idle) = (state.live(), state.release.is_none());
+        let live = state.live();
+        let is_idle = state.release.is_none();
         match action {
             Action::Repair(via) => self.repair(&mut next, via)?,
             Action::Lose => {
@@ -157,7 +158,8 @@ fn send_release<const N: usize>(state: &mut State<N>, pending: PendingRelease, v
 impl<const N: usize> Releases<N> {
     fn repair(&self, state: &mut State<N>, via: Via) -> Option<()> {
         state.repairs = state.repairs.checked_sub(1)?;
-        let (servers, old) = (Servers::<N>::default(), lock_terms().lease(NOW));
+        let servers = Servers::<N>::default();
+        let old = lock_terms().lease(NOW);
         let plan = state.record.extend(&servers, NOW, lock_terms(), old)?;
         for master in plan.set_first.iter() {
             if state.connection(master, via).send(Command::Repair) {
@@ -188,8 +190,10 @@ impl<const N: usize> Releases<N> {
             (0..N).for_each(|master| self.pass_on(state, master));
         }
         if state.record.is_released() && state.outcome.is_none() {
-            let (servers, verdict) = (Servers::<N>::default(), round.verdict());
-            let (record, was_valid) = (&state.record, state.was_valid);
+            let servers = Servers::<N>::default();
+            let verdict = round.verdict();
+            let record = &state.record;
+            let was_valid = state.was_valid;
             let outcome =
                 record.release_outcome(&servers, (NOW, NOW), &pending, verdict, was_valid);
             state.outcome = Some(outcome);
@@ -229,10 +233,8 @@ impl<const N: usize> Releases<N> {
         let server = usize::from(self.is_failing_over && via == Via::Own);
         let is_alive = via == Via::Background || !state.has_ended;
         let master = &mut state.masters[index];
-        let (key, connection) = (
-            &mut master.keys[server],
-            &mut master.connections[via as usize],
-        );
+        let key = &mut master.keys[server];
+        let connection = &mut master.connections[via as usize];
         let first = connection.sent.first().copied();
         match event {
             Event::Execute => {
@@ -304,7 +306,8 @@ fn deliver<const N: usize>(
             let (pending, _) = state.release.as_mut().expect("it is awaited");
             pending.record_replies(removed, missing);
         }
-        // A retry that was added meanwhile is another entry of the list, and this reply does not confirm it.
+        // A retry that was added meanwhile is another entry of the list, and this reply does not
+        // confirm it.
         Command::Retry => {
             let connection = state.connection(master, via);
             connection.retries = connection.kills;

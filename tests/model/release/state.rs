@@ -71,9 +71,10 @@ impl<const N: usize> State<N> {
 
     /// The connections that the owner uses.
     pub(super) fn live(&self) -> Via {
-        match self.has_ended {
-            true => Via::Background,
-            false => Via::Own,
+        if self.has_ended {
+            Via::Background
+        } else {
+            Via::Own
         }
     }
 

@@ -1,4 +1,5 @@
-//! What the holder does. Each step rebuilds the library's `LockRecord` from the state, and lets it decide.
+//! What the holder does. Each step rebuilds the library's `LockRecord` from the state, and lets it
+//! decide.
 
 use redquorum::core::record::{Extension, ExtensionReply, LockRecord};
 use redquorum::core::{ExtendReply, ExtendVerdict, Grant, Lease, MasterSet, Vote};
@@ -23,9 +24,10 @@ impl Repair {
         let mut servers = Servers::default();
         for index in some.iter() {
             let master = &state.masters[index];
-            let grantor = match master.grant_is_older {
-                true => Grantor::Previous,
-                false => Grantor::Same,
+            let grantor = if master.grant_is_older {
+                Grantor::Previous
+            } else {
+                Grantor::Same
             };
             record.set_grant(index, master.grant.rebuild(grantor));
             servers.takeovers[index] = Some(takeover(self.overlap_left(master.age)));
@@ -34,9 +36,10 @@ impl Repair {
     }
 
     fn overlap_left(&self, age: u8) -> u8 {
-        match self.makes(Mistake::OverlapIgnored) {
-            true => 0,
-            false => self.overlap.saturating_sub(age),
+        if self.makes(Mistake::OverlapIgnored) {
+            0
+        } else {
+            self.overlap.saturating_sub(age)
         }
     }
 
@@ -53,9 +56,10 @@ impl Repair {
             won: false,
             after_unlock: state.unlocked,
         });
-        let voting_on = match self.makes(Mistake::QuarantineOfExtension) {
-            true => ttl,
-            false => plan.voting_on.as_millis() as u8,
+        let voting_on = if self.makes(Mistake::QuarantineOfExtension) {
+            ttl
+        } else {
+            plan.voting_on.as_millis() as u8
         };
         let masters = state.masters.iter_mut().enumerate();
         for (index, master) in masters.filter(|(_, master)| !master.down) {
@@ -111,9 +115,10 @@ impl Repair {
         match core.verdict() {
             ExtendVerdict::Renewed(lease) => {
                 state.round = Some(Round { won: true, ..round });
-                state.lease = match self.makes(Mistake::LeaseOutlastsGrants) {
-                    true => left(lease).max(state.lease),
-                    false => left(lease),
+                state.lease = if self.makes(Mistake::LeaseOutlastsGrants) {
+                    left(lease).max(state.lease)
+                } else {
+                    left(lease)
                 };
             }
             ExtendVerdict::Lost(_) => state.lease = 0,
@@ -149,7 +154,8 @@ fn lease(state: &State) -> Lease {
 
 /// The round under way, without what it has sent.
 fn extension(state: &State, round: Round) -> Extension {
-    let (terms, mut voted_no) = (terms(round.ttl, 0), MasterSet::EMPTY);
+    let terms = terms(round.ttl, 0);
+    let mut voted_no = MasterSet::EMPTY;
     for (index, master) in state.masters.iter().enumerate() {
         if master.stage == (Stage::Voted { yes: false }) {
             voted_no.insert(index);

@@ -1,11 +1,19 @@
-//! The repair rule (S9) on three masters: a holder extends its lock any number of times, one round after the other.
+//! The repair rule (S9) on three masters: a holder extends its lock any number of times, one round
+//! after the other.
 //!
-//! The holder starts on a bare quorum. A rival collects grants one by one, and holds the lock while two of them last.
-//! The holder learns of a takeover at once, while the rival may go on using the old primary. A command of a broken connection
-//! may still be executed, but not after one of the next connection (S7).
+//! The holder starts on a bare quorum. A rival collects grants one by one, and holds the lock while
+//! two of them last. The holder learns of a takeover at once, while the rival may go on using the
+//! old primary. A command of a broken connection may still be executed, but not after one of the
+//! next connection (S7).
 //!
-//! `reclaim/` has rivals that repair too, concurrent rounds, drift, fencing and most of S22. It, `release/` and the main model have releases.
-//! `stale.rs` is a model of its own for S24, which needs both a rival that repairs and what happens after a lease.
+//! `reclaim/` has rivals that repair too, concurrent rounds, drift, fencing and most of S22. It,
+//! `release/` and the main model have releases. `stale.rs` is a model of its own for S24, which
+//! needs both a rival that repairs and what happens after a lease.
+//!
+//! The faults are late and lost commands, two restarts, a failover with overlap, and deleted keys.
+//! Extensions have different TTLs, and keys may have a margin. The model shows that there is one
+//! holder, and that a lock on a bare quorum can survive the loss of one of its masters. No later
+//! round renews an unlocked lock, unless a repair was in flight or a restart hides the deletion.
 
 mod holder;
 mod protocol;
@@ -25,7 +33,8 @@ struct Repair {
     /// The holder has a read lock, so setting its key also extends it.
     shared: bool,
     rival: bool,
-    /// How many masters may be part-way through their commands and reply at once. The others take one step, at any time.
+    /// How many masters may be part-way through their commands and reply at once. The others take
+    /// one step, at any time.
     slow: usize,
     /// One of the two masters that granted the lock never answers again.
     one_down: bool,
@@ -242,8 +251,9 @@ fn s09_a_quorum_of_grants_must_stand_for_the_whole_lease() {
     }
 }
 
-/// M1 extends the key, the unlock deletes it on M1 and M2, and M3 sets it. The round is won, so the next one sets it on M2.
-/// The holder can't tell this from a deletion on M2 before the round, and one on M1 after it.
+/// M1 extends the key, the unlock deletes it on M1 and M2, and M3 sets it. The round is won, so the
+/// next one sets it on M2. The holder can't tell this from a deletion on M2 before the round, and
+/// one on M1 after it.
 #[test]
 fn a_repair_in_flight_can_undo_an_unlock() {
     Repair {

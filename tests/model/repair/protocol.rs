@@ -168,7 +168,8 @@ impl Model for Repair {
 
 impl Repair {
     fn events(&self, state: &State, index: usize) -> impl Iterator<Item = Event> {
-        let (master, faults) = (state.masters[index], state.faults);
+        let master = state.masters[index];
+        let faults = state.faults;
         let may_be_slow = master.is_slow() || state.count(Master::is_slow) < self.slow;
         let has_command = master.stage.is_command();
         let votes = master.age == self.quarantine();

@@ -1,8 +1,13 @@
-//! Stale keys (S24) on three masters, where a token may be alive on the other two, or be put back by a repair.
+//! Stale keys (S24) on three masters, where a token may be alive on the other two, or be put back
+//! by a repair.
 //!
-//! Two clients acquire, extend, repair and release any number of times, one master at a time. A lease lasts while a quorum of its
-//! grants does, which is no shorter than a real one, and no refusal ends it. The first client reads keys and releases stale tokens.
-//! Only these commands and repairs can be late: `reclaim/stale.rs` has the others, overlaps and read locks.
+//! Two clients acquire, extend, repair and release any number of times, one master at a time. A
+//! lease lasts while a quorum of its grants does, which is no shorter than a real one, and no
+//! refusal ends it. The first client reads keys and releases stale tokens. Only these commands and
+//! repairs can be late: `reclaim/stale.rs` has the others, overlaps and read locks.
+//!
+//! Two restarts may bring back a released key. There is still one holder, unless a running holder
+//! is unlocked.
 
 use redquorum::core::{ExtendReply, ExtendStep, Grant, Vote};
 use stateright::{Model, Property};
@@ -112,9 +117,10 @@ impl Master {
     }
 
     fn grant(&self, client: usize) -> Grant {
-        self.grants[client].rebuild(match self.grant_is_older[client] {
-            true => Grantor::Previous,
-            false => Grantor::Same,
+        self.grants[client].rebuild(if self.grant_is_older[client] {
+            Grantor::Previous
+        } else {
+            Grantor::Same
         })
     }
 
@@ -365,7 +371,8 @@ fn s24_a_lease_without_a_grant_proves_no_token_dead() {
     .violates(ONE_HOLDER);
 }
 
-/// The holder's lease and grant look valid after the unlock, so it takes its successor's token for a stale one.
+/// The holder's lease and grant look valid after the unlock, so it takes its successor's token for
+/// a stale one.
 #[test]
 fn an_unlocked_holder_can_release_the_next_holder_after_a_restart() {
     StaleKeys {

@@ -82,6 +82,27 @@ async fn the_documented_line_is_enough_for_everything() {
 }
 
 #[tokio::test]
+async fn the_documented_line_is_enough_to_run_a_job_once() {
+    let server = Server::start().await;
+    set_user(&server, &documented(0)).await;
+    let redlock = redlock(&server);
+    let mut runs = 0;
+    for _ in 0..2 {
+        let plain = redlock.lock("a").once("run", 60 * SECOND);
+        let retried = redlock.lock("b").once("run", 60 * SECOND).until_success();
+        for once in [plain, retried] {
+            let job = once.run(async |_| {
+                runs += 1;
+                anyhow::Ok(())
+            });
+            let _outcome = job.await.unwrap();
+        }
+    }
+    assert_eq!(runs, 2);
+    assert_eq!(denied(&server).await, 0);
+}
+
+#[tokio::test]
 async fn the_documented_line_is_enough_to_wait_for_several_permits() {
     let server = Server::start().await;
     set_user(&server, &documented(0)).await;
@@ -225,7 +246,8 @@ async fn each_word_of_the_third_line_is_needed_for_fenced_locks_and_they_are_eno
     .await;
 }
 
-/// Takes two shares of a lock beside an expired one, extends one, looks who has them, and releases them.
+/// Takes two shares of a lock beside an expired one, extends one, looks who has them, and releases
+/// them.
 async fn share(server: &Server) -> bool {
     let redlock = redlock(server);
     let take = async || redlock.lock("a").shared().try_once().await;

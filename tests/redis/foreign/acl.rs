@@ -9,7 +9,8 @@ const PLAIN_7C263DC: &str = "~lock:* -@all +client|id +client|kill +client|track
     +set +get +del +pexpire +eval +evalsha +script|load";
 const FENCED_7C263DC: &str = "~{lock:* +exists +hgetall +hincrby +time";
 
-/// The line of ca9a13c. That of 9b23a16 lacks `resetchannels`, which is the default from Redis 7 on.
+/// The line of ca9a13c. That of 9b23a16 lacks `resetchannels`, which is the default from Redis 7
+/// on.
 const PLAIN: &str = "~lock:* ~{lock:* resetchannels &redquorum:* -@all +client|id +client|kill +client|tracking \
     +client|caching +info +ping +set +get +del +pexpire +pttl +time +eval +evalsha +script|load +subscribe +publish \
     +zadd +zrange +zrem";
@@ -21,7 +22,8 @@ const LISTING: &str = "+mget +scan";
 const SAMPLE: usize = 500;
 
 async fn run_under(lines: &[&str], select: impl Fn(Kind, Operation) -> bool) {
-    let (fleet, rules) = (Fleet::start(3).await, lines.join(" "));
+    let fleet = Fleet::start(3).await;
+    let rules = lines.join(" ");
     let mut urls = Vec::new();
     for server in fleet.iter() {
         server

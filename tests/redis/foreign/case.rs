@@ -121,10 +121,13 @@ impl Case<'_> {
             && (self.data.may_be_lock() || !self.can_classify)
     }
 
-    /// Acquires, and checks the outcome. Wherever possible there is no time limit, so an error can't be a timeout.
+    /// Acquires, and checks the outcome. Wherever possible there is no time limit, so an error
+    /// can't be a timeout.
     fn acquire(&self, key: Key) -> impl Future<Output = ()> + use<> {
-        let (redlock, name) = (self.clients[0].clone(), self.name.clone());
-        let (looks_taken, kind) = (self.looks_taken(key), self.kind);
+        let redlock = self.clients[0].clone();
+        let name = self.name.clone();
+        let looks_taken = self.looks_taken(key);
+        let kind = self.kind;
         let expected = self.expected_error(key);
         async move {
             let result = match (looks_taken, kind) {
@@ -163,9 +166,11 @@ impl Case<'_> {
         }
     }
 
-    /// One client holds the lock, one gives up, and the client under test waits until after the release.
+    /// One client holds the lock, one gives up, and the client under test waits until after the
+    /// release.
     async fn wait(&mut self, key: Key, occupy_first: bool) {
-        let ([_, holder, impatient], rival) = (self.clients, self.kind.rival());
+        let [_, holder, impatient] = self.clients;
+        let rival = self.kind.rival();
         // A request that times out must meet the data before it does.
         let occupy_first = occupy_first || self.looks_taken(key);
         // Otherwise the waiter could get a master's vote before the data replaces it there.
@@ -195,7 +200,8 @@ impl Case<'_> {
 
     async fn inspect(&mut self) {
         self.occupy(Key::Lock).await;
-        let (redlock, name) = (&self.clients[0], &*self.name);
+        let redlock = &self.clients[0];
+        let name = &*self.name;
         let found = match self.kind {
             Kind::OneOf => redlock.inspect_permits(name, 2).await.unwrap(),
             Kind::Election => {

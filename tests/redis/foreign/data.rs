@@ -108,7 +108,8 @@ pub struct Snapshot {
 
 impl Snapshot {
     pub async fn assert_unchanged(mut self) {
-        let (data, key) = (self.data, &self.key);
+        let data = self.data;
+        let key = &self.key;
         let mut pipe = redis::pipe();
         pipe.cmd("DUMP").arg(key).pttl(key);
         let (dump, left): (Option<Vec<u8>>, i64) =
@@ -130,12 +131,14 @@ impl Snapshot {
 /// Panics if the debug output has a value, as text or as a list of bytes.
 #[track_caller]
 pub fn assert_hidden(output: &impl Debug) {
-    let (text, bytes) = (format!("{output:?}"), format!("{:?}", SECRET.as_bytes()));
+    let text = format!("{output:?}");
+    let bytes = format!("{:?}", SECRET.as_bytes());
     let is_shown = text.contains(SECRET) || text.contains(bytes.trim_matches(['[', ']']));
     assert!(!is_shown, "a value is shown: {text}");
 }
 
-/// Panics unless the error is of this variant, has all `phrases` in its message, and shows no value.
+/// Panics unless the error is of this variant, has all `phrases` in its message, and shows no
+/// value.
 #[track_caller]
 pub fn assert_error(error: &(impl Debug + Display), variant: &str, phrases: &[&str]) {
     let message = error.to_string();

@@ -14,7 +14,8 @@ use crate::support::{self, client};
 
 const PROBES: &[&str] = &["{none}:since", "{none0}:since", "{none1}:since"];
 
-/// Each type of data has a client and a key prefix of its own. `tag` is what precedes the prefix on the server.
+/// Each type of data has a client and a key prefix of its own. `tag` is what precedes the prefix on
+/// the server.
 async fn lock_beside(server: &Server, tag: &str, keys: &[&str], builder: impl Fn() -> Builder) {
     let connection = server.connection().await;
     let check = async |(number, data): (usize, Data)| {
@@ -47,7 +48,8 @@ fn quarantined(server: &Server) -> Builder {
 }
 
 async fn replica_of(primary: &Server) -> Server {
-    let (replica, address) = (Server::start().await, primary.addr());
+    let replica = Server::start().await;
+    let address = primary.addr();
     replica
         .run(&format!("REPLICAOF {} {}", address.ip(), address.port()))
         .await;

@@ -18,7 +18,8 @@ use crate::support::wait::finished;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// One waiter for each type of data waits for a second. A single one that spins sends thousands of commands.
+/// One waiter for each type of data waits for a second. A single one that spins sends thousands of
+/// commands.
 async fn assert_no_spinning(kind: Kind, key: Key) {
     let server = Server::start().await;
     let connection = server.connection().await;
@@ -65,7 +66,8 @@ async fn s21_a_semaphore_works_with_its_other_permits() {
     let holder = connect(builder(&[server.url()])).await;
     let waiter = connect(builder(&[server.url()])).await;
     let cases = Data::all().enumerate().map(async |(number, data)| {
-        let (name, free) = (format!("gpu-{number}"), number % 3);
+        let name = format!("gpu-{number}");
+        let free = number % 3;
         let occupy = async |permit| {
             data.write(&connection, &format!("lock:{{{name}}}:permit:{permit}"))
                 .await
@@ -114,7 +116,8 @@ async fn a_lock_of_another_library_is_waited_for() {
     finished(join_all(cases)).await;
 }
 
-/// Increments a counter on one server a thousand times, and returns how many commands that server got beside them in a second.
+/// Increments a counter on one server a thousand times, and returns how many commands that server
+/// got beside them in a second.
 async fn commands_beside_writes(server: &Server, key: &str) -> f64 {
     let commands = async || {
         let mut calls = 0;
@@ -123,8 +126,9 @@ async fn commands_beside_writes(server: &Server, key: &str) -> f64 {
         }
         calls
     };
-    let (mut connection, before, began) =
-        (server.connection().await, commands().await, Instant::now());
+    let mut connection = server.connection().await;
+    let before = commands().await;
+    let began = Instant::now();
     for _ in 0..1_000 {
         redis::cmd("INCR")
             .arg(key)

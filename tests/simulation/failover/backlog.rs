@@ -1,4 +1,5 @@
-//! P2: requests pile up during the pause of a failover, and their default wait leaves time to serve them afterwards.
+//! P2: requests pile up during the pause of a failover, and their default wait leaves time to serve
+//! them afterwards.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -39,16 +40,20 @@ fn late_endpoint(delay: Duration) -> Setting {
 #[test]
 fn p2_no_request_fails_if_the_endpoint_follows_late() {
     let world = World::new(late_endpoint(ms(6_000)), false);
-    let (mut sim, plan) = (Sim::new(&world), Plan::of_world(&world));
+    let mut sim = Sim::new(&world);
+    let plan = Plan::of_world(&world);
     let results = Rc::new(RefCell::new(Vec::new()));
-    let (shared, answered, begins) = (world.clone(), results.clone(), plan.last().begins);
+    let shared = world.clone();
+    let answered = results.clone();
+    let begins = plan.last().begins;
     sim.start(0, async move {
         let redlock = workload::redlock(&shared, 0);
         redlock.masters().await;
         sleep(begins.saturating_sub(now())).await;
         for number in 0..REQUESTS {
             // Without the pause, each would find its lock free.
-            let (request, answered) = (redlock.lock(format!("u{}", number % 8)), answered.clone());
+            let request = redlock.lock(format!("u{}", number % 8));
+            let answered = answered.clone();
             spawn_local(async move {
                 let result = request.hold(|_| sleep(ms(100))).await;
                 answered.borrow_mut().push(result);

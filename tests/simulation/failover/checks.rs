@@ -1,4 +1,24 @@
 //! S13, S27, P1 and P2 in a failover. The ledger checks exclusion, as in any run.
+//!
+//! # The promises
+//!
+//! With `survive_failover`, P1 also holds through a failover if the holder can find the new primary
+//! and write to it 3 s before its deadline. A planned failover allows that if both of these are
+//! true:
+//!
+//! - The sentinels name the new primary within 3 s, or the address follows within 2 s.
+//! - The new primary accepts writes within 6 s.
+//!
+//! After that, a third of the TTL must pass before a second failover.
+//!
+//! P2: a request for a free lock, with default settings, waits through one planned failover.
+//!
+//! # The checks
+//!
+//! Both rules must apply in a fifth of the seeds. They don't apply to a client that is paused or
+//! cut off during its request, or within 3 s of its deadline. [`follows_too_soon`] says which
+//! second failovers are exempt. For P1, a failover counts as unplanned if the endpoint leads to
+//! both primaries while the old one refuses writes.
 
 use std::time::Duration;
 
@@ -15,17 +35,21 @@ pub(crate) const RULES: [&str; 2] = [P1, P2];
 const P1: &str = "P1 in a failover";
 const P2: &str = "P2 in a failover";
 
-/// After an unplanned failover, the time that a holder needs to find the new primary, connect and extend there.
+/// After an unplanned failover, the time that a holder needs to find the new primary, connect and
+/// extend there.
 const REACTION: Duration = ms(3000);
 
-/// S13: a lock that was requested at `asked` was granted by a primary after its quarantine, and before its successor's overlap ended.
+/// S13: a lock that was requested at `asked` was granted by a primary after its quarantine, and
+/// before its successor's overlap ended.
 pub(super) fn granted(world: &World, handle: &LeaseHandle, asked: Duration) {
     let plan = Plan::of_world(world);
-    let (key, token) = (String::from_utf8_lossy(handle.resource()), handle.token());
+    let key = String::from_utf8_lossy(handle.resource());
+    let token = handle.token();
     // A server's clock may run fast.
     let quarantine = (DEFAULT_TTL + plan.overlap()) * 98 / 100;
     let has_granted = |server: usize, from: Duration, to: Duration| {
-        let (from, to) = (from.max(asked), to.min(now()));
+        let from = from.max(asked);
+        let to = to.min(now());
         let lacks = |tokens: &[&[u8]]| !tokens.contains(&token.as_bytes());
         from <= to && !world.masters[server].always(&key, from, to, lacks)
     };
@@ -51,12 +75,14 @@ pub(super) fn granted(world: &World, handle: &LeaseHandle, asked: Duration) {
     }
 }
 
-/// S27: if the failover lost nothing, the time by which all leases have ended that the new primary's clock would cut short.
+/// S27: if the failover lost nothing, the time by which all leases have ended that the new
+/// primary's clock would cut short.
 fn switchover_ends(world: &World, failover: &Failover) -> Option<Duration> {
     let switchovers = world.masters[failover.old].switchovers.borrow();
     switchovers.contains(&failover.promoted).then(|| {
         let clock = |server: usize| world.setting.skews[server].read(failover.demoted);
-        // Clocks show whole milliseconds, and they move apart or together until a client reads them.
+        // Clocks show whole milliseconds, and they move apart or together until a client reads
+        // them.
         let lead = clock(failover.new).saturating_sub(clock(failover.old) + 2);
         let rate = |server: usize| world.setting.skews[server].parts_per_million;
         let closing = rate(failover.old).unsigned_abs() + rate(failover.new).unsigned_abs();
@@ -81,7 +107,8 @@ pub(crate) fn lost(world: &World, lease: &Lease, reason: &LossReason) {
     ));
 }
 
-/// Counts a lock that was granted at `since` and is still valid, if P1 has taken it through a failover.
+/// Counts a lock that was granted at `since` and is still valid, if P1 has taken it through a
+/// failover.
 pub(super) fn kept(
     world: &World,
     client: usize,
@@ -90,7 +117,8 @@ pub(super) fn kept(
     kind: &'static str,
 ) {
     let plan = Plan::of_world(world);
-    let (key, token) = (String::from_utf8_lossy(handle.resource()), handle.token());
+    let key = String::from_utf8_lossy(handle.resource());
+    let token = handle.token();
     let has = |server: usize, time| world.masters[server].holds(&key, token, time, time);
     for failover in plan.failovers.iter().filter(|_| !plan.has_fault(client)) {
         // By then, each lease of the old primary has run out.
@@ -109,7 +137,8 @@ pub(super) fn kept(
     }
 }
 
-/// P2: a request for a free lock, with the default wait, outlasts the pause of one planned failover.
+/// P2: a request for a free lock, with the default wait, outlasts the pause of one planned
+/// failover.
 pub(super) fn answered(world: &World, client: usize, asked: Duration, error: Option<&LockError>) {
     let plan = Plan::of_world(world);
     let applies = |exempt: &Exemptions| must_be_served(plan, client, asked, exempt);
@@ -148,7 +177,8 @@ fn latest(plan: &Plan) -> Option<&Failover> {
         .rfind(|failover| failover.begins <= now())
 }
 
-/// The condition of P1: the failover is orderly, or the holder can find and write to the new primary in time.
+/// The condition of P1: the failover is orderly, or the holder can find and write to the new
+/// primary in time.
 fn is_protected(plan: &Plan, lease: &Lease, exempt: &Exemptions) -> bool {
     let last_chance = lease.until.saturating_sub(REACTION);
     let has_fault = has_fault_since(plan, lease.client, last_chance);
@@ -172,8 +202,9 @@ fn is_protected(plan: &Plan, lease: &Lease, exempt: &Exemptions) -> bool {
         && !exempt.excuse(Exemption::PrimaryWritableLate, refuses_writes)
 }
 
-/// While a new primary refuses writes, keys use up their margin. They get it back at the next extension, unless another failover
-/// comes first. And a connection may miss the first new primary, or that its own server was demoted and promoted again.
+/// While a new primary refuses writes, keys use up their margin. They get it back at the next
+/// extension, unless another failover comes first. And a connection may miss the first new primary,
+/// or that its own server was demoted and promoted again.
 fn follows_too_soon(plan: &Plan, failover: &Failover) -> bool {
     let first = &plan.failovers[0];
     let has_refused = plan.needs_replica && first.promoted < first.followed;

@@ -35,7 +35,8 @@ pub(super) fn apply(world: &Rc<World>, plan: &Plan, sim: &mut Sim) {
 }
 
 fn advance(world: &World, plan: &Plan, failover: &Failover) {
-    let (old, new) = (&world.masters[failover.old], &world.masters[failover.new]);
+    let old = &world.masters[failover.old];
+    let new = &world.masters[failover.new];
     let time = now();
     let is_due = |due, step: &str| {
         if due == time {

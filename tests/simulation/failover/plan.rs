@@ -20,7 +20,8 @@ const SENTINEL_OVERLAP: Duration = ms(10_000);
 /// From one write that a client sends to probe a primary until the next: a second and a round trip.
 const PROBE_PERIOD: Duration = ms(1100);
 
-/// Seeds take these in turn, so that a few seeds have them all. Without a route, the seed picks one.
+/// Seeds take these in turn, so that a few seeds have them all. Without a route, the seed picks
+/// one.
 const SCENARIOS: [(Option<Route>, Kind); 8] = [
     (Some(Route::Sentinel), Kind::Forced),
     (Some(Route::Sentinel), Kind::CutOff),
@@ -55,7 +56,8 @@ pub(super) enum Route {
 pub(super) enum Kind {
     /// `SENTINEL FAILOVER`: the old primary hears of it up to 11 s later.
     Forced,
-    /// `FAILOVER`, or Valkey's coordinated Sentinel failover: the old primary pauses until the replica has caught up, and steps down.
+    /// `FAILOVER`, or Valkey's coordinated Sentinel failover: the old primary pauses until the
+    /// replica has caught up, and steps down.
     Coordinated,
     Crash,
     /// The old primary is cut off for ever, with the first sentinel and some clients.
@@ -81,7 +83,8 @@ pub(super) struct Failover {
     pub(super) abandoned: Duration,
     pub(super) followed: Duration,
     pub(super) demoted: Duration,
-    /// Sentinel closes the connections of a server that it demotes; `REPLICAOF` and `FAILOVER` don't.
+    /// Sentinel closes the connections of a server that it demotes; `REPLICAOF` and `FAILOVER`
+    /// don't.
     pub(super) disconnects: bool,
     /// From then on the old primary has the keys of the new.
     pub(super) resynced: Duration,
@@ -127,7 +130,8 @@ impl Plan {
         };
         let route = route.unwrap_or(*dice.pick(&[Route::Sentinel, Route::Endpoint]));
         let mut failovers = Vec::new();
-        let (mut old, mut begins) = (0, ms(500) + dice.up_to(ms(4500)));
+        let mut old = 0;
+        let mut begins = ms(500) + dice.up_to(ms(4500));
         if dice.chance(20) {
             let kind = match route {
                 Route::Sentinel => Kind::Forced,
@@ -184,7 +188,8 @@ impl Plan {
         }
     }
 
-    /// When the last quarantine is over for all clients, and their locks have been extended once more.
+    /// When the last quarantine is over for all clients, and their locks have been extended once
+    /// more.
     pub(crate) fn ends(&self) -> Duration {
         let last = self.last();
         // Behind an endpoint, a client stays with the old primary until that refuses it.
@@ -233,8 +238,9 @@ impl Plan {
         }
     }
 
-    /// Whether progress is promised without further conditions: the failover is planned, and no endpoint leads new connections
-    /// to an old primary that refuses writes. No client could choose the other server.
+    /// Whether progress is promised without further conditions: the failover is planned, and no
+    /// endpoint leads new connections to an old primary that refuses writes. No client could choose
+    /// the other server.
     pub(super) fn is_orderly(&self, failover: &Failover) -> bool {
         let is_planned = matches!(failover.kind, Kind::Forced | Kind::Coordinated);
         is_planned && !(failover.is_balanced && self.needs_replica)
@@ -250,8 +256,8 @@ impl Plan {
             .is_some_and(|fault| fault.client == client)
     }
 
-    /// Whether the client can find and reach the last primary. If it lists only a sentinel that it no longer reaches, it must have
-    /// learned of the others before.
+    /// Whether the client can find and reach the last primary. If it lists only a sentinel that it
+    /// no longer reaches, it must have learned of the others before.
     pub(super) fn can_recover(&self, index: usize) -> bool {
         let client = &self.clients[index];
         self.partition().is_none_or(|partition| match client.side {
@@ -272,12 +278,14 @@ impl Failover {
             // `down-after-milliseconds`, or less if an operator forces it.
             Kind::Crash | Kind::CutOff => begins + dice.up_to(ms(5000)),
         };
-        // The leader sees the promotion in its next `INFO`. Then it moves the other replica, and says hello.
+        // The leader sees the promotion in its next `INFO`. Then it moves the other replica, and
+        // says hello.
         let led = promoted + ms(1) + dice.up_to(ms(1000));
         let mut named = [led + dice.up_to(ms(2000)), led, led + dice.up_to(ms(2000))];
         // A replica that has diverged needs a full sync, which Redis 7 delays by 5 s.
         let mut sync = || *dice.pick(&[ms(0), ms(5000)]) + dice.up_to(ms(300));
-        let (first_sync, second_sync) = (sync(), sync());
+        let first_sync = sync();
+        let second_sync = sync();
         let lag = *dice.pick(&[ms(0), ms(50), ms(1000)]);
         let mut failover = Self {
             kind,

@@ -1,6 +1,7 @@
 //! Failovers that look like a switchover but for one condition of its proof (S27).
 //!
-//! Each keeps the lock to one holder. When the servers hide what is wrong, which switches that condition off, there are two.
+//! Each keeps the lock to one holder. When the servers hide what is wrong, which switches that
+//! condition off, there are two.
 
 use std::future::pending;
 use std::rc::Rc;
@@ -87,7 +88,8 @@ impl Scene {
         });
     }
 
-    /// Starts client 0, which asks for the lock at `from`, and its rival, which asks after the failover. Runs until the failover.
+    /// Starts client 0, which asks for the lock at `from`, and its rival, which asks after the
+    /// failover. Runs until the failover.
     fn begin(&mut self, from: Duration) -> Outcome {
         self.client(0, "r", from, Wait::Forever);
         self.client(1, "r", AFTER + ms(200), Wait::Forever);
@@ -203,10 +205,8 @@ fn s27_an_old_primary_that_has_restarted_proves_nothing() {
         scene.begin(BEFORE)?;
         scene.promote(NEW, BEFORE - ms(1));
         let old = scene.server(OLD);
-        let (run_id, id) = (
-            old.server().run_id.clone(),
-            scene.server(SIBLING).server().replication.id.clone(),
-        );
+        let run_id = old.server().run_id.clone();
+        let id = scene.server(SIBLING).server().replication.id.clone();
         old.kill(&scene.world, false);
         old.go_on(&scene.world, Next::Restarted, Kept::Nothing);
         old.server().replication.id = id;
@@ -313,7 +313,8 @@ fn s27_a_clock_that_is_corrected_may_have_expired_keys_before() {
     }
 }
 
-/// The rival is away while a third server is the primary. If the old primary goes on confirming itself, nothing shows that.
+/// The rival is away while a third server is the primary. If the old primary goes on confirming
+/// itself, nothing shows that.
 #[test]
 fn s27_a_client_that_was_away_proves_nothing() {
     needs_its_condition(|is_hidden| {
@@ -336,7 +337,8 @@ fn s27_a_client_that_was_away_proves_nothing() {
     });
 }
 
-/// The switchover is rolled back before the address moves, and the rival misses the whole next term of the old primary.
+/// The switchover is rolled back before the address moves, and the rival misses the whole next term
+/// of the old primary.
 #[test]
 fn s27_a_step_down_of_long_ago_proves_nothing() {
     let mut scene = Scene::new(ms(0));

@@ -1,4 +1,5 @@
-//! A client in a failover run: default settings, and a few tasks that hold and request locks of all kinds.
+//! A client in a failover run: default settings, and a few tasks that hold and request locks of all
+//! kinds.
 
 use std::future::pending;
 use std::rc::Rc;
@@ -70,7 +71,8 @@ pub(super) async fn run(world: Rc<World>, client: usize) {
 }
 
 pub(crate) fn redlock(world: &World, client: usize) -> Redlock {
-    let (plan, network) = (Plan::of_world(world), world.network.clone());
+    let plan = Plan::of_world(world);
+    let network = world.network.clone();
     let dialer: Arc<dyn Connector> = Arc::new(Dialer { network, client });
     let sentinels = plan.clients[client].sentinels.iter();
     let sentinels: Vec<_> = sentinels.copied().map(socket::url).collect();
@@ -96,12 +98,14 @@ impl Task {
     async fn request_free_locks(mut self) {
         loop {
             sleep(self.dice.millis(1, 1500)).await;
-            let (call, length) = (*self.dice.pick(&CALLS), self.dice.up_to(ms(500)));
+            let call = *self.dice.pick(&CALLS);
+            let length = self.dice.up_to(ms(500));
             self.hold_free(call, length).await;
         }
     }
 
-    /// All clients want this resource. Some of its locks are extended by hand, so their keys have no margin.
+    /// All clients want this resource. Some of its locks are extended by hand, so their keys have
+    /// no margin.
     async fn contend(mut self, resource: &str, longest: Duration) {
         loop {
             sleep(self.dice.millis(1, 1000)).await;
@@ -124,7 +128,8 @@ impl Task {
     }
 
     async fn hold_free(&mut self, call: Call, length: Duration) {
-        let (resource, asked) = (format!("u{:x}", self.dice.number() >> 32), now());
+        let resource = format!("u{:x}", self.dice.number() >> 32);
+        let asked = now();
         if let Err(error) = self.hold(call, &resource, length).await {
             checks::answered(&self.world, self.client, asked, Some(&error));
         }
@@ -132,7 +137,8 @@ impl Task {
 
     /// The ledger judges a loss, so only a failure to acquire is an error.
     async fn hold(&self, call: Call, resource: &str, length: Duration) -> Result<(), LockError> {
-        let (redlock, asked) = (&self.redlock, now());
+        let redlock = &self.redlock;
+        let asked = now();
         let section = |lease| self.section(call, lease, asked, length);
         let request = redlock.lock(resource);
         let held = match call {
@@ -175,7 +181,8 @@ impl Task {
         if lease.resource().starts_with(b"u") {
             checks::answered(&self.world, self.client, asked, None);
         }
-        let (since, left) = (now(), self.world.setting.chaos.saturating_sub(now()));
+        let since = now();
+        let left = self.world.setting.chaos.saturating_sub(now());
         sleep(length.min(left.saturating_sub(ms(100)))).await;
         if lease.is_valid() {
             checks::kept(&self.world, self.client, &lease, since, sighting);
@@ -197,7 +204,8 @@ impl Task {
 
     fn rely(&self, lease: LeaseHandle, kind: Kind, auto_extend: bool, asked: Duration) -> Relied {
         let resource = String::from_utf8_lossy(lease.resource()).into_owned();
-        let (client, token) = (self.client, lease.token());
+        let client = self.client;
+        let token = lease.token();
         self.world
             .tell(format_args!("c{client} has {resource}, {kind:?}: {token}"));
         checks::granted(&self.world, &lease, asked);

@@ -1,6 +1,10 @@
 //! A request with a limited number of attempts keeps to the backoff that it was given.
 //!
-//! The network does not show which task sent a command, so the pauses come from the library's trace.
+//! The network does not show which task sent a command, so the pauses come from the library's
+//! trace.
+//!
+//! A quarter of the plain requests that wait have such a backoff. No pause may exceed its bound
+//! except in a quarantine, or end early while the lock is held.
 
 use std::cell::RefCell;
 use std::fmt::Debug;

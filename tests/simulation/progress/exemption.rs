@@ -1,5 +1,8 @@
-//! All exemptions of the checks of P1 to P4. Each is a condition that docs/safety.md states,
-//! unless its comment says otherwise. `make simulate` prints how often each excuses a failure.
+//! All exemptions of the checks of P1 to P4. Unless its comment says otherwise, each is a condition
+//! of the rules, as stated in `progress.rs` and the files that it lists.
+//!
+//! `make simulate` prints how often each exemption excused a failure, how often no other would
+//! have, and a seed that shows it.
 
 macro_rules! exemptions {
     ($($(#[$doc:meta])* $name:ident,)*) => {
@@ -17,11 +20,11 @@ macro_rules! exemptions {
 
 exemptions! {
     // A master that does not work.
-    /// It is down, or its packets are lost.
+    /// The master is down, or its packets are lost.
     Down,
-    /// It is in quarantine.
+    /// The master is in quarantine.
     NoVote,
-    /// A connection to it breaks.
+    /// A connection to the master breaks.
     Break,
     /// An attempt to connect reaches `connect_timeout`.
     ConnectTimeout,
@@ -35,9 +38,9 @@ exemptions! {
     RoundTrips,
     /// Connecting takes 6 round trips.
     Connecting,
-    /// After a break, it takes 7 and 100 ms.
+    /// Reconnecting after a break takes 7 round trips plus 100 ms.
     Reconnecting,
-    /// After a connection died without a FIN or RST, it takes 11 and 100 ms.
+    /// Replacing a connection that died without a FIN or RST takes 11 round trips plus 100 ms.
     DeadConnection,
     /// The simulation rounds timers and packets up to ticks. This is its error of measurement.
     Rounding,
@@ -59,7 +62,7 @@ exemptions! {
     HalfTtl,
     /// A master that was just silent adds 50 ms.
     JustSilent,
-    /// So does one that has become slower than 50 ms.
+    /// A master that has become slower than 50 ms adds 50 ms.
     SlowedDown,
     /// A script that was flushed takes another round trip.
     ScriptFlush,
@@ -69,7 +72,7 @@ exemptions! {
     ShortTtl,
     /// Several rounds need the quorum for 2 T.
     SeveralRounds,
-    /// So does a tie with `master_timeout`.
+    /// A tie with `master_timeout` needs the quorum for 2 T.
     TieWithMasterTimeout,
     /// A call needs the quorum while it waits for the other masters.
     WaitForOthers,
@@ -91,7 +94,7 @@ exemptions! {
     // Failovers
     /// The holder can't find the new primary 3 s before its deadline.
     PrimaryFoundLate,
-    /// The new primary still refuses writes then.
+    /// The new primary still refuses writes 3 s before the deadline.
     PrimaryWritableLate,
     /// A partition keeps the holder from the new primary.
     PrimaryOutOfReach,
@@ -102,7 +105,7 @@ exemptions! {
     /// A request waits only through a planned failover.
     UnplannedFailover,
 
-    // Not in the manual: here the library falls short of P2.
+    // Not a condition of any rule: here the library falls short of P2.
     /// A request tries a second connection only after T/2, and with `master_timeout` after T. So a
     /// single attempt on a dead connection can fail, though 11 round trips and 100 ms fit into T.
     DeadConnectionNoticedLate,

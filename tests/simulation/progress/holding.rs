@@ -1,4 +1,12 @@
-//! P1: an auto-extended lock is kept while a quorum works.
+//! P1: an auto-extended lock that nobody deletes is kept, whichever masters make up the quorum.
+//!
+//! These are the conditions; `progress.rs` defines "works", T and the time for connecting.
+//!
+//! - One quorum must work for T, plus a sixth of the TTL, plus one round trip. That period must lie
+//!   between the time when an extension is due and 20 ms before the deadline.
+//! - If the client must first connect to a master, that master must also work for the time of
+//!   connecting, and for another T.
+//! - A master in quarantine counts towards the quorum if it granted the lease.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -96,8 +104,9 @@ fn quorum_at_loss(view: View<'_>, lease: &Lease, exempt: &Exemptions) -> Option<
     Some((from, to, quorum))
 }
 
-/// A time after the extension was due in which one quorum worked for long enough: for a round that is under way to time out, for
-/// the pause before the next, and for that round. Finding and replacing a lost connection takes another timeout and a handshake.
+/// A time after the extension was due in which one quorum worked for long enough: for a round that
+/// is under way to time out, for the pause before the next, and for that round. Finding and
+/// replacing a lost connection takes another timeout and a handshake.
 fn chance_to_extend(view: View<'_>, lease: &Lease, exempt: &Exemptions) -> Option<Chance> {
     let length = lease.until - lease.start();
     let period = (lease.ttl / 3).max(ms(112)).min(length * 4 / 7);
@@ -153,8 +162,8 @@ fn boundaries(view: View<'_>, from: Duration, to: Duration) -> BTreeSet<Duration
     times
 }
 
-/// A master that granted this lease keeps its vote in quarantine (S20). A promotion ends that: with an explicit TTL, the key on
-/// the old primary does not outlast the overlap (S22).
+/// A master that granted this lease keeps its vote in quarantine (S20). A promotion ends that: with
+/// an explicit TTL, the key on the old primary does not outlast the overlap (S22).
 fn keeps_vote(
     view: View<'_>,
     master: &Master,
@@ -177,7 +186,8 @@ fn has_granted(view: View<'_>, master: &Master, lease: &Lease) -> bool {
     } else {
         Set::Caller
     });
-    let (from, round_trip) = (lease.start(), 2 * view.world.setting.latency.1);
+    let from = lease.start();
+    let round_trip = 2 * view.world.setting.latency.1;
     let to = from + round_trip + ROUNDING;
     let before = from.saturating_sub(round_trip + ROUNDING);
     // A stalled master has the key of an earlier lease.

@@ -1,4 +1,8 @@
-//! A request with a `max_outage` gives up in an outage of that length, and in no shorter one.
+//! A request with `max_outage` gives up only after its attempts have found no quorum for that long,
+//! or when a quarantine will outlast the limit. It gives up at most 2 s and two attempts later.
+//!
+//! A quarter of the plain requests that wait have a `max_outage`. `outages.rs` adds stalls that are
+//! long enough to exceed it.
 
 use std::time::Duration;
 
@@ -12,7 +16,8 @@ use crate::network::Health;
 /// A request that waits for a holder notices an outage within this time.
 const NOTICED: Duration = ms(2000);
 
-/// Checks a request that was made at `asked`, and has just ended. `attempt` is the longest that an attempt may take.
+/// Checks a request that was made at `asked`, and has just ended. `attempt` is the longest that an
+/// attempt may take.
 pub(crate) fn ended(
     view: View<'_>,
     asked: Duration,
@@ -20,7 +25,8 @@ pub(crate) fn ended(
     attempt: Duration,
     error: Option<&LockError>,
 ) {
-    let (world, client) = (view.world, view.client);
+    let world = view.world;
+    let client = view.client;
     if world.resumed_at[client].get() > asked {
         return;
     }

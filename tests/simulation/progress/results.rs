@@ -1,4 +1,12 @@
-//! P4: results are true. A success has happened on a quorum, and "no quorum" means that none worked.
+//! P4: results are true. A success has happened on a quorum, and "no quorum" means that none
+//! worked.
+//!
+//! - `Ok` from `release`, `drain` or `shutdown` means that a quorum has been free of the token.
+//!   However, `drain` and `shutdown` count an unconfirmed release as done after the key's TTL, and
+//!   a delayed extension can keep that key for longer.
+//! - "Already ran" means that a run has started, or with `until_success` that it has succeeded.
+//!   However, a run starts one round trip after its marker is committed. In between, its process
+//!   may die or lose the lock, or its request may be dropped. `runs.rs` checks this part.
 
 use std::time::Duration;
 
@@ -12,7 +20,8 @@ pub(crate) struct Released {
     pub(crate) at: Duration,
 }
 
-/// `release` or `shutdown` has returned `Ok`. A master counts even if an old snapshot has brought the key back since.
+/// `release` or `shutdown` has returned `Ok`. A master counts even if an old snapshot has brought
+/// the key back since.
 pub(crate) fn confirmed(view: View<'_>, call: &str, Released { key, token, at }: &Released) {
     view.applied("P4", *at, now());
     if view
@@ -27,12 +36,14 @@ pub(crate) fn confirmed(view: View<'_>, call: &str, Released { key, token, at }:
     }
 }
 
-/// A call that needs so many round trips has failed for want of answers. It may have given up early, so it is judged later.
+/// A call that needs so many round trips has failed for want of answers. It may have given up
+/// early, so it is judged later.
 pub(crate) fn unanswered(view: View<'_>, began: Duration, trips: u32, failure: String) {
     unanswered_after(view, began, trips, Duration::ZERO, began, failure);
 }
 
-/// The same for a call that also waits for masters beyond its quorum: for `grace` at least, and perhaps until it `ended`.
+/// The same for a call that also waits for masters beyond its quorum: for `grace` at least, and
+/// perhaps until it `ended`.
 pub(crate) fn unanswered_after(
     view: View<'_>,
     began: Duration,

@@ -1,4 +1,14 @@
 //! P3: a waiter gets its turn, and sends a bounded number of commands.
+//!
+//! While a quorum works, the following holds; `progress.rs` defines "works" and T.
+//!
+//! - A lock that has a waiter does not stay free for 2 s + 2 T.
+//! - A waiter is overtaken by at most 20 requests that came 2 s or more after it. This order needs
+//!   queues on masters that all clients reach. Loops of very short waits, or of cancelled read
+//!   locks, don't keep to the order.
+//! - For one resource, a client sends a master at most 100 commands a second, plus 10 for each
+//!   request or grant. The extensions of each permit are counted separately. The releases that a
+//!   master missed in an outage are sent together, and count against the time of that outage.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,14 +22,16 @@ use crate::network::{Health, Packet};
 use crate::wish::Wish;
 use crate::world::World;
 
-/// How long a lock may stay free beside a waiter, without timeouts: a lost notification costs a poll (S19), and so does a dead
-/// process at the head of the queue.
+/// How long a lock may stay free beside a waiter, without timeouts: a lost notification costs a
+/// poll (S19), and so does a dead process at the head of the queue.
 const LONGEST_IDLE: Duration = ms(2000);
 
-/// How many requests may be served before a waiter, of those that came [`LONGEST_IDLE`] or more after it.
+/// How many requests may be served before a waiter, of those that came [`LONGEST_IDLE`] or more
+/// after it.
 const MOST_OVERTAKEN: usize = 20;
 
-/// What a client may send to one master about one resource in a second, and in addition for each request or grant of it.
+/// What a client may send to one master about one resource in a second, and in addition for each
+/// request or grant of it.
 const COMMANDS: u32 = 100;
 const COMMANDS_PER_CHANGE: u32 = 10;
 
@@ -96,7 +108,8 @@ impl Waiters {
         }
     }
 
-    /// Counts a command if its key belongs to a contended resource or job: `r0`, or `{r0}` and a suffix.
+    /// Counts a command if its key belongs to a contended resource or job: `r0`, or `{r0}` and a
+    /// suffix.
     pub(crate) fn sent(
         &mut self,
         world: &World,
@@ -111,7 +124,8 @@ impl Waiters {
         let Some(resource) = CONTENDED.into_iter().find(is_of) else {
             return;
         };
-        let (client, traffic) = (packet.client, self.traffic(packet.sent, resource));
+        let client = packet.client;
+        let traffic = self.traffic(packet.sent, resource);
         let commands = traffic.commands.entry((client, master)).or_default();
         *commands.entry(permit.clone()).or_default() += 1;
         let total: u32 = commands.values().sum();

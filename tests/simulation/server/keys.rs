@@ -70,7 +70,8 @@ impl Server {
                 Some(Value::Hash(_)) => "hash",
             }),
             ("TIME", []) => {
-                let (seconds, micros) = (call.now / 1000, call.now % 1000 * 1000);
+                let seconds = call.now / 1000;
+                let micros = call.now % 1000 * 1000;
                 let words = [seconds, micros].map(|number| Reply::bulk(&number.to_string()));
                 Reply::Array(words.into())
             }
@@ -218,14 +219,11 @@ impl Server {
         let before = set.clone();
         let said = change(&mut set);
         if set != before {
-            match set.is_empty() {
-                true => {
-                    self.store.remove(key);
-                }
-                false => {
-                    let value = Value::Set(set);
-                    self.store.set(key, Entry { value, expires });
-                }
+            if set.is_empty() {
+                self.store.remove(key);
+            } else {
+                let value = Value::Set(set);
+                self.store.set(key, Entry { value, expires });
             }
             self.changed(key, Some(call.client));
         }
@@ -348,7 +346,8 @@ fn scores(least: &[u8], most: &[u8]) -> Result<RangeInclusive<i64>, Reply> {
         [b'(', score @ ..] => Some(number(score)? + inwards),
         score => number(score),
     };
-    let (least, most) = (score(least, 1), score(most, -1));
+    let least = score(least, 1);
+    let most = score(most, -1);
     let range = least.zip(most).map(|(least, most)| least..=most);
     range.ok_or_else(|| Reply::error("ERR min or max is not a float"))
 }

@@ -1,4 +1,5 @@
-//! How soon a waiter has its turn, in simulated time: beside busy tasks, and beside a master that is in trouble.
+//! How soon a waiter has its turn, in simulated time: beside busy tasks, and beside a master that
+//! is in trouble.
 
 mod backoff;
 mod order;
@@ -28,7 +29,8 @@ fn five_masters(clients: usize) -> Setting {
     Setting { clients, ..setting }
 }
 
-/// Runs `measure` on the first client, and `other` on the last one as so many tasks. Returns the longest time that was measured.
+/// Runs `measure` on the first client, and `other` on the last one as so many tasks. Returns the
+/// longest time that was measured.
 fn longest<M, O>(
     setting: Setting,
     tasks: usize,
@@ -40,10 +42,13 @@ where
     M: Future<Output = Vec<Duration>> + 'static,
     O: Future<Output = ()> + 'static,
 {
-    let (clients, times) = (setting.clients, Rc::new(RefCell::new(Vec::new())));
+    let clients = setting.clients;
+    let times = Rc::new(RefCell::new(Vec::new()));
     let measured = times.clone();
     let task = move |redlock: Redlock, number: usize| {
-        let (measure, other, times) = (measure.clone(), other.clone(), measured.clone());
+        let measure = measure.clone();
+        let other = other.clone();
+        let times = measured.clone();
         async move {
             if number == 0 {
                 times.replace(measure(redlock).await);
@@ -158,7 +163,8 @@ fn p3_a_dead_clients_key_or_a_hung_master_delays_no_hand_over() {
     }
 }
 
-/// The release is right behind the request, so the lock is free before the next task has heard that it was not.
+/// The release is right behind the request, so the lock is free before the next task has heard that
+/// it was not.
 #[test]
 fn p3_a_request_that_is_dropped_costs_the_next_no_pause() {
     let follow = async |redlock: Redlock| {

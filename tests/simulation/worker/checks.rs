@@ -21,7 +21,8 @@ impl Worker {
 
     /// How long a single attempt may wait for the first connections of a new client or runtime.
     pub(super) fn first_connections(&self) -> Duration {
-        let (network, setting) = (self.world.network(), &self.world.setting);
+        let network = self.world.network();
+        let setting = &self.world.setting;
         let started = network.set_started_at(self.client, Set::Caller);
         let has_connected = |master| {
             let history = network.history(self.client, Set::Caller, master);
@@ -33,9 +34,11 @@ impl Worker {
         u32::from(lacks_quorum) * HANDSHAKE_TRIPS * setting.connect_timeout
     }
 
-    /// How much longer than its timeout a round may take: it waits for two measured round trips and 10 ms, up to a second.
+    /// How much longer than its timeout a round may take: it waits for two measured round trips and
+    /// 10 ms, up to a second.
     fn slow_path_allowance(&self) -> Duration {
-        let (network, setting) = (self.world.network(), &self.world.setting);
+        let network = self.world.network();
+        let setting = &self.world.setting;
         let slowest = (0..setting.masters)
             .flat_map(|master| {
                 [Set::Caller, Set::Library].map(|set| network.history(self.client, set, master))
@@ -124,7 +127,8 @@ impl Worker {
     }
 
     pub(super) fn breaks(&self, promise: fmt::Arguments<'_>) {
-        let (client, number) = (self.client, self.number);
+        let client = self.client;
+        let number = self.number;
         let mut ledger = self.world.ledger.borrow_mut();
         ledger.breaks(format!("client {client}, task {number}: {promise}"));
     }

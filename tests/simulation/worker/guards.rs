@@ -140,7 +140,8 @@ impl Worker {
             _ => limit,
         };
         let mut request = self.request(wish, wait);
-        // A quarter of the requests that wait have one, of up to 1 s. Runs with a planted fault do without.
+        // A quarter of the requests that wait have one, of up to 1 s. Runs with a planted fault do
+        // without.
         let max_outage = match wait {
             _ if self.world.setting.planted != Planted::Nothing => None,
             Wait::For(wait) if wait.as_millis() % 4 == 1 => {
@@ -164,7 +165,8 @@ impl Worker {
             }
             (kind, _) => kind.acquire(request),
         };
-        let (waiter, asked) = (self.enter(wish), now());
+        let waiter = self.enter(wish);
+        let asked = now();
         let (taken, pauses) = self
             .in_time("lock", limit, backoff::record(Box::pin(taking)))
             .await;
@@ -203,7 +205,8 @@ impl Worker {
         self.give_back_over(Set::Caller, relied, guard).await;
     }
 
-    /// `set`: the connections that the release takes. Returns whether it awaited the release, and did not just drop the guard.
+    /// `set`: the connections that the release takes. Returns whether it awaited the release, and
+    /// did not just drop the guard.
     pub(super) async fn give_back_over(&mut self, set: Set, relied: Relied, guard: Guard) -> bool {
         drop(relied);
         self.world.event(Event::Release, self.client);

@@ -13,7 +13,8 @@ use crate::wish::Wish;
 impl Worker {
     /// A periodic job, a name that was requested before, or a new one.
     pub(super) async fn request_job(&mut self, _: Wish) {
-        let (world, choice) = (self.world.clone(), self.dice.below(10));
+        let world = self.world.clone();
+        let choice = self.dice.below(10);
         let named = world.runs.borrow().named.len();
         let job = match choice {
             0 | 1 => {
@@ -33,13 +34,15 @@ impl Worker {
             }
             _ => self.new_job("jobs".to_owned()),
         };
-        let length = match self.dice.chance(10) {
-            true => self.section_length(),
-            false => self.dice.millis(0, 100),
+        let length = if self.dice.chance(10) {
+            self.section_length()
+        } else {
+            self.dice.millis(0, 100)
         };
-        let wait = match self.dice.chance(40) {
-            true => Duration::ZERO,
-            false => self.wait(),
+        let wait = if self.dice.chance(40) {
+            Duration::ZERO
+        } else {
+            self.wait()
         };
         self.run_job(&job, wait, length).await;
     }
@@ -47,13 +50,16 @@ impl Worker {
     /// A long run under a lock of its own. Other tasks may request the same name.
     pub(super) async fn run_new_job(&mut self, wish: Wish) {
         let job = self.new_job(wish.resource);
-        let (wait, length) = (self.wait(), self.section_length());
+        let wait = self.wait();
+        let length = self.section_length();
         self.run_job(&job, wait, length).await;
     }
 
-    /// After the faults, jobs are remembered, and nothing that earlier requests have left keeps one from succeeding.
+    /// After the faults, jobs are remembered, and nothing that earlier requests have left keeps one
+    /// from succeeding.
     pub(crate) async fn request_old_jobs(&mut self) {
-        let (world, client) = (self.world.clone(), self.client);
+        let world = self.world.clone();
+        let client = self.client;
         let named = world.runs.borrow().named.clone();
         let is_remembered = |job: &&Job| matches!(job.schedule, Schedule::Named { remember_for, .. } if remember_for > world.setting.chaos);
         let own = named
@@ -104,13 +110,15 @@ impl Worker {
         };
         self.world.event(Event::Request, self.client);
         self.tell(format_args!("requests {job:?}"));
-        // The marker's read waits for a silent master, for a new connection, and for that one's silence (S25).
+        // The marker's read waits for a silent master, for a new connection, and for that one's
+        // silence (S25).
         let setting = &self.world.setting;
         let silence = setting.master_timeout.unwrap_or(ms(1000));
         let reading = 2 * silence + setting.connect_timeout;
         // A success is recorded for up to one TTL.
         let limit = wait + reading + length + job.lock.ttl + self.rounds(10);
-        let (began, client) = (now(), (&self.world, &self.redlock, self.client));
+        let began = now();
+        let client = (&self.world, &self.redlock, self.client);
         let result = self
             .in_time("once", limit, job.request(client, wait.into(), section))
             .await;

@@ -1,5 +1,5 @@
-//! A worker that repeats a step while it leads: no step runs without the leadership, it campaigns again after a loss, and only a
-//! drain or a shutdown ends it.
+//! A worker that repeats a step while it leads: no step runs without the leadership, it campaigns
+//! again after a loss, and only a drain or a shutdown ends it.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
@@ -48,7 +48,8 @@ impl Candidate {
 
 impl Worker {
     pub(super) async fn repeat(&mut self, wish: Wish) {
-        let (scale, ttl) = (self.world.setting.time_scale(), wish.ttl);
+        let scale = self.world.setting.time_scale();
+        let ttl = wish.ttl;
         let wish = Wish::of(wish.resource, Kind::Fenced, ttl);
         let candidate = Candidate {
             pause: ms(10) + self.dice.up_to(scale),
@@ -108,7 +109,8 @@ impl Worker {
             self.world.saw("a leader repeated its step");
             let since = rests_since.expect("the last step has ended");
             let was_paused = self.world.resumed_at[self.client].get() > since;
-            let (rested, pause) = (now() - since, candidate.pause);
+            let rested = now() - since;
+            let pause = candidate.pause;
             if rested < pause || rested > pause + 10 * TICK && !was_paused {
                 self.breaks(format_args!("{token} rested {rested:?}, not {pause:?}"));
             }
@@ -142,7 +144,8 @@ impl Worker {
     async fn follow_terms(&self, candidate: &Candidate) -> Infallible {
         loop {
             candidate.is_elected.notified().await;
-            let (lease, began) = (candidate.lease().expect("it leads"), now());
+            let lease = candidate.lease().expect("it leads");
+            let began = now();
             let reason = tokio::select! {
                 biased;
                 reason = lease.lost() => reason,

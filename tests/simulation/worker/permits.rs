@@ -18,7 +18,8 @@ const SOME_OF: &str = "some_of";
 impl Worker {
     pub(super) async fn some_permits(&mut self, wish: Wish) {
         let permits = self.world.setting.permits;
-        let (wanted, wait) = (permits.min(2 + self.dice.index(2)), self.wait());
+        let wanted = permits.min(2 + self.dice.index(2));
+        let wait = self.wait();
         let wait = *self.dice.pick(&[Duration::ZERO, wait, wait]);
         if let Some(held) = self.take_permits(wish, wanted, wait).await {
             sleep(self.dice.millis(0, 300)).await;
@@ -68,9 +69,12 @@ impl Worker {
         Some((held.iter().map(rely).collect(), held))
     }
 
-    /// A request has failed. The permits that this process has and nobody was granted leave the masters that answer.
+    /// A request has failed. The permits that this process has and nobody was granted leave the
+    /// masters that answer.
     fn check_none_is_kept(&self, wish: &Wish) {
-        let (world, client, ttl) = (&self.world, self.client, wish.ttl);
+        let world = &self.world;
+        let client = self.client;
+        let ttl = wish.ttl;
         let under_way = world.under_way.borrow();
         if under_way
             .iter()
@@ -78,7 +82,8 @@ impl Worker {
         {
             return;
         }
-        let (failed, due) = (now(), now() + 3 * world.view(client, ttl).timeout());
+        let failed = now();
+        let due = now() + 3 * world.view(client, ttl).timeout();
         for key in (0..world.setting.permits).map(|number| permit_key(&wish.resource, number)) {
             let tokens = world.masters.iter().filter_map(|master| master.token(&key));
             let ledger = world.ledger.borrow();

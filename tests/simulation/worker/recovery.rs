@@ -32,7 +32,8 @@ impl Worker {
     pub(crate) async fn take_all_permits(&mut self) {
         let setting = &self.world.setting;
         let wish = Wish::of("r0".to_owned(), Kind::Alone, setting.ttls[0]);
-        let (permits, patience) = (setting.permits, setting.patience(true));
+        let permits = setting.permits;
+        let patience = setting.patience(true);
         if self.take_permits(wish, permits, patience).await.is_none() {
             self.breaks(format_args!("all permits can't be had after all faults"));
         }
@@ -43,7 +44,8 @@ impl Worker {
         let ttl = self.world.setting.ttls[0];
         let wish = Wish::of("r0".to_owned(), Kind::Shared, ttl);
         let setting = &self.world.setting;
-        let (clients, has_queues) = (setting.clients, setting.has_queues());
+        let clients = setting.clients;
+        let has_queues = setting.has_queues();
         while has_queues && self.world.served.get() < clients {
             if let Some((relied, guard)) = self.take(&wish, Wait::For(SLACK)).await {
                 sleep(ttl.min(SLACK) / 10).await;

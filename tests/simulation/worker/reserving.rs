@@ -1,4 +1,5 @@
-//! A holder that reserves time: it gets any that the TTL allows, without delay, and never beyond its limits (S12).
+//! A holder that reserves time: it gets any that the TTL allows, without delay, and never beyond
+//! its limits (S12).
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -14,7 +15,8 @@ use crate::network::Set;
 use crate::setting::Planted;
 use crate::support::rng::Rng;
 
-/// On prompt masters: an extension that is under way and the holder's own, each with a script that was flushed.
+/// On prompt masters: an extension that is under way and the holder's own, each with a script that
+/// was flushed.
 const LONGEST_DELAY: Duration = ms(250);
 
 /// When a holder calls `reserve`, and for how much.
@@ -51,7 +53,8 @@ impl Worker {
         lease: &LeaseHandle,
         limits: Limits<'_>,
     ) -> Infallible {
-        let (granted, token) = (now(), lease.token());
+        let granted = now();
+        let token = lease.token();
         let longest = ttl - ttl / 100 - ms(2);
         let extensions_end = || {
             let max_hold = limits.max_hold.map(|max_hold| granted + max_hold);
@@ -60,14 +63,16 @@ impl Worker {
         };
         for (pause, wanted) in wanted {
             sleep(pause).await;
-            let (asked, before) = (now(), lease.remaining());
+            let asked = now();
+            let before = lease.remaining();
             let is_allowed = extensions_end().is_none_or(|end| asked < end);
             let reserved = match self.world.setting.planted {
                 Planted::EnsureForReserve => lease.ensure(wanted),
                 _ => lease.reserve(wanted).await,
             };
             self.look();
-            let (left, took) = (lease.remaining(), now() - asked);
+            let left = lease.remaining();
+            let took = now() - asked;
             self.tell(format_args!("reserved for {token}: {reserved:?}"));
             let needs_round = before < wanted && wanted <= longest && is_allowed;
             let breaks = |what| {
@@ -91,14 +96,13 @@ impl Worker {
                 breaks("was extended beyond its limit (S12)");
             }
             let since = (asked + before).saturating_sub(longest);
-            let is_late = match needs_round {
-                true => {
-                    took > LONGEST_DELAY
-                        && extensions_end().is_none_or(|end| asked + LONGEST_DELAY < end)
-                        && limits.heartbeat.is_none_or(|beat| beat.gap.is_none())
-                        && self.has_peace(lease, ttl, since, asked + LONGEST_DELAY)
-                }
-                false => !took.is_zero(),
+            let is_late = if needs_round {
+                took > LONGEST_DELAY
+                    && extensions_end().is_none_or(|end| asked + LONGEST_DELAY < end)
+                    && limits.heartbeat.is_none_or(|beat| beat.gap.is_none())
+                    && self.has_peace(lease, ttl, since, asked + LONGEST_DELAY)
+            } else {
+                !took.is_zero()
             };
             if is_late {
                 breaks("had to wait");
@@ -107,12 +111,11 @@ impl Worker {
         pending().await
     }
 
-    /// Whether the client ran, and all masters were prompt for the library's thread and had its lock.
+    /// Whether the client ran, and all masters were prompt for the library's thread and had its
+    /// lock.
     fn has_peace(&self, lease: &LeaseHandle, ttl: Duration, from: Duration, to: Duration) -> bool {
-        let (view, key) = (
-            self.world.view(self.client, ttl).over(Set::Library),
-            String::from_utf8_lossy(lease.resource()),
-        );
+        let view = self.world.view(self.client, ttl).over(Set::Library);
+        let key = String::from_utf8_lossy(lease.resource());
         self.world.resumed_at[self.client].get() < from
             && self.world.masters.iter().all(|master| {
                 view.is_prompt(master, from, to)

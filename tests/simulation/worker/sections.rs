@@ -75,7 +75,8 @@ impl Worker {
     pub(super) async fn lead(&mut self, wish: Wish) {
         let wish = Wish::of(wish.resource, Kind::Fenced, wish.ttl);
         let election = self.redlock.election(&wish.resource).ttl(wish.ttl);
-        let (length, waiter) = (self.section_length(), self.enter(&wish));
+        let length = self.section_length();
+        let waiter = self.enter(&wish);
         let leading = election.lead(|lease| {
             self.world.saw("a leader was elected");
             self.section(wish, waiter, lease, length, None)

@@ -46,7 +46,8 @@ impl Worker {
         lease: &LeaseHandle,
         ttl: Duration,
     ) -> Infallible {
-        let (began, Heartbeat { timeout, gap, last }) = (now(), heartbeat);
+        let began = now();
+        let Heartbeat { timeout, gap, last } = heartbeat;
         last.set(began);
         loop {
             sleep(*timeout / 3).await;
@@ -76,9 +77,12 @@ impl Worker {
         }
     }
 
-    /// The warning comes when the margin is left. It has a task of its own, so that nothing else wakes it.
+    /// The warning comes when the margin is left. It has a task of its own, so that nothing else
+    /// wakes it.
     pub(super) fn expect_warning(&self, wish: &Wish, lease: LeaseHandle) {
-        let (world, client, began) = (self.world.clone(), self.client, now());
+        let world = self.world.clone();
+        let client = self.client;
+        let began = now();
         let margin = wish.ttl / 3;
         let warning = lease.expiring(match world.setting.planted {
             Planted::LateWarning => margin / 2,
@@ -87,7 +91,8 @@ impl Worker {
         let had_time = lease.remaining() > margin;
         spawn_local(async move {
             warning.await;
-            let (left, token) = (lease.remaining(), lease.token());
+            let left = lease.remaining();
+            let token = lease.token();
             let was_paused = world.resumed_at[client].get() > began;
             match lease.loss() {
                 Some(LossReason::Released | LossReason::Gone { .. }) => {}

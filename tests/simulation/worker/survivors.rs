@@ -22,7 +22,8 @@ pub(crate) struct Held {
 }
 
 impl Worker {
-    /// Goes on with the guard that an earlier runtime has left, and then holds one lock after another.
+    /// Goes on with the guard that an earlier runtime has left, and then holds one lock after
+    /// another.
     pub(crate) async fn outlive_runtimes(mut self, shelf: Rc<Shelf>) {
         self.hold_shelved(&shelf, Set::Library).await;
         while now() < self.world.setting.chaos {
@@ -44,7 +45,8 @@ impl Worker {
         }
     }
 
-    /// `set`: the connections that the guard uses, which are the library's if it has outlived its runtime.
+    /// `set`: the connections that the guard uses, which are the library's if it has outlived its
+    /// runtime.
     async fn hold_shelved(&mut self, shelf: &Shelf, set: Set) {
         let Some(held) = shelf.borrow().clone() else {
             return;
@@ -56,7 +58,8 @@ impl Worker {
             }
         };
         for _ in 0..self.dice.below(4) {
-            let (before, began) = (held.guard.remaining(), now());
+            let before = held.guard.remaining();
+            let began = now();
             let pause = self.dice.up_to(world.setting.time_scale() / 2);
             sleep(pause.min(self.time_left())).await;
             if held.wish.auto_extend {
@@ -69,9 +72,10 @@ impl Worker {
         }
         shelf.take();
         let Held { relied, guard, .. } = Rc::into_inner(held).expect("no other task has it");
-        saw(match self.give_back_over(set, relied, guard).await {
-            true => "a guard was released after its runtime ended",
-            false => "a guard was dropped after its runtime ended",
+        saw(if self.give_back_over(set, relied, guard).await {
+            "a guard was released after its runtime ended"
+        } else {
+            "a guard was dropped after its runtime ended"
         });
     }
 }

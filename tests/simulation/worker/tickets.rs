@@ -22,7 +22,8 @@ impl Worker {
             Kind::Shared => Kind::Fenced,
             kind => kind,
         };
-        let (wish, wait) = (Wish::of(wish.resource, kind, wish.ttl), self.wait());
+        let wish = Wish::of(wish.resource, kind, wish.ttl);
+        let wait = self.wait();
         if let Some((relied, guard)) = self.take(&wish, Wait::For(wait)).await {
             sleep(self.dice.millis(0, 100)).await;
             self.detach(wish, relied, guard).await;
@@ -37,7 +38,8 @@ impl Worker {
             0 => ms(2000),
             _ => wish.ttl.min(ms(500)),
         };
-        let (began, lease) = (now(), guard.lease());
+        let began = now();
+        let lease = guard.lease();
         let view = self.world.view(self.client, ttl.min(wish.ttl));
         let key = String::from_utf8_lossy(guard.resource()).into_owned();
         let token = guard.token().to_owned();
@@ -84,7 +86,8 @@ impl Worker {
     }
 
     pub(crate) async fn receive_tickets(mut self) {
-        let (mut tickets, mut resumers) = (self.world.issued.subscribe(), JoinSet::new());
+        let mut tickets = self.world.issued.subscribe();
+        let mut resumers = JoinSet::new();
         let time_left = || self.world.setting.chaos.saturating_sub(now());
         while let Ok(Ok(issued)) = timeout(time_left(), tickets.recv()).await {
             let delay = match self.dice.below(8) {
@@ -93,7 +96,8 @@ impl Worker {
                 3 | 4 => issued.ttl * 3 / 4 + self.dice.up_to(issued.ttl),
                 _ => continue,
             };
-            let (dice, delay) = (self.dice.split(), delay.min(time_left()));
+            let dice = self.dice.split();
+            let delay = delay.min(time_left());
             let number = self.number + resumers.len();
             let mut worker = Self::new(&self.world, &self.redlock, self.client, number, dice);
             resumers.spawn_local(async move {
@@ -119,9 +123,10 @@ impl Worker {
                 issued.resumed(&self.world, self.client, &guard);
                 let relied = Relied::on(&self.world, self.client, &wish, guard.lease());
                 sleep(self.dice.millis(0, 300)).await;
-                match self.dice.chance(20) {
-                    true => self.detach(wish, relied, guard).await,
-                    false => self.give_back(relied, guard).await,
+                if self.dice.chance(20) {
+                    self.detach(wish, relied, guard).await
+                } else {
+                    self.give_back(relied, guard).await
                 }
             }
             Err(error) => {

@@ -41,7 +41,8 @@ impl Worker {
         if let Some(abandoned) = ledger.take_abandoned() {
             return Some(abandoned);
         }
-        let (tickets, runs) = (world.tickets.borrow(), world.runs.borrow());
+        let tickets = world.tickets.borrow();
+        let runs = world.runs.borrow();
         let paused = ledger
             .valid_leases()
             .filter(|lease| self.can_unlock_paused(lease.client));
@@ -56,7 +57,8 @@ impl Worker {
         (!keys.is_empty()).then(|| (*self.dice.pick(&keys)).clone())
     }
 
-    /// After a restart of a master, an unlocked holder that goes on can end the lock of its successor (S24).
+    /// After a restart of a master, an unlocked holder that goes on can end the lock of its
+    /// successor (S24).
     fn can_unlock_paused(&self, client: usize) -> bool {
         self.world.network().is_paused(client) && !self.world.setting.masters_can_restart()
     }
@@ -88,7 +90,8 @@ impl Worker {
                 Some(number) => permit_key(resource, number),
                 None => resource.to_owned(),
             };
-            let (token, at) = (holder.token.clone(), now());
+            let token = holder.token.clone();
+            let at = now();
             self.tell(format_args!("unlocks {key} ({token})"));
             world.ledger.borrow_mut().unlock(&key, &token);
             world.tickets.borrow_mut().unlock(&key);
@@ -98,7 +101,8 @@ impl Worker {
             removals.push((Released { key, token, at }, sighting));
             true
         });
-        let (began, view) = (now(), world.view(self.client, world.setting.ttls[0]));
+        let began = now();
+        let view = world.view(self.client, world.setting.ttls[0]);
         let has_two_rounds = is_marker(resource.as_bytes());
         let limit = ms(if has_two_rounds { 4000 } else { 2000 }) + self.rounds(1);
         match self
@@ -113,7 +117,8 @@ impl Worker {
             }
             // The second round trip is for a script that was flushed.
             Err(error) => {
-                // A marker takes two rounds, and the first may wait long for masters that it can do without.
+                // A marker takes two rounds, and the first may wait long for masters that it can do
+                // without.
                 let ended = if has_two_rounds { now() } else { began };
                 let failure = format!("P4: unlock: {error}");
                 results::unanswered_after(view, began, 2, Duration::ZERO, ended, failure);

@@ -1,6 +1,6 @@
 //! Turns samples into rows, the most suspicious first. There is no I/O or clock here.
 
-mod record;
+mod lock;
 #[cfg(test)]
 mod tests;
 
@@ -10,27 +10,29 @@ use std::time::Duration;
 
 use redquorum::{HolderState, LockKind};
 
-use self::record::Record;
-use super::sample::{Lock, Span};
+use self::lock::LockHistory;
+use super::sample::{Lock, SampleSpan};
 
 /// A lock that so many samples in a row lack is forgotten.
-const FORGET_AFTER: u32 = 60;
+const FORGET_AFTER_SAMPLES: u32 = 60;
 
-/// So many locks are remembered beside those of the last sample.
-const MOST_ABSENT: usize = 10_000;
+/// The most locks that are remembered although the last sample lacks them.
+const MAX_ABSENT_LOCKS: usize = 10_000;
 
-pub struct Rules {
+pub struct StatusRules {
     pub stuck_after: Duration,
-    /// Prefixes of names. On the masters, a leadership is a lock like any other.
+    /// The name prefixes from `--leader`. The masters can't distinguish a leader's lock from any
+    /// other.
     pub leaders: Vec<String>,
 }
 
-/// In the order of the table.
+/// How `top` classifies a lock. The table is sorted in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum State {
-    /// It has an old holder, for which other processes wait.
+pub enum LockStatus {
+    /// One holder has had the lock for `--stuck-after`, and other processes wait for it.
     Stuck,
-    /// It has an old holder. Tasks of the holder's process may wait, but the masters don't know.
+    /// One holder has had the lock for `--stuck-after`, and blocks no other process. Tasks of its
+    /// own process may wait, but the masters don't know of them.
     Long,
     /// It changes hands often.
     Hot,
@@ -38,7 +40,7 @@ pub enum State {
     Leader,
 }
 
-impl State {
+impl LockStatus {
     pub fn name(self) -> &'static str {
         match self {
             Self::Stuck => "stuck",
@@ -53,7 +55,7 @@ impl State {
 pub struct Row {
     pub name: Vec<u8>,
     pub kind: LockKind,
-    pub state: State,
+    pub state: LockStatus,
     /// The oldest first, and minimum holds last. Empty for a hot lock between two holders.
     pub holds: Vec<Hold>,
     /// How many new holders were seen. More may have come and gone between samples.
@@ -65,7 +67,7 @@ pub struct Row {
 pub struct Hold {
     pub holder: String,
     pub state: HolderState,
-    /// A lower bound.
+    /// For how long the holder has had the lock, at least.
     pub age: Duration,
     pub remaining: Duration,
     /// The time since the last sample that proved an extension.
@@ -73,15 +75,15 @@ pub struct Hold {
 }
 
 impl Row {
-    /// Rows with the same state and oldest holder tell the same story.
-    pub fn group(&self) -> (State, Option<&str>) {
+    /// The key that groups similar rows: their state and their oldest holder.
+    pub fn group(&self) -> (LockStatus, Option<&str>) {
         (self.state, self.holds.first().map(|hold| &*hold.holder))
     }
 
     /// An old lock that is being extended won't end by itself, so it ranks above one that is not.
     fn urgency(&self) -> impl Ord + use<> {
         let oldest = self.holds.first();
-        let heat = (self.state == State::Hot).then_some(self.changes);
+        let heat = (self.state == LockStatus::Hot).then_some(self.changes);
         (
             Reverse(self.state),
             heat,
@@ -92,62 +94,63 @@ impl Row {
     }
 }
 
-/// Readers and writers take turns on one lock. A semaphore with the same name is another.
+/// Identifies a lock across samples. Read and write locks with one name are the same lock; a
+/// semaphore with that name is a different one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     name: Vec<u8>,
     is_semaphore: bool,
 }
 
-pub struct History {
-    rules: Rules,
-    records: BTreeMap<Key, Record>,
+pub struct SampleHistory {
+    rules: StatusRules,
+    locks: BTreeMap<Key, LockHistory>,
 }
 
-impl History {
-    pub fn new(rules: Rules) -> Self {
+impl SampleHistory {
+    pub fn new(rules: StatusRules) -> Self {
         Self {
             rules,
-            records: BTreeMap::new(),
+            locks: BTreeMap::new(),
         }
     }
 
     /// Adds a sample, and returns the table.
-    pub fn record(&mut self, span: Span, locks: impl IntoIterator<Item = Lock>) -> Vec<Row> {
-        self.records.values_mut().for_each(Record::start_sample);
+    pub fn record(&mut self, span: SampleSpan, locks: impl IntoIterator<Item = Lock>) -> Vec<Row> {
+        self.locks.values_mut().for_each(LockHistory::start_sample);
         for lock in locks {
             let key = Key {
                 name: lock.name.clone(),
                 is_semaphore: lock.kind == LockKind::Permits,
             };
-            let record = self.records.entry(key).or_insert(Record::new(lock.kind));
-            record.observe(span, lock);
+            let history = self.locks.entry(key).or_insert(LockHistory::new(lock.kind));
+            history.observe(span, lock);
         }
         self.forget();
-        let records = self.records.iter();
-        let rows = records.filter_map(|(key, record)| record.row(&key.name, span, &self.rules));
+        let locks = self.locks.iter();
+        let rows = locks.filter_map(|(key, history)| history.row(&key.name, span, &self.rules));
         ranked(rows.collect())
     }
 
     /// Bounds the memory. Names that were used only once, such as those of orders, go first.
     fn forget(&mut self) {
-        self.records
-            .retain(|_, record| record.absent_for() < FORGET_AFTER);
+        self.locks
+            .retain(|_, history| history.samples_since_seen() < FORGET_AFTER_SAMPLES);
         let mut absent: Vec<_> = self
-            .records
+            .locks
             .iter()
-            .filter(|(_, record)| record.absent_for() > 0)
+            .filter(|(_, history)| history.samples_since_seen() > 0)
             .collect();
-        absent.sort_by_key(|(_, record)| (!record.is_hot(), record.absent_for()));
-        let surplus = absent.into_iter().skip(MOST_ABSENT);
+        absent.sort_by_key(|(_, history)| (!history.is_hot(), history.samples_since_seen()));
+        let surplus = absent.into_iter().skip(MAX_ABSENT_LOCKS);
         for key in Vec::from_iter(surplus.map(|(key, _)| key.clone())) {
-            self.records.remove(&key);
+            self.locks.remove(&key);
         }
     }
 }
 
-/// All locks from before the first sample have the same age. Among them, a holder's only old lock
-/// is more suspicious than one of hundreds.
+/// Sorts the rows by urgency. Locks acquired before the first sample all have the same age, so ties
+/// go to the smaller group: a holder's only old lock is more suspicious than one of hundreds.
 fn ranked(rows: Vec<Row>) -> Vec<Row> {
     let mut sizes: HashMap<_, usize> = HashMap::new();
     for row in &rows {

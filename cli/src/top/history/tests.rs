@@ -7,19 +7,19 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// A history with the default rules, on given times.
 struct Watch {
-    history: History,
+    history: SampleHistory,
     origin: Instant,
     listing_time: Duration,
 }
 
 impl Watch {
     fn new() -> Self {
-        let rules = Rules {
+        let rules = StatusRules {
             stuck_after: 5 * SECOND,
             leaders: vec!["leader:".to_owned()],
         };
         Self {
-            history: History::new(rules),
+            history: SampleHistory::new(rules),
             origin: Instant::now(),
             listing_time: Duration::ZERO,
         }
@@ -35,7 +35,9 @@ impl Watch {
         for second in seconds {
             let start = self.origin + second * SECOND;
             let end = start + self.listing_time;
-            rows = self.history.record(Span { start, end }, locks(second));
+            rows = self
+                .history
+                .record(SampleSpan { start, end }, locks(second));
         }
         rows
     }
@@ -67,7 +69,7 @@ fn lock(name: &str, holder: Holder, waiters: usize) -> Lock {
     }
 }
 
-fn states(rows: &[Row]) -> Vec<State> {
+fn states(rows: &[Row]) -> Vec<LockStatus> {
     rows.iter().map(|row| row.state).collect()
 }
 
@@ -83,7 +85,7 @@ fn a_hung_lock_is_first_among_a_thousand_after_six_seconds() {
         },
     ];
     for crowd in crowds {
-        for (waiters, state) in [(0, State::Long), (1, State::Stuck)] {
+        for (waiters, state) in [(0, LockStatus::Long), (1, LockStatus::Stuck)] {
             let mut watch = Watch::new();
             watch.listing_time = SECOND / 5;
             let rows = watch.at(0..=6, |second| {
@@ -97,7 +99,7 @@ fn a_hung_lock_is_first_among_a_thousand_after_six_seconds() {
             assert_eq!(rows[0].group(), (state, Some("web-2")));
             assert_eq!(rows[0].changes, 0);
             let hot = rows.iter().find(|row| row.name == b"z-hot").unwrap();
-            assert_eq!((hot.state, hot.changes), (State::Hot, 6));
+            assert_eq!((hot.state, hot.changes), (LockStatus::Hot, 6));
         }
     }
 }
@@ -110,7 +112,7 @@ fn a_hot_lock_stays_in_the_table_while_samples_miss_it() {
     assert!(watch.at(0..3, every_third).is_empty());
     for second in 3..30 {
         let rows = watch.at([second], every_third);
-        assert_eq!(states(&rows), [State::Hot]);
+        assert_eq!(states(&rows), [LockStatus::Hot]);
         assert_eq!(rows[0].holds.len(), usize::from(second % 3 == 0));
     }
     assert!(watch.at(30..40, |_| Vec::new()).is_empty());
@@ -120,11 +122,11 @@ fn a_hot_lock_stays_in_the_table_while_samples_miss_it() {
 fn a_hot_lock_can_hang_and_one_change_does_not_make_it_hot_again() {
     let mut watch = Watch::new();
     let hangs = |second: u32| vec![lock("a", holder("web", second.min(20)), 1)];
-    assert_eq!(states(&watch.at(0..25, hangs)), [State::Hot]);
-    assert_eq!(states(&watch.at([25], hangs)), [State::Stuck]);
+    assert_eq!(states(&watch.at(0..25, hangs)), [LockStatus::Hot]);
+    assert_eq!(states(&watch.at([25], hangs)), [LockStatus::Stuck]);
     watch.at(26..40, hangs);
     let rows = watch.at([40], |_| vec![lock("a", holder("next", 0), 1)]);
-    assert_eq!(rows[0].group(), (State::Held, Some("next")));
+    assert_eq!(rows[0].group(), (LockStatus::Held, Some("next")));
     assert_eq!(rows[0].changes, 21);
 }
 
@@ -186,11 +188,11 @@ fn slow_listings_and_slow_clocks_add_no_age_and_no_extension() {
 #[test]
 fn one_old_reader_blocks_but_a_semaphore_is_stuck_only_if_all_permits_are() {
     for (kind, others, state) in [
-        (LockKind::Shared, 1, State::Stuck),
-        (LockKind::Shared, 63, State::Stuck),
-        (LockKind::Permits, 0, State::Stuck),
-        (LockKind::Permits, 1, State::Long),
-        (LockKind::Permits, 63, State::Long),
+        (LockKind::Shared, 1, LockStatus::Stuck),
+        (LockKind::Shared, 63, LockStatus::Stuck),
+        (LockKind::Permits, 0, LockStatus::Stuck),
+        (LockKind::Permits, 1, LockStatus::Long),
+        (LockKind::Permits, 63, LockStatus::Long),
     ] {
         let rows = Watch::new().at(0..=5, |second| {
             let mut lock = Lock {
@@ -222,16 +224,16 @@ fn readers_and_writers_share_a_row_and_a_semaphore_has_its_own() {
             },
         ]
     });
-    assert_eq!(states(&rows), [State::Long, State::Hot]);
+    assert_eq!(states(&rows), [LockStatus::Long, LockStatus::Hot]);
     assert_eq!(rows[1].changes, 5);
 }
 
 #[test]
 fn tickets_and_leftovers_can_be_stuck_but_no_minimum_hold() {
     for (state, expected) in [
-        (HolderState::Detached, State::Stuck),
-        (HolderState::Leftover, State::Stuck),
-        (HolderState::MinHold, State::Held),
+        (HolderState::Detached, LockStatus::Stuck),
+        (HolderState::Leftover, LockStatus::Stuck),
+        (HolderState::MinHold, LockStatus::Held),
     ] {
         let holder = Holder {
             state,
@@ -251,7 +253,10 @@ fn a_named_leader_comes_last_unless_it_keeps_changing() {
             lock("unnamed", holder("c", 0), 2),
         ]
     });
-    assert_eq!(states(&rows), [State::Stuck, State::Hot, State::Leader]);
+    assert_eq!(
+        states(&rows),
+        [LockStatus::Stuck, LockStatus::Hot, LockStatus::Leader]
+    );
 }
 
 #[test]
@@ -262,10 +267,10 @@ fn ever_new_names_are_forgotten_before_a_hot_lock() {
         let order = |number| lock(&format!("{second}-{number}"), holder("web", 0), 0);
         (0..4_000).map(order).collect()
     });
-    assert_eq!(watch.history.records.len(), 4_000 + MOST_ABSENT);
+    assert_eq!(watch.history.locks.len(), 4_000 + MAX_ABSENT_LOCKS);
     assert_eq!(rows[0].name, b"z");
-    watch.at(8..8 + FORGET_AFTER, |_| Vec::new());
-    assert!(watch.history.records.is_empty());
+    watch.at(8..8 + FORGET_AFTER_SAMPLES, |_| Vec::new());
+    assert!(watch.history.locks.is_empty());
 }
 
 #[test]

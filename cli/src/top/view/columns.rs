@@ -10,7 +10,7 @@ use crate::top::text::{printable, shorten, time};
 const GAP: &str = "  ";
 
 /// Columns are dropped before a name is cut to less than this.
-const READABLE_NAME: usize = 20;
+const MIN_NAME_WIDTH: usize = 20;
 
 /// In plain lines, one long name must not widen every row.
 const WIDEST_PADDING: usize = 60;
@@ -41,7 +41,7 @@ const TITLES: [(Field, &str); 9] = [
 ];
 
 /// The first columns stay on any screen. The others are dropped from the right.
-const ESSENTIAL: usize = 3;
+const ESSENTIAL_COLUMNS: usize = 3;
 
 impl Field {
     fn is_number(self) -> bool {
@@ -130,7 +130,7 @@ pub fn lay_out(rows: &[&Row], width: Option<usize>) -> Vec<String> {
 }
 
 fn fit(columns: &mut Vec<Column>, width: usize) {
-    while columns.len() > ESSENTIAL && total_width(columns, READABLE_NAME) > width {
+    while columns.len() > ESSENTIAL_COLUMNS && total_width(columns, MIN_NAME_WIDTH) > width {
         columns.pop();
     }
     let widest = (1..=width).rfind(|widest| total_width(columns, *widest) <= width);

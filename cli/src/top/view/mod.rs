@@ -11,14 +11,14 @@ use std::time::Duration;
 use redquorum::{AdminError, MasterStates};
 use tokio::time::Instant;
 
-use super::history::{Row, State};
+use super::history::{LockStatus, Row};
 use super::sampler::Table;
 use super::text::{shorten, time, wrap};
 use crate::locks::master_faults;
 use crate::output::escape;
 
-/// A lower screen has no room for blank lines and hints.
-const ROOMY_HEIGHT: usize = 12;
+/// A screen with fewer rows than this has no room for blank lines and hints.
+const MIN_HEIGHT_FOR_HINTS: usize = 12;
 
 #[derive(Clone, Copy)]
 pub struct Size {
@@ -26,24 +26,24 @@ pub struct Size {
     pub height: usize,
 }
 
-/// Emphasis only: the text says everything.
+/// A line's colour or weight. It only adds emphasis, so no information is lost without colours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
     Plain,
     Titles,
-    Alarm,
+    Critical,
     Warning,
     Busy,
     Faint,
 }
 
-/// Its text has no control characters.
-pub struct Line {
+/// One line of the screen. Its text has no control characters.
+pub struct StyledLine {
     pub text: String,
     pub style: Style,
 }
 
-impl Line {
+impl StyledLine {
     fn new(text: &str, style: Style) -> Self {
         let text = escape(text);
         Self { text, style }
@@ -72,29 +72,29 @@ impl From<&MasterStates> for Health {
 }
 
 impl Health {
-    fn line(&self) -> Line {
+    fn line(&self) -> StyledLine {
         let votes = format!(
             "{} of {} vote, {} needed",
             self.voting, self.masters, self.needed
         );
         let faults = &self.faults;
         if self.voting < self.needed {
-            Line::new(
+            StyledLine::new(
                 &format!("masters: NO QUORUM, {votes}; {faults}"),
-                Style::Alarm,
+                Style::Critical,
             )
         } else if self.voting < self.masters {
-            Line::new(&format!("masters: {votes}; {faults}"), Style::Warning)
+            StyledLine::new(&format!("masters: {votes}; {faults}"), Style::Warning)
         } else {
             let millis = self.slowest.unwrap_or_default().as_secs_f64() * 1e3;
             let text = format!("masters: {votes}; the slowest answers in {millis:.1}ms");
-            Line::new(&text, Style::Plain)
+            StyledLine::new(&text, Style::Plain)
         }
     }
 }
 
 /// All that `top` shows.
-pub struct View {
+pub struct Dashboard {
     /// Where it looks for locks, in words.
     scope: String,
     /// The values of `--leader`.
@@ -106,7 +106,7 @@ pub struct View {
     pub fault: Option<String>,
 }
 
-impl View {
+impl Dashboard {
     pub fn new(key_prefix: &str, prefix: &str, leaders: &[String]) -> Self {
         let mut scope = match key_prefix {
             "" => "without a key prefix".to_owned(),
@@ -124,7 +124,7 @@ impl View {
         }
     }
 
-    /// Takes the outcome of a sample. It returns an error that waiting can't end.
+    /// Stores the outcome of a sample. Returns the error if it is permanent, which ends `top`.
     pub fn update(&mut self, outcome: Result<Table, AdminError>) -> Result<(), AdminError> {
         match outcome {
             Ok(table) => {
@@ -147,15 +147,15 @@ impl View {
     }
 
     /// As much as fits on a screen.
-    pub fn screen(&self, now: Instant, size: Size) -> Vec<Line> {
+    pub fn screen(&self, now: Instant, size: Size) -> Vec<StyledLine> {
         let mut lines = Vec::new();
-        for Line { text, style } in self.header(now) {
+        for StyledLine { text, style } in self.header(now) {
             let wrapped = wrap(&text, size.width, size.height / 6).into_iter();
-            lines.extend(wrapped.map(|text| Line { text, style }));
+            lines.extend(wrapped.map(|text| StyledLine { text, style }));
         }
         let mut footer = Vec::new();
-        if size.height >= ROOMY_HEIGHT {
-            lines.push(Line::new("", Style::Plain));
+        if size.height >= MIN_HEIGHT_FOR_HINTS {
+            lines.push(StyledLine::new("", Style::Plain));
             footer = self.footer(size.width);
         }
         let room = size.height.saturating_sub(lines.len() + footer.len());
@@ -172,10 +172,10 @@ impl View {
         self.table.as_ref().map_or(&[], |table| &table.rows)
     }
 
-    fn header(&self, now: Instant) -> [Line; 2] {
+    fn header(&self, now: Instant) -> [StyledLine; 2] {
         let masters = match &self.health {
             Some(health) => health.line(),
-            None => Line::new("masters: connecting", Style::Plain),
+            None => StyledLine::new("masters: connecting", Style::Plain),
         };
         let age = |table: &Table| time(now - table.sampled_at);
         let locks = match (&self.table, &self.fault) {
@@ -192,8 +192,11 @@ impl View {
                 )
             }
         };
-        let style = self.fault.as_ref().map_or(Style::Plain, |_| Style::Alarm);
-        [masters, Line::new(&format!("locks: {locks}"), style)]
+        let style = self
+            .fault
+            .as_ref()
+            .map_or(Style::Plain, |_| Style::Critical);
+        [masters, StyledLine::new(&format!("locks: {locks}"), style)]
     }
 
     fn counts(&self) -> String {
@@ -214,39 +217,39 @@ impl View {
     }
 
     /// The titles, the rows that fit, and a count of the others.
-    fn body(&self, width: usize, height: usize) -> Vec<Line> {
+    fn body(&self, width: usize, height: usize) -> Vec<StyledLine> {
         let rows = self.rows();
         let other_lines = if rows.len() < height { 1 } else { 2 };
         let (shown, hidden) = select(rows, height.saturating_sub(other_lines).max(1));
         let styles = shown.iter().map(|row| match row.state {
             _ if self.fault.is_some() => Style::Faint,
-            State::Stuck => Style::Alarm,
-            State::Long => Style::Warning,
-            State::Hot => Style::Busy,
-            State::Held | State::Leader => Style::Plain,
+            LockStatus::Stuck => Style::Critical,
+            LockStatus::Long => Style::Warning,
+            LockStatus::Hot => Style::Busy,
+            LockStatus::Held | LockStatus::Leader => Style::Plain,
         });
         let mut lines: Vec<_> = columns::lay_out(&shown, Some(width))
             .into_iter()
             .zip([Style::Titles].into_iter().chain(styles))
-            .map(|(text, style)| Line { text, style })
+            .map(|(text, style)| StyledLine { text, style })
             .collect();
         if !hidden.is_empty() {
             let text = format!("not shown: {}", count_states(&hidden));
-            lines.push(Line::new(&text, Style::Faint));
+            lines.push(StyledLine::new(&text, Style::Faint));
         }
         lines
     }
 
-    fn footer(&self, width: usize) -> Vec<Line> {
+    fn footer(&self, width: usize) -> Vec<StyledLine> {
         let mut hints = vec!["", "q quits. Ages and changes are lower bounds."];
-        let has_stuck = self.rows().iter().any(|row| row.state == State::Stuck);
+        let has_stuck = self.rows().iter().any(|row| row.state == LockStatus::Stuck);
         if has_stuck && self.leaders.is_empty() {
             hints.push("A healthy leader looks stuck too: name its lock with --leader.");
         }
         hints.retain(|hint| hint.len() <= width);
         hints
             .iter()
-            .map(|hint| Line::new(hint, Style::Faint))
+            .map(|hint| StyledLine::new(hint, Style::Faint))
             .collect()
     }
 }

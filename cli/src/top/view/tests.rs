@@ -5,7 +5,7 @@ use unicode_width::UnicodeWidthStr;
 use super::*;
 use crate::top::history::Hold;
 
-fn row(state: State, name: impl Into<Vec<u8>>, holder: &str) -> Row {
+fn row(state: LockStatus, name: impl Into<Vec<u8>>, holder: &str) -> Row {
     let hold = Hold {
         holder: holder.to_owned(),
         state: HolderState::Held,
@@ -23,8 +23,8 @@ fn row(state: State, name: impl Into<Vec<u8>>, holder: &str) -> Row {
     }
 }
 
-fn view(rows: Vec<Row>) -> View {
-    let mut view = View::new("", "", &[]);
+fn view(rows: Vec<Row>) -> Dashboard {
+    let mut view = Dashboard::new("", "", &[]);
     view.table = Some(Table {
         rows,
         sampled_at: Instant::now(),
@@ -34,7 +34,7 @@ fn view(rows: Vec<Row>) -> View {
 }
 
 /// The screen, 12 s after the sample.
-fn screen(view: &View, width: usize, height: usize) -> Vec<String> {
+fn screen(view: &Dashboard, width: usize, height: usize) -> Vec<String> {
     let now = view.table.as_ref().unwrap().sampled_at + Duration::from_secs(12);
     let lines = view.screen(now, Size { width, height });
     lines.into_iter().map(|line| line.text).collect()
@@ -42,10 +42,10 @@ fn screen(view: &View, width: usize, height: usize) -> Vec<String> {
 
 #[test]
 fn similar_rows_hide_neither_another_holder_nor_another_state() {
-    let shard = |number| row(State::Long, format!("shard:{number}"), "indexer");
+    let shard = |number| row(LockStatus::Long, format!("shard:{number}"), "indexer");
     let mut rows: Vec<_> = (0..998).map(shard).collect();
-    rows.push(row(State::Long, "hung", "web-2"));
-    rows.push(row(State::Hot, "stock", "web-1"));
+    rows.push(row(LockStatus::Long, "hung", "web-2"));
+    rows.push(row(LockStatus::Hot, "stock", "web-1"));
     assert_eq!(
         screen(&view(rows), 80, 8)[1..],
         [
@@ -64,8 +64,8 @@ fn similar_rows_hide_neither_another_holder_nor_another_state() {
 fn a_small_screen_keeps_the_holder_and_both_ends_of_the_name() {
     let name = format!("tenant:{}:4711", "x".repeat(200));
     let view = view(vec![
-        row(State::Stuck, &*name, "web-2"),
-        row(State::Hot, "b", "web-1"),
+        row(LockStatus::Stuck, &*name, "web-2"),
+        row(LockStatus::Hot, "b", "web-1"),
     ]);
     assert_eq!(screen(&view, 30, 4)[3], "stuck  tenant:..x:4711  web-2");
     assert!(view.plain(Instant::now()).contains(&name));
@@ -74,8 +74,8 @@ fn a_small_screen_keeps_the_holder_and_both_ends_of_the_name() {
 #[test]
 fn the_hints_on_leaders_end_when_one_is_named_correctly() {
     let mut view = view(vec![
-        row(State::Stuck, "order", "web-2"),
-        row(State::Leader, "lock:leader", "web-1"),
+        row(LockStatus::Stuck, "order", "web-2"),
+        row(LockStatus::Leader, "lock:leader", "web-1"),
     ]);
     let mut hints = |leader: Option<&str>| {
         view.leaders = Vec::from_iter(leader.map(str::to_owned));
@@ -89,8 +89,8 @@ fn the_hints_on_leaders_end_when_one_is_named_correctly() {
 #[test]
 fn names_are_text_and_wide_ones_line_up() {
     let view = view(vec![
-        row(State::Held, "注文", "東京"),
-        row(State::Held, b"\xff\x1b[2J", "a\n\u{202e}"),
+        row(LockStatus::Held, "注文", "東京"),
+        row(LockStatus::Held, b"\xff\x1b[2J", "a\n\u{202e}"),
     ]);
     assert_eq!(
         screen(&view, 42, 5)[3..],
@@ -103,7 +103,7 @@ fn names_are_text_and_wide_ones_line_up() {
 
 #[test]
 fn stale_rows_stay_on_the_screen_and_are_not_printed_again() {
-    let mut view = view(vec![row(State::Stuck, "a", "web-2")]);
+    let mut view = view(vec![row(LockStatus::Stuck, "a", "web-2")]);
     view.fault = Some("no answer".to_owned());
     let lines = screen(&view, 80, 24);
     assert_eq!(lines[1], "locks: STALE, sampled 12s ago; no answer");
@@ -128,7 +128,7 @@ proptest! {
         width in 1..120_usize,
         height in 1..24_usize,
     ) {
-        let rows = names.into_iter().map(|name| row(State::Stuck, name, &label));
+        let rows = names.into_iter().map(|name| row(LockStatus::Stuck, name, &label));
         let mut view = view(rows.collect());
         view.fault = Some(label);
         let lines = screen(&view, width, height);

@@ -1,4 +1,5 @@
-//! Counts one master's unanswered commands, to bound its queue and to distinguish a busy master from a silent one.
+//! Counts one master's unanswered commands, to bound its queue and to distinguish a busy master
+//! from a silent one.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -8,12 +9,15 @@ use tokio::time::{Instant, sleep};
 
 use crate::master::{Action, Fault};
 use crate::runtime::mutex::lock;
-use crate::timing::{LONGEST_ALLOWANCE, PER_COMMAND, SHORT_TIMEOUT};
+use crate::settings::timing::{
+    BACKLOG_ALLOWANCE_PER_COMMAND, LONGEST_BACKLOG_ALLOWANCE, SHORT_TIMEOUT,
+};
 
 /// With more unanswered commands than this, a master that is late may just be busy.
-const BUSY: usize = 64;
+const BUSY_THRESHOLD: usize = 64;
 
-/// A master that is this far behind is sent only what holders need: extensions, reclaims, markers and releases.
+/// A master that is this far behind is sent only what holders need: extensions, reclaims, markers
+/// and releases.
 const MAX_BACKLOG_FOR_REQUESTS: usize = 1 << 15;
 
 /// A master that is this far behind is sent nothing. Its releases are repeated later.
@@ -25,8 +29,9 @@ pub(crate) struct Backlog {
     in_flight: AtomicUsize,
     /// How long the last pipeline took, in microseconds.
     latency: AtomicU64,
-    answered: Mutex<Option<Instant>>,
-    /// How many `SHORT_TIMEOUT` ticks have passed without a reply, while the connection counted as silent.
+    last_busy_reply: Mutex<Option<Instant>>,
+    /// How many `SHORT_TIMEOUT` ticks have passed without a reply, while the connection counted as
+    /// silent.
     silent_ticks: AtomicU32,
 }
 
@@ -43,10 +48,10 @@ impl Backlog {
         self.queued.store(commands, Relaxed);
     }
 
-    /// Counts the commands of a pipeline until the result is dropped.
-    pub(crate) fn send(&self, commands: usize) -> InFlight<'_> {
+    /// Counts the commands of a pipeline as in flight, until the returned guard is dropped.
+    pub(crate) fn track_pipeline(&self, commands: usize) -> InFlight<'_> {
         self.in_flight.fetch_add(commands, Relaxed);
-        let sent = (self.len() > BUSY).then(Instant::now);
+        let sent = (self.len() > BUSY_THRESHOLD).then(Instant::now);
         InFlight {
             backlog: self,
             commands,
@@ -54,20 +59,22 @@ impl Backlog {
         }
     }
 
-    /// How much longer than usual a reply may take.
-    pub(crate) fn allowance(&self) -> Duration {
+    /// How much longer than usual a reply may take, because of the commands ahead of it.
+    pub(crate) fn extra_reply_time(&self) -> Duration {
         match self.len() {
-            ..=BUSY => Duration::ZERO,
+            ..=BUSY_THRESHOLD => Duration::ZERO,
             commands => {
                 let measured = Duration::from_micros(self.latency.load(Relaxed));
-                (PER_COMMAND * commands as u32 + 2 * measured).min(LONGEST_ALLOWANCE)
+                (BACKLOG_ALLOWANCE_PER_COMMAND * commands as u32 + 2 * measured)
+                    .min(LONGEST_BACKLOG_ALLOWANCE)
             }
         }
     }
 
     /// Whether the master is busy, and has answered within this time.
-    pub(crate) fn is_moving(&self, within: Duration) -> bool {
-        lock(&self.answered).is_some_and(|answered| answered.elapsed() < within)
+    pub(crate) fn is_busy_but_replying(&self, within: Duration) -> bool {
+        lock(&self.last_busy_reply)
+            .is_some_and(|last_busy_reply| last_busy_reply.elapsed() < within)
     }
 
     /// For how long a silent master has answered nothing.
@@ -75,7 +82,8 @@ impl Backlog {
         SHORT_TIMEOUT * self.silent_ticks.load(Relaxed)
     }
 
-    /// Counts the silence in timer ticks, so that it does not grow while the runtime is too busy to read replies.
+    /// Counts the silence in timer ticks, so that it does not grow while the runtime is too busy to
+    /// read replies.
     pub(crate) async fn measure_silence(&self) -> ! {
         loop {
             self.silent_ticks.fetch_add(1, Relaxed);
@@ -94,13 +102,13 @@ impl Backlog {
                 action,
                 Action::Extend { .. } | Action::Restore(_) | Action::ReadMarker
             );
-        let most = if is_from_holder {
+        let limit = if is_from_holder {
             MAX_BACKLOG
         } else {
             MAX_BACKLOG_FOR_REQUESTS
         };
         let commands = self.len();
-        (commands >= most).then_some(Fault::Overloaded { commands })
+        (commands >= limit).then_some(Fault::Overloaded { commands })
     }
 }
 
@@ -108,7 +116,7 @@ impl Backlog {
 pub(crate) struct InFlight<'a> {
     backlog: &'a Backlog,
     commands: usize,
-    /// When it was sent; recorded only if the master was busy.
+    /// When the pipeline was sent. Recorded only if the master was busy.
     sent: Option<Instant>,
 }
 
@@ -116,7 +124,7 @@ impl InFlight<'_> {
     pub(crate) fn record_answer(&self) {
         self.backlog.end_silence();
         let latency = self.sent.map_or(Duration::ZERO, |sent| {
-            *lock(&self.backlog.answered) = Some(Instant::now());
+            *lock(&self.backlog.last_busy_reply) = Some(Instant::now());
             sent.elapsed()
         });
         self.backlog
@@ -142,7 +150,8 @@ mod tests {
 
     #[test]
     fn requests_are_refused_before_extensions_and_releases() {
-        let (backlog, ttl) = (Backlog::default(), Ttl::MAX);
+        let backlog = Backlog::default();
+        let ttl = Ttl::MAX;
         let actions = [
             Action::Take(ttl),
             Action::Extend {
@@ -155,7 +164,7 @@ mod tests {
         let refused = || actions.map(|action| backlog.refusal(action).is_some());
         backlog.set_queued(MAX_BACKLOG_FOR_REQUESTS);
         assert_eq!(refused(), [true, false, false]);
-        let in_flight = backlog.send(MAX_BACKLOG);
+        let in_flight = backlog.track_pipeline(MAX_BACKLOG);
         backlog.set_queued(0);
         assert_eq!(refused(), [true; 3]);
         drop(in_flight);
@@ -165,13 +174,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_busy_master_gets_more_time_and_is_silent_only_when_replies_stop() {
         let backlog = Backlog::default();
-        let (first, second) = (backlog.send(100), backlog.send(100));
+        let first = backlog.track_pipeline(100);
+        let second = backlog.track_pipeline(100);
         sleep(4 * TIMEOUT).await;
         first.record_answer();
-        assert!(backlog.is_moving(TIMEOUT) && backlog.allowance() > 4 * TIMEOUT);
+        assert!(backlog.is_busy_but_replying(TIMEOUT) && backlog.extra_reply_time() > 4 * TIMEOUT);
         sleep(TIMEOUT).await;
-        assert!(!backlog.is_moving(TIMEOUT));
+        assert!(!backlog.is_busy_but_replying(TIMEOUT));
         drop((first, second));
-        assert_eq!(backlog.allowance(), Duration::ZERO);
+        assert_eq!(backlog.extra_reply_time(), Duration::ZERO);
     }
 }

@@ -1,7 +1,7 @@
 //! Ends the quarantine of a new primary that has lost nothing (S27).
 //!
-//! A client that was connected to the old primary asks both servers for the proof, and leaves a mark on the new one. All clients
-//! rely on that mark.
+//! A client that was connected to the old primary asks both servers for the proof, and leaves a
+//! stamp on the new one. All clients rely on that stamp.
 
 use std::future::pending;
 
@@ -10,16 +10,18 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::core::Switchover;
 use crate::master::redis::link::Link;
-use crate::master::redis::route::{Connection, Endpoint};
+use crate::master::redis::route::Endpoint;
 use crate::master::redis::server_info::Info;
 use crate::master::redis::session::Session;
-use crate::timing::{CONFIRM_INTERVAL, SWITCHOVER_POLL, SWITCHOVER_WAIT};
+use crate::master::redis::wire::connection::Connection;
+use crate::settings::timing::{CONFIRM_INTERVAL, SWITCHOVER_POLL, SWITCHOVER_WAIT};
 
 /// How to reach the server of an earlier connection.
 pub(crate) enum OldPrimary {
-    /// Sentinels or cluster nodes gave its own address.
+    /// The server's own address, as sentinels or cluster nodes announced it.
     At(Box<Endpoint>),
-    /// A fixed address leads elsewhere now, so only this connection reaches it.
+    /// The old connection. It is the only way to the server once a fixed address leads to the new
+    /// primary.
     Connected(Connection),
 }
 
@@ -32,7 +34,8 @@ impl OldPrimary {
         ended.is_demoted().then(connected)
     }
 
-    /// `None` if it does not answer in time. `open` keeps the connection for the next call.
+    /// Reads the old primary's `INFO`; `None` on an error or a timeout. `open` keeps the connection
+    /// for the next call.
     async fn ask(&self, link: &Link, open: &mut Option<Connection>) -> Option<Info> {
         let asking = async {
             let connection = match (self, open.take()) {
@@ -48,29 +51,35 @@ impl OldPrimary {
     }
 }
 
-/// Looks for the proof, and for the mark of another client, until the server's quarantine is over.
+/// Until the server's quarantine is over, tries to prove that it lost no write when it took over,
+/// and checks whether another client has proved that.
 pub(crate) async fn watch(link: &Link, session: &Session, old: &mut Option<OldPrimary>) -> ! {
-    let (began, mut to_old) = (Instant::now(), None);
+    let began = Instant::now();
+    let mut to_old = None;
     while session.may_be_switchover() {
         let mut is_replica = false;
         if let Some(old) = old
             .as_ref()
-            .filter(|_| link.record.can_prove(&session.status))
+            .filter(|_| link.master_info.can_prove_switchover(&session.status))
         {
-            let asked = link.record.eligibility.clock.now();
+            let asked = link.master_info.eligibility.clock.now();
             let info = old.ask(link, &mut to_old).await;
-            is_replica = info.is_some_and(|info| link.record.record_step_down(&info, asked));
+            is_replica = info.is_some_and(|info| link.master_info.record_step_down(&info, asked));
         }
         let time_left = SWITCHOVER_WAIT.saturating_sub(began.elapsed());
-        let is_near = match timeout(link.internal_timeout(), poll_proof(link, session)).await {
-            Ok(Ok(Switchover::Possible)) => is_replica && !time_left.is_zero(),
-            Ok(Ok(Switchover::ProvedIn(_) | Switchover::Proved(_))) => !time_left.is_zero(),
-            Ok(Ok(Switchover::Unknown)) => link.record.awaits_others(&session.status),
-            // Other tasks notice a connection that is broken or silent.
-            Ok(Err(_)) | Err(_) => false,
-        };
-        session.expect_switchover(is_near);
-        // After `SWITCHOVER_WAIT`, poll less often: a proof then comes only from a slower client, or with clocks that are far apart.
+        let is_proof_imminent =
+            match timeout(link.housekeeping_timeout(), poll_proof(link, session)).await {
+                Ok(Ok(Switchover::Possible)) => is_replica && !time_left.is_zero(),
+                Ok(Ok(Switchover::ProvedIn(_) | Switchover::Proved(_))) => !time_left.is_zero(),
+                Ok(Ok(Switchover::Unknown)) => {
+                    link.master_info.awaits_proof_by_others(&session.status)
+                }
+                // Other tasks notice a connection that is broken or silent.
+                Ok(Err(_)) | Err(_) => false,
+            };
+        session.expect_switchover(is_proof_imminent);
+        // After `SWITCHOVER_WAIT`, poll less often: a proof then comes only from a slower client,
+        // or with clocks that are far apart.
         let late = began.elapsed().saturating_sub(SWITCHOVER_WAIT);
         sleep((late / 4).clamp(SWITCHOVER_POLL, CONFIRM_INTERVAL)).await;
     }
@@ -79,12 +88,16 @@ pub(crate) async fn watch(link: &Link, session: &Session, old: &mut Option<OldPr
 }
 
 async fn poll_proof(link: &Link, session: &Session) -> RedisResult<Switchover> {
-    let (connection, status) = (&session.connection, &session.status);
-    let switchover = link.record.prove(connection, status).await?;
-    if let Some(term) = link.record.continued_term(connection, status).await? {
+    let connection = &session.connection;
+    let status = &session.status;
+    let switchover = link
+        .master_info
+        .prove_switchover(connection, status)
+        .await?;
+    if let Some(server_term) = link.master_info.continued_term(connection, status).await? {
         tracing::info!(master = %link.route.address(), "its new primary has lost nothing, and needs no quarantine of its own");
-        session.continue_term(term);
-        link.enter_term(term, link.record.eligibility.clock.now());
+        session.continue_term(server_term);
+        link.enter_term(server_term, link.master_info.eligibility.clock.now());
         link.caller.listener.on_all_changed();
     }
     Ok(switchover)

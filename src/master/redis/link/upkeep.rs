@@ -1,29 +1,31 @@
-//! Periodic work on an open connection: checks that it still leads to the master, and renews its login.
+//! Periodic work on an open connection: checks that it still leads to the master, and renews its
+//! login.
 
 use std::future::pending;
 
 use tokio::time::{sleep, timeout};
 
+use super::handshake;
 use crate::core::LimitedPause;
-use crate::events::Topic;
+use crate::master::Topic;
 use crate::master::redis::link::{Link, address};
-use crate::master::redis::query::health;
 use crate::master::redis::route::Login;
 use crate::master::redis::session::Session;
-use crate::master::redis::session::handshake;
+use crate::master::redis::session::write_probe::probe_writes;
 use crate::master::redis::wire::probe;
 use crate::master::redis::wire::protocol;
 use crate::master::redis::wire::server_error::ServerError;
 use crate::runtime::mutex::lock;
-use crate::timing::{CONFIRM_INTERVAL, SERVER_CHECK};
+use crate::settings::timing::{CONFIRM_INTERVAL, INFO_POLL_INTERVAL};
 
-/// A new primary refuses to store its mark until a replica has attached. An ACL may refuse it forever.
-const MARK_RETRIES: u32 = 12;
+/// How often to retry storing the server stamp. A new primary refuses the write until a replica has
+/// attached. The retries are limited because an ACL may refuse it forever.
+const STAMP_RETRIES: u32 = 12;
 
 pub(crate) const SILENT: &str = "it was silent for too long";
 const BROKEN: &str = "the connection broke";
 
-const FORBIDS_MARKS: &str = "its ACL forbids the keys that `max_pause` needs, so it has the full \
+const STAMPS_FORBIDDEN_WARNING: &str = "its ACL forbids the keys that `max_pause` needs, so it has the full \
     quarantine: allow +set on all keys under the key prefix";
 
 /// Runs until the connection must be replaced, and returns the reason.
@@ -38,28 +40,32 @@ pub(crate) async fn run(link: &Link, session: &Session, login: Login) -> &'stati
     }
 }
 
+/// Periodically checks that the server and its data are unchanged, and retries refused probes and
+/// stamps. Returns why the connection must be replaced.
 async fn check_server(link: &Link, session: &Session) -> &'static str {
-    let mut mark_retries = if session.status.lacks_mark {
-        MARK_RETRIES
+    let mut stamp_retries = if session.status.lacks_stamp {
+        STAMP_RETRIES
     } else {
         0
     };
     loop {
-        sleep(SERVER_CHECK).await;
+        sleep(INFO_POLL_INTERVAL).await;
         if session.status.disqualified.is_some() {
             return "it is no master: asked again";
         }
-        let (silence, limit) = (&session.silence, link.internal_timeout());
+        let silence = &session.silence;
+        let limit = link.housekeeping_timeout();
         match silence
             .await_reply(
                 limit,
-                link.record
+                link.master_info
                     .is_unchanged(&session.connection, &session.status),
             )
             .await
         {
             Ok(true) => {}
-            // A cluster node that has stepped down names its successor, which shortens the overlap.
+            // Probe once more before disconnecting. A demoted cluster node replies `MOVED`, which
+            // shows that the failover was planned, and shortens its successor's quarantine.
             Ok(false) => {
                 return probe_ownership(link, session)
                     .await
@@ -69,66 +75,68 @@ async fn check_server(link: &Link, session: &Session) -> &'static str {
             Err(error) if ServerError::of(&error) == Some(ServerError::Busy) => {}
             Err(_) => return BROKEN,
         }
-        if mark_retries > 0 {
-            mark_retries = match silence
-                .await_reply(limit, link.record.retry_mark(&session.connection))
+        if stamp_retries > 0 {
+            stamp_retries = match silence
+                .await_reply(limit, link.master_info.retry_stamp(&session.connection))
                 .await
             {
                 Ok(true) => 0,
-                _ => mark_retries - 1,
+                _ => stamp_retries - 1,
             };
         }
-        if lock(&session.troubles).writes.is_some() {
-            // The probe records its result in `troubles`.
-            let _ = silence
-                .await_reply(limit, health::probe_writes(session))
-                .await;
+        if lock(&session.warnings).write_refusal.is_some() {
+            // The probe records its result in `warnings`.
+            let _ = silence.await_reply(limit, probe_writes(session)).await;
         }
     }
 }
 
-/// Sends a write that only the master accepts, and returns whether the server has the replicas that it needs. The error says why
-/// the connection must be replaced.
+/// Sends a write that only the master accepts, and returns whether the server has the replicas that
+/// it needs. The error says why the connection must be replaced.
 async fn probe_ownership(link: &Link, session: &Session) -> Result<bool, &'static str> {
-    let prefix = &link.record.eligibility.key_prefix;
-    let limit = link.internal_timeout();
+    let prefix = &link.master_info.eligibility.key_prefix;
+    let limit = link.housekeeping_timeout();
     let answer = if link.route.slot().is_some() {
         // No waiting for a silent cluster node: only the other nodes know whether it was replaced.
         let probed = session.connection.ask(probe::ownership(prefix));
         timeout(limit, probed).await.map_err(|_| SILENT)?
     } else {
-        // A full server refuses this but no extension, so holders learn to check the address.
+        // A server that is out of memory refuses this `SET`, but accepts extensions. So the probe
+        // makes even a client that only extends locks check whether the address has moved.
         let probed = session.connection.ask(probe::write(prefix, 0));
         session.silence.await_reply(limit, probed).await
     };
     let Err(error) = answer else { return Ok(true) };
     let refusal = ServerError::of(&error).ok_or(BROKEN)?;
-    session.note_refusal(refusal, &protocol::describe(&error));
+    session.handle_server_error(refusal, &protocol::describe(&error));
     Ok(refusal != ServerError::NoReplicas)
 }
 
-/// Notices a failover.
+/// Periodically confirms that the server is still the primary. Returns why the connection must be
+/// replaced.
 async fn watch_for_failover(link: &Link, session: &Session) -> &'static str {
     if session.status.overlaps.is_none() {
         return pending().await;
     }
-    // A new primary refuses writes, including its mark, until its first replica has synced.
-    let mut awaits_replica = session.status.lacks_mark;
+    // A new primary refuses writes, including its stamp, until its first replica has synced.
+    let mut awaits_replica = session.status.lacks_stamp;
     loop {
         sleep(CONFIRM_INTERVAL).await;
-        let now = link.record.eligibility.clock.now();
-        if session.is_outdated(now) {
+        let now = link.master_info.eligibility.clock.now();
+        if session.is_confirmation_stale(now) {
             return "it has not been seen as the master lately";
         }
         let (Some(discovery), None) = (&link.discovery, link.route.slot()) else {
-            // A cluster node finds out by itself that it was replaced or is cut off. At a fixed address, nobody else can be asked.
-            awaits_replica &= session.term().is_in_overlap(now);
+            // Without sentinels, ask the server itself. A cluster node knows when it was replaced
+            // or is cut off, and at a fixed address there is nobody else to ask.
+            awaits_replica &= session.server_term().is_in_overlap(now);
             match probe_ownership(link, session).await {
                 Err(cause) => return cause,
                 Ok(true) if session.is_demoted() => return "it is no master any more",
                 Ok(true) => {
                     awaits_replica = false;
-                    link.record.confirmed(session.term(), now);
+                    link.master_info
+                        .record_confirmation(session.server_term(), now);
                 }
                 // Only a new connection shows where a fixed address leads now.
                 Ok(false) if link.discovery.is_none() && !awaits_replica => {
@@ -139,12 +147,14 @@ async fn watch_for_failover(link: &Link, session: &Session) -> &'static str {
             session.confirm(now);
             continue;
         };
-        // Behind Sentinel, an old primary that is cut off with a replica never finds out that it was replaced. So without a majority
-        // of sentinels, the last confirmation expires however healthy the primary looks.
+        // Behind Sentinel, an old primary that is cut off with a replica never finds out that it
+        // was replaced. So without a majority of sentinels, the last confirmation expires however
+        // healthy the primary looks.
         match handshake::locate(link, discovery).await {
             Ok((primary, asked)) if primary.name() == session.endpoint.name() => {
                 session.confirm(asked);
-                link.record.confirmed(session.term(), asked);
+                link.master_info
+                    .record_confirmation(session.server_term(), asked);
             }
             Ok(_) => return "the sentinels name another primary",
             Err(fault) => tracing::debug!(master = %link.route.address(), %fault, "not confirmed"),
@@ -152,13 +162,17 @@ async fn watch_for_failover(link: &Link, session: &Session) -> &'static str {
     }
 }
 
+/// Advances the shortened quarantine of `max_pause` until it is over. Returns only if the
+/// connection breaks.
 async fn end_limited_pause(link: &Link, session: &Session) -> &'static str {
     let pause = &session.status.pause;
-    let eligibility = &link.record.eligibility;
+    let eligibility = &link.master_info.eligibility;
     while let Some(due_in) = pause.due_in(eligibility) {
         let before = pause.state();
         if before == LimitedPause::Forbidden {
-            link.record.notices.warn(Topic::Permissions, FORBIDS_MARKS);
+            link.master_info
+                .log
+                .warn(Topic::Permissions, STAMPS_FORBIDDEN_WARNING);
         }
         sleep(due_in).await;
         if pause
@@ -169,7 +183,8 @@ async fn end_limited_pause(link: &Link, session: &Session) -> &'static str {
             return BROKEN;
         }
         if pause.state() != before {
-            // Holders may be able to reclaim their locks now, or to count the server's vote.
+            // The server now accepts writes, or its shortened quarantine is over. Wake the holders,
+            // so that they put their keys back there.
             link.caller.listener.on_all_changed();
         }
     }
@@ -177,7 +192,7 @@ async fn end_limited_pause(link: &Link, session: &Session) -> &'static str {
 }
 
 async fn renew_login(link: &Link, session: &Session, mut login: Login) -> ! {
-    if !link.dialer.renews(&session.endpoint) {
+    if !link.dialer.login_can_change(&session.endpoint) {
         pending::<()>().await;
     }
     loop {
@@ -189,13 +204,13 @@ async fn renew_login(link: &Link, session: &Session, mut login: Login) -> ! {
         {
             Ok(renewed) => {
                 login = renewed;
-                lock(&session.troubles).renewal = None;
-                link.record.notices.resolve(Topic::Renewal);
+                lock(&session.warnings).login_renewal = None;
+                link.master_info.log.resolve(Topic::Renewal);
             }
             Err(fault) => {
                 let warning = format!("its login could not be renewed, and is retried: {fault}");
-                link.record.notices.warn(Topic::Renewal, &warning);
-                lock(&session.troubles).renewal = Some(warning.into());
+                link.master_info.log.warn(Topic::Renewal, &warning);
+                lock(&session.warnings).login_renewal = Some(warning.into());
                 sleep(login.retry_in()).await;
             }
         }

@@ -1,4 +1,5 @@
-//! Reads keys with `read.lua`, and finds them with `SCAN`. Locks share the server, so each command's work is bounded.
+//! Reads keys with `read.lua`, and finds them with `SCAN`. Locks share the server, so each
+//! command's work is bounded.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,18 +17,20 @@ use crate::master::redis::wire::permissions;
 use crate::master::redis::wire::protocol;
 use crate::master::redis::wire::script::READ;
 use crate::master::redis::wire::server_error::ServerError;
-use crate::timing::{LONGEST_TIMEOUT, PAGE_TIMEOUT};
+use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, LONG_TIMEOUT};
 
 const KEYS_PER_CALL: usize = 128;
 const MEMBERS_PER_CALL: usize = 512;
 
-/// A kind, the milliseconds left, and a value or members with their scores.
-type Row = (u8, u64, Vec<Vec<u8>>);
+/// What `read.lua` returns for one key: a code for the kind of content, the remaining TTL in
+/// milliseconds, and the string value or the sorted set's members and scores.
+type KeyRow = (u8, u64, Vec<Vec<u8>>);
 
 pub(crate) async fn read(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault> {
-    let session = session(link, query.timeout).await?;
-    let (eligibility, term) = (&session.record.eligibility, session.term());
-    let quarantined = |ttl| eligibility.quarantined(ttl, term, eligibility.clock.now());
+    let session = usable_session(link, query.timeout).await?;
+    let eligibility = &session.master_info.eligibility;
+    let server_term = session.server_term();
+    let quarantined = |ttl| eligibility.quarantine_fault(ttl, server_term, eligibility.clock.now());
     if let Some(fault) = query.voting_on.and_then(quarantined) {
         return Err(fault);
     }
@@ -56,38 +59,42 @@ async fn read_keys(session: &Session, query: Query<'_>) -> Result<Vec<Content>, 
     let mut contents = Vec::with_capacity(query.keys.len());
     while contents.len() < query.keys.len() {
         let keys = &query.keys[contents.len()..];
-        let (now, rows) = call(session, Query { keys, ..query }, 0).await?;
+        let (now, rows) = call_read_script(session, Query { keys, ..query }, 0).await?;
         for (keys, mut row) in keys.chunks(1).zip(rows) {
             let mut rank = MEMBERS_PER_CALL;
             while row.2.len() == 2 * rank {
-                let (_, next) = call(session, Query { keys, ..query }, rank).await?;
+                let (_, next) = call_read_script(session, Query { keys, ..query }, rank).await?;
                 let same_kind = next.into_iter().find(|next| next.0 == row.0);
                 row.2.extend(same_kind.into_iter().flat_map(|next| next.2));
                 rank += MEMBERS_PER_CALL;
             }
-            contents.push(content(row, now));
+            contents.push(parse_row(row, now));
         }
     }
     Ok(contents)
 }
 
 /// Returns the server's time, and the rows of at least one key.
-async fn call(session: &Session, query: Query<'_>, rank: usize) -> Result<(u64, Vec<Row>), Fault> {
+async fn call_read_script(
+    session: &Session,
+    query: Query<'_>,
+    rank: usize,
+) -> Result<(u64, Vec<KeyRow>), Fault> {
     let members = if query.all_members {
         MEMBERS_PER_CALL
     } else {
         1
     };
-    let command = |in_full: bool| -> Cmd {
+    let command = |sends_source: bool| -> Cmd {
         let mut call = Cmd::new();
-        call.arg(READ.call(in_full)).arg(query.keys.len());
+        call.arg(READ.call(sends_source)).arg(query.keys.len());
         for key in query.keys {
             call.arg(with_tag(session, key));
         }
         call.arg(rank).arg(rank + members - 1).take()
     };
     let reply = async {
-        if session.capabilities.knows_scripts {
+        if session.capabilities.has_loaded_scripts {
             let reply = session.connection.ask(command(false)).await;
             let error = ServerError::of_answer(&reply);
             if !matches!(
@@ -99,16 +106,17 @@ async fn call(session: &Session, query: Query<'_>, rank: usize) -> Result<(u64, 
         }
         session.connection.ask(command(true)).await
     };
-    let (now, rows): (u64, Vec<Row>) = receive(session, query.timeout, reply).await?;
+    let (now, rows): (u64, Vec<KeyRow>) = receive(session, query.timeout, reply).await?;
     (!rows.is_empty())
         .then_some((now, rows))
-        .ok_or_else(unexpected)
+        .ok_or_else(mismatched_reply)
 }
 
-fn content((kind, left, words): Row, now: u64) -> Content {
+fn parse_row((kind, left, words): KeyRow, now: u64) -> Content {
     let text = |word: &Vec<u8>| String::from_utf8_lossy(word).into_owned();
     let share = |pair: &[Vec<u8>]| {
-        let (token, ends) = (text(&pair[0]), text(&pair[1]).parse::<f64>().ok()?);
+        let token = text(&pair[0]);
+        let ends = text(&pair[1]).parse::<f64>().ok()?;
         let remaining = Duration::from_millis((ends as u64).checked_sub(now)?);
         (!value::Value::is_foreign(&token)).then_some(Share { token, remaining })
     };
@@ -120,7 +128,8 @@ fn content((kind, left, words): Row, now: u64) -> Content {
         }),
         (3, _) => {
             let mut shares: Vec<Share> = words.chunks_exact(2).filter_map(share).collect();
-            // A share that is extended between two calls is read twice.
+            // A reader that extends its lock between two pages moves in the sorted set, and may be
+            // read twice.
             shares.sort_by(|one, other| one.token.cmp(&other.token));
             shares.dedup_by(|one, other| one.token == other.token);
             Content::Shared(shares)
@@ -131,13 +140,17 @@ fn content((kind, left, words): Row, now: u64) -> Content {
 }
 
 pub(crate) async fn scan(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Fault> {
-    let session = session(link, PAGE_TIMEOUT).await?;
+    let session = usable_session(link, ADMIN_COMMAND_TIMEOUT).await?;
     let mut scan = cmd("SCAN");
     scan.arg(cursor).arg("COUNT").arg(KEYS_PER_SCAN);
     scan.arg("MATCH")
         .arg(key::glob(&with_tag(&session, prefix)));
-    let (cursor, keys): (u64, Vec<Vec<u8>>) =
-        receive(&session, PAGE_TIMEOUT, session.connection.ask(scan)).await?;
+    let (cursor, keys): (u64, Vec<Vec<u8>>) = receive(
+        &session,
+        ADMIN_COMMAND_TIMEOUT,
+        session.connection.ask(scan),
+    )
+    .await?;
     let keys = keys
         .iter()
         .map(|key| session.without_tag(key).into())
@@ -146,12 +159,12 @@ pub(crate) async fn scan(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page
 }
 
 pub(crate) async fn has_voted_early(link: &Link, limit: Duration) -> Result<bool, Fault> {
-    let session = session(link, limit).await?;
-    let reply = session.status.pause.read_end(&session.connection);
+    let session = usable_session(link, limit).await?;
+    let reply = session.status.pause.read_end_stamp(&session.connection);
     Ok(receive::<Value>(&session, limit, reply).await? != Value::Nil)
 }
 
-async fn session(link: &Link, limit: Duration) -> Result<Arc<Session>, Fault> {
+async fn usable_session(link: &Link, limit: Duration) -> Result<Arc<Session>, Fault> {
     let session = link.ready(limit).await?;
     session.status.disqualified.clone().map_or(Ok(session), Err)
 }
@@ -164,7 +177,7 @@ async fn receive<T: FromRedisValue>(
     let reply = timeout(after, reply)
         .await
         .inspect_err(|_| {
-            if after >= LONGEST_TIMEOUT {
+            if after >= LONG_TIMEOUT {
                 session.silence.report(Duration::ZERO)
             }
         })
@@ -177,17 +190,15 @@ async fn receive<T: FromRedisValue>(
             };
         };
         session.note_sharding(error);
-        let (prefix, tag) = (
-            &session.record.eligibility.key_prefix,
-            session.tag.as_deref(),
-        );
+        let prefix = &session.master_info.eligibility.key_prefix;
+        let tag = session.tag.as_deref();
         Fault::rejected(&cause, permissions::remedy_for_reading(error, prefix, tag))
     })?;
-    // The parser's error would quote the values.
-    from_redis_value(value).map_err(|_| unexpected())
+    // Drop the parser's error, because it would quote values that may be an application's data.
+    from_redis_value(value).map_err(|_| mismatched_reply())
 }
 
-fn unexpected() -> Fault {
+fn mismatched_reply() -> Fault {
     Fault::Broken {
         cause: "an answer to another command than a read".into(),
     }

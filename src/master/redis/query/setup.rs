@@ -13,7 +13,7 @@ use crate::master::redis::server_info::Info;
 use crate::master::redis::session::Session;
 use crate::master::{ClusterSetup, Persistence, Setup};
 
-const ONLY_SHARD: &str = "the only primary of a cluster never notices that it is cut off, so CLUSTER FAILOVER TAKEOVER can \
+const SINGLE_SHARD_WARNING: &str = "the only primary of a cluster never notices that it is cut off, so CLUSTER FAILOVER TAKEOVER can \
     give a lock two holders: use three shards, or stop the primary first";
 
 const NO_SPARE_SENTINEL: &str =
@@ -25,7 +25,7 @@ pub(crate) async fn read(link: &Link, session: &Session) -> RedisResult<(Setup, 
     let group = link
         .discovery
         .as_ref()
-        .and_then(|discovery| discovery.group_state());
+        .and_then(|discovery| discovery.sentinel_group_state());
     let setup = Setup {
         overlaps: session.status.overlaps,
         down_after: group.as_ref().and_then(|group| group.down_after),
@@ -38,27 +38,27 @@ pub(crate) async fn read(link: &Link, session: &Session) -> RedisResult<(Setup, 
     };
     let mut warnings = info.warnings();
     warnings.extend(group.and_then(|group| group.warning()));
-    let (is_fixed, is_only_shard) = (
-        session.confirmed.is_none(),
-        cluster.is_some_and(|cluster| cluster.shards == 1),
-    );
-    // After a promotion, the two primaries split the other replicas. With this minimum, at most one of them accepts writes.
+    let is_fixed = session.confirmed_at.is_none();
+    let is_only_shard = cluster.is_some_and(|cluster| cluster.shards == 1);
+    // After a promotion, the two primaries split the other replicas. With this minimum, at most one
+    // of them accepts writes.
     let needed = setup.replicas.div_ceil(2);
     if (is_fixed || is_only_shard) && !requires_replicas(session, &setup, needed).await? {
-        warnings.push(match is_fixed {
-            true => format!(
+        warnings.push(if is_fixed {
+format!(
                 "if its address leads to a promoted replica and to this server as a primary, a lock can get two holders: \
                  configure its sentinels, or set min-replicas-to-write to {needed}"
             )
-            .into(),
-            false => ONLY_SHARD.into(),
-        });
+            .into()
+} else {
+SINGLE_SHARD_WARNING.into()
+});
     }
     Ok((setup, warnings))
 }
 
-/// Finds out whether a server without an append-only file saves a snapshot when it shuts down. That takes two more round trips,
-/// so a failure leaves it unknown, and costs no vote.
+/// Finds out whether a server without an append-only file saves a snapshot when it shuts down. That
+/// takes two more round trips, so a failure leaves it unknown, and costs no vote.
 pub(crate) async fn read_snapshots(session: &Session, setup: &mut Setup, limit: Duration) {
     if setup.persistence == Persistence::AtMostSnapshots
         && setup.can_check_acl
@@ -68,7 +68,8 @@ pub(crate) async fn read_snapshots(session: &Session, setup: &mut Setup, limit: 
     }
 }
 
-/// Most ACLs refuse `CONFIG`, and would log that at each health check. So a script asks first whether it is allowed.
+/// Most ACLs refuse `CONFIG`, and would log that at each health check. So a script asks first
+/// whether it is allowed.
 async fn snapshots(session: &Session) -> RedisResult<Persistence> {
     let script = "return redis.acl_check_cmd('CONFIG', 'GET', 'save')";
     let is_allowed = cmd("EVAL").arg(script).arg(0).take();
@@ -82,9 +83,10 @@ async fn snapshots(session: &Session) -> RedisResult<Persistence> {
     let (Some(points), Some(on_sigterm)) = settings else {
         return Ok(Persistence::AtMostSnapshots);
     };
-    Ok(match points.is_empty() || on_sigterm.contains("nosave") {
-        true => Persistence::NoLastSnapshot,
-        false => Persistence::Snapshots,
+    Ok(if points.is_empty() || on_sigterm.contains("nosave") {
+        Persistence::NoLastSnapshot
+    } else {
+        Persistence::Snapshots
     })
 }
 
@@ -94,13 +96,16 @@ async fn read_cluster(session: &Session) -> RedisResult<Option<ClusterSetup>> {
     }
     let slots = cmd("CLUSTER").arg("SLOTS").take();
     let map = SlotMap::parse(&session.connection.ask(slots).await?, "");
-    let (shards, fewest_replicas) = (map.shards(), map.fewest_replicas.unwrap_or_default());
-    // The setting matters only if a shard can fail before the quorum does. Most ACLs refuse `CONFIG GET`, and log that.
-    let needs_all_shards = match shards.saturating_sub(1) / 2 > fewest_replicas {
-        true => config(session, "cluster-require-full-coverage")
+    let shards = map.shards();
+    let fewest_replicas = map.fewest_replicas.unwrap_or_default();
+    // The setting matters only if a shard can fail before the quorum does. Most ACLs refuse
+    // `CONFIG GET`, and log that.
+    let needs_all_shards = if shards.saturating_sub(1) / 2 > fewest_replicas {
+        config(session, "cluster-require-full-coverage")
             .await?
-            .map(|value| value == "yes"),
-        false => None,
+            .map(|value| value == "yes")
+    } else {
+        None
     };
     Ok(Some(ClusterSetup {
         shards,
@@ -109,7 +114,8 @@ async fn read_cluster(session: &Session) -> RedisResult<Option<ClusterSetup>> {
     }))
 }
 
-/// Whether `min-replicas-to-write` is known to be at least this. `INFO` shows only whether it is set.
+/// Whether `min-replicas-to-write` is known to be at least this. `INFO` shows only whether it is
+/// set.
 async fn requires_replicas(session: &Session, setup: &Setup, least: u64) -> RedisResult<bool> {
     if least < 2 || !setup.needs_replicas {
         return Ok(u64::from(setup.needs_replicas) >= least);

@@ -10,7 +10,7 @@ use crate::master::Fault;
 
 const SLOTS: usize = 16_384;
 
-/// Stands for the host of a node that should announce a host name and has none.
+/// What `CLUSTER SLOTS` shows as the host of a node that should announce a host name but has none.
 const UNKNOWN_HOST: &str = "?";
 
 /// One node's answer to `CLUSTER SLOTS`.
@@ -25,7 +25,8 @@ pub(crate) struct SlotMap {
 }
 
 impl SlotMap {
-    /// A node without a host is on the host that was `asked`.
+    /// Parses the reply to `CLUSTER SLOTS`. An empty host stands for `asked`, the host of the node
+    /// that replied.
     pub(crate) fn parse(ranges: &Value, asked: &str) -> Self {
         let mut map = Self::default();
         for range in ranges.as_sequence().unwrap_or_default() {
@@ -88,7 +89,8 @@ impl SlotMap {
     }
 }
 
-/// The voter slots: the midpoints of `voters` equal slot ranges. If slots are spread evenly, they are on different nodes.
+/// The voter slots: the midpoints of `voters` equal slot ranges. If slots are spread evenly, they
+/// are on different nodes.
 pub(super) fn slots(voters: usize) -> impl Iterator<Item = usize> {
     (0..voters).map(move |voter| (2 * voter + 1) * SLOTS / (2 * voters))
 }
@@ -114,7 +116,8 @@ fn crc16(text: &[u8]) -> u16 {
 mod tests {
     use super::*;
 
-    /// Clients of different versions have to agree, so these never change.
+    /// Clients of different versions must use the same slots and hash tags, so these values must
+    /// never change.
     #[test]
     fn the_keys_of_each_voter_have_a_slot_of_their_own() {
         assert_eq!(crc16(b"123456789"), 0x31c3);

@@ -13,22 +13,25 @@ use tokio::time::{Instant, timeout};
 
 use super::files::{self, FileError, Reloadable};
 use crate::master::Fault;
-use crate::master::redis::wire::words::sanitize;
+use crate::master::redis::wire::sanitize::sanitize;
 use crate::runtime::background;
 use crate::runtime::mutex::lock;
 use crate::runtime::offload::Offload;
 use crate::runtime::per_process::Inherited;
-use crate::timing::{LOGIN_MAX_RETRY, LOGIN_MIN_REFRESH, LOGIN_REFRESH, LOGIN_REFRESH_FILE};
+use crate::settings::timing::{
+    LOGIN_MAX_RETRY, LOGIN_MIN_REFRESH, LOGIN_REFRESH, LOGIN_REFRESH_FILE,
+};
 
-/// A login for one server, returned by the provider of [`Builder::credentials`](crate::Builder::credentials).
-/// `Debug` shows neither the user name nor the password.
+/// A login for one server, returned by the provider of
+/// [`Builder::credentials`](crate::Builder::credentials). `Debug` shows neither the user name nor
+/// the password.
 #[derive(Clone)]
 #[must_use]
 pub struct Credentials {
     pub(super) username: Option<String>,
     pub(super) password: Option<String>,
     lifetime: Duration,
-    refresh: Duration,
+    refresh_after: Duration,
 }
 
 impl Credentials {
@@ -40,13 +43,14 @@ impl Credentials {
         }
     }
 
-    /// Uses the login in the server's URL, or none if it has none. For servers that the provider does not cover.
+    /// Uses the login in the server's URL, or none if it has none. For servers that the provider
+    /// does not cover.
     pub fn from_url() -> Self {
         Self {
             username: None,
             password: None,
             lifetime: Duration::MAX,
-            refresh: LOGIN_REFRESH,
+            refresh_after: LOGIN_REFRESH,
         }
     }
 
@@ -56,11 +60,11 @@ impl Credentials {
         self
     }
 
-    /// How long the token is valid from now. The provider is asked again after half of that, 100 ms at the earliest.
-    /// Without an expiry it is asked once a minute.
+    /// How long the token is valid from now. The provider is asked again after half of that, 100 ms
+    /// at the earliest. Without an expiry it is asked once a minute.
     pub fn expires_in(mut self, lifetime: Duration) -> Self {
         self.lifetime = lifetime;
-        self.refresh = (lifetime / 2).max(LOGIN_MIN_REFRESH);
+        self.refresh_after = (lifetime / 2).max(LOGIN_MIN_REFRESH);
         self
     }
 }
@@ -83,13 +87,13 @@ pub struct CredentialsRequest {
     pub is_sentinel: bool,
 }
 
-type Provide =
+type ProviderFn =
     dyn Fn(CredentialsRequest) -> BoxFuture<'static, Result<Credentials, String>> + Send + Sync;
 
 /// Where credentials come from. A file takes precedence over the provider, and both over the URL.
 #[derive(Clone, Default)]
 pub(crate) struct CredentialSources {
-    provider: Option<Arc<Provide>>,
+    provider: Option<Arc<ProviderFn>>,
     pub(crate) password_file: Option<PathBuf>,
     pub(crate) sentinel_password_file: Option<PathBuf>,
 }
@@ -124,7 +128,7 @@ fn read_password(path: &Path) -> Result<Credentials, FileError> {
         ));
     }
     Ok(Credentials {
-        refresh: LOGIN_REFRESH_FILE,
+        refresh_after: LOGIN_REFRESH_FILE,
         ..Credentials::new(password)
     })
 }
@@ -150,51 +154,59 @@ impl Login {
 
     pub(crate) fn refresh_in(&self) -> Duration {
         self.credentials
-            .refresh
+            .refresh_after
             .saturating_sub(self.fetched.elapsed())
     }
 
-    /// The pause after a failed renewal. It leaves room for several more attempts before the token expires.
+    /// The pause after a failed renewal. It leaves room for several more attempts before the token
+    /// expires.
     pub(crate) fn retry_in(&self) -> Duration {
-        (self.credentials.refresh / 4).clamp(LOGIN_MIN_REFRESH, LOGIN_MAX_RETRY)
+        (self.credentials.refresh_after / 4).clamp(LOGIN_MIN_REFRESH, LOGIN_MAX_RETRY)
     }
 
     pub(super) fn is_same(&self, other: &Self) -> bool {
-        let (own, other) = (&self.credentials, &other.credentials);
+        let own = &self.credentials;
+        let other = &other.credentials;
         own.username == other.username && own.password == other.password
     }
 }
 
-/// The logins of each server, so that reconnecting does not depend on the provider being up.
+/// Fetches and caches the login for each server, so that reconnecting does not depend on the
+/// provider being up.
 pub(super) struct Logins {
-    provider: Option<Arc<Provide>>,
+    provider: Option<Arc<ProviderFn>>,
     provider_threads: Offload,
     file: Option<Reloadable<Credentials>>,
     sentinel_file: Option<Reloadable<Credentials>>,
-    limit: Duration,
+    fetch_timeout: Duration,
     fetched: Inherited<HashMap<CredentialsRequest, Login>>,
-    /// Separate from `fetched`, because during a rotation the source may be ahead of the server.
+    /// The login that each server accepted last. During a password rotation, `fetched` may hold one
+    /// that the server does not know yet.
     accepted: Inherited<HashMap<CredentialsRequest, Login>>,
 }
 
 impl Logins {
-    pub(super) fn new(sources: CredentialSources, limit: Duration) -> Result<Self, FileError> {
+    pub(super) fn new(
+        sources: CredentialSources,
+        fetch_timeout: Duration,
+    ) -> Result<Self, FileError> {
         let open = |path: PathBuf| Reloadable::new(move || read_password(&path));
         Ok(Self {
             provider: sources.provider,
             provider_threads: Offload::new("the provider"),
             file: sources.password_file.map(open).transpose()?,
             sentinel_file: sources.sentinel_password_file.map(open).transpose()?,
-            limit,
+            fetch_timeout,
             fetched: Inherited::default(),
             accepted: Inherited::default(),
         })
     }
 
     fn file_for(&self, server: &CredentialsRequest) -> Option<&Reloadable<Credentials>> {
-        match server.is_sentinel {
-            true => self.sentinel_file.as_ref(),
-            false => self.file.as_ref(),
+        if server.is_sentinel {
+            self.sentinel_file.as_ref()
+        } else {
+            self.file.as_ref()
         }
     }
 
@@ -230,17 +242,19 @@ impl Logins {
             (Some(file), _) => ("password file", file.reload().boxed()),
             (None, Some(provider)) => (
                 "provider",
-                self.ask(provider.clone(), server.clone()).boxed(),
+                self.call_provider(provider.clone(), server.clone()).boxed(),
             ),
             (None, None) => return Ok(Login::new(Credentials::from_url())),
         };
         let late = |_| {
             Err(format!(
                 "the {source} gave no answer within {:?}",
-                self.limit
+                self.fetch_timeout
             ))
         };
-        let fetched = timeout(self.limit, fetching).await.unwrap_or_else(late);
+        let fetched = timeout(self.fetch_timeout, fetching)
+            .await
+            .unwrap_or_else(late);
         let login = Login::new(fetched.map_err(|cause| Fault::Credentials {
             cause: cause.into(),
         })?);
@@ -248,13 +262,15 @@ impl Logins {
         Ok(login)
     }
 
-    /// A provider may block: cloud SDKs read their files and certificates synchronously.
-    async fn ask(
+    /// Calls the provider on a separate thread, because it may block: cloud SDKs read their files
+    /// and certificates synchronously.
+    async fn call_provider(
         &self,
-        provider: Arc<Provide>,
+        provider: Arc<ProviderFn>,
         server: CredentialsRequest,
     ) -> Result<Credentials, String> {
-        // The caller's runtime may end during the call, and its timers would panic then.
+        // Prefer the library's runtime. The caller's may shut down during the call, and the
+        // provider's timers would then panic.
         let runtime = background::runtime().unwrap_or_else(Handle::current);
         let name = format!("{}:{}", server.host, server.port);
         let call = async move { provider(server).await };

@@ -10,22 +10,24 @@ use futures::FutureExt;
 use crate::master::redis::wire::refusal::NO_PROVIDER;
 
 #[derive(Clone, Default)]
-pub(super) struct Crypto {
-    /// Keeps each retry from panicking again.
+pub(super) struct CryptoSetup {
+    /// Set once rustls has panicked for lack of a provider, so that later dials fail without
+    /// another panic.
     has_panicked: Arc<AtomicBool>,
 }
 
-impl Crypto {
+impl CryptoSetup {
     /// Runs a TLS dial, or fails if rustls has no provider.
     ///
-    /// Two cases show only as a panic: rustls has the feature `custom-provider`, or another crate
-    /// has made the redis crate use rustls, which is then no dependency of ours.
+    /// In two cases, only a panic reveals the missing provider: if rustls has the feature
+    /// `custom-provider`, and if another crate has made the redis crate use rustls, so that this
+    /// crate can't query it.
     pub(super) async fn dial<T>(
         self,
         dial: impl Future<Output = RedisResult<T>>,
     ) -> RedisResult<T> {
-        // As late as possible, so that the program can install its own first. An error only means
-        // that it did.
+        // Install the default provider as late as possible, so that the program can install its own
+        // first. An error only means that one is installed already.
         #[cfg(feature = "tls-rustls")]
         #[allow(
             deprecated,

@@ -12,31 +12,33 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::credentials::{CredentialSources, Login, Logins};
-use super::crypto::Crypto;
+use super::crypto::CryptoSetup;
 use super::endpoint::{Endpoint, with_address};
 use super::files::FileError;
 use super::tls::{Tls, TlsFiles};
 use crate::master::Fault;
-use crate::master::redis::route::connection::Connection;
-use crate::master::redis::route::timeouts::Timeouts;
+use crate::master::redis::route::timeouts::ConnectionTimeouts;
+use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::protocol::{describe, is_server_reply};
 use crate::master::redis::wire::refusal;
 use crate::master::redis::wire::server_error::ServerError;
-use crate::rounded::Rounded;
 use crate::runtime::offload::Offload;
+use crate::runtime::rounded::Rounded;
 
-/// The capacity of the redis crate's send queue. It is far above the limit of a master's backlog, and is not preallocated.
-/// With the default of 50, a later command could overtake one that found the queue full (S7).
-const QUEUE: usize = 1 << 20;
+/// The capacity of the redis crate's send queue. It is far above the limit of a master's backlog,
+/// and is not preallocated. With the default of 50, a later command could overtake one that found
+/// the queue full (S7).
+const SEND_QUEUE_CAPACITY: usize = 1 << 20;
 
-/// Push messages and the disconnection event. With RESP2 there are neither, so only the next command detects a lost connection.
+/// Push messages and the disconnection event. With RESP2 there are neither, so only the next
+/// command detects a lost connection.
 pub(crate) type Pushes = mpsc::UnboundedReceiver<PushInfo>;
 
 pub(crate) struct Dialer {
-    pub(crate) timeouts: Timeouts,
+    pub(crate) timeouts: ConnectionTimeouts,
     logins: Logins,
     tls: Tls,
-    crypto: Crypto,
+    crypto: CryptoSetup,
     /// A TLS dial may read the system's certificates, which the redis crate does synchronously.
     /// That must not hold up the thread that extends locks, nor a worker of the caller.
     tls_threads: Offload,
@@ -44,7 +46,7 @@ pub(crate) struct Dialer {
 
 impl Dialer {
     pub(crate) fn new(
-        timeouts: Timeouts,
+        timeouts: ConnectionTimeouts,
         credentials: CredentialSources,
         tls: TlsFiles,
     ) -> Result<Self, FileError> {
@@ -52,13 +54,13 @@ impl Dialer {
             timeouts,
             logins: Logins::new(credentials, timeouts.provider())?,
             tls: Tls::new(tls)?,
-            crypto: Crypto::default(),
+            crypto: CryptoSetup::default(),
             tls_threads: Offload::new("the TLS set-up, which reads the system's trust store,"),
         })
     }
 
     /// Limits one step of setting up a connection to the connect timeout.
-    pub(crate) async fn step<T>(
+    pub(crate) async fn with_connect_timeout<T>(
         &self,
         step: impl Future<Output = RedisResult<T>>,
     ) -> RedisResult<T> {
@@ -73,7 +75,8 @@ impl Dialer {
         timeout(limit, step).await.unwrap_or_else(late)
     }
 
-    /// Connects and logs in. Tries the login that worked last, then the latest known, then a fresh one.
+    /// Connects and logs in. Tries the login that worked last, then the latest known, then a fresh
+    /// one.
     pub(crate) async fn open(
         &self,
         endpoint: &Endpoint,
@@ -82,7 +85,7 @@ impl Dialer {
             .tls
             .apply(endpoint.info.clone(), self.timeouts.connect)
             .await;
-        let server = endpoint.request();
+        let server = endpoint.credentials_request();
         let mut known = [self.logins.accepted(&server), self.logins.latest(&server)]
             .into_iter()
             .flatten();
@@ -95,7 +98,7 @@ impl Dialer {
             let info = with_login(&info, &login);
             let opened = match refused.take() {
                 Some((tried, error)) if tried.is_same(&login) => Err(error),
-                _ => self.verify(endpoint, &info).await,
+                _ => self.connect_trying_tls_names(endpoint, &info).await,
             };
             match opened {
                 Ok((connection, pushes)) => {
@@ -106,26 +109,29 @@ impl Dialer {
                     refused = Some((login, error))
                 }
                 Err(error) => {
-                    return Err(refusal::of_login(&error, info.redis_settings().password()));
+                    return Err(refusal::login_fault(
+                        &error,
+                        info.redis_settings().password(),
+                    ));
                 }
             }
         }
     }
 
-    pub(crate) fn renews(&self, endpoint: &Endpoint) -> bool {
-        self.logins.can_change(&endpoint.request())
+    pub(crate) fn login_can_change(&self, endpoint: &Endpoint) -> bool {
+        self.logins.can_change(&endpoint.credentials_request())
     }
 
-    /// Authenticates an open connection again if its credentials have changed. `AUTH` keeps subscriptions and
-    /// tracking, and a refused one leaves the old login in place. (The redis crate's own provider is not used, because it
-    /// stops renewing after one refusal.)
+    /// Authenticates an open connection again if its credentials have changed. `AUTH` keeps
+    /// subscriptions and tracking, and a refused one leaves the old login in place. (The redis
+    /// crate's own provider is not used, because it stops renewing after one refusal.)
     pub(crate) async fn renew(
         &self,
         endpoint: &Endpoint,
         connection: &Connection,
         old: &Login,
     ) -> Result<Login, Fault> {
-        let server = endpoint.request();
+        let server = endpoint.credentials_request();
         let new = match self.logins.accepted(&server) {
             Some(login) if !login.refresh_in().is_zero() => login,
             _ => self.logins.fetch(&server).await?,
@@ -134,9 +140,9 @@ impl Dialer {
         let settings = info.redis_settings();
         if let Some(password) = settings.password().filter(|_| !new.is_same(old)) {
             let auth = cmd("AUTH").arg(settings.username()).arg(password).take();
-            if let Err(error) = self.step(connection.ask(auth)).await {
+            if let Err(error) = self.with_connect_timeout(connection.ask(auth)).await {
                 return Err(Fault::Credentials {
-                    cause: refusal::of_login(&error, Some(password)).cause(),
+                    cause: refusal::login_fault(&error, Some(password)).cause(),
                 });
             }
         }
@@ -144,20 +150,25 @@ impl Dialer {
         Ok(new)
     }
 
-    /// Sentinels and clusters announce IP addresses by default, while certificates carry host names. So a certificate
-    /// that is not valid for the address is checked against the names that the user configured for the group.
-    async fn verify(
+    /// Sentinels and clusters announce IP addresses by default, while certificates carry host
+    /// names. So a certificate that is not valid for the address is checked against the names that
+    /// the user configured for the group.
+    async fn connect_trying_tls_names(
         &self,
         endpoint: &Endpoint,
         info: &ConnectionInfo,
     ) -> RedisResult<(Connection, Pushes)> {
         let is_rejected = |result: &RedisResult<_>| matches!(result, Err(error) if !is_server_reply(error) && error.to_string().contains("certificate"));
-        let by_address = self.negotiate(endpoint, info, None).await;
+        let by_address = self.connect_resp3_or_resp2(endpoint, info, None).await;
         let (host, port) = endpoint.address();
-        if let (true, Ok(ip)) = (is_rejected(&by_address), host.parse()) {
+        if is_rejected(&by_address)
+            && let Ok(ip) = host.parse()
+        {
             for name in endpoint.tls_names.iter() {
                 let named = with_address(info, (name.clone(), port));
-                let by_name = self.negotiate(endpoint, &named, Some(Pinned(ip))).await;
+                let by_name = self
+                    .connect_resp3_or_resp2(endpoint, &named, Some(FixedResolver(ip)))
+                    .await;
                 if !is_rejected(&by_name) {
                     return by_name;
                 }
@@ -166,13 +177,15 @@ impl Dialer {
         by_address
     }
 
-    async fn negotiate(
+    async fn connect_resp3_or_resp2(
         &self,
         endpoint: &Endpoint,
         info: &ConnectionInfo,
-        ip: Option<Pinned>,
+        ip: Option<FixedResolver>,
     ) -> RedisResult<(Connection, Pushes)> {
-        let connect = |protocol| self.step(self.connect(endpoint, info.clone(), ip, protocol));
+        let connect = |protocol| {
+            self.with_connect_timeout(self.connect(endpoint, info.clone(), ip, protocol))
+        };
         match connect(ProtocolVersion::RESP3).await {
             Err(error) if speaks_no_resp3(&error) => {
                 tracing::debug!(cause = describe(&error), "no RESP3: going on with RESP2");
@@ -186,14 +199,14 @@ impl Dialer {
         &self,
         endpoint: &Endpoint,
         info: ConnectionInfo,
-        ip: Option<Pinned>,
+        ip: Option<FixedResolver>,
         protocol: ProtocolVersion,
     ) -> RedisResult<(Connection, Pushes)> {
         let (sender, pushes) = mpsc::unbounded_channel();
         let mut config = AsyncConnectionConfig::new()
             .set_connection_timeout(None)
             .set_response_timeout(None)
-            .set_pipeline_buffer_size(QUEUE);
+            .set_pipeline_buffer_size(SEND_QUEUE_CAPACITY);
         if protocol == ProtocolVersion::RESP3 {
             config = config.set_push_sender(sender);
         }
@@ -240,9 +253,9 @@ fn with_login(info: &ConnectionInfo, login: &Login) -> ConnectionInfo {
 
 /// Resolves any name to one address.
 #[derive(Clone, Copy)]
-struct Pinned(IpAddr);
+struct FixedResolver(IpAddr);
 
-impl AsyncDNSResolver for Pinned {
+impl AsyncDNSResolver for FixedResolver {
     fn resolve<'a, 'b: 'a>(
         &'a self,
         _host: &'b str,
@@ -253,8 +266,9 @@ impl AsyncDNSResolver for Pinned {
     }
 }
 
-/// Old servers don't know `HELLO`, proxies may refuse it, and an ACL may forbid it. A server at `maxclients` refuses everything,
-/// which says nothing about RESP3.
+/// Whether the error calls for a fallback to RESP2: old servers don't know `HELLO`, proxies may
+/// refuse it, and an ACL may forbid it. A server at `maxclients` refuses everything, which says
+/// nothing about RESP3.
 fn speaks_no_resp3(error: &RedisError) -> bool {
     let full = ServerError::of(error) == Some(ServerError::TooManyClients);
     let refused = matches!(

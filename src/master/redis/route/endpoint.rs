@@ -13,9 +13,10 @@ pub(super) type Address = (String, u16);
 pub(crate) struct Endpoint {
     pub(super) info: ConnectionInfo,
     pub(super) is_sentinel: bool,
-    /// Configured host names that the certificate may carry, if the server was announced by IP address.
+    /// Configured host names that the certificate may carry, if the server was announced by IP
+    /// address.
     pub(super) tls_names: Arc<[String]>,
-    /// Makes the stream, instead of TCP.
+    /// In simulations, opens the stream that replaces the TCP connection.
     #[cfg(feature = "testing")]
     pub(super) connector: Option<Arc<dyn crate::runtime::simulation::Connector>>,
 }
@@ -64,7 +65,7 @@ impl Endpoint {
         )
     }
 
-    pub(super) fn request(&self) -> CredentialsRequest {
+    pub(super) fn credentials_request(&self) -> CredentialsRequest {
         let (host, port) = self.address();
         CredentialsRequest {
             host,

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::{Inherited, PerProcess};
 
-/// Several times a full CA bundle.
+/// The size limit for a file, in bytes. It is several times the size of a full CA bundle.
 const MAX_SIZE: u64 = 4 << 20;
 
 #[derive(Debug)]
@@ -50,15 +50,16 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, FileError> {
     Ok(bytes)
 }
 
-type Reading<T> = watch::Receiver<Option<Result<T, String>>>;
+type ReadReceiver<T> = watch::Receiver<Option<Result<T, String>>>;
 
 /// A value from files that may be replaced, become unreadable or hang.
 pub(super) struct Reloadable<T> {
     load: Arc<dyn Fn() -> Result<T, FileError> + Send + Sync>,
-    first: T,
+    initial: T,
     reloaded: Inherited<Option<T>>,
-    /// The latest read. A forked child does not have its parent's thread.
-    reading: PerProcess<Mutex<Option<Reading<T>>>>,
+    /// The latest read, which may still be running. Kept per process, because a forked child lacks
+    /// the thread that would finish it.
+    reading: PerProcess<Mutex<Option<ReadReceiver<T>>>>,
 }
 
 impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
@@ -67,7 +68,7 @@ impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
         load: impl Fn() -> Result<T, FileError> + Send + Sync + 'static,
     ) -> Result<Self, FileError> {
         Ok(Self {
-            first: load()?,
+            initial: load()?,
             reloaded: Inherited::default(),
             load: Arc::new(load),
             reading: PerProcess::new(),
@@ -75,11 +76,16 @@ impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
     }
 
     pub(super) fn last_good(&self) -> T {
-        lock(&self.reloaded).as_ref().unwrap_or(&self.first).clone()
+        lock(&self.reloaded)
+            .as_ref()
+            .unwrap_or(&self.initial)
+            .clone()
     }
 
     pub(super) async fn reload(&self) -> Result<T, String> {
-        let mut reading = self.begin_or_join().map_err(|error| error.to_string())?;
+        let mut reading = self
+            .start_or_join_read()
+            .map_err(|error| error.to_string())?;
         let read = reading
             .wait_for(Option::is_some)
             .await
@@ -90,9 +96,10 @@ impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
         Ok(value)
     }
 
-    /// One read at a time, on a thread of its own. A hung mount would otherwise fill the runtime's blocking pool, which DNS
-    /// needs, and keep the runtime from shutting down.
-    fn begin_or_join(&self) -> std::io::Result<Reading<T>> {
+    /// Starts a read on a thread of its own, or joins the read in progress. A hung mount would
+    /// otherwise fill the runtime's blocking pool, which DNS needs, and keep the runtime from
+    /// shutting down.
+    fn start_or_join_read(&self) -> std::io::Result<ReadReceiver<T>> {
         let mut latest = lock(&self.reading);
         if let Some(reading) = &*latest
             && reading.borrow().is_none()

@@ -9,14 +9,12 @@
 //! | `crypto.rs` | the crypto provider of rustls |
 
 mod cluster;
-pub(super) mod connection;
 mod credentials;
 mod crypto;
 mod dialer;
 mod discovery;
 mod endpoint;
 mod files;
-pub(super) mod network;
 mod node;
 mod peers;
 pub(super) mod timeouts;
@@ -35,12 +33,11 @@ pub(crate) use self::credentials::Login;
 pub use self::credentials::{Credentials, CredentialsRequest};
 pub(crate) use self::dialer::{Dialer, Pushes};
 pub(crate) use self::discovery::Discovery;
-use self::discovery::Group;
+use self::discovery::DiscoveryGroup;
 pub(crate) use self::endpoint::Endpoint;
 pub(crate) use self::files::FileError;
 pub(crate) use self::tls::TlsFiles;
-use crate::master::redis::InvalidUrl;
-pub(crate) use crate::master::redis::route::connection::Connection;
+use self::url::InvalidUrl;
 
 /// A master as configured.
 #[derive(Clone)]
@@ -49,7 +46,7 @@ pub(crate) struct Route {
     /// The master's display name, normalised so that the case of a host does not matter.
     address: Arc<str>,
     /// The sentinels or cluster nodes that locate the master, if it can move.
-    pub(crate) group: Option<Arc<Group>>,
+    pub(crate) group: Option<Arc<DiscoveryGroup>>,
     /// In a cluster: the slot that has the vote, and the hash tag that puts a key into it.
     slot: Option<(usize, Arc<str>)>,
 }
@@ -89,11 +86,13 @@ impl Route {
         let nodes: Vec<_> = nodes.collect();
         let seeds = seeds("", nodes.iter().copied())?;
         let first = Box::new(seeds[0].clone());
-        // The first URL's database is used on all nodes, so the order of a list would decide which keys are locked.
-        // `seeds` lacks the second URL of a node that is listed twice.
+        // All URLs must name the same database. The first URL's is used on all nodes, so otherwise
+        // the order of the list would decide which keys are locked. This checks `nodes`, because
+        // `seeds` omits the second URL of a node that is listed twice.
         let database = |node: &Endpoint| node.info.redis_settings().db();
         for url in nodes {
-            let (own, used) = (database(&Self::parse(url)?.endpoint), database(&first));
+            let own = database(&Self::parse(url)?.endpoint);
+            let used = database(&first);
             if own != used {
                 let reason = format!(
                     "it names database {own}, but the cluster's node {} names database {used}; give all nodes the same database, in all clients",
@@ -188,7 +187,8 @@ fn normalised(address: &ConnectionAddr) -> String {
     }
 }
 
-/// The servers at these URLs, each once: a sentinel that is listed twice must not be a majority.
+/// Parses the URLs of sentinels or cluster nodes, and removes duplicates: a sentinel that is listed
+/// twice must not count twice towards a majority.
 fn seeds<'a>(
     group: &str,
     urls: impl Iterator<Item = &'a str>,
@@ -205,7 +205,7 @@ fn seeds<'a>(
     Ok(routes.into_iter().map(|route| *route.endpoint).collect())
 }
 
-fn group(seeds: Vec<Endpoint>, template: &Endpoint, name: Option<String>) -> Arc<Group> {
+fn group(seeds: Vec<Endpoint>, template: &Endpoint, name: Option<String>) -> Arc<DiscoveryGroup> {
     let hosts = seeds.iter().map(|seed| seed.address().0);
     let names: BTreeSet<_> = hosts
         .filter(|host| host.parse::<IpAddr>().is_err())
@@ -214,7 +214,7 @@ fn group(seeds: Vec<Endpoint>, template: &Endpoint, name: Option<String>) -> Arc
         tls_names: names.into_iter().collect(),
         ..template.clone()
     };
-    Arc::new(Group {
+    Arc::new(DiscoveryGroup {
         seeds,
         template,
         name,

@@ -8,24 +8,26 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::peers::Peers;
-use super::{Connection, Dialer, Endpoint};
+use super::{Dialer, Endpoint};
 use crate::core::Moment;
 use crate::master::Fault;
+use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::protocol::{describe, is_server_reply};
 use crate::master::redis::wire::refusal;
 use crate::master::redis::wire::server_error::ServerError;
 use crate::runtime::background;
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
-use crate::timing::{DISCOVERY_IDLE, DISCOVERY_SHARED_FOR};
+use crate::settings::timing::{DISCOVERY_IDLE, DISCOVERY_SHARED_FOR};
 
 /// What the nodes of one group are asked.
 #[derive(Clone)]
-pub(super) enum Query {
+pub(super) enum DiscoveryQuery {
     Primary {
         group: String,
     },
-    /// A node that is cut off still lists its old slots. Only a command with a key, `probe`, reveals that.
+    /// A node that is cut off still lists its old slots. Only a command with a key, `probe`,
+    /// reveals that.
     Slots {
         probe: Cmd,
     },
@@ -34,24 +36,24 @@ pub(super) enum Query {
 #[derive(Clone)]
 pub(super) struct Response {
     pub(super) value: Arc<Value>,
-    /// The node had this view at that time or later.
+    /// When the query was sent. The response is at least this recent.
     pub(super) asked: Moment,
     /// Set if the node reports that its cluster is down.
-    pub(super) down: Option<Fault>,
+    pub(super) cluster_down: Option<Fault>,
     /// A sentinel's peers, if its ACL lets the client list them.
     pub(super) peers: Option<Arc<Peers>>,
 }
 
-type Respond = oneshot::Sender<Result<Response, Fault>>;
+type ResponseSender = oneshot::Sender<Result<Response, Fault>>;
 
 /// The outcome of a node's latest query.
-type Latest = Arc<Mutex<Option<Result<Response, Fault>>>>;
+type LatestResponse = Arc<Mutex<Option<Result<Response, Fault>>>>;
 
-/// The task ends when this is dropped.
+/// A handle to the task that queries one sentinel or cluster node. Dropping it ends the task.
 pub(super) struct Node {
     pub(super) endpoint: Endpoint,
-    task: Option<mpsc::UnboundedSender<Respond>>,
-    latest: Latest,
+    task: Option<mpsc::UnboundedSender<ResponseSender>>,
+    latest: LatestResponse,
 }
 
 impl Node {
@@ -63,27 +65,28 @@ impl Node {
         }
     }
 
-    /// Its response to the latest query, even if other nodes had decided the lookup by then.
+    /// The node's response to the latest query, even if other nodes had decided the lookup by then.
     pub(super) fn latest(&self) -> Option<Response> {
         lock(&self.latest).clone()?.ok()
     }
 
-    /// Whether it has neither answered nor failed yet.
+    /// Whether no query to this node has completed yet.
     pub(super) fn is_new(&self) -> bool {
         lock(&self.latest).is_none()
     }
 
-    /// The task runs on the library's thread, so that all runtimes can share it.
+    /// Queries the node, and starts its task if needed. The task runs on the library's thread, so
+    /// that all runtimes can share it.
     pub(super) fn ask(
         &mut self,
         dialer: &Arc<Dialer>,
         clock: Clock,
-        query: &Query,
+        query: &DiscoveryQuery,
     ) -> impl Future<Output = Result<Response, Fault>> + use<> {
         self.task.take_if(|task| task.is_closed());
         let task = self.task.get_or_insert_with(|| {
             let (task, requests) = mpsc::unbounded_channel();
-            let worker = Worker {
+            let worker = QueryWorker {
                 endpoint: self.endpoint.clone(),
                 dialer: dialer.clone(),
                 clock,
@@ -91,7 +94,7 @@ impl Node {
                 connection: None,
                 latest: self.latest.clone(),
             };
-            // A simulated clock is that of the caller's runtime.
+            // With a simulated clock, stay on the caller's runtime, which owns that clock.
             matches!(clock, Clock::System)
                 .then(background::runtime)
                 .flatten()
@@ -110,17 +113,17 @@ impl Node {
     }
 }
 
-struct Worker {
+struct QueryWorker {
     endpoint: Endpoint,
     dialer: Arc<Dialer>,
     clock: Clock,
-    query: Query,
+    query: DiscoveryQuery,
     connection: Option<Connection>,
-    latest: Latest,
+    latest: LatestResponse,
 }
 
-impl Worker {
-    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Respond>) {
+impl QueryWorker {
+    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<ResponseSender>) {
         let mut last = None;
         loop {
             match timeout(DISCOVERY_IDLE, requests.recv()).await {
@@ -133,7 +136,7 @@ impl Worker {
                         None => last.insert((self.ask().await, self.clock.now())),
                     };
                     *lock(&self.latest) = Some(response.clone());
-                    // Other nodes may have decided the lookup already.
+                    // The receiver is gone if other nodes have decided the lookup already.
                     let _ = respond.send(response.clone());
                 }
             }
@@ -148,32 +151,34 @@ impl Worker {
             };
             let response = self
                 .dialer
-                .step(self.query.send(&connection, self.clock.now()))
+                .with_connect_timeout(self.query.send(&connection, self.clock.now()))
                 .await;
             // The server may have closed a reused connection, or its token may have expired.
             let is_lost = matches!(&response, Err(error) if !is_server_reply(error) || refusal::is_login_error(error));
             self.connection = (!is_lost).then_some(connection);
             if is_new || !is_lost {
-                return response.map_err(|error| refusal::of_step(&error, self.query.rule()));
+                return response
+                    .map_err(|error| refusal::setup_step_fault(&error, self.query.acl_rule()));
             }
         }
     }
 }
 
-impl Query {
+impl DiscoveryQuery {
     /// The ACL rule that the query needs.
-    fn rule(&self) -> &'static str {
+    fn acl_rule(&self) -> &'static str {
         match self {
-            Query::Primary { .. } => "+sentinel|get-master-addr-by-name",
-            Query::Slots { .. } => "+cluster|slots",
+            DiscoveryQuery::Primary { .. } => "+sentinel|get-master-addr-by-name",
+            DiscoveryQuery::Slots { .. } => "+cluster|slots",
         }
     }
 
     async fn send(&self, connection: &Connection, asked: Moment) -> RedisResult<Response> {
-        let (value, down, peers) = match self {
-            Query::Primary { group } => {
+        let (value, cluster_down, peers) = match self {
+            DiscoveryQuery::Primary { group } => {
                 let about = |what: &str| cmd("SENTINEL").arg(what).arg(group).take();
-                // The primary comes last, so that it is no older than the contacts that back it.
+                // Ask for the primary last, so that this reply is at least as recent as the lists
+                // which show that the sentinel is in contact with its group.
                 let (sentinels, replicas, primary) = tokio::try_join!(
                     biased;
                     connection.ask_optional(about("SENTINELS")),
@@ -183,7 +188,8 @@ impl Query {
                 let mut peers = sentinels
                     .zip(replicas)
                     .and_then(|(sentinels, replicas)| Peers::parse(&sentinels, &replicas));
-                // Send `SENTINEL MASTER` only when it matters, because an ACL that refuses it logs that.
+                // Send `SENTINEL MASTER` only when it matters, because an ACL that refuses it logs
+                // that.
                 if let Some(peers) = peers.as_mut().filter(|peers| peers.may_hide_replicas()) {
                     peers.count_hidden_replicas(
                         connection.ask_optional(about("MASTER")).await?.as_ref(),
@@ -191,15 +197,15 @@ impl Query {
                 }
                 (primary, None, peers)
             }
-            Query::Slots { probe } => {
+            DiscoveryQuery::Slots { probe } => {
                 let slots = connection.ask(cmd("CLUSTER").arg("SLOTS").take());
                 let (slots, probed) = tokio::join!(slots, connection.ask(probe.clone()));
-                let down = probed
+                let cluster_down = probed
                     .err()
                     .filter(|error| ServerError::of(error) == Some(ServerError::ClusterDown));
                 (
                     slots?,
-                    down.and_then(|error| refusal::unusable(&describe(&error))),
+                    cluster_down.and_then(|error| refusal::unusable_fault(&describe(&error))),
                     None,
                 )
             }
@@ -207,7 +213,7 @@ impl Query {
         Ok(Response {
             value: Arc::new(value),
             asked,
-            down,
+            cluster_down,
             peers: peers.map(Arc::new),
         })
     }

@@ -7,18 +7,19 @@ use ::redis::{Value, from_redis_value_ref};
 
 use super::endpoint::Address;
 use crate::core::Contact;
-use crate::timing::{SCHEDULING_DELAY, SENTINEL_HEARD_WITHIN};
+use crate::settings::timing::{SCHEDULING_DELAY, SENTINEL_HEARD_WITHIN};
 
 /// One entry of `SENTINEL SENTINELS` or `SENTINEL REPLICAS`.
-type Fields = HashMap<String, String>;
+type PeerFields = HashMap<String, String>;
 
 pub(super) struct Peers {
     pub(super) contact: Contact,
     /// The other sentinels, the most recently heard first.
     pub(super) sentinels: Vec<Peer>,
-    /// When the group begins to replace a dead primary.
+    /// The group's `down-after-milliseconds`: how long a primary must be silent before a failover
+    /// begins.
     pub(super) down_after: Option<Duration>,
-    /// How many replicas it lists. It omits those with `replica-announced no`.
+    /// How many replicas the sentinel lists. It omits those with `replica-announced no`.
     listed_replicas: usize,
 }
 
@@ -26,14 +27,16 @@ pub(super) struct Peer {
     pub(super) address: Address,
     pub(super) id: Option<String>,
     silent_for: Duration,
-    /// It has sent no hello lately. A peer that was just discovered is neither heard nor missed.
-    pub(super) is_missed: bool,
+    /// The peer has sent no hello message lately. A peer that was just discovered is neither in
+    /// contact nor overdue.
+    pub(super) is_overdue: bool,
 }
 
 impl Peers {
     /// `None` if the replies are not in Redis's format.
     pub(super) fn parse(sentinels: &Value, replicas: &Value) -> Option<Self> {
-        let (sentinels, replicas) = (entries(sentinels)?, entries(replicas)?);
+        let sentinels = entries(sentinels)?;
+        let replicas = entries(replicas)?;
         let down_after = replicas
             .iter()
             .find_map(|replica| millis(replica, "down-after-milliseconds"));
@@ -50,7 +53,7 @@ impl Peers {
         Some(Self {
             contact: Contact {
                 sentinels: 1 + sentinels.len(),
-                heard: 1 + sentinels.iter().filter(|peer| peer.is_heard()).count(),
+                heard: 1 + sentinels.iter().filter(|peer| peer.is_in_contact()).count(),
                 hears_all_replicas,
             },
             sentinels,
@@ -59,7 +62,8 @@ impl Peers {
         })
     }
 
-    /// Whether unlisted replicas would matter: the sentinel lists none, or its reply counts only because it reaches all replicas.
+    /// Whether unlisted replicas would matter: the sentinel lists none, or its reply counts only
+    /// because it reaches all replicas.
     pub(super) fn may_hide_replicas(&self) -> bool {
         let without = Contact {
             hears_all_replicas: false,
@@ -68,10 +72,11 @@ impl Peers {
         self.listed_replicas == 0 || self.contact.is_informed() && !without.is_informed()
     }
 
-    /// A replica that is not listed can be promoted all the same. `primary` is the reply to `SENTINEL MASTER`, which counts those
-    /// too. Without it, an empty list proves nothing.
+    /// Clears `hears_all_replicas` if there are unlisted replicas, which can be promoted too.
+    /// `primary` is the reply to `SENTINEL MASTER`, which counts all replicas. Without that reply,
+    /// at least one replica is assumed.
     pub(super) fn count_hidden_replicas(&mut self, primary: Option<&Value>) {
-        let fields: Option<Fields> = primary.and_then(|reply| from_redis_value_ref(reply).ok());
+        let fields: Option<PeerFields> = primary.and_then(|reply| from_redis_value_ref(reply).ok());
         let fields = fields.unwrap_or_default();
         self.down_after = millis(&fields, "down-after-milliseconds").or(self.down_after);
         let known = fields
@@ -82,42 +87,45 @@ impl Peers {
 }
 
 impl Peer {
-    fn parse(fields: &Fields) -> Option<Self> {
+    fn parse(fields: &PeerFields) -> Option<Self> {
         Some(Self {
             address: (fields.get("ip")?.clone(), fields.get("port")?.parse().ok()?),
             id: fields.get("runid").cloned(),
-            // A hello carries the sender's primary, and the receiver adopts a newer one.
+            // Hello messages are the contact that matters, because they spread the news of a
+            // failover between sentinels.
             silent_for: silence(fields, "last-hello-message")?,
-            is_missed: millis(fields, "last-hello-message")? > SENTINEL_HEARD_WITHIN,
+            is_overdue: millis(fields, "last-hello-message")? > SENTINEL_HEARD_WITHIN,
         })
     }
 
-    pub(super) fn is_heard(&self) -> bool {
+    pub(super) fn is_in_contact(&self) -> bool {
         self.silent_for <= SENTINEL_HEARD_WITHIN
     }
 }
 
-fn entries(reply: &Value) -> Option<Vec<Fields>> {
+fn entries(reply: &Value) -> Option<Vec<PeerFields>> {
     let entries = reply.as_sequence()?.iter();
     entries
         .map(|entry| from_redis_value_ref(entry).ok())
         .collect()
 }
 
-/// The time in this field, or `Duration::MAX` if the server has never replied. That shows as the oldest unanswered ping being as old
-/// as the last reply, because a sentinel initialises all times at its start. After a real reply, the next ping follows a whole
-/// period later.
-fn silence(fields: &Fields, name: &str) -> Option<Duration> {
+/// The time in this field, or `Duration::MAX` if the server has never replied. That shows as the
+/// oldest unanswered ping being as old as the last reply, because a sentinel initialises all times
+/// at its start. After a real reply, the next ping follows a whole period later.
+fn silence(fields: &PeerFields, name: &str) -> Option<Duration> {
     let unanswered = millis(fields, "last-ping-sent").filter(|time| !time.is_zero());
     let times = unanswered.zip(millis(fields, "last-ok-ping-reply"));
-    match times.is_some_and(|(asked, answered)| answered <= asked + SCHEDULING_DELAY) {
-        true => Some(Duration::MAX),
-        false => millis(fields, name),
+    if times.is_some_and(|(asked, answered)| answered <= asked + SCHEDULING_DELAY) {
+        Some(Duration::MAX)
+    } else {
+        millis(fields, name)
     }
 }
 
-/// A sentinel whose clock was set back reports negative times.
-fn millis(fields: &Fields, name: &str) -> Option<Duration> {
+/// Parses a field in milliseconds. The sign is dropped, because a sentinel whose clock was set back
+/// reports negative times.
+fn millis(fields: &PeerFields, name: &str) -> Option<Duration> {
     let millis: i64 = fields.get(name)?.parse().ok()?;
     Some(Duration::from_millis(millis.unsigned_abs()))
 }

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Timeouts {
-    /// For a command that the caller can do without.
-    pub(crate) command: Duration,
-    /// For a command that a verdict needs, at the default TTL.
-    pub(crate) verdict: Duration,
-    /// For each step of setting up a connection.
+pub(crate) struct ConnectionTimeouts {
+    /// The timeout for a reply that the result of a round does not depend on.
+    pub(crate) short: Duration,
+    /// The timeout for a reply that is needed to decide a round, at the default TTL.
+    pub(crate) long: Duration,
+    /// The timeout for each step of setting up a connection.
     pub(crate) connect: Duration,
 }
 
-impl Timeouts {
-    /// For a credentials provider, which may need several connections of its own.
+impl ConnectionTimeouts {
+    /// The timeout for a credentials provider, which may need several connections of its own.
     pub(crate) fn provider(self) -> Duration {
         self.connect.saturating_mul(5)
     }

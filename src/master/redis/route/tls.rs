@@ -21,9 +21,11 @@ impl TlsFiles {
         self.ca.is_none() && self.client.is_none()
     }
 
-    /// The redis crate hands out parsed certificates only as part of an address.
+    /// Reads and parses the files. The result is a dummy address, because the redis crate exposes
+    /// parsed certificates only as part of one.
     fn load(&self) -> Result<Option<ConnectionAddr>, FileError> {
-        let (mut ca, mut parsed) = (None, None);
+        let mut ca = None;
+        let mut parsed = None;
         if let Some(path) = &self.ca {
             ca = Some(read_pem(path, "CERTIFICATE")?);
             let invalid = || FileError::new(path, "it has an invalid certificate");
@@ -55,7 +57,8 @@ impl Tls {
         })
     }
 
-    /// Adds the certificates as the files have them now. A client that the caller built with certificates keeps its own.
+    /// Adds the certificates as the files have them now. A client that the caller built with
+    /// certificates keeps its own.
     pub(super) async fn apply(&self, info: ConnectionInfo, limit: Duration) -> ConnectionInfo {
         let mut address = info.addr().clone();
         let ConnectionAddr::TcpTls { tls_params, .. } = &mut address else {
@@ -71,15 +74,15 @@ impl Tls {
         info.set_addr(address)
     }
 
-    /// Falls back to the last good certificates: a daemon may have dropped the privileges that it read them with.
+    /// Reloads the certificates. On failure, returns the last good ones: a daemon may have dropped
+    /// the privileges that it first read them with.
     async fn current(&self, limit: Duration) -> Option<ConnectionAddr> {
-        // None are configured.
+        // Return early if no certificate files are configured.
         self.files.last_good()?;
         let reloaded = timeout(limit, self.files.reload()).await;
         let reloaded = reloaded.unwrap_or_else(|_| Err("reading the files timed out".into()));
-        if !self.is_stale.swap(reloaded.is_err(), Ordering::Relaxed)
-            && let Err(cause) = reloaded
-        {
+        let was_stale = self.is_stale.swap(reloaded.is_err(), Ordering::Relaxed);
+        if !was_stale && let Err(cause) = reloaded {
             tracing::warn!(cause, "using the TLS certificates that were read before");
         }
         self.files.last_good()
@@ -88,16 +91,18 @@ impl Tls {
 
 fn read_pem(path: &Path, label: &str) -> Result<Vec<u8>, FileError> {
     let pem = files::read(path)?;
-    match String::from_utf8_lossy(&pem).contains(&format!("{label}-----")) {
-        true => Ok(pem),
-        false => Err(FileError::new(
+    if String::from_utf8_lossy(&pem).contains(&format!("{label}-----")) {
+        Ok(pem)
+    } else {
+        Err(FileError::new(
             path,
             format!("it has no {label} in PEM format"),
-        )),
+        ))
     }
 }
 
-/// The parser's error is dropped, because it may quote a line of the key.
+/// Parses PEM certificates. The parser's error is dropped, because it may quote a line of the
+/// private key.
 #[cfg(any(feature = "tls-rustls-no-provider", feature = "tls-native-tls"))]
 fn parse(root_cert: Option<Vec<u8>>, client: Option<(Vec<u8>, Vec<u8>)>) -> Option<ConnectionAddr> {
     use ::redis::{Client, ClientTlsConfig, TlsCertificates};

@@ -25,8 +25,9 @@ impl Route {
     }
 }
 
-/// A separator counts only before a scheme or at the end, because a password may contain one. A gap, as in `$A,$B,$C`
-/// with `B` unset, gives an empty URL, which is refused: with a master missing, quorums may not overlap.
+/// Splits a list of URLs. A separator counts only before a scheme or at the end, because a password
+/// may contain one. A gap, as in `$A,$B,$C` with `B` unset, gives an empty URL, which is refused:
+/// with a master missing, quorums may not overlap.
 fn split_list(list: &str) -> Vec<String> {
     let is_separator = |c: char| c == ',' || c == ';' || c.is_whitespace();
     let list = list.trim();
@@ -36,7 +37,8 @@ fn split_list(list: &str) -> Vec<String> {
         .map(|(at, _)| list[..at].trim_end_matches(is_scheme_char))
         .filter(|before| before.ends_with(is_separator))
         .map(str::len);
-    let (mut urls, mut start) = (Vec::new(), 0);
+    let mut urls = Vec::new();
+    let mut start = 0;
     for end in ends.chain([list.len()]) {
         let entry = &list[start..end];
         let may_end_in_password = end == list.len()
@@ -62,7 +64,8 @@ fn is_scheme_char(character: char) -> bool {
     character.is_ascii_alphabetic() || character == '+'
 }
 
-/// The error never quotes the URL.
+/// Validates the URL and makes a client for it. The error never quotes the URL, which may contain a
+/// password.
 fn client(url: &str) -> Result<Client, String> {
     check_text(url)?;
     let unreadable = |error| format!("{}; {EXPECTED}", without_detail(&error));
@@ -84,7 +87,7 @@ fn client(url: &str) -> Result<Client, String> {
             } else {
                 "…"
             };
-            // The command selects this warning by its target.
+            // The command-line tool's log filter selects this warning by its target.
             tracing::warn!(target: "redquorum::master::redis::url", master = %info.addr(), parameter, "ignoring an unknown URL parameter");
         }
     }
@@ -137,15 +140,17 @@ fn check_text(url: &str) -> Result<(), &'static str> {
     }
 }
 
-/// Rejects a parameter that other clients obey, unless it agrees with the rest of the URL. Returns whether the parameter is known.
+/// Rejects a parameter that other clients obey, unless it agrees with the rest of the URL. Returns
+/// whether the parameter is known.
 fn check_parameter(info: &ConnectionInfo, name: &str, value: &str) -> Result<bool, String> {
     let settings = info.redis_settings();
     let is_socket = matches!(info.addr(), ConnectionAddr::Unix(_));
     let is_tls = matches!(info.addr(), ConnectionAddr::TcpTls { .. });
     let is_off = ["false", "0", "no", "off"].contains(&&*value.to_ascii_lowercase());
-    let login = match is_socket {
-        true => "write the credentials as ?user=name&pass=password",
-        false => "credentials go before the host: redis://user:password@host",
+    let login = if is_socket {
+        "write the credentials as ?user=name&pass=password"
+    } else {
+        "credentials go before the host: redis://user:password@host"
     };
     let (agrees, remedy) = match &*name.to_ascii_lowercase() {
         "protocol" => return Ok(true),
@@ -153,9 +158,10 @@ fn check_parameter(info: &ConnectionInfo, name: &str, value: &str) -> Result<boo
             let number = value
                 .parse::<u8>()
                 .map_or("N".into(), |number| number.to_string());
-            let remedy = match is_socket {
-                true => format!("write the database once, as ?db={number}"),
-                false => format!("the database goes in the path: redis://host/{number}"),
+            let remedy = if is_socket {
+                format!("write the database once, as ?db={number}")
+            } else {
+                format!("the database goes in the path: redis://host/{number}")
             };
             (value.parse() == Ok(settings.db()), remedy)
         }
@@ -176,9 +182,10 @@ fn check_parameter(info: &ConnectionInfo, name: &str, value: &str) -> Result<boo
         ),
         _ => return Ok(false),
     };
-    match agrees {
-        true => Ok(true),
-        false => Err(format!("the parameter `{name}` is not supported; {remedy}")),
+    if agrees {
+        Ok(true)
+    } else {
+        Err(format!("the parameter `{name}` is not supported; {remedy}"))
     }
 }
 
@@ -193,7 +200,8 @@ fn without_detail(error: &RedisError) -> String {
 #[error("the master {url:?} can't be used: {reason}")]
 #[non_exhaustive]
 pub struct InvalidUrl {
-    /// The URL's scheme, host and port, as far as they can be identified with certainty. The rest may be a password.
+    /// The URL's scheme, host and port, as far as they can be identified with certainty. The rest
+    /// may be a password.
     pub url: String,
     /// What is wrong with it.
     pub reason: String,
@@ -208,7 +216,8 @@ impl InvalidUrl {
     }
 }
 
-/// What separates a host from options, in URLs and in the connection strings of others.
+/// The characters that separate a host from options, in URLs and in the connection strings of other
+/// Redis clients.
 const SEPARATORS: [char; 6] = ['/', '?', '#', ',', ';', ' '];
 
 /// The scheme, host and port of a URL that may be broken, and `…` for the rest, of which
@@ -231,7 +240,8 @@ fn without_secrets(url: &str) -> String {
     format!("{scheme}{shown}{rest}")
 }
 
-/// Whether the character surely belongs to a login. Any other may separate a host from options, such as a password with an `@`.
+/// Whether the character surely belongs to a login. Any other may separate a host from options,
+/// such as a password with an `@`.
 fn is_login_char(character: char) -> bool {
     character.is_ascii_alphanumeric() || "-._~%!$*+:".contains(character)
 }
@@ -292,7 +302,7 @@ mod tests {
     }
 
     proptest! {
-        /// Hosts have small letters here, secrets large ones.
+        /// Hosts are lower case in this test, and secrets upper case.
         #[test]
         fn nothing_after_the_host_is_shown(
             scheme in "(rediss?://)?",

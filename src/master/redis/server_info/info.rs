@@ -7,26 +7,26 @@ use std::time::Duration;
 use ::redis::{RedisResult, cmd, from_redis_value};
 
 use crate::core::{Age, Identity, Moment, Replication};
-use crate::events::Topic;
-use crate::master::redis::route::Connection;
-use crate::master::redis::wire::words::sanitize;
-use crate::master::{Persistence, Setup};
-use crate::timing::LONGEST_START;
+use crate::master::redis::wire::connection::Connection;
+use crate::master::redis::wire::sanitize::sanitize;
+use crate::master::{Persistence, Setup, Topic};
+use crate::settings::timing::LONGEST_SERVER_STARTUP;
 
-const UNIDENTIFIED: &str = "it can't be identified, so a failover or a second address of it can give a lock two holders. \
+const UNIDENTIFIED_WARNING: &str = "it can't be identified, so a failover or a second address of it can give a lock two holders. \
     Each new connection waits out a quarantine, fenced locks and elections fail, and `redquorum run` has no fencing token: \
     allow +info, undo a renaming of INFO, or use a server with a run_id";
 
-const HIDES_PROMOTIONS: &str = "its INFO lacks replication ids, so a promotion can go unnoticed and give a lock two \
+const HIDDEN_PROMOTIONS_WARNING: &str = "its INFO lacks replication ids, so a promotion can go unnoticed and give a lock two \
     holders: run it without failover";
 
-const GARNET: &str = "Garnet's scripts are not atomic by default, so a lock can get two holders: start it with \
+const GARNET_WARNING: &str = "Garnet's scripts are not atomic by default, so a lock can get two holders: start it with \
     --lua-transaction-mode, which a client can't check";
 
-/// The `maxmemory_policy` of Dragonfly as a cache.
+/// The `maxmemory_policy` that Dragonfly reports when it runs with `--cache_mode`.
 const CACHE_MODE: &str = "eviction";
 
-/// A longer uptime counts from 1970, or from a clock that was not yet set.
+/// A longer uptime is ignored as false: the server counted it from 1970, or from a time when its
+/// clock was not yet set.
 const LONGEST_UPTIME: Duration = Duration::from_secs(20 * 365 * 24 * 60 * 60);
 
 /// The parsed reply to `INFO`. An ACL may forbid the command, and proxies have other fields.
@@ -34,40 +34,45 @@ const LONGEST_UPTIME: Duration = Duration::from_secs(20 * 365 * 24 * 60 * 60);
 pub(crate) struct Info {
     pub(crate) run_id: Option<Arc<str>>,
     pub(super) replid: Option<Arc<str>>,
-    /// `None` if it may not be that of the process which has the data.
+    /// `None` if the uptime is missing or implausible, or may be a proxy's rather than the
+    /// server's.
     pub(super) uptime: Option<Duration>,
     /// The server's time, since 1970.
     pub(super) time: Option<Duration>,
-    /// It refuses all but a few commands until it has its data.
+    /// The server is loading its data, and refuses most commands until it is done.
     pub(super) is_loading: bool,
     pub(super) is_replica: bool,
-    /// It is a replica that refuses writes.
+    /// The server is a replica that refuses writes.
     pub(super) is_read_only: bool,
-    /// The replication id that it had before, and the offset at which that ended.
+    /// The server's previous replication id (`master_replid2`), and the offset at which that id
+    /// ended.
     pub(super) previous: Option<(Arc<str>, u64)>,
-    /// It was a replica, and has been a master since it got its `replid`.
+    /// The server was a replica, and has been a master since it got its `replid`.
     pub(super) is_promoted: bool,
-    /// This process has received nothing from a primary. Known from Redis 7 on.
+    /// This server instance has never received data from a primary. Always false before Redis 7.
     pub(super) never_replicated: bool,
-    /// It has replicas, or had them within `repl-backlog-ttl`, or was one.
+    /// The server has replicas, had some within `repl-backlog-ttl`, or was a replica itself.
     pub(super) has_replicas: bool,
-    /// It has no replicas, and had none lately.
-    pub(super) is_alone: bool,
-    /// It has no `master_replid2`, by which a promotion would show.
+    /// The server has no replicas, and had none lately.
+    pub(super) has_no_repl_backlog: bool,
+    /// The server has no `master_replid2`, by which a promotion would show.
     pub(super) hides_promotions: bool,
-    /// It is Valkey 9 or later, whose sentinels know `SENTINEL FAILOVER … COORDINATED`.
+    /// The server is Valkey 9 or later, whose sentinels know `SENTINEL FAILOVER … COORDINATED`.
     pub(super) has_coordinated_failover: bool,
     pub(super) is_garnet: bool,
     pub(super) is_sentinel: bool,
     pub(super) is_cluster_node: bool,
-    /// Never more than `AtMostSnapshots` without an append-only file: the save points are not in `INFO`.
+    /// How the server persists its data. Without an append-only file this is `AtMostSnapshots`,
+    /// because `INFO` does not show the save points.
     pub(super) persistence: Persistence,
-    /// Scripts can ask what the ACL allows. That came with Redis 7, like the field `rdb_saves`.
+    /// Scripts can call `redis.acl_check_cmd`. Detected by the field `rdb_saves`, since both came
+    /// with Redis 7.
     pub(super) can_check_acl: bool,
-    pub(super) eviction: Option<String>,
+    /// The `maxmemory_policy`, if it can evict keys.
+    pub(super) eviction_policy: Option<String>,
     pub(super) never_evicts: bool,
-    /// `maxmemory` is 0, so that its policy has no effect.
-    pub(super) is_unlimited: bool,
+    /// `maxmemory` is 0, so the eviction policy has no effect.
+    pub(super) has_no_memory_limit: bool,
     pub(super) replicas: u64,
     /// `min-replicas-to-write` is set.
     pub(super) needs_replicas: bool,
@@ -80,18 +85,20 @@ impl Info {
         Ok(Self::parse(&info.unwrap_or_default()))
     }
 
+    /// An id of the server's data, which changes at every restart and promotion (S16).
     pub(super) fn generation(&self) -> Option<Arc<str>> {
         self.replid.clone().or_else(|| self.run_id.clone())
     }
 
-    /// Dragonfly has no `run_id`, but a new replication id in each process. A replica shows that of its master.
-    pub(super) fn process(&self) -> Option<Arc<str>> {
+    /// An id that changes at every start of the server. Dragonfly has no `run_id`, so its
+    /// replication id stands in, except on a replica, which shows the id of its primary.
+    pub(super) fn instance_id(&self) -> Option<Arc<str>> {
         self.run_id
             .clone()
             .or_else(|| self.replid.clone().filter(|_| !self.is_replica))
     }
 
-    /// The guarantees that are missing on such a server.
+    /// A warning for each safety guarantee that this server can't give.
     pub(crate) fn warnings(&self) -> Vec<Arc<str>> {
         let warnings = self.warnings_by_topic().into_iter();
         warnings.map(|(_, warning)| warning).collect()
@@ -100,19 +107,19 @@ impl Info {
     /// Like [`warnings`](Self::warnings), with the log topic of each.
     pub(super) fn warnings_by_topic(&self) -> Vec<(Topic, Arc<str>)> {
         let mut warnings = Vec::new();
-        if self.process().is_none() {
-            warnings.push((Topic::Identity, UNIDENTIFIED.into()));
+        if self.instance_id().is_none() {
+            warnings.push((Topic::Identity, UNIDENTIFIED_WARNING.into()));
         } else if self.hides_promotions {
-            warnings.push((Topic::Identity, HIDES_PROMOTIONS.into()));
+            warnings.push((Topic::Identity, HIDDEN_PROMOTIONS_WARNING.into()));
         }
         if self.is_garnet {
-            warnings.push((Topic::Atomicity, GARNET.into()));
+            warnings.push((Topic::Atomicity, GARNET_WARNING.into()));
         }
-        if self.eviction.as_deref() == Some(CACHE_MODE) {
+        if self.eviction_policy.as_deref() == Some(CACHE_MODE) {
             let warning = "its cache mode can evict locks: start it without --cache_mode";
             warnings.push((Topic::Eviction, warning.into()));
-        } else if let Some(policy) = &self.eviction {
-            let topic = if self.is_unlimited {
+        } else if let Some(policy) = &self.eviction_policy {
+            let topic = if self.has_no_memory_limit {
                 Topic::Policy
             } else {
                 Topic::Eviction
@@ -126,7 +133,7 @@ impl Info {
 
     /// The part of a set-up that `INFO` shows.
     pub(crate) fn setup(&self) -> Setup {
-        let evicts = self.eviction.is_some();
+        let evicts = self.eviction_policy.is_some();
         Setup {
             hides_promotions: self.hides_promotions,
             hides_uptime: self.uptime.is_none(),
@@ -140,11 +147,12 @@ impl Info {
         }
     }
 
-    /// Whether it took over from another server. A primary that restarts from a snapshot has a second replication id too.
+    /// Whether the server was promoted from a replica. `master_replid2` alone does not prove that,
+    /// because a primary that restarts from a snapshot has one too.
     pub(super) fn was_replica(&self, age: Duration) -> bool {
         let is_primary_from_start = self
             .uptime
-            .is_some_and(|uptime| uptime.saturating_sub(age) < LONGEST_START);
+            .is_some_and(|uptime| uptime.saturating_sub(age) < LONGEST_SERVER_STARTUP);
         self.is_promoted && !(self.never_replicated && is_primary_from_start)
     }
 
@@ -158,39 +166,44 @@ impl Info {
         }
     }
 
-    /// Whether only a mark can show since when it has been a master with this data.
-    pub(super) fn is_dated_by_mark(&self) -> bool {
+    /// Whether the server's age as a primary must come from a server stamp, because it was promoted
+    /// or has no usable uptime.
+    pub(super) fn is_dated_by_stamp(&self) -> bool {
         self.is_promoted || self.uptime.is_none() && self.generation().is_some()
     }
 
-    /// The name of that mark. Where the uptime is false, either id may outlast a restart.
-    pub(super) fn mark_name(&self) -> Option<Arc<str>> {
+    /// The name of the stamp that dates this server. Without a usable uptime, either id may survive
+    /// a restart, so the name includes both.
+    pub(super) fn stamp_name(&self) -> Option<Arc<str>> {
         match (&self.run_id, &self.replid, self.uptime) {
             (Some(run_id), Some(replid), None) => Some(format!("{run_id}-{replid}").into()),
             _ => self.generation(),
         }
     }
 
-    pub(super) fn identity(&self, mark: Option<Duration>) -> Identity {
-        let mark = mark.map(|since| since.as_micros().to_string().into());
+    /// What tells this server and its data from earlier ones. `stamp` is the time in its server
+    /// stamp.
+    pub(super) fn identity(&self, stamp: Option<Duration>) -> Identity {
+        let stamp = stamp.map(|since| since.as_micros().to_string().into());
         let (promotion, data) = match &self.replid {
             Some(id) if self.is_promoted => (Some(id.clone()), None),
-            _ if self.is_dated_by_mark() => (mark, None),
-            _ => (None, mark),
+            _ if self.is_dated_by_stamp() => (stamp, None),
+            _ => (None, stamp),
         };
         Identity {
-            process: self.process(),
+            process: self.instance_id(),
             promotion,
             data,
         }
     }
 
-    /// The age of the server's data: from its mark, or else its uptime. The uptime of a promoted replica does not count.
-    pub(super) fn age(&self, mark: Option<Duration>, answered: Moment) -> Age {
-        let marked = mark.and_then(|since| Some(self.time?.saturating_sub(since)));
+    /// The age of the server's data: from its stamp, or else its uptime. The uptime of a promoted
+    /// replica does not count.
+    pub(super) fn age(&self, stamp: Option<Duration>, answered: Moment) -> Age {
+        let stamped = stamp.and_then(|since| Some(self.time?.saturating_sub(since)));
         let uptime = self.uptime.filter(|_| !self.is_promoted);
-        let says = marked.or(uptime);
-        says.map_or(Age::since(answered), |age| Age::reported(age, answered))
+        let reported = stamped.or(uptime);
+        reported.map_or(Age::since(answered), |age| Age::reported(age, answered))
     }
 
     fn parse(text: &str) -> Self {
@@ -232,7 +245,7 @@ impl Info {
             is_garnet: fields.contains_key("garnet_version"),
             is_sentinel: mode == Some(&"sentinel"),
             is_cluster_node: mode == Some(&"cluster"),
-            is_alone: fields.get("repl_backlog_active") == Some(&"0"),
+            has_no_repl_backlog: fields.get("repl_backlog_active") == Some(&"0"),
             never_replicated: number("total_net_repl_input_bytes") == Some(0),
             has_replicas: number("connected_slaves").max(number("repl_backlog_active")) > Some(0)
                 || id("master_replid2").is_some(),
@@ -243,10 +256,10 @@ impl Info {
             },
             can_check_acl: fields.contains_key("rdb_saves"),
             never_evicts: policy == Some(&"noeviction"),
-            is_unlimited: number("maxmemory") == Some(0),
+            has_no_memory_limit: number("maxmemory") == Some(0),
             replicas: number("connected_slaves").unwrap_or_default(),
             needs_replicas: fields.contains_key("min_slaves_good_slaves"),
-            eviction: policy
+            eviction_policy: policy
                 .filter(|policy| {
                     policy.starts_with("volatile-")
                         || policy.starts_with("allkeys-")
@@ -280,7 +293,7 @@ mod tests {
             replid: Some("c2".into()),
             uptime: Some(Duration::from_secs(70)),
             time: Some(Duration::from_micros(1_797_525_715_549_357)),
-            is_alone: true,
+            has_no_repl_backlog: true,
             hides_promotions: false,
             ..master
         };
@@ -303,7 +316,7 @@ mod tests {
                 is_replica: true,
                 persistence: Persistence::AppendOnly,
                 never_evicts: false,
-                eviction: Some(policy.to_owned()),
+                eviction_policy: Some(policy.to_owned()),
                 ..Info::parse(&format!("{INFO}noeviction"))
             };
             assert_eq!(read, replica);

@@ -1,8 +1,10 @@
 //! Identifies the server on each new connection, before it may vote (S13, S14).
 
+mod address_checks;
 mod info;
-mod mark;
+pub(super) mod log;
 mod pause;
+mod stamp;
 mod switchover;
 
 use std::collections::HashMap;
@@ -12,64 +14,69 @@ use std::time::Duration;
 
 use ::redis::{ErrorKind, RedisResult, ServerErrorKind, Value, cmd, from_redis_value};
 
+use self::address_checks::AddressChecks;
 pub(crate) use self::info::Info;
-use self::pause::Pause;
+use self::log::MasterLog;
+use self::pause::StoredPause;
 use crate::core::{History, Moment, Overlaps, Quarantine, Replication, Sighting, Term};
-use crate::master::redis::link::address::AddressChecks;
-use crate::master::redis::link::notices::Notices;
-use crate::master::redis::route::{Connection, Route};
+use crate::master::redis::route::Route;
+use crate::master::redis::wire::connection::Connection;
 use crate::master::{Eligibility, Fault, Persistence};
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::Inherited;
-use crate::timing::{CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS, SENTINEL_OVERLAPS};
+use crate::settings::timing::{CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS, SENTINEL_OVERLAPS};
 
 /// What is known of the servers behind one master, over all connections to it.
-pub(crate) struct ServerRecord {
+pub(crate) struct MasterInfo {
     pub(crate) eligibility: Eligibility,
-    pub(crate) notices: Notices,
+    pub(crate) log: MasterLog,
     pub(crate) address_checks: AddressChecks,
-    master: usize,
+    master_index: usize,
     route: Route,
     history: Inherited<History>,
 }
 
-/// What one connection found.
+/// What the handshake of one connection found out about the server.
 pub(crate) struct ServerStatus {
-    /// The id of the server's process. It changes at every restart.
+    /// The id of the server instance. It changes at every restart.
     pub(crate) run_id: Option<Arc<str>>,
-    /// The id of the server's data. It changes at every restart and promotion, so a rolled-back counter has another generation
-    /// (S16).
+    /// The id of the server's data. It changes at every restart and promotion, so a rolled-back
+    /// counter has another generation (S16). Servers without a usable uptime may be an exception.
     pub(crate) generation: Option<Arc<str>>,
-    /// The term when the connection was made. A switchover may be proved later.
-    pub(crate) term: Term,
+    /// The server's term as primary, as known at the handshake. The proof of a switchover may
+    /// replace it later.
+    pub(crate) server_term: Term,
     pub(crate) replication: Replication,
-    /// `None` if it can't fail over.
+    /// How long a replaced primary may keep granting locks. `None` if the master can't fail over.
     pub(crate) overlaps: Option<Overlaps>,
     pub(crate) is_cluster_node: bool,
-    pub(crate) pause: Pause,
-    /// The mark of a server that shows a restart only by losing it.
-    restart_mark: Option<Duration>,
-    /// It has not stored the mark that spares later processes the quarantine.
-    pub(crate) lacks_mark: bool,
-    /// Why it has no vote, however old it is.
+    pub(crate) pause: StoredPause,
+    /// The time in the stamp of a server without a usable uptime. The loss of that stamp may be the
+    /// only sign of a restart.
+    expected_stamp: Option<Duration>,
+    /// The server needs a stamp to show its age, but none could be stored. Until one is, each new
+    /// client waits out a whole quarantine.
+    pub(crate) lacks_stamp: bool,
+    /// Why the server may not vote even after its quarantine, for example because it is a replica.
     pub(crate) disqualified: Option<Fault>,
 }
 
-impl ServerRecord {
-    pub(crate) fn new(eligibility: Eligibility, master: usize, route: Route) -> Self {
-        let record = Self {
-            notices: Notices::new(route.address().clone(), &eligibility),
+impl MasterInfo {
+    pub(crate) fn new(eligibility: Eligibility, master_index: usize, route: Route) -> Self {
+        let master_info = Self {
+            log: MasterLog::new(route.address().clone(), &eligibility),
             address_checks: AddressChecks::default(),
             eligibility,
-            master,
+            master_index,
             route,
             history: Inherited::default(),
         };
-        record.lengthen_default_wait(record.overlaps(&Info::default()));
-        record
+        master_info.lengthen_default_wait(master_info.overlaps(&Info::default()));
+        master_info
     }
 
-    /// `None` if the master can't fail over.
+    /// How long a replaced primary may keep granting locks in this topology. `None` if the master
+    /// can't fail over.
     pub(crate) fn overlaps(&self, info: &Info) -> Option<Overlaps> {
         match (&self.route.group, self.route.slot()) {
             (_, Some(_)) => Some(CLUSTER_OVERLAPS),
@@ -78,58 +85,63 @@ impl ServerRecord {
         }
     }
 
-    /// The overlaps that have an effect: none without a quarantine.
-    pub(crate) fn in_effect(&self, overlaps: Option<Overlaps>) -> Overlaps {
+    /// The given failover overlaps, or zero if there are none or the quarantine is off.
+    pub(crate) fn effective_overlaps(&self, overlaps: Option<Overlaps>) -> Overlaps {
         overlaps
             .filter(|_| self.eligibility.quarantine != Quarantine::OFF)
             .unwrap_or_default()
     }
 
+    /// Makes the default wait for a lock allow for this master's longest failover overlap.
     fn lengthen_default_wait(&self, overlaps: Option<Overlaps>) {
         self.eligibility
             .longest_overlap
-            .raise(self.in_effect(overlaps).forced);
+            .raise(self.effective_overlaps(overlaps).forced);
     }
 
-    /// Decides from when the server at `place` has a vote. Fails while the server is loading, because its data may be incomplete,
-    /// and for a primary that was just replaced. `info` was requested at `asked`.
+    /// Decides from when the server at `address` has a vote. Fails while the server is loading,
+    /// because its data may be incomplete, and for a primary that was just replaced. `info` was
+    /// requested at `asked`.
     pub(crate) async fn admit(
         &self,
         connection: &Connection,
         mut info: Info,
         asked: Moment,
-        place: &str,
+        address: &str,
     ) -> RedisResult<ServerStatus> {
         if info.is_loading {
             let loading = ErrorKind::Server(ServerErrorKind::BusyLoading);
             return Err((loading, "it is loading its data").into());
         }
-        // Where failovers are expected, a server that can't rule out a promotion is treated as promoted.
+        // Where failovers are expected, a server that can't rule out a promotion is treated as
+        // promoted.
         info.is_promoted |= info.hides_promotions && self.overlaps(&info).is_some();
         let server = info.replication();
-        let pause = Pause::of(&info, &self.eligibility);
-        let (mark, proof, ()) = tokio::try_join!(
+        let pause = StoredPause::of(&info, &self.eligibility);
+        let (stamp, proof, ()) = tokio::try_join!(
             biased;
-            self.mark(connection, &mut info),
+            self.sync_stamp(connection, &mut info),
             self.read_proof(connection, &server),
-            pause.join(connection, &self.eligibility),
+            pause.begin_or_join(connection, &self.eligibility),
         )?;
         let warnings = info.warnings_by_topic();
         // The time is read after the answers, so the server is at least as old as they say.
-        let mut status = self.enter(info, mark, pause, place, self.eligibility.clock.now())?;
-        // The mark shows the server's clock as the first client saw it.
-        self.record_time(&server, mark, None);
+        let mut status =
+            self.record_server(info, stamp, pause, address, self.eligibility.clock.now())?;
+        // The stamp is an earlier reading of the server's clock, by the client that stored it.
+        self.record_time(&server, stamp, None);
         self.record_time(&server, server.time, Some(asked));
-        if let Some(term) = proof.and_then(|since| self.continue_term(&server, since)) {
-            status.term = term;
+        if let Some(server_term) = proof.and_then(|since| self.continue_term(&server, since)) {
+            status.server_term = server_term;
         }
         for (topic, warning) in warnings.iter().filter(|_| status.disqualified.is_none()) {
-            self.notices.warn(*topic, warning);
+            self.log.warn(*topic, warning);
         }
         Ok(status)
     }
 
-    /// Whether the server on this connection is still as it was admitted.
+    /// Whether the server on this connection still has the data and the failover topology that
+    /// `status` describes.
     pub(crate) async fn is_unchanged(
         &self,
         connection: &Connection,
@@ -138,8 +150,8 @@ impl ServerRecord {
         let asked = self.eligibility.clock.now();
         let info = Info::ask(connection).await?;
         self.record_time(&info.replication(), info.time, Some(asked));
-        if let Some((since, name)) = status.restart_mark.zip(info.mark_name())
-            && mark::find(connection, &self.eligibility.key_prefix, &name).await? != Some(since)
+        if let Some((since, name)) = status.expected_stamp.zip(info.stamp_name())
+            && stamp::find(connection, &self.eligibility.key_prefix, &name).await? != Some(since)
         {
             return Ok(false);
         }
@@ -148,13 +160,13 @@ impl ServerRecord {
         Ok(info.generation().is_none_or(is_same))
     }
 
-    /// Retries storing the mark that dates the server. Returns whether it has the mark now.
-    pub(crate) async fn retry_mark(&self, connection: &Connection) -> RedisResult<bool> {
+    /// Retries storing the stamp that dates the server. Returns whether it has the stamp now.
+    pub(crate) async fn retry_stamp(&self, connection: &Connection) -> RedisResult<bool> {
         let mut info = Info {
             is_promoted: true,
             ..Info::ask(connection).await?
         };
-        Ok(self.mark(connection, &mut info).await?.is_some())
+        Ok(self.sync_stamp(connection, &mut info).await?.is_some())
     }
 
     /// Whether any connection has got as far as reading a server's `INFO`.
@@ -163,59 +175,64 @@ impl ServerRecord {
     }
 
     /// Records that the server of this term has redirected the slot to another address.
-    pub(crate) fn redirected(&self, by: Term, to: &str) {
+    pub(crate) fn record_redirect(&self, by: Term, to: &str) {
         lock(&self.history).record_redirect(by, to);
     }
 
-    /// Stores or reads the server's mark, if it needs one. Returns since when it has had its data, by its own clock.
-    async fn mark(
+    /// Reads the server's stamp, if it needs one, and stores it first if it is missing. Returns
+    /// since when the server has had its data, by the server's clock.
+    async fn sync_stamp(
         &self,
         connection: &Connection,
         info: &mut Info,
     ) -> RedisResult<Option<Duration>> {
         let appends = info.persistence == Persistence::AppendOnly;
-        let needs_mark = !info.is_replica && (info.is_dated_by_mark() || appends);
-        if !needs_mark || self.eligibility.quarantine == Quarantine::OFF {
+        let needs_stamp = !info.is_replica && (info.is_dated_by_stamp() || appends);
+        if !needs_stamp || self.eligibility.quarantine == Quarantine::OFF {
             return Ok(None);
         }
         if info.time.is_none() {
-            info.time = time(connection).await?;
+            info.time = server_time(connection).await?;
         }
-        let (Some(time), Some(name)) = (info.time, info.mark_name()) else {
+        let (Some(time), Some(name)) = (info.time, info.stamp_name()) else {
             return Ok(None);
         };
         let prefix = &self.eligibility.key_prefix;
-        if appends && !info.is_alone {
-            // Its replicas have the mark too, and may become masters by a restart.
-            mark::remove(connection, prefix, mark::DATA).await?;
+        if appends && !info.has_no_repl_backlog {
+            // The stamp would vouch for replicas too: they copy it, and one that lacks writes may
+            // be restarted as a primary.
+            stamp::remove(connection, prefix, stamp::DURABLE_DATA).await?;
         }
-        if info.is_dated_by_mark() {
-            return mark::leave(connection, prefix, &name, time).await;
+        if info.is_dated_by_stamp() {
+            return stamp::store_if_absent(connection, prefix, &name, time).await;
         }
-        if info.is_alone && syncs_always(connection).await? {
+        if info.has_no_repl_backlog && syncs_always(connection).await? {
             let start = time.saturating_sub(info.uptime.unwrap_or_default());
-            return mark::leave(connection, prefix, mark::DATA, start).await;
+            return stamp::store_if_absent(connection, prefix, stamp::DURABLE_DATA, start).await;
         }
         Ok(None)
     }
 
-    fn enter(
+    /// Adds the server to the master's history, and works out its term and whether it may vote.
+    fn record_server(
         &self,
         info: Info,
-        mark: Option<Duration>,
-        pause: Pause,
-        place: &str,
+        stamp: Option<Duration>,
+        pause: StoredPause,
+        address: &str,
         answered: Moment,
     ) -> RedisResult<ServerStatus> {
         let mut history = lock(&self.history);
-        // With `max_pause`, holders need no margin, and an address that is moved back must vote soon.
+        // Refuse a primary that was just replaced: going back to it would count as another
+        // failover, and cost holders their TTL margin (S22). The exception is `max_pause`, where
+        // holders need no margin, and an address that is moved back must vote soon.
         if !info.is_replica
             && self.eligibility.quarantine.max_pause().is_none()
             && history.is_superseded(&info.replication(), answered)
         {
             return Err(io::Error::other("it is the old primary of a failover").into());
         }
-        let disqualified = match self.claim_vote(&info) {
+        let disqualified = match self.register_voter(&info) {
             _ if info.is_sentinel => Some(Fault::Unusable {
                 cause: "it is a sentinel".into(),
                 remedy: "configure it under `sentinel`, with the name of its group",
@@ -224,36 +241,38 @@ impl ServerRecord {
             Ok(()) => None,
             Err(other) => Some(Fault::SameServer { other }),
         };
-        let (age, overlaps) = (info.age(mark, answered), self.overlaps(&info));
+        let age = info.age(stamp, answered);
+        let overlaps = self.overlaps(&info);
         self.lengthen_default_wait(overlaps);
-        let term = if info.is_replica {
-            history.record_replica(info.process().as_deref(), answered);
+        let server_term = if info.is_replica {
+            history.record_replica(info.instance_id().as_deref(), answered);
             history.record_step_down(&info.replication(), answered);
             Term::new(age, Duration::ZERO, answered)
         } else {
             let server = Sighting {
-                identity: info.identity(mark),
+                identity: info.identity(stamp),
                 age,
                 is_promoted: info.was_replica(age.at(answered)),
-                address: place,
+                address,
             };
-            let term = history.enter(server, self.in_effect(overlaps), answered);
-            history.record_primary(info.replication(), term);
-            // A primary that needs replicas may have been replaced long ago, and only refuse writes.
+            let server_term = history.enter(server, self.effective_overlaps(overlaps), answered);
+            history.record_primary(info.replication(), server_term);
+            // With `min-replicas-to-write`, the role proves nothing: a primary that was replaced
+            // long ago keeps its role, and merely refuses writes.
             if !info.needs_replicas {
-                history.record_confirmation(term, answered);
+                history.record_confirmation(server_term, answered);
             }
-            term
+            server_term
         };
         Ok(ServerStatus {
-            term,
+            server_term,
             replication: info.replication(),
             overlaps,
             is_cluster_node: info.is_cluster_node,
             pause,
-            restart_mark: mark.filter(|_| info.uptime.is_none()),
-            lacks_mark: info.is_dated_by_mark()
-                && mark.is_none()
+            expected_stamp: stamp.filter(|_| info.uptime.is_none()),
+            lacks_stamp: info.is_dated_by_stamp()
+                && stamp.is_none()
                 && self.eligibility.quarantine != Quarantine::OFF,
             generation: info.generation(),
             run_id: info.run_id,
@@ -261,21 +280,22 @@ impl ServerRecord {
         })
     }
 
-    /// One server has one vote (S14). In a cluster a vote belongs to a slot: each voter has its own key, so two quorums
-    /// share a key wherever the slots are.
-    fn claim_vote(&self, info: &Info) -> Result<(), Arc<str>> {
-        let Some(process) = info.process() else {
+    /// Ensures that one server has one vote (S14). The error is the address of another master that
+    /// leads to the same server. In a cluster a vote belongs to a slot: each voter has its own key,
+    /// so two quorums share a key wherever the slots are.
+    fn register_voter(&self, info: &Info) -> Result<(), Arc<str>> {
+        let Some(instance_id) = info.instance_id() else {
             return Ok(());
         };
-        let voter = format!("{process}{}", self.route.tag().unwrap_or_default());
+        let voter = format!("{instance_id}{}", self.route.tag().unwrap_or_default());
         self.eligibility
             .voters
-            .claim(&voter.into(), self.master, self.route.address())
+            .claim(&voter.into(), self.master_index, self.route.address())
     }
 }
 
 /// The server's clock, which `INFO` lacks before Redis 6.2.
-async fn time(connection: &Connection) -> RedisResult<Option<Duration>> {
+async fn server_time(connection: &Connection) -> RedisResult<Option<Duration>> {
     let time = connection.ask_optional(cmd("TIME")).await?;
     let time = time.and_then(|time| from_redis_value(time).ok());
     Ok(time.map(|(secs, micros)| {
@@ -283,7 +303,8 @@ async fn time(connection: &Connection) -> RedisResult<Option<Duration>> {
     }))
 }
 
-/// Whether the append-only file is synced before every reply, even during a rewrite. False if the settings can't be read.
+/// Whether the append-only file is synced before every reply, even during a rewrite. False if the
+/// settings can't be read.
 async fn syncs_always(connection: &Connection) -> RedisResult<bool> {
     let mut config = cmd("CONFIG");
     // One pattern for both settings: before Redis 7, `CONFIG GET` takes only one.
@@ -307,7 +328,7 @@ mod tests {
     use super::*;
     use crate::runtime::clock::Clock;
 
-    fn record() -> ServerRecord {
+    fn master_info() -> MasterInfo {
         let eligibility = Eligibility {
             clock: Clock::System,
             quarantine: Quarantine::of(Duration::ZERO),
@@ -316,16 +337,16 @@ mod tests {
             is_quarantine_logged: Arc::default(),
             key_prefix: Arc::default(),
             drift: Default::default(),
-            observer: Default::default(),
+            on_warning: Arc::new(|_, _, _| {}),
         };
-        ServerRecord::new(eligibility, 0, Route::parse("redis://a").unwrap())
+        MasterInfo::new(eligibility, 0, Route::parse("redis://a").unwrap())
     }
 
     fn secs(secs: u64) -> Duration {
         Duration::from_secs(secs)
     }
 
-    /// A master whose clock started with its process.
+    /// A master whose clock started at zero when the server started.
     fn master(run_id: &str, uptime: u64) -> Info {
         Info {
             run_id: Some(run_id.into()),
@@ -350,14 +371,14 @@ mod tests {
         }
     }
 
-    /// The age in seconds right after each of these replies and marks.
+    /// The age in seconds right after each of these replies and stamps.
     fn ages<const N: usize>(answers: [(u64, Info, Option<u64>); N]) -> [u64; N] {
-        let record = record();
-        answers.map(|(answered, info, mark)| {
+        let master_info = master_info();
+        answers.map(|(answered, info, stamp)| {
             let answered = Moment::from_origin(secs(answered));
-            let pause = Pause::of(&info, &record.eligibility);
-            let status = record.enter(info, mark.map(secs), pause, "a", answered);
-            status.unwrap().term.age().at(answered).as_secs()
+            let pause = StoredPause::of(&info, &master_info.eligibility);
+            let status = master_info.record_server(info, stamp.map(secs), pause, "a", answered);
+            status.unwrap().server_term.age().at(answered).as_secs()
         })
     }
 
@@ -424,14 +445,14 @@ mod tests {
     }
 
     #[test]
-    fn s13_a_promoted_replica_that_nobody_saw_is_as_old_as_its_mark() {
+    fn s13_a_promoted_replica_that_nobody_saw_is_as_old_as_its_stamp() {
         let seen = [
             (0, promoted(1000), Some(990)),
             (5, promoted(1005), Some(990)),
         ];
         assert_eq!(ages(seen), [9, 14]);
-        let unmarked = [(0, promoted(1000), None), (5, promoted(1005), None)];
-        assert_eq!(ages(unmarked), [0, 5]);
+        let unstamped = [(0, promoted(1000), None), (5, promoted(1005), None)];
+        assert_eq!(ages(unstamped), [0, 5]);
     }
 
     #[test]
@@ -442,7 +463,7 @@ mod tests {
             (6, master("c", 1006), Some(7)),
         ];
         assert_eq!(ages(seen), [999, 1004, 0]);
-        // In this test, the server's clock starts with its process.
+        // In this test, the server's clock equals its uptime.
         assert_eq!(ages([(0, master("b", 1000), Some(400))]), [599]);
     }
 

@@ -1,40 +1,42 @@
-//! Keeps a [`LimitedPause`] in two marks on the server, so that all clients know of it.
+//! With `max_pause`, a new server votes after a [`LimitedPause`] instead of the full quarantine.
+//! Two server stamps store the start and the end of that pause, so that all clients know of it.
 
 use std::sync::Mutex;
 use std::time::Duration;
 
 use ::redis::{RedisResult, Value, cmd};
 
-use super::{Info, mark};
+use super::{Info, stamp};
 use crate::core::{Age, LimitedPause};
 use crate::format::{key, value};
 use crate::master::Eligibility;
-use crate::master::redis::route::Connection;
+use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::server_error::ServerError;
 use crate::runtime::mutex::lock;
-use crate::timing::{MARK_LIFE, SERVER_CHECK, WRITABLE_POLL};
+use crate::settings::timing::{INFO_POLL_INTERVAL, SERVER_STAMP_TTL, WRITABLE_POLL};
 
-/// The limited pause of the server on one connection.
-pub(crate) struct Pause {
-    /// The key of the mark whose age is the time for which the server has accepted writes.
-    began: Vec<u8>,
-    /// The key of the mark which says that some client lets the server vote early.
-    ended: Vec<u8>,
-    /// The value of both, which only identifies them as marks.
-    time: Duration,
+/// The progress of one server's shortened quarantine (`max_pause`), and the keys that store it.
+pub(crate) struct StoredPause {
+    /// The key of the stamp whose age is the time for which the server has accepted writes.
+    begin_key: Vec<u8>,
+    /// The key of the stamp which says that some client lets the server vote early.
+    end_key: Vec<u8>,
+    /// The value stored at both keys. It only serves to make them recognisable as server stamps.
+    stamp_value: Duration,
     state: Mutex<LimitedPause>,
 }
 
-impl Pause {
+impl StoredPause {
     pub(super) fn of(info: &Info, eligibility: &Eligibility) -> Self {
-        // Not the generation, which also changes when the first replica attaches.
+        // The keys are not named after the replication id in general, because that also changes
+        // when the first replica attaches.
         let identity = info.identity(None);
         let server = identity.promotion.or(identity.process).unwrap_or_default();
-        let key = |name| key::mark(&eligibility.key_prefix, &format!("{name}-{server}"));
+        let key = |name| key::server_stamp(&eligibility.key_prefix, &format!("{name}-{server}"));
         Self {
-            began: key("writable"),
-            ended: key("voting"),
-            time: info.time.unwrap_or(value::EARLIEST_MARK),
+            begin_key: key("writable"),
+            end_key: key("voting"),
+            stamp_value: info.time.unwrap_or(value::EARLIEST_STAMP),
             state: Mutex::new(LimitedPause::NotBegun),
         }
     }
@@ -44,7 +46,7 @@ impl Pause {
     }
 
     /// Begins the pause on a new connection, or joins the one that another client has begun.
-    pub(super) async fn join(
+    pub(super) async fn begin_or_join(
         &self,
         connection: &Connection,
         eligibility: &Eligibility,
@@ -52,15 +54,15 @@ impl Pause {
         if eligibility.quarantine.max_pause().is_none() {
             return Ok(());
         }
-        let (refusal, age, end_mark) = tokio::try_join!(
+        let (refusal, age, end_stamp) = tokio::try_join!(
             biased;
-            self.store(connection, &self.began),
-            age(connection, &self.began),
-            mark::read(connection, &self.ended),
+            self.store(connection, &self.begin_key),
+            age(connection, &self.begin_key),
+            stamp::read(connection, &self.end_key),
         )?;
         let running = LimitedPause::Running(Age::known(age, eligibility.clock.now()));
         *lock(&self.state) = refusal.unwrap_or(running);
-        match end_mark {
+        match end_stamp {
             _ if self.due_in(eligibility) != Some(Duration::ZERO) => {}
             Some(_) => *lock(&self.state) = LimitedPause::Over,
             None => self.advance(connection, eligibility).await?,
@@ -73,7 +75,7 @@ impl Pause {
         let limit = eligibility.quarantine.max_pause()?;
         match self.state() {
             LimitedPause::NotBegun => Some(WRITABLE_POLL),
-            LimitedPause::Forbidden => Some(SERVER_CHECK),
+            LimitedPause::Forbidden => Some(INFO_POLL_INTERVAL),
             running @ LimitedPause::Running(_) => {
                 Some(running.ends_in(limit, eligibility.clock.now()))
             }
@@ -81,8 +83,9 @@ impl Pause {
         }
     }
 
-    /// Stores the mark that is due. If the server refuses it, the pause starts over with the next
-    /// write that it accepts, because it may have refused holders too.
+    /// Stores the stamp for the start or the end of the pause, whichever is due. A server that
+    /// refuses the stamp may also have refused holders that tried to restore their keys. So the
+    /// pause then starts over with the next accepted write.
     pub(crate) async fn advance(
         &self,
         connection: &Connection,
@@ -90,11 +93,11 @@ impl Pause {
     ) -> RedisResult<()> {
         let next = match self.state() {
             LimitedPause::NotBegun | LimitedPause::Forbidden => {
-                let refusal = self.store(connection, &self.began).await?;
+                let refusal = self.store(connection, &self.begin_key).await?;
                 refusal.unwrap_or(LimitedPause::Running(Age::since(eligibility.clock.now())))
             }
             _ if self.due_in(eligibility) == Some(Duration::ZERO) => {
-                let refusal = self.store(connection, &self.ended).await?;
+                let refusal = self.store(connection, &self.end_key).await?;
                 refusal.unwrap_or(LimitedPause::Over)
             }
             unchanged => unchanged,
@@ -103,22 +106,26 @@ impl Pause {
         Ok(())
     }
 
-    /// The mark of the end, by whichever client. Nil if there is none, or the ACL forbids marks.
-    pub(crate) async fn read_end(&self, connection: &Connection) -> RedisResult<Value> {
-        let answer = connection.ask(cmd("GET").arg(&self.ended).take()).await;
+    /// Reads the stamp that any client stores when it ends the pause. Nil if there is none, or if
+    /// the ACL forbids its key.
+    pub(crate) async fn read_end_stamp(&self, connection: &Connection) -> RedisResult<Value> {
+        let answer = connection.ask(cmd("GET").arg(&self.end_key).take()).await;
         match ServerError::of_answer(&answer) {
             Some(ServerError::DeniedKey) => Ok(Value::Nil),
             _ => answer,
         }
     }
 
-    /// If the server refuses the mark, returns the state that follows from that.
+    /// Stores a stamp at `key`. Returns `None` on success, or the pause's new state if the server
+    /// refuses the write.
     async fn store(
         &self,
         connection: &Connection,
         key: &[u8],
     ) -> RedisResult<Option<LimitedPause>> {
-        let answer = connection.ask(mark::set(key, self.time)).await;
+        let answer = connection
+            .ask(stamp::set_command(key, self.stamp_value))
+            .await;
         match ServerError::of_answer(&answer) {
             Some(error) if error.is_permanent() => Ok(Some(LimitedPause::Forbidden)),
             Some(_) => Ok(Some(LimitedPause::NotBegun)),
@@ -127,17 +134,17 @@ impl Pause {
     }
 }
 
-/// How long ago the server stored this mark, or zero if it does not say. The mark's value would be
-/// too early if the server has delayed the write.
+/// How long ago the server stored this stamp, or zero if unknown. The age comes from `PTTL`,
+/// because the time in the value is too early if the server delayed the write.
 async fn age(connection: &Connection, key: &[u8]) -> RedisResult<Duration> {
     let found = tokio::try_join!(
         biased;
-        mark::read(connection, key),
+        stamp::read(connection, key),
         connection.ask_optional(cmd("PTTL").arg(key).take()),
     )?;
     Ok(match found {
         (Some(_), Some(Value::Int(left @ 0..))) => {
-            MARK_LIFE.saturating_sub(Duration::from_millis(left.unsigned_abs()))
+            SERVER_STAMP_TTL.saturating_sub(Duration::from_millis(left.unsigned_abs()))
         }
         _ => Duration::ZERO,
     })

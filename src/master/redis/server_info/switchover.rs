@@ -1,19 +1,20 @@
-//! Passes the evidence for a switchover to the core, and stores the result in a mark on the new primary (S27).
+//! A switchover is a change of primary that loses no write. This module passes the evidence for one
+//! to the core, and stores the result in a stamp on the new primary (S27).
 
 use std::time::Duration;
 
 use ::redis::RedisResult;
 
-use super::{Info, ServerRecord, ServerStatus, mark};
+use super::{Info, MasterInfo, ServerStatus, stamp};
 use crate::core::{Moment, Quarantine, Replication, Switchover, Term};
-use crate::master::redis::route::Connection;
+use crate::master::redis::wire::connection::Connection;
 use crate::runtime::mutex::lock;
-use crate::timing::SWITCHOVER_WAIT;
+use crate::settings::timing::SWITCHOVER_WAIT;
 
-impl ServerRecord {
+impl MasterInfo {
     /// Records that the server of this term was still the master at `at`.
-    pub(crate) fn confirmed(&self, term: Term, at: Moment) {
-        lock(&self.history).record_confirmation(term, at);
+    pub(crate) fn record_confirmation(&self, server_term: Term, at: Moment) {
+        lock(&self.history).record_confirmation(server_term, at);
     }
 
     /// Records a former primary's reply to a request at `asked`. Returns whether it is a replica.
@@ -41,42 +42,47 @@ impl ServerRecord {
         Ok(server)
     }
 
-    /// Whether this client knows enough of the previous primary to have a chance of the proof.
-    pub(crate) fn can_prove(&self, status: &ServerStatus) -> bool {
-        self.judge(&status.replication, self.eligibility.clock.now()) != Switchover::Unknown
+    /// Whether this client saw enough of the old primary to try to prove that no write was lost.
+    pub(crate) fn can_prove_switchover(&self, status: &ServerStatus) -> bool {
+        self.judge_switchover(&status.replication, self.eligibility.clock.now())
+            != Switchover::Unknown
     }
 
-    /// Whether this client is new, and came so soon after the promotion that others may still be proving a switchover.
-    pub(crate) fn awaits_others(&self, status: &ServerStatus) -> bool {
-        let age = status.term.age().at(self.eligibility.clock.now());
+    /// Whether this client never saw the old primary, and connected so soon after the promotion
+    /// that other clients may still be proving that no write was lost.
+    pub(crate) fn awaits_proof_by_others(&self, status: &ServerStatus) -> bool {
+        let age = status.server_term.age().at(self.eligibility.clock.now());
         age < SWITCHOVER_WAIT
             && self.may_be_switchover(&status.replication)
             && !lock(&self.history).has_previous_primary()
     }
 
-    /// Asks the new primary for its part of the proof, and leaves the mark if the proof is complete.
-    pub(crate) async fn prove(
+    /// Reads the new primary's `INFO`, and judges whether it has all writes of the old one. If that
+    /// is proved, stores a stamp that tells other clients.
+    pub(crate) async fn prove_switchover(
         &self,
         connection: &Connection,
         status: &ServerStatus,
     ) -> RedisResult<Switchover> {
-        if !self.can_prove(status) {
+        if !self.can_prove_switchover(status) {
             return Ok(Switchover::Unknown);
         }
         let asked = self.eligibility.clock.now();
         let server = self.ask_primary(connection).await?;
         lock(&self.history).record_clock(&server, asked);
-        let switchover = self.judge(&server, asked);
+        let switchover = self.judge_switchover(&server, asked);
         if let (Switchover::Proved(age), Some(id), Some(time)) =
             (switchover, &server.id, server.time)
         {
-            let (prefix, since) = (&self.eligibility.key_prefix, time.saturating_sub(age));
-            mark::leave(connection, prefix, &mark::switchover(id), since).await?;
+            let prefix = &self.eligibility.key_prefix;
+            let since = time.saturating_sub(age);
+            stamp::store_if_absent(connection, prefix, &stamp::switchover_name(id), since).await?;
         }
         Ok(switchover)
     }
 
-    /// The term of this server, if a client has marked it as continuing that of its predecessor.
+    /// The server's term including its predecessor's age, if any client has stored the proof of a
+    /// switchover.
     pub(crate) async fn continued_term(
         &self,
         connection: &Connection,
@@ -87,10 +93,11 @@ impl ServerRecord {
         };
         Ok(self
             .continue_term(&self.ask_primary(connection).await?, since)
-            .filter(|term| term.is_same(status.term)))
+            .filter(|server_term| server_term.is_same(status.server_term)))
     }
 
-    /// Since when, by its clock, the server and its predecessors have had all locks, if that was proved.
+    /// Reads the stored proof of a switchover, if any: the time, by the server's clock, since which
+    /// it and its predecessors have lost no lock.
     pub(super) async fn read_proof(
         &self,
         connection: &Connection,
@@ -99,27 +106,26 @@ impl ServerRecord {
         match &server.id {
             Some(id) if self.may_be_switchover(server) => {
                 let prefix = &self.eligibility.key_prefix;
-                mark::find(connection, prefix, &mark::switchover(id)).await
+                stamp::find(connection, prefix, &stamp::switchover_name(id)).await
             }
             _ => Ok(None),
         }
     }
 
     pub(super) fn continue_term(&self, server: &Replication, since: Duration) -> Option<Term> {
-        let (age, now) = (
-            server.time?.saturating_sub(since),
-            self.eligibility.clock.now(),
-        );
+        let age = server.time?.saturating_sub(since);
+        let now = self.eligibility.clock.now();
         lock(&self.history).continue_term(server, age, now)
     }
 
-    /// Whether it was promoted, and shows all that the proof needs.
+    /// Whether the server was promoted, and its `INFO` has all fields that the proof of a
+    /// switchover needs. False if the quarantine is off.
     pub(crate) fn may_be_switchover(&self, server: &Replication) -> bool {
         let shows_all = server.previous.is_some() && server.time.is_some();
         shows_all && !server.is_read_only && self.eligibility.quarantine != Quarantine::OFF
     }
 
-    fn judge(&self, server: &Replication, now: Moment) -> Switchover {
+    fn judge_switchover(&self, server: &Replication, now: Moment) -> Switchover {
         lock(&self.history).switchover(server, self.eligibility.drift, now)
     }
 }

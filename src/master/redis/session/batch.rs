@@ -1,6 +1,8 @@
-//! Batches: the commands of many locks as one script call. A batch is what has queued up anyway; nothing waits for one to fill.
+//! Batches: the commands of many locks as one script call. A batch holds only commands that are
+//! already queued: no command is delayed to fill one.
 //!
-//! `batch.lua` releases, extends or checks exclusive locks. The scripts of fenced and read locks run in a loop (`each/`).
+//! `batch.lua` releases, extends or checks exclusive locks. The scripts of fenced and read locks
+//! run in a loop (`looping_script/`).
 
 use std::mem;
 use std::ops::Range;
@@ -9,159 +11,171 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use ::redis::{Cmd, Value};
 
 use crate::core::fnv1a;
-use crate::master::redis::session::Queued;
+use crate::master::redis::session::QueuedCommand;
 use crate::master::redis::wire::protocol;
-use crate::master::redis::wire::script::{self, BATCH, Source};
+use crate::master::redis::wire::script::{self, BATCH, LuaScript};
 use crate::master::{Action, Command};
 
-/// Fewer commands are cheaper one by one, because a batch carries its script.
+/// The smallest batch. Fewer commands are cheaper one by one, because each batch sends the source
+/// of its script.
 const MIN_BATCH: usize = 3;
 
-/// What a command does, in the order in which commands for different keys are sent.
+/// The kind of a command. Only commands of one class share a batch. Commands for different keys are
+/// sorted in the order of these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Class {
-    /// A reclaim stays a plain `SET NX`, because a refused batch is sent again and a `SET` must not be (S7).
+enum CommandClass {
+    /// Sets a holder's missing key again. This stays a plain `SET NX` and is never batched, because
+    /// the commands of a refused batch are resent, and a `SET` must not be sent twice (S7).
     Restore,
-    /// With this TTL in milliseconds.
+    /// An extension to this TTL, in milliseconds.
     Extend(u64),
     Release,
     ReleaseShared,
     Check,
     TakeFenced,
     TakeShared,
-    /// Plain acquisitions, and whatever concerns queues.
+    /// Commands that are never batched, such as a plain acquisition or joining a queue.
     Other,
 }
 
-impl Class {
+impl CommandClass {
     fn of(command: &Command) -> Self {
         match command.action {
-            Action::TakeFenced(_) => Class::TakeFenced,
-            Action::TakeShared(_, Some(_)) => Class::TakeShared,
-            Action::ReleaseAndWake(_) if command.token.is_shared() => Class::ReleaseShared,
-            _ if command.token.is_shared() => Class::Other,
-            Action::Restore(_) => Class::Restore,
-            Action::Extend { ttl, .. } => Class::Extend(command.key_life(ttl)),
-            Action::Release => Class::Release,
-            Action::Check => Class::Check,
-            _ => Class::Other,
+            Action::TakeFenced(_) => CommandClass::TakeFenced,
+            Action::TakeShared(_, Some(_)) => CommandClass::TakeShared,
+            Action::ReleaseAndWake(_) if command.token.is_shared() => CommandClass::ReleaseShared,
+            _ if command.token.is_shared() => CommandClass::Other,
+            Action::Restore(_) => CommandClass::Restore,
+            Action::Extend { ttl, .. } => CommandClass::Extend(command.key_life(ttl)),
+            Action::Release => CommandClass::Release,
+            Action::Check => CommandClass::Check,
+            _ => CommandClass::Other,
         }
     }
 
     /// The script that runs this class's single-lock script in a loop.
-    fn each(self) -> Option<&'static Source> {
+    fn looping_script(self) -> Option<&'static LuaScript> {
         match self {
-            Class::TakeFenced => Some(&script::TAKE_EACH_FENCED),
-            Class::TakeShared => Some(&script::TAKE_EACH_SHARED),
-            Class::ReleaseShared => Some(&script::RELEASE_EACH_SHARED),
+            CommandClass::TakeFenced => Some(&script::TAKE_EACH_FENCED),
+            CommandClass::TakeShared => Some(&script::TAKE_EACH_SHARED),
+            CommandClass::ReleaseShared => Some(&script::RELEASE_EACH_SHARED),
             _ => None,
         }
     }
 }
 
-/// A set of kinds of batch.
+/// A bit set of the kinds of batch: extensions, releases and checks, and looping scripts.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Batches(u8);
+pub(super) struct BatchKinds(u8);
 
 /// The calls of a pipeline, each a single command or a batch.
-pub(super) struct Calls {
+pub(super) struct PipelineCalls {
     /// The positions of the commands in the queue, in the order in which they are sent.
     order: Vec<usize>,
-    /// The part of `order` that each call has.
-    parts: Vec<Range<usize>>,
+    /// For each call, the range of `order` that holds its commands.
+    call_ranges: Vec<Range<usize>>,
 }
 
-impl Calls {
+impl PipelineCalls {
     pub(super) fn len(&self) -> usize {
-        self.parts.len()
+        self.call_ranges.len()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &[usize]> {
-        self.parts.iter().map(|part| &self.order[part.clone()])
+        self.call_ranges
+            .iter()
+            .map(|part| &self.order[part.clone()])
     }
 }
 
-impl Batches {
+impl BatchKinds {
     pub(super) const NONE: Self = Self(0);
 
-    fn of(class: Class) -> Self {
+    fn of(class: CommandClass) -> Self {
         Self(match class {
-            Class::Extend(_) => 1,
-            Class::Release | Class::Check => 2,
-            Class::ReleaseShared | Class::TakeFenced | Class::TakeShared => 4,
-            Class::Restore | Class::Other => 0,
+            CommandClass::Extend(_) => 1,
+            CommandClass::Release | CommandClass::Check => 2,
+            CommandClass::ReleaseShared | CommandClass::TakeFenced | CommandClass::TakeShared => 4,
+            CommandClass::Restore | CommandClass::Other => 0,
         })
     }
 
-    fn allows(self, class: Class) -> bool {
+    fn allows(self, class: CommandClass) -> bool {
         self.0 & Self::of(class).0 != 0
     }
 
     /// Groups the commands into calls.
     ///
-    /// A holder's command may overtake commands for other keys, but none for its own (S7). Other commands overtake nothing. So
-    /// `release a, take a, release b, take b` becomes `release [a, b], take a, take b`.
-    pub(super) fn arrange(self, commands: &[Queued]) -> Calls {
-        let class = |index: usize| Class::of(&commands[index].command);
+    /// A holder's command may overtake commands for other keys, but none for its own (S7). Other
+    /// commands overtake nothing. So `release a, take a, release b, take b` becomes
+    /// `release [a, b], take a, take b`.
+    pub(super) fn arrange(self, commands: &[QueuedCommand]) -> PipelineCalls {
+        let class = |index: usize| CommandClass::of(&commands[index].command);
         let alone = |place: usize| place..place + 1;
         let mut order = Vec::from_iter(0..commands.len());
         let batchable = order.iter().filter(|index| self.allows(class(**index)));
         if batchable.count() < MIN_BATCH {
-            let parts = (0..order.len()).map(alone).collect();
-            return Calls { order, parts };
+            let call_ranges = (0..order.len()).map(alone).collect();
+            return PipelineCalls { order, call_ranges };
         }
-        let ranks = ranks(commands);
-        order.sort_by_key(|index| ranks[*index]);
-        // `batch.lua` reads all keys first, so a key may appear only once. The looping scripts allow repeats.
+        let sort_keys = sort_keys(commands);
+        order.sort_by_key(|index| sort_keys[*index]);
+        // `batch.lua` reads all keys first, so a key may appear only once. The looping scripts
+        // allow repeats.
         let is_alike = |one: &usize, next: &usize| {
             class(*one) == class(*next)
-                && (ranks[*one] == ranks[*next] || class(*one).each().is_some())
+                && (sort_keys[*one] == sort_keys[*next] || class(*one).looping_script().is_some())
         };
-        let (mut parts, mut end) = (Vec::with_capacity(order.len()), 0);
+        let mut call_ranges = Vec::with_capacity(order.len());
+        let mut end = 0;
         for same in order.chunk_by(is_alike) {
             let part = end..end + same.len();
             end = part.end;
-            match same.len() >= MIN_BATCH && self.allows(class(same[0])) {
-                true => parts.push(part),
-                false => parts.extend(part.map(alone)),
+            if same.len() >= MIN_BATCH && self.allows(class(same[0])) {
+                call_ranges.push(part)
+            } else {
+                call_ranges.extend(part.map(alone))
             }
         }
-        Calls { order, parts }
+        PipelineCalls { order, call_ranges }
     }
 }
 
-/// Which kinds of batch a connection uses: all, until a reply shows that single commands are cheaper.
+/// Which kinds of batch a connection uses: all, until a reply shows that single commands are
+/// cheaper.
 #[derive(Default)]
-pub(crate) struct Batching {
-    given_up: AtomicU8,
+pub(crate) struct BatchPolicy {
+    disabled_kinds: AtomicU8,
 }
 
-impl Batching {
-    pub(super) fn allowed(&self) -> Batches {
-        Batches(!self.given_up.load(Ordering::Relaxed))
+impl BatchPolicy {
+    pub(super) fn allowed(&self) -> BatchKinds {
+        BatchKinds(!self.disabled_kinds.load(Ordering::Relaxed))
     }
 
-    /// Splits a batch's reply into the reply that each command would have got alone. A failed command has `None`, and must be resent
-    /// to get its error. Returns `None` if the reply is not from the script.
-    pub(super) fn results<'a>(
+    /// Splits a batch's reply into the reply that each command would have got alone. A failed
+    /// command has `None`, and must be resent to get its error. Returns `None` if the reply is not
+    /// from the script.
+    pub(super) fn split_reply<'a>(
         &self,
         batch: impl ExactSizeIterator<Item = &'a Command> + Clone,
         answer: Value,
     ) -> Option<Vec<Option<Value>>> {
-        let (class, size) = (Class::of(batch.clone().next()?), batch.len());
+        let class = CommandClass::of(batch.clone().next()?);
+        let size = batch.len();
         let (results, prefers_single) = match answer {
-            Value::Array(replies) if class.each().is_some() => {
+            Value::Array(replies) if class.looping_script().is_some() => {
                 let unless_failed = |reply| (reply != Value::Int(-1)).then_some(reply);
                 let results: Vec<_> = replies.into_iter().map(unless_failed).collect();
                 let has_failed = results.contains(&None);
                 (results, has_failed)
             }
-            Value::BulkString(text) if class.each().is_none() => {
+            Value::BulkString(text) if class.looping_script().is_none() => {
                 let digits = text.strip_suffix(b"!").unwrap_or(&text);
                 let mut tokens = batch.map(|command| command.token.as_str());
                 let alone = |digit: &u8| match (class, digit, tokens.next()?) {
-                    (Class::Check, b'0', _) => Some(Value::Nil),
-                    (Class::Check, b'1', token) => Some(Value::BulkString(token.into())),
+                    (CommandClass::Check, b'0', _) => Some(Value::Nil),
+                    (CommandClass::Check, b'1', token) => Some(Value::BulkString(token.into())),
                     (_, b'0' | b'1', _) => Some(Value::Int((digit - b'0').into())),
                     _ => None,
                 };
@@ -175,43 +189,47 @@ impl Batching {
             _ => return None,
         };
         if prefers_single {
-            self.given_up
-                .fetch_or(Batches::of(class).0, Ordering::Relaxed);
+            self.disabled_kinds
+                .fetch_or(BatchKinds::of(class).0, Ordering::Relaxed);
         }
         (results.len() == size).then_some(results)
     }
 }
 
-/// The sort key of each command. Its stage is later than that of the previous command for the same key.
-fn ranks(commands: &[Queued]) -> Vec<(usize, Class)> {
+/// The sort key of each command: a stage number and a class. A command gets a higher stage than the
+/// previous command for the same key, so sorting keeps those two in order.
+fn sort_keys(commands: &[QueuedCommand]) -> Vec<(usize, CommandClass)> {
     // A hash collision is harmless: it only keeps two commands in order.
     let keys: Vec<u64> = commands
         .iter()
         .map(|queued| fnv1a(&queued.command.key))
         .collect();
-    let mut ranks: Vec<(usize, Class)> = Vec::with_capacity(commands.len());
-    // Most keys come once. This filter spares them the search.
-    let (mut last_stage, mut may_repeat) = (0, [false; 1024]);
+    let mut sort_keys: Vec<(usize, CommandClass)> = Vec::with_capacity(commands.len());
+    let mut last_stage = 0;
+    // Most keys occur only once. `may_repeat` is a small Bloom filter that saves the linear search
+    // for an earlier command with the same key.
+    let mut may_repeat = [false; 1024];
     for (index, queued) in commands.iter().enumerate() {
-        let earlier = match mem::replace(&mut may_repeat[keys[index] as usize % 1024], true) {
-            true => &keys[..index],
-            false => &[],
-        };
+        let may_be_repeat = mem::replace(&mut may_repeat[keys[index] as usize % 1024], true);
+        let earlier = if may_be_repeat { &keys[..index] } else { &[] };
         let previous = earlier.iter().rposition(|key| *key == keys[index]);
-        let stage = previous.map_or(0, |previous| ranks[previous].0 + 1);
+        let stage = previous.map_or(0, |previous| sort_keys[previous].0 + 1);
         last_stage = last_stage.max(stage);
-        ranks.push(match Class::of(&queued.command) {
-            Class::TakeFenced | Class::TakeShared | Class::Other => (last_stage, Class::Other),
+        sort_keys.push(match CommandClass::of(&queued.command) {
+            CommandClass::TakeFenced | CommandClass::TakeShared | CommandClass::Other => {
+                (last_stage, CommandClass::Other)
+            }
             class => (stage, class),
         });
     }
-    ranks
+    sort_keys
 }
 
-/// The call for one batch. It has the script in full, so that a flushed script cache can't reorder it.
+/// Encodes one batch. It uses `EVAL`, not `EVALSHA`: after a `NOSCRIPT` error the commands would be
+/// resent, and later ones would overtake them.
 pub(super) fn call<'a>(batch: impl ExactSizeIterator<Item = &'a Command> + Clone) -> Cmd {
     let first = batch.clone().next().expect("a batch is not empty");
-    if let Some(script) = Class::of(first).each() {
+    if let Some(script) = CommandClass::of(first).looping_script() {
         return protocol::call_each(script, batch);
     }
     let bytes =
@@ -224,9 +242,9 @@ pub(super) fn call<'a>(batch: impl ExactSizeIterator<Item = &'a Command> + Clone
     for command in batch {
         call.arg(command.token.as_str());
     }
-    match Class::of(first) {
-        Class::Extend(millis) => call.arg(millis),
-        Class::Release => call.arg("release"),
+    match CommandClass::of(first) {
+        CommandClass::Extend(millis) => call.arg(millis),
+        CommandClass::Release => call.arg("release"),
         _ => call.arg("check"),
     };
     call
@@ -264,12 +282,12 @@ mod tests {
             extend(longer),
             Action::Check,
         ];
-        let queued = |(action, key): &(usize, u8)| Queued {
+        let queued = |(action, key): &(usize, u8)| QueuedCommand {
             command: Command::new(actions[*action], [*key].into(), Token::none(false)),
             reply: ReplyTo::nobody(),
         };
         let queue: Vec<_> = given.iter().map(queued).collect();
-        let calls = Batching::default().allowed().arrange(&queue);
+        let calls = BatchPolicy::default().allowed().arrange(&queue);
         calls.iter().map(Vec::from).collect()
     }
 

@@ -1,69 +1,75 @@
-//! What a server supports and allows this user. Old versions, ACLs and proxies each take something away.
+//! What a server supports and allows this user. An old version, an ACL or a proxy may rule out some
+//! features.
 
 use ::redis::{ErrorKind, RedisResult, cmd};
 
-use crate::format::token::ProcessName;
+use crate::format::token::ClientName;
 use crate::master::Fault;
-use crate::master::redis::route::Connection;
-use crate::master::redis::wire::comparing::Comparing;
+use crate::master::redis::wire::connection::Connection;
+use crate::master::redis::wire::native_compare::NativeCompare;
 use crate::master::redis::wire::permissions::remedy_for_scripts;
 use crate::master::redis::wire::protocol;
 use crate::master::redis::wire::server_error::ServerError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Capabilities {
-    /// Its command to delete a lock without a script.
-    pub(crate) comparing: Option<Comparing>,
-    /// Why it runs no scripts, if so.
+    /// The server's compare-and-delete command, which releases a lock without a script.
+    pub(crate) native_compare: Option<NativeCompare>,
+    /// The error with which the server refuses `EVAL`, if it does.
     pub(crate) script_refusal: Option<ServerError>,
-    /// Scripts are loaded and can be called by hash. Otherwise they are always sent in full.
-    pub(crate) knows_scripts: bool,
-    /// It reports changes of the keys that were checked.
-    pub(crate) tracks: bool,
-    /// It can wake this process from the queue of a lock.
-    pub(crate) wakes: bool,
+    /// `SCRIPT LOAD` worked, so scripts can be called with `EVALSHA`. Otherwise every call sends
+    /// the source.
+    pub(crate) has_loaded_scripts: bool,
+    /// `CLIENT TRACKING` works, so the server reports changes to the keys of held locks.
+    pub(crate) tracks_keys: bool,
+    /// Pub/Sub and scripts work, so the server can wake this client when it is next in a lock's
+    /// queue.
+    pub(crate) can_wake: bool,
 }
 
 impl Capabilities {
-    /// Turns on what the server offers, in one round trip; two if it refuses `SCRIPT LOAD`.
+    /// Enables tracking, subscribes to wake-ups and loads the scripts, as far as the server allows.
+    /// Takes one round trip, or two if the server refuses `SCRIPT LOAD`.
     pub(crate) async fn negotiate(
         connection: &Connection,
         prefix: &[u8],
-        process: ProcessName,
+        client: ClientName,
     ) -> RedisResult<Self> {
         let tracking = cmd("CLIENT")
             .arg(&["TRACKING", "ON", "OPTIN", "NOLOOP"])
             .take();
-        let (tracking, caching, subscribed, knows_scripts, comparing) = tokio::try_join!(
+        let (tracking, caching, subscribed, has_loaded_scripts, native_compare) = tokio::try_join!(
             biased;
             connection.ask_optional(tracking),
             connection.ask_optional(protocol::track_next_read()),
-            subscribe(connection.clone(), process),
-            protocol::load(connection),
-            Comparing::find(connection, prefix),
+            subscribe(connection.clone(), client),
+            protocol::load_scripts(connection),
+            NativeCompare::find(connection, prefix),
         )?;
-        let script_refusal = if knows_scripts {
+        let script_refusal = if has_loaded_scripts {
             None
         } else {
             eval_refusal(connection).await?
         };
         Ok(Self {
-            comparing,
+            native_compare,
             script_refusal,
-            knows_scripts,
-            tracks: tracking.is_some() && caching.is_some(),
-            wakes: subscribed && script_refusal.is_none(),
+            has_loaded_scripts,
+            tracks_keys: tracking.is_some() && caching.is_some(),
+            can_wake: subscribed && script_refusal.is_none(),
         })
     }
 
-    pub(crate) fn takes_scripts(self) -> bool {
+    pub(crate) fn runs_scripts(self) -> bool {
         self.script_refusal.is_none()
     }
 
     /// The fault of a server that has no way to release a lock.
     pub(crate) fn fault(self) -> Option<Fault> {
-        let error = self.script_refusal.filter(|_| self.comparing.is_none())?;
-        // The code makes the fault permanent.
+        let error = self
+            .script_refusal
+            .filter(|_| self.native_compare.is_none())?;
+        // The `NOPERM` prefix classifies the fault as permanent.
         let cause =
             "NOPERM it allows neither EVAL nor DELIFEQ nor DELEX, so that locks can't be released";
         let remedy = remedy_for_scripts(error).unwrap_or("allow +eval +evalsha");
@@ -81,9 +87,9 @@ pub(crate) async fn eval_refusal(connection: &Connection) -> RedisResult<Option<
     }
 }
 
-/// Subscribes to this process's wake-up channel. Returns whether that worked, which takes RESP3.
-async fn subscribe(mut connection: Connection, process: ProcessName) -> RedisResult<bool> {
-    match connection.subscribe(process.channel()).await {
+/// Subscribes to this client's wake-up channel. Returns whether that worked. It needs RESP3.
+async fn subscribe(mut connection: Connection, client: ClientName) -> RedisResult<bool> {
+    match connection.subscribe(client.channel()).await {
         Ok(()) => Ok(true),
         Err(error) if ServerError::of(&error).is_some_and(ServerError::affects_all_commands) => {
             Err(error)

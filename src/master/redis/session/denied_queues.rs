@@ -1,41 +1,43 @@
-//! The queues that the ACL has refused on one connection, which the handshake can't foresee.
+//! Remembers which locks' wait queues the ACL has refused on one connection. The handshake can't
+//! check this, because it does not know the names of the locks.
 //!
-//! A forbidden command rules out all queues. A forbidden key says nothing about other names.
+//! A forbidden command rules out all queues. A forbidden key rules out only the queue of that lock.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::core::fnv1a;
-use crate::runtime::recent::Recent;
+use crate::runtime::recent::RecentCache;
 
-/// When a lock's queue is tried again, in case the ACL was corrected.
+/// A denied queue is tried again after this time, in case the ACL was corrected.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(crate) struct DeniedQueues {
     all: AtomicBool,
-    /// Unset until the first refusal, so that other connections neither hash keys nor lock.
-    locks: OnceLock<Recent<()>>,
+    /// The locks whose queue was denied. Unset until the first denial, so that the usual case needs
+    /// neither a hash nor a mutex.
+    locks: OnceLock<RecentCache<()>>,
 }
 
 impl DeniedQueues {
-    pub(super) fn add_all(&self) {
+    pub(super) fn deny_all(&self) {
         self.all.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn add(&self, lock: &[u8]) {
+    pub(super) fn deny(&self, lock: &[u8]) {
         self.locks
-            .get_or_init(Recent::default)
+            .get_or_init(RecentCache::default)
             .insert(fnv1a(lock), ());
     }
 
-    pub(super) fn has_all(&self) -> bool {
+    pub(super) fn are_all_denied(&self) -> bool {
         self.all.load(Ordering::Relaxed)
     }
 
-    pub(super) fn has(&self, lock: &[u8]) -> bool {
-        let is_among = |locks: &Recent<()>| locks.get(fnv1a(lock), RETRY_AFTER).is_some();
-        self.has_all() || self.locks.get().is_some_and(is_among)
+    pub(super) fn is_denied(&self, lock: &[u8]) -> bool {
+        let is_among = |locks: &RecentCache<()>| locks.get(fnv1a(lock), RETRY_AFTER).is_some();
+        self.are_all_denied() || self.locks.get().is_some_and(is_among)
     }
 }

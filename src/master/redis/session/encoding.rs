@@ -1,5 +1,6 @@
-//! Turns queued commands into what is written to a connection. The result depends only on the commands and the [`Form`], so masters
-//! share it. With 64 tasks on one thread and five masters, that saves a third of the allocations and 6 % of the CPU time.
+//! Turns queued commands into what is written to a connection. The result depends only on the
+//! commands and the [`EncodingOptions`], so masters share it. With 64 tasks on one thread and five
+//! masters, that saves a third of the allocations and 6 % of the CPU time.
 
 use std::borrow::Cow;
 use std::ptr;
@@ -7,80 +8,88 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use ::redis::{Cmd, Pipeline};
 
-use super::Queued;
-use super::batch::{self, Batches};
+use super::QueuedCommand;
+use super::batch::{self, BatchKinds};
 use super::capabilities::Capabilities;
 use crate::master::redis::wire::{probe, protocol};
 use crate::master::{Action, Command};
 
 /// Everything about a connection that decides how commands are written to it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Form {
+pub(super) struct EncodingOptions {
     pub(super) capabilities: Capabilities,
-    /// Scripts go in full, not by their hashes.
-    pub(super) in_full: bool,
-    pub(super) batches: Batches,
-    /// A write ends the pipeline, to show whether the server is still the primary.
+    /// Scripts are sent with `EVAL` instead of `EVALSHA`.
+    pub(super) sends_source: bool,
+    pub(super) batches: BatchKinds,
+    /// A harmless write is appended to the pipeline, to show whether the server is still the
+    /// primary.
     pub(super) checks_role: bool,
 }
 
-/// What the first master to send a command has built, for the others to use.
+/// The cached encoding of a command. The first master to send the command fills it, and the others
+/// reuse it.
 #[derive(Default)]
 pub(crate) struct Encoded {
-    alone: OnceLock<Cmd>,
+    single_command: OnceLock<Cmd>,
     /// The pipeline that begins with this command.
-    pipeline: OnceLock<Arc<Plan>>,
+    pipeline: OnceLock<Arc<EncodedPipeline>>,
 }
 
 /// A pipeline, and which commands each of its calls stands for.
-pub(super) struct Plan {
-    form: Form,
-    /// The commands that it was built from. A weak reference keeps the address from being reused for another command.
+pub(super) struct EncodedPipeline {
+    options: EncodingOptions,
+    /// The commands in the pipeline, which are compared by pointer. A weak reference keeps the
+    /// allocation from being reused for another command.
     commands: Vec<Weak<Command>>,
-    calls: batch::Calls,
+    calls: batch::PipelineCalls,
     pub(super) pipeline: Pipeline,
 }
 
-impl Form {
+impl EncodingOptions {
     /// Encodes one command.
     pub(super) fn cmd(self, command: &Command) -> Cow<'_, Cmd> {
-        // Without a script, a release takes Valkey 9 0.6 µs and not 4.2.
-        let is_wanted = !self.capabilities.takes_scripts() || command.action == Action::Release;
-        let comparing = self.capabilities.comparing.filter(|_| is_wanted);
-        match comparing.and_then(|comparing| comparing.without_script(command)) {
+        // Prefer the native command for a release: on Valkey 9 it takes 0.6 µs, and the script
+        // 4.2 µs.
+        let is_wanted = !self.capabilities.runs_scripts() || command.action == Action::Release;
+        let native_compare = self.capabilities.native_compare.filter(|_| is_wanted);
+        match native_compare.and_then(|native_compare| native_compare.without_script(command)) {
             Some(own) => Cow::Owned(own),
-            None if self.in_full => Cow::Owned(protocol::wire(command, true)),
+            None if self.sends_source => Cow::Owned(protocol::encode(command, true)),
             None => {
-                let alone = &command.encoded.alone;
-                Cow::Borrowed(alone.get_or_init(|| protocol::wire(command, false)))
+                let single_command = &command.encoded.single_command;
+                Cow::Borrowed(single_command.get_or_init(|| protocol::encode(command, false)))
             }
         }
     }
 
-    /// Whether to request invalidations for the command's key. Not for the extension of a read lock, whose key changes with each
-    /// holder.
+    /// Whether to request invalidations for the command's key. Not for the extension of a read
+    /// lock, whose key changes with each holder.
     pub(super) fn is_tracked(self, command: &Command) -> bool {
         let wants_tracking = match command.action {
             Action::Check => true,
-            Action::Extend { .. } => {
-                self.capabilities.takes_scripts() && !command.token.is_shared()
-            }
+            Action::Extend { .. } => self.capabilities.runs_scripts() && !command.token.is_shared(),
             _ => false,
         };
-        self.capabilities.tracks && wants_tracking
+        self.capabilities.tracks_keys && wants_tracking
     }
 
-    /// The plan for these commands, of which there must be one at least. All masters have the same `key_prefix`.
-    pub(super) fn plan(self, commands: &[Queued], key_prefix: &[u8]) -> Arc<Plan> {
+    /// Encodes the commands as a pipeline, or reuses another master's encoding of them. `commands`
+    /// must not be empty. All masters must pass the same `key_prefix`.
+    pub(super) fn encode_pipeline(
+        self,
+        commands: &[QueuedCommand],
+        key_prefix: &[u8],
+    ) -> Arc<EncodedPipeline> {
         let build = || Arc::new(self.build(commands, key_prefix));
         let shared = commands[0].command.encoded.pipeline.get_or_init(build);
-        match shared.is_for(self, commands) {
-            true => shared.clone(),
-            false => build(),
+        if shared.is_for(self, commands) {
+            shared.clone()
+        } else {
+            build()
         }
     }
 
-    fn build(self, commands: &[Queued], key_prefix: &[u8]) -> Plan {
+    fn build(self, commands: &[QueuedCommand], key_prefix: &[u8]) -> EncodedPipeline {
         let calls = self.batches.arrange(commands);
         let mut pipeline = Pipeline::with_capacity(calls.len());
         for call in calls.iter() {
@@ -97,8 +106,8 @@ impl Form {
             pipeline.add_command(probe::ownership(key_prefix));
         }
         let commands = commands.iter();
-        Plan {
-            form: self,
+        EncodedPipeline {
+            options: self,
             commands: Vec::from_iter(commands.map(|queued| Arc::downgrade(&queued.command))),
             calls,
             pipeline,
@@ -106,16 +115,16 @@ impl Form {
     }
 }
 
-impl Plan {
+impl EncodedPipeline {
     /// The positions of the commands in each call, in the order of the replies.
     pub(super) fn calls(&self) -> impl Iterator<Item = &[usize]> {
         self.calls.iter()
     }
 
-    fn is_for(&self, form: Form, commands: &[Queued]) -> bool {
+    fn is_for(&self, options: EncodingOptions, commands: &[QueuedCommand]) -> bool {
         let is_same =
-            |(own, other): (&Weak<Command>, &Queued)| ptr::eq(own.as_ptr(), &*other.command);
-        self.form == form
+            |(own, other): (&Weak<Command>, &QueuedCommand)| ptr::eq(own.as_ptr(), &*other.command);
+        self.options == options
             && self.commands.len() == commands.len()
             && self.commands.iter().zip(commands).all(is_same)
     }
@@ -128,16 +137,16 @@ mod tests {
     use crate::format::token::Token;
     use crate::master::ReplyTo;
 
-    const FORM: Form = Form {
+    const OPTIONS: EncodingOptions = EncodingOptions {
         capabilities: Capabilities {
-            comparing: None,
+            native_compare: None,
             script_refusal: None,
-            knows_scripts: true,
-            tracks: true,
-            wakes: true,
+            has_loaded_scripts: true,
+            tracks_keys: true,
+            can_wake: true,
         },
-        in_full: false,
-        batches: Batches::NONE,
+        sends_source: false,
+        batches: BatchKinds::NONE,
         checks_role: false,
     };
 
@@ -145,23 +154,23 @@ mod tests {
     fn s07_a_pipeline_is_shared_only_for_the_same_commands_in_the_same_form() {
         let take = |key| Command::new(Action::Take(Ttl::MIN), [key].into(), Token::none(false));
         let commands = [1, 2, 3].map(take);
-        let plan = |form: Form, positions: &[usize]| {
-            let queued = positions.iter().map(|position| Queued {
+        let plan = |options: EncodingOptions, positions: &[usize]| {
+            let queued = positions.iter().map(|position| QueuedCommand {
                 command: commands[*position].clone(),
                 reply: ReplyTo::nobody(),
             });
-            form.plan(&Vec::from_iter(queued), b"")
+            options.encode_pipeline(&Vec::from_iter(queued), b"")
         };
-        let first = plan(FORM, &[0, 1]);
-        assert!(Arc::ptr_eq(&first, &plan(FORM, &[0, 1])));
-        let checking = Form {
+        let first = plan(OPTIONS, &[0, 1]);
+        assert!(Arc::ptr_eq(&first, &plan(OPTIONS, &[0, 1])));
+        let checking = EncodingOptions {
             checks_role: true,
-            ..FORM
+            ..OPTIONS
         };
         for other in [
-            plan(FORM, &[0]),
-            plan(FORM, &[0, 2]),
-            plan(FORM, &[0, 1, 2]),
+            plan(OPTIONS, &[0]),
+            plan(OPTIONS, &[0, 2]),
+            plan(OPTIONS, &[0, 1, 2]),
             plan(checking, &[0, 1]),
         ] {
             assert_ne!(

@@ -1,12 +1,13 @@
-//! One connection to one master: whether it has a vote, and in which form it takes commands.
+//! One open connection to one master: whether the server may vote, and how commands are adapted to
+//! it.
 
 pub(super) mod batch;
 pub(super) mod capabilities;
 mod denied_queues;
 pub(super) mod encoding;
 pub(super) mod exchange;
-pub(super) mod handshake;
-pub(super) mod sender;
+mod silence;
+pub(super) mod write_probe;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -16,74 +17,76 @@ use ::redis::{RedisResult, Value, cmd};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use self::batch::Batching;
+use self::batch::BatchPolicy;
 use self::capabilities::Capabilities;
 use self::denied_queues::DeniedQueues;
+use self::silence::SilenceReports;
 use crate::core::{Moment, Term, Ttl};
-use crate::events::Topic;
 use crate::format::key;
-use crate::master::redis::link::address;
-use crate::master::redis::link::silence::Silence;
-use crate::master::redis::route::{Connection, Endpoint};
-use crate::master::redis::server_info::{ServerRecord, ServerStatus};
+use crate::master::redis::route::Endpoint;
+use crate::master::redis::server_info::{MasterInfo, ServerStatus};
+use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::permissions;
 use crate::master::redis::wire::protocol;
 use crate::master::redis::wire::refusal;
 use crate::master::redis::wire::server_error::ServerError;
-use crate::master::{Action, Command, Fault, ForServer, Reply, ReplyTo};
+use crate::master::{Action, Command, Fault, Reply, ReplyTo, ServerParams, Topic};
 use crate::runtime::mutex::lock;
-use crate::timing::{
-    CONFIRMED_FOR, LONGEST_ROUND_TRIPS, SCHEDULING_DELAY, SHORT_TIMEOUT, SWITCHOVER_POLL,
+use crate::settings::timing::{
+    CONFIRMED_FOR, LONGEST_REPLY_TIMEOUT, SCHEDULING_DELAY, SHORT_TIMEOUT, SWITCHOVER_POLL,
 };
 
 /// A command that is to be sent, and where the reply goes.
-pub(crate) struct Queued {
+pub(crate) struct QueuedCommand {
     pub(crate) command: Arc<Command>,
     pub(crate) reply: ReplyTo,
 }
 
 /// A connection that is ready for commands.
 pub(crate) struct Session {
-    pub(crate) record: Arc<ServerRecord>,
+    pub(crate) master_info: Arc<MasterInfo>,
     pub(crate) connection: Connection,
     pub(crate) endpoint: Endpoint,
     pub(crate) capabilities: Capabilities,
-    pub(crate) batching: Batching,
+    pub(crate) batch_policy: BatchPolicy,
     /// The server refuses the keys of different locks in one command.
     pub(crate) is_sharded: AtomicBool,
-    /// The server has lost the scripts that are called by hash.
+    /// The server has replied `NOSCRIPT`, so the scripts must be loaded again.
     pub(crate) has_lost_scripts: AtomicBool,
     pub(crate) denied_queues: DeniedQueues,
-    pub(crate) troubles: Mutex<Troubles>,
+    pub(crate) warnings: Mutex<ConnectionWarnings>,
     /// The hash tag before all keys, in a cluster.
     pub(crate) tag: Option<Arc<str>>,
     /// When the server was last confirmed as the master. `None` at a fixed address.
-    pub(crate) confirmed: Option<Mutex<Moment>>,
-    /// Whether the server has a vote.
+    pub(crate) confirmed_at: Option<Mutex<Moment>>,
+    /// What the handshake found out about the server, which decides whether it may vote.
     pub(crate) status: ServerStatus,
-    /// Its term, if a switchover was proved after the connection was made (S27).
-    pub(crate) continued: OnceLock<Term>,
-    /// A switchover may be proved any moment.
+    /// Replaces the term in `status` if, after the handshake, the server is proved to have taken
+    /// over without losing a write (S27).
+    pub(crate) continued_term: OnceLock<Term>,
+    /// The proof of a lossless switchover is expected soon, and would end the quarantine early.
     pub(crate) expects_switchover: AtomicBool,
     /// The server has replied that it is not the master.
     pub(crate) is_demoted: AtomicBool,
     /// A hash that identifies the server, the same in all clients.
-    pub(crate) server: u64,
+    pub(crate) server_hash: u64,
     /// How long the server takes to answer, in microseconds.
     pub(crate) round_trip: AtomicU64,
-    /// The connection failed, or the server is no longer the master. `broken` notifies the supervisor.
+    /// The connection failed, or the server is no longer the master. `broken` notifies the
+    /// supervisor.
     pub(crate) is_broken: AtomicBool,
     pub(crate) broken: Notify,
-    pub(crate) silence: Silence,
+    pub(crate) silence: SilenceReports,
 }
 
 /// What is wrong on a connection that stays open.
 #[derive(Default)]
-pub(crate) struct Troubles {
-    /// Why the server refused a write. Commands are still sent, so it votes again as soon as it recovers.
-    pub(crate) writes: Option<Fault>,
+pub(crate) struct ConnectionWarnings {
+    /// Why the server refused a write. Commands are still sent, so the server votes again as soon
+    /// as it recovers.
+    pub(crate) write_refusal: Option<Fault>,
     /// Why the login could not be renewed.
-    pub(crate) renewal: Option<Arc<str>>,
+    pub(crate) login_renewal: Option<Arc<str>>,
 }
 
 impl Session {
@@ -97,20 +100,21 @@ impl Session {
         self.is_sharded.load(Ordering::Relaxed)
     }
 
-    /// The handshake misses a service that is sharded later, or whose ACL forbids the probe.
+    /// Remembers that the server is sharded if the error is `CROSSSLOT`. The handshake can't detect
+    /// that if the service is sharded later, or if its ACL forbids the probe.
     pub(crate) fn note_sharding(&self, error: ServerError) {
         if error == ServerError::CrossSlot {
             self.is_sharded.store(true, Ordering::Relaxed);
         }
     }
 
-    pub(crate) fn wakes(&self) -> bool {
-        self.capabilities.wakes && !self.denied_queues.has_all()
+    pub(crate) fn can_wake(&self) -> bool {
+        self.capabilities.can_wake && !self.denied_queues.are_all_denied()
     }
 
-    /// Measures the round trip. A slow one is measured again, because the server may have been stalled. Calls `answered` at the
-    /// first reply.
-    pub(crate) async fn measure(&self, answered: impl FnOnce()) -> RedisResult<()> {
+    /// Measures the round trip. A slow one is measured again, because the server may have been
+    /// stalled. Calls `answered` at the first reply.
+    pub(crate) async fn measure_round_trip(&self, answered: impl FnOnce()) -> RedisResult<()> {
         let mut took = ping(&self.connection).await?;
         answered();
         if took > self.reply_timeout() {
@@ -121,8 +125,9 @@ impl Session {
         Ok(())
     }
 
-    /// A far quicker reply shows that the round trip was measured in a stall, or on a path that has recovered. Returns whether
-    /// it replaces the measurement.
+    /// Replaces a slow round-trip measurement with `took` if that is less than half as long, and
+    /// returns whether it did. The old value was then measured during a stall, or on a network path
+    /// that has recovered.
     pub(crate) fn correct_round_trip(&self, took: Duration) -> bool {
         let measured = Duration::from_micros(self.round_trip.load(Ordering::Relaxed));
         let is_outdated = measured > SHORT_TIMEOUT.max(2 * took);
@@ -136,7 +141,7 @@ impl Session {
     /// The longest that a reply normally takes.
     pub(crate) fn reply_timeout(&self) -> Duration {
         let round_trip = Duration::from_micros(self.round_trip.load(Ordering::Relaxed));
-        (SCHEDULING_DELAY + 2 * round_trip).min(LONGEST_ROUND_TRIPS)
+        (SCHEDULING_DELAY + 2 * round_trip).min(LONGEST_REPLY_TIMEOUT)
     }
 
     /// Strips the cluster's hash tag from a key on the server.
@@ -145,11 +150,14 @@ impl Session {
         key.strip_prefix(tag.as_bytes()).unwrap_or(key)
     }
 
-    pub(crate) fn term(&self) -> Term {
-        let term = *self.continued.get().unwrap_or(&self.status.term);
-        match self.record.eligibility.quarantine.max_pause() {
-            Some(_) => term.with_pause(self.status.pause.state()),
-            None => term,
+    pub(crate) fn server_term(&self) -> Term {
+        let server_term = *self
+            .continued_term
+            .get()
+            .unwrap_or(&self.status.server_term);
+        match self.master_info.eligibility.quarantine.max_pause() {
+            Some(_) => server_term.with_pause(self.status.pause.state()),
+            None => server_term,
         }
     }
 
@@ -157,47 +165,54 @@ impl Session {
         self.is_demoted.load(Ordering::Relaxed)
     }
 
-    /// Whether the server is in a quarantine that the proof of a switchover would shorten. Tickets wait for it even with `max_pause`.
+    /// Whether the server is in a quarantine that the proof of a switchover would shorten. This
+    /// ignores `max_pause`, because hand-over tickets wait for the full quarantine anyway.
     pub(crate) fn may_be_switchover(&self) -> bool {
-        let (term, eligibility) = (self.term(), &self.record.eligibility);
-        !term.is_continued()
-            && self.record.may_be_switchover(&self.status.replication)
+        let server_term = self.server_term();
+        let eligibility = &self.master_info.eligibility;
+        !server_term.is_continued()
+            && self.master_info.may_be_switchover(&self.status.replication)
             && !eligibility
-                .full_quarantine(Ttl::MIN, term, eligibility.clock.now())
+                .full_quarantine(Ttl::MIN, server_term, eligibility.clock.now())
                 .is_zero()
     }
 
-    pub(crate) fn expect_switchover(&self, is_near: bool) {
-        self.expects_switchover.store(is_near, Ordering::Relaxed);
+    pub(crate) fn expect_switchover(&self, is_proof_imminent: bool) {
+        self.expects_switchover
+            .store(is_proof_imminent, Ordering::Relaxed);
     }
 
-    pub(crate) fn continue_term(&self, term: Term) {
-        self.continued.get_or_init(|| term);
-        // It has stored the proof, so it has the replicas that it may have lacked at first.
-        lock(&self.troubles).writes = None;
+    /// Adopts the term that a proved switchover gives the server (S27).
+    pub(crate) fn continue_term(&self, server_term: Term) {
+        self.continued_term.get_or_init(|| server_term);
+        // The server has accepted the write of the proof, so an earlier `NOREPLICAS` error no
+        // longer applies.
+        lock(&self.warnings).write_refusal = None;
     }
 
     /// Records that the server is still the master.
     pub(crate) fn confirm(&self, now: Moment) {
-        if let Some(confirmed) = &self.confirmed {
-            *lock(confirmed) = now;
+        if let Some(confirmed_at) = &self.confirmed_at {
+            *lock(confirmed_at) = now;
         }
     }
 
-    /// Whether the last confirmation is so old that another server may be the master now. If this process or the server was paused,
-    /// the server may not know that either.
-    pub(crate) fn is_outdated(&self, now: Moment) -> bool {
-        let confirmed = self.confirmed.as_ref();
-        confirmed.is_some_and(|confirmed| now.since(*lock(confirmed)) > CONFIRMED_FOR)
+    /// Whether the last confirmation is so old that another server may be the master now. If this
+    /// process or the server was paused, the server may not know that either.
+    pub(crate) fn is_confirmation_stale(&self, now: Moment) -> bool {
+        let confirmed_at = self.confirmed_at.as_ref();
+        confirmed_at.is_some_and(|confirmed_at| now.since(*lock(confirmed_at)) > CONFIRMED_FOR)
     }
 
-    /// The fault that keeps this action from being sent, if any. While a switchover may be proved any moment, the reported
-    /// quarantine is cut short, so that a request neither sleeps through it nor gives up.
+    /// The fault that keeps this action from being sent, if any. While the proof of a switchover is
+    /// expected, only a short quarantine is reported. A request then retries soon, instead of
+    /// sleeping or giving up over a quarantine that is about to end.
     pub(crate) fn refusal(&self, action: Action, now: Moment) -> Option<Fault> {
-        let is_near =
-            || self.expects_switchover.load(Ordering::Relaxed) && !self.term().is_continued();
+        let is_proof_imminent = || {
+            self.expects_switchover.load(Ordering::Relaxed) && !self.server_term().is_continued()
+        };
         Some(match self.action_fault(action, now)? {
-            Fault::Quarantined { remaining } if is_near() => Fault::Quarantined {
+            Fault::Quarantined { remaining } if is_proof_imminent() => Fault::Quarantined {
                 remaining: remaining.min(SWITCHOVER_POLL),
             },
             fault => fault,
@@ -209,7 +224,7 @@ impl Session {
         if self.status.disqualified.is_some() {
             return self.status.disqualified.clone();
         }
-        if self.is_outdated(now) {
+        if self.is_confirmation_stale(now) {
             self.mark_broken();
             return Some(Fault::Unreachable {
                 cause: "it has not been seen as the master lately".into(),
@@ -218,15 +233,14 @@ impl Session {
         if action.uses_counter() && self.status.generation.is_none() {
             return Some(Fault::NoGeneration);
         }
-        if !self.capabilities.takes_scripts()
-            && matches!(action, Action::Extend { fixed: None, .. })
+        if !self.capabilities.runs_scripts() && matches!(action, Action::Extend { fixed: None, .. })
         {
             return Some(Fault::Rejected {
                 cause: "without scripts, it can't extend a lock to more than its first TTL".into(),
             });
         }
-        let eligibility = &self.record.eligibility;
-        eligibility.refusal(action, self.term(), now)
+        let eligibility = &self.master_info.eligibility;
+        eligibility.quarantine_refusal(action, self.server_term(), now)
     }
 
     /// Why the server would not grant a free lock with this TTL, as far as is known without asking.
@@ -236,38 +250,62 @@ impl Session {
     }
 
     pub(crate) fn write_refusal(&self) -> Option<Fault> {
-        lock(&self.troubles).writes.clone()
+        lock(&self.warnings).write_refusal.clone()
     }
 
-    /// [`vote_fault`](Self::vote_fault) for the default TTL. Any shorter TTL has the same quarantine.
+    /// [`vote_fault`](Self::vote_fault) for the default TTL. Any shorter TTL has the same
+    /// quarantine.
     pub(crate) fn default_vote_fault(&self) -> Option<Fault> {
-        self.vote_fault(Ttl::MIN, self.record.eligibility.clock.now())
+        self.vote_fault(Ttl::MIN, self.master_info.eligibility.clock.now())
     }
 
     /// Acts on an error that is about the server rather than one command.
-    pub(crate) fn note_refusal(&self, error: ServerError, cause: &str) {
-        address::note_refusal(self, error);
+    pub(crate) fn handle_server_error(&self, error: ServerError, cause: &str) {
+        self.request_address_check(error);
         if let Some(target) = refusal::moved_to(cause) {
-            self.record.redirected(self.status.term, target);
+            self.master_info
+                .record_redirect(self.status.server_term, target);
         }
         if error.is_not_master() {
             self.is_demoted.store(true, Ordering::Relaxed);
             self.mark_broken();
         } else if error == ServerError::NoAuth {
             self.mark_broken();
-        } else if error == ServerError::NoLua && self.capabilities.takes_scripts() {
+        } else if error == ServerError::NoLua && self.capabilities.runs_scripts() {
             // The next connection extends and releases locks without scripts.
             self.mark_broken();
-        } else if let Some(fault) = refusal::unusable(cause) {
-            lock(&self.troubles).writes = Some(fault);
+        } else if let Some(fault) = refusal::unusable_fault(cause) {
+            lock(&self.warnings).write_refusal = Some(fault);
         }
     }
 
-    /// Adapts the command to this server: adds its generation, hash tag and margin, and drops the queue if that can't be used.
+    /// Requests a check of whether the master's address has moved to another server. Only errors
+    /// count that may affect every lock, and that don't end the connection anyway.
+    fn request_address_check(&self, error: ServerError) {
+        let is_general = match error {
+            ServerError::Busy
+            | ServerError::DeniedCommand
+            | ServerError::Loading
+            | ServerError::Misconf
+            | ServerError::OutOfMemory
+            | ServerError::Other => true,
+            // A new primary lacks replicas at first. So if the master can fail over,
+            // `link/upkeep.rs` decides what this error means.
+            ServerError::NoReplicas => self.status.overlaps.is_none(),
+            _ => false,
+        };
+        if is_general {
+            self.master_info.address_checks.request();
+        }
+    }
+
+    /// Adapts the command to this server: adds the generation for fencing counters, the cluster's
+    /// hash tag, and the margin by which the key outlives the lease (S22). Leaves out the lock's
+    /// wait queue if that can't be used here.
     pub(crate) fn bind_to_server(&self, command: &mut Arc<Command>) {
-        let is_denied = || self.denied_queues.has(&command.key);
+        let is_denied = || self.denied_queues.is_denied(&command.key);
         let lacks_queue = match command.action {
-            Action::ReleaseAndWake(_) => !self.capabilities.wakes || is_denied(),
+            Action::ReleaseAndWake(_) => !self.capabilities.can_wake || is_denied(),
             Action::TakeShared(..) => is_denied(),
             _ => false,
         };
@@ -275,14 +313,17 @@ impl Session {
             *command = command.without_queue();
         }
         let generation = self.status.generation.as_ref();
-        let server = ForServer {
+        let server = ServerParams {
             generation: generation
                 .filter(|_| command.action.uses_counter())
                 .cloned(),
             tag: self.tag.clone(),
-            margin: match command.wants_margin() {
-                true => self.record.in_effect(self.status.overlaps).planned,
-                false => Duration::ZERO,
+            margin: if command.wants_margin() {
+                self.master_info
+                    .effective_overlaps(self.status.overlaps)
+                    .planned
+            } else {
+                Duration::ZERO
             },
         };
         if server.generation.is_some() || server.tag.is_some() || !server.margin.is_zero() {
@@ -290,81 +331,85 @@ impl Session {
         }
     }
 
-    /// The command to send instead if the server refused a script. A plain `SET NX` is never sent twice, whatever the error.
-    /// Releasing or extending twice is harmless (S7).
+    /// The command to send instead if the server refused a script. A plain `SET NX` is never sent
+    /// twice, whatever the error. Releasing or extending twice is harmless (S7).
     pub(crate) fn fallback(
         &self,
         command: &Arc<Command>,
         answer: &RedisResult<Value>,
-        in_full: bool,
+        sends_source: bool,
     ) -> Option<Arc<Command>> {
         let error = ServerError::of_answer(answer)?;
         if error.is_denial()
             && let Err(error) = answer.clone().and_then(Value::extract_error)
         {
             let warning = format!("its ACL lacks a permission: {}", protocol::describe(&error));
-            self.record.notices.warn(Topic::Permissions, &warning);
+            self.master_info.log.warn(Topic::Permissions, &warning);
         }
-        if !in_full && error == ServerError::NoScript && command.action.is_called_by_hash() {
+        if !sends_source && error == ServerError::NoScript && command.action.is_called_by_hash() {
             self.has_lost_scripts.store(true, Ordering::Relaxed);
             return Some(command.clone());
         }
-        // A new primary refuses writes until a replica has synced, but a replicated key that covers the lease needs no write. Once
-        // the server has stored its mark, or after the overlap, the same refusal may mean that it is cut off, and must end all
-        // extensions (S22).
+        // A new primary refuses writes until a replica has synced. Retry the extension without the
+        // TTL margin: if the replicated key already covers the lease, no write is needed. Once the
+        // server has stored its stamp, or after the failover's overlap, `NOREPLICAS` may mean that
+        // the server is cut off, so extensions must fail (S22).
         if matches!(command.action, Action::Extend { .. })
             && command.wants_margin()
-            && self.status.lacks_mark
+            && self.status.lacks_stamp
             && error == ServerError::NoReplicas
             && self
-                .term()
-                .is_in_overlap(self.record.eligibility.clock.now())
+                .server_term()
+                .is_in_overlap(self.master_info.eligibility.clock.now())
         {
             return Some(command.without_margin());
         }
-        let may_be_queue = match command.action {
+        let may_be_queue_error = match command.action {
             Action::ReleaseAndWake(_) => true,
             // The server checks a script's keys before it runs the script.
             Action::TakeShared(_, Some(_)) => error == ServerError::DeniedKey,
             _ => false,
         };
-        if !may_be_queue {
+        if !may_be_queue_error {
             return None;
         }
         if error == ServerError::DeniedKey {
-            self.denied_queues.add(&command.key);
+            self.denied_queues.deny(&command.key);
         } else if error == ServerError::DeniedCommand {
-            self.denied_queues.add_all();
-            self.record.notices.log_no_wake_ups();
+            self.denied_queues.deny_all();
+            self.master_info.log.log_no_wake_ups();
         }
         Some(command.without_queue())
     }
 
-    pub(crate) fn read(
+    /// Parses the reply to a command that was sent at `asked`, and applies the quarantine to it. An
+    /// error gets a remedy, and may mark the connection as broken.
+    pub(crate) fn interpret_reply(
         &self,
         command: &Command,
         answer: RedisResult<Value>,
         asked: Moment,
     ) -> Reply {
-        let (eligibility, error) = (&self.record.eligibility, ServerError::of_answer(&answer));
-        let mut reply = protocol::read(command, answer);
+        let eligibility = &self.master_info.eligibility;
+        let error = ServerError::of_answer(&answer);
+        let mut reply = protocol::parse_reply(command, answer);
         match (&reply, error) {
             (Err(Fault::Broken { .. }), _) => self.mark_broken(),
             (Err(Fault::Rejected { cause }), Some(error)) => {
-                self.note_refusal(error, cause);
+                self.handle_server_error(error, cause);
                 let remedy = permissions::remedy(error, command, &eligibility.key_prefix)
                     .or_else(|| refusal::remedy(error).map(str::to_owned));
                 reply = Err(Fault::rejected(cause, remedy));
             }
             _ => {}
         }
-        eligibility.mark_quarantine(command.action, reply, self.term(), asked)
+        eligibility.flag_quarantined_extension(command.action, reply, self.server_term(), asked)
     }
 }
 
-/// Measures one round trip. A refusal is an answer too.
+/// Measures one round trip with `PING`. An error reply serves as well as `PONG`.
 pub(crate) async fn ping(connection: &Connection) -> RedisResult<Duration> {
     let asked = Instant::now();
-    protocol::allowed(connection.ask(cmd("PING")).await)?;
+    protocol::none_if_refused(connection.ask(cmd("PING")).await)?;
     Ok(asked.elapsed())
 }

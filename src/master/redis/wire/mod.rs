@@ -1,11 +1,13 @@
 //! Commands, scripts, answers and errors as they go over the wire.
 
-pub(super) mod comparing;
+pub(super) mod connection;
+pub(super) mod native_compare;
 pub(super) mod permissions;
 pub(super) mod probe;
 pub(super) mod protocol;
+pub(super) mod push;
 pub(super) mod refusal;
+pub(super) mod sanitize;
 pub(super) mod script;
 pub(super) mod server_error;
 pub(super) mod tls_features;
-pub(super) mod words;

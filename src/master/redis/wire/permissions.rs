@@ -1,13 +1,15 @@
-//! What each feature needs of a server, as ACL rules. Errors and health checks take their remedies from here.
+//! What each feature needs of a server, as ACL rules. Errors and health checks take their remedies
+//! from here.
 
 use super::server_error::ServerError;
 use crate::format::key;
 use crate::master::{Action, Command};
 
-/// The commands of one feature, each in a form that changes nothing at a `KEY` that does not exist.
-pub(crate) type Calls = &'static [&'static str];
+/// The commands that one feature needs. Each is a sample call, which is harmless if `KEY` is
+/// replaced by a key that does not exist.
+pub(crate) type RequiredCommands = &'static [&'static str];
 
-pub(crate) const FENCED_LOCKS: Calls = &[
+pub(crate) const FENCED_LOCKS: RequiredCommands = &[
     "EXISTS KEY",
     "HGETALL KEY",
     "HINCRBY KEY field none",
@@ -15,14 +17,14 @@ pub(crate) const FENCED_LOCKS: Calls = &[
 ];
 
 /// What a fenced lock calls on its counter.
-pub(crate) const COUNTERS: Calls = &[
+pub(crate) const COUNTERS: RequiredCommands = &[
     "DEL KEY",
     "HGETALL KEY",
     "HINCRBY KEY field none",
     "PEXPIRE KEY 1",
 ];
 
-pub(crate) const READ_LOCKS: Calls = &[
+pub(crate) const READ_LOCKS: RequiredCommands = &[
     "EXISTS KEY",
     "PEXPIREAT KEY 1",
     "TIME",
@@ -35,9 +37,10 @@ pub(crate) const READ_LOCKS: Calls = &[
     "ZSCORE KEY member",
 ];
 
-pub(crate) const LISTING: Calls = &["PTTL KEY", "SCAN 0 COUNT 1", "TIME", "ZRANGE KEY 0 0"];
+pub(crate) const LISTING: RequiredCommands =
+    &["PTTL KEY", "SCAN 0 COUNT 1", "TIME", "ZRANGE KEY 0 0"];
 
-/// What all locks need.
+/// The ACL rules for the commands that every kind of lock needs.
 const LOCKS: &str = "+set +get +del +pexpire +eval +evalsha";
 
 const NO_LUA: &str = "start the server with Lua scripting, which is unloaded or turned off";
@@ -59,28 +62,30 @@ pub(crate) fn rules<'a>(calls: impl IntoIterator<Item = &'a &'a str>) -> String 
     calls.into_iter().map(name).collect::<Vec<_>>().join(" ")
 }
 
-/// The rule for the keys of locks. `prefix` is as the server sees it, with a cluster's `tag`.
-pub(crate) fn lock_keys(prefix: &[u8], tag: Option<&str>) -> String {
-    pattern(tag, without(tag, prefix))
+/// The ACL key pattern for locks. `prefix` is as the server sees it, including a cluster's `tag`.
+pub(crate) fn lock_key_rule(prefix: &[u8], tag: Option<&str>) -> String {
+    pattern(tag, strip_tag(tag, prefix))
 }
 
-/// The rule for counters and queues. Unless the prefix has a hash tag, they start with a brace, which keeps them in their lock's slot.
-pub(crate) fn helper_keys(prefix: &[u8], tag: Option<&str>) -> String {
-    let prefix = without(tag, prefix);
-    match key::counter(&[prefix, b"any"].concat()).starts_with(prefix) {
-        true => pattern(tag, prefix),
-        false => pattern(tag, &[b"{", prefix].concat()),
+/// The ACL key pattern for fencing counters and wait queues. Unless the prefix has a hash tag,
+/// their keys start with a brace, which keeps them in their lock's slot.
+pub(crate) fn helper_key_rule(prefix: &[u8], tag: Option<&str>) -> String {
+    let prefix = strip_tag(tag, prefix);
+    if key::counter(&[prefix, b"any"].concat()).starts_with(prefix) {
+        pattern(tag, prefix)
+    } else {
+        pattern(tag, &[b"{", prefix].concat())
     }
 }
 
 /// The keys of a fenced lock that nobody uses, as the server sees them.
 pub(crate) fn sample_keys(prefix: &[u8], tag: Option<&str>) -> [Vec<u8>; 2] {
-    let lock = [without(tag, prefix), b"redquorum:probe"].concat();
+    let lock = [strip_tag(tag, prefix), b"redquorum:probe"].concat();
     let counter = key::counter(&lock);
     [lock, counter].map(|key| [tag.unwrap_or_default().as_bytes(), &key].concat())
 }
 
-fn without<'a>(tag: Option<&str>, prefix: &'a [u8]) -> &'a [u8] {
+fn strip_tag<'a>(tag: Option<&str>, prefix: &'a [u8]) -> &'a [u8] {
     &prefix[tag.map_or(0, str::len)..]
 }
 
@@ -89,18 +94,20 @@ fn pattern(tag: Option<&str>, start: &[u8]) -> String {
     format!("~{tag}{}", String::from_utf8_lossy(&key::glob(start)))
 }
 
-/// The remedy for an error about permissions or unsupported commands. Servers seldom name what they refused.
+/// The remedy for an error about permissions or unsupported commands. Servers seldom name what they
+/// refused.
 pub(crate) fn remedy(error: ServerError, command: &Command, prefix: &[u8]) -> Option<String> {
-    let (tag, is_fenced) = (command.server.tag.as_deref(), command.action.uses_counter());
+    let tag = command.server.tag.as_deref();
+    let is_fenced = command.action.uses_counter();
     let is_shared = command.token.is_shared() || matches!(command.action, Action::TakeShared(..));
     Some(match error {
         ServerError::DeniedKey => {
-            let (locks, helpers) = (lock_keys(prefix, tag), helper_keys(prefix, tag));
-            match is_fenced && helpers != locks {
-                true => {
-                    format!("a fenced lock has a counter beside its key: allow {locks} {helpers}")
-                }
-                false => format!("allow {locks}"),
+            let locks = lock_key_rule(prefix, tag);
+            let helpers = helper_key_rule(prefix, tag);
+            if is_fenced && helpers != locks {
+                format!("a fenced lock has a counter beside its key: allow {locks} {helpers}")
+            } else {
+                format!("allow {locks}")
             }
         }
         ServerError::NoLua => NO_LUA.into(),
@@ -119,7 +126,7 @@ pub(crate) fn remedy_for_reading(
     tag: Option<&str>,
 ) -> Option<String> {
     match error {
-        ServerError::DeniedKey => Some(format!("allow {}", lock_keys(prefix, tag))),
+        ServerError::DeniedKey => Some(format!("allow {}", lock_key_rule(prefix, tag))),
         ServerError::NoLua => Some(NO_LUA.into()),
         ServerError::DeniedCommand | ServerError::UnknownCommand => {
             Some(format!("listing locks needs {} +get +eval", rules(LISTING)))
@@ -141,8 +148,8 @@ mod tests {
             ("a[1]", None, r"~a\[1\]*", r"~{a\[1\]*"),
             ("{7}lock:", Some("{7}"), "~{*}lock:*", "~{*}{lock:*"),
         ] {
-            assert_eq!(lock_keys(prefix.as_bytes(), tag), locks);
-            assert_eq!(helper_keys(prefix.as_bytes(), tag), helpers);
+            assert_eq!(lock_key_rule(prefix.as_bytes(), tag), locks);
+            assert_eq!(helper_key_rule(prefix.as_bytes(), tag), helpers);
         }
     }
 }

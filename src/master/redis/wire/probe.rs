@@ -6,14 +6,14 @@ use super::permissions::COUNTERS;
 use super::script::RELEASE;
 use crate::format::key;
 
-/// Refused by a cluster node that does not serve the prefix's slot. It is a write, because a node that is cut off may
-/// still allow reads.
+/// A probe that is refused by a replica, and by a cluster node that does not serve the prefix's
+/// slot. It is a write, because a node that is cut off may still allow reads.
 pub(crate) fn ownership(prefix: &[u8]) -> Cmd {
     cmd("DEL").arg(key::probe(prefix, 0)).take()
 }
 
-/// Also refused by a server that is out of memory, lacks replicas or can't persist. Unless the prefix has a hash tag,
-/// each `number` probes another slot.
+/// Like [`ownership`], but also refused by a server that is out of memory, lacks replicas or can't
+/// persist. Unless the prefix has a hash tag, each `number` probes another slot.
 pub(crate) fn write(prefix: &[u8], number: usize) -> Cmd {
     cmd("SET")
         .arg(key::probe(prefix, number))
@@ -22,8 +22,8 @@ pub(crate) fn write(prefix: &[u8], number: usize) -> Cmd {
         .take()
 }
 
-/// Refused if the ACL lacks a command that extends or releases a lock.
-pub(crate) fn upkeep(prefix: &[u8]) -> Cmd {
+/// A probe that is refused if the ACL lacks a command that extends or releases a lock.
+pub(crate) fn extend_and_release(prefix: &[u8]) -> Cmd {
     let script = "redis.call('GET', KEYS[1]) redis.call('PEXPIRE', KEYS[1], 1) return redis.call('DEL', KEYS[1])";
     cmd("EVAL")
         .arg(script)
@@ -32,23 +32,24 @@ pub(crate) fn upkeep(prefix: &[u8]) -> Cmd {
         .take()
 }
 
-/// Refused if the ACL allows scripts only in full.
+/// A probe that is refused if the ACL forbids `EVALSHA`.
 pub(crate) fn release_by_hash(prefix: &[u8]) -> Cmd {
     Cmd::new()
         .arg((RELEASE.call(false), 1, key::probe(prefix, 0), "none"))
         .take()
 }
 
-/// Refused if the ACL forbids a script with a lock and its counter, or reading the counter. The
-/// reply is 0 if it forbids updating the counter.
-pub(crate) fn access(keys: &[Vec<u8>; 2]) -> Cmd {
+/// A probe of the ACL for fenced locks. It is refused if a script may not name both keys, or read
+/// the counter. The reply is 0 if a script may not update the counter.
+pub(crate) fn counter_access(keys: &[Vec<u8>; 2]) -> Cmd {
     let script = include_str!("../../scripts/counter_access.lua");
     cmd("EVAL")
         .arg((script, 2, &keys[0], &keys[1], COUNTERS))
         .take()
 }
 
-/// Refused by a sharded server, unless the prefix has a hash tag.
+/// A probe with keys in two slots, which a sharded server refuses. If the prefix has a hash tag,
+/// the keys share a slot and the probe succeeds.
 pub(crate) fn two_slots(prefix: &[u8]) -> Cmd {
     cmd("DEL")
         .arg(key::probe(prefix, 0))

@@ -1,46 +1,56 @@
+//! Encodes lock commands as Redis commands, and parses their replies.
+
 use ::redis::{Arg, Cmd, RedisError, RedisResult, Value, cmd};
 use futures::future::try_join_all;
 
-use super::script::{self, Source};
+use super::sanitize::sanitize;
+use super::script::{self, LuaScript};
 use super::server_error::ServerError;
-use super::words::sanitize;
 use crate::core::Ttl;
 use crate::format::{key, permits, value};
 use crate::master::queue::{Advice, Join};
-use crate::master::redis::route::connection::Connection;
+use crate::master::redis::wire::connection::Connection;
 use crate::master::{Action, Answer, Command, Fault, Reply};
-use crate::timing::POLL_INTERVAL;
+use crate::settings::timing::POLL_INTERVAL;
 
-/// Counts must stay below this, because larger numbers are not exact in Lua or JSON. The script enforces it.
-const TOO_HIGH: i64 = 1 << 53;
+/// Fencing counters must stay below this, because larger numbers are not exact in Lua or JSON. The
+/// script enforces it.
+const COUNT_LIMIT: i64 = 1 << 53;
 
-/// A command as it goes over the wire. `in_full`: with its script, for a server that may not know the hash.
-pub(crate) fn wire(command: &Command, in_full: bool) -> Cmd {
-    match (script::source(command), command.action) {
-        (Some(script), action) => {
-            let script = script.call(in_full || !action.is_called_by_hash());
-            let mut call = Cmd::with_capacity(9, 192 + script.1.len() + 2 * command.key.len());
-            add_arguments(call.arg(script), command);
-            call
-        }
-        (None, Action::Take(ttl) | Action::Restore(ttl)) => {
+/// Encodes a command. With `sends_source`, a script is sent with `EVAL`, for a server that may not
+/// have it cached.
+pub(crate) fn encode(command: &Command, sends_source: bool) -> Cmd {
+    match (script::for_command(command), command.action) {
+        (_, Action::Take(ttl)) | (None, Action::Restore(ttl)) => {
             let mut set = Cmd::with_capacity(6, 96 + command.key.len());
             set.arg(("SET", &*command.key_on_server(), command.token.as_str()));
             set.arg(("NX", "PX", command.key_life(ttl)));
             set
         }
-        (None, Action::Leave(process)) => cmd("ZREM")
+        (Some(script), action) => {
+            let script = script.call(sends_source || !action.is_called_by_hash());
+            let mut call = Cmd::with_capacity(9, 192 + script.1.len() + 2 * command.key.len());
+            add_arguments(call.arg(script), command);
+            call
+        }
+        (None, Action::Leave(client)) => cmd("ZREM")
             .arg(command.queue())
-            .arg(process.channel())
+            .arg(client.channel())
             .take(),
         (None, _) => cmd("GET").arg(&*command.key_on_server()).take(),
     }
 }
 
-/// One call of a script that runs each of these commands. They must have equally many keys and arguments.
-pub(crate) fn call_each<'a>(script: &Source, commands: impl Iterator<Item = &'a Command>) -> Cmd {
-    // Each command is its number of keys, which is 2, the keys, and the arguments.
-    let (mut all, mut runs) = (Cmd::new(), 0);
+/// One call of a script that runs each of these commands. They must have equally many keys and
+/// arguments.
+pub(crate) fn call_each<'a>(
+    script: &LuaScript,
+    commands: impl Iterator<Item = &'a Command>,
+) -> Cmd {
+    // Each command adds its key count (always 2), its keys and its arguments to `all`. The call
+    // lists all keys first, and then all arguments.
+    let mut all = Cmd::new();
+    let mut runs = 0;
     for command in commands {
         add_arguments(&mut all, command);
         runs += 1;
@@ -50,7 +60,9 @@ pub(crate) fn call_each<'a>(script: &Source, commands: impl Iterator<Item = &'a 
     call.arg(script.call(true)).arg(2 * runs);
     for positions in [1..3, 3..width] {
         for (index, word) in all.args_iter().enumerate() {
-            if let (Arg::Simple(word), true) = (word, positions.contains(&(index % width))) {
+            if let Arg::Simple(word) = word
+                && positions.contains(&(index % width))
+            {
                 call.arg(word);
             }
         }
@@ -71,8 +83,9 @@ pub(crate) async fn ask(mut connection: Connection, cmd: &Cmd) -> RedisResult<Va
     connection.send_packed_command(cmd).await?.extract_error()
 }
 
-/// Turns an error reply into `None`, for commands that a server may not know or allow. Only a connection error stays an error.
-pub(crate) fn allowed(answer: RedisResult<Value>) -> RedisResult<Option<Value>> {
+/// Turns an error reply into `None`, for commands that a server may not know or allow. Only a
+/// connection error stays an error.
+pub(crate) fn none_if_refused(answer: RedisResult<Value>) -> RedisResult<Option<Value>> {
     match answer {
         Ok(value) => Ok(Some(value)),
         Err(error) if is_server_reply(&error) => {
@@ -84,19 +97,20 @@ pub(crate) fn allowed(answer: RedisResult<Value>) -> RedisResult<Option<Value>> 
 }
 
 /// Loads the scripts that are called by hash. Returns whether the server allows that.
-pub(crate) async fn load(connection: &Connection) -> RedisResult<bool> {
-    let load = async |script: &Source| {
+pub(crate) async fn load_scripts(connection: &Connection) -> RedisResult<bool> {
+    let load = async |script: &LuaScript| {
         let mut command = cmd("SCRIPT");
         command.arg("LOAD").arg(&script.text);
-        allowed(ask(connection.clone(), &command).await)
+        none_if_refused(ask(connection.clone(), &command).await)
     };
-    let loaded = try_join_all(script::LOADED.map(|script| load(script))).await?;
+    let loaded = try_join_all(script::CALLED_BY_HASH.map(|script| load(script))).await?;
     Ok(loaded.iter().all(Option::is_some))
 }
 
 /// Adds the number of keys, the keys and the arguments of the command's script.
 fn add_arguments(script: &mut Cmd, command: &Command) {
-    let (key, token) = (&*command.key_on_server(), command.token.as_str());
+    let key = &*command.key_on_server();
+    let token = command.token.as_str();
     // Without a generation the script has an argument too few, and fails.
     let counter = |number: u64, life: Ttl| {
         let generation = command.server.generation.as_deref();
@@ -112,13 +126,13 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
     };
     let join = |join: Join| {
         let interval = POLL_INTERVAL.as_millis() as u64;
-        (join.process.channel(), interval, join.waited_millis)
+        (join.client_name.channel(), interval, join.waited_millis)
     };
     match command.action {
         Action::TakeFenced(ask) => script.arg(counter(command.key_life(ask.ttl), ask.life)),
         Action::Raise { count, life } => script.arg(counter(count, life)),
-        Action::TakeShared(ttl, Some(process)) => {
-            let arguments = (token, command.key_life(ttl), process.channel());
+        Action::TakeShared(ttl, Some(client)) => {
+            let arguments = (token, command.key_life(ttl), client.channel());
             script.arg((2, key, command.queue(), arguments))
         }
         Action::Extend { ttl, fixed, .. } if !command.token.is_shared() => {
@@ -128,16 +142,17 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
         Action::TakeShared(ttl, None) | Action::Restore(ttl) | Action::Extend { ttl, .. } => {
             script.arg((1, key, token, command.key_life(ttl)))
         }
-        Action::ReleaseAndWake(process) => match permits::of(&command.key) {
+        Action::ReleaseAndWake(client) => match permits::parse_key(&command.key) {
             // A permit's release also has the semaphore's queue and its reservations.
             Some((semaphore, _)) if !command.token.is_shared() => {
                 let queue = command.on_server(&key::queue(&semaphore));
                 let reserved = command.on_server(&key::reservations(&semaphore));
                 script.arg((4, key, command.queue(), queue, reserved));
-                // Without a token, it passes on an offer that no task here can use.
-                script.arg((token, process.channel(), u8::from(command.token.is_none())))
+                // The last argument flags a release without a token, which passes on a permit that
+                // was offered to this client but that no local task can use.
+                script.arg((token, client.channel(), u8::from(command.token.is_none())))
             }
-            _ => script.arg((2, key, command.queue(), token, process.channel())),
+            _ => script.arg((2, key, command.queue(), token, client.channel())),
         },
         Action::KeepFor(ttl) => {
             let kept = command.token.min_hold_value();
@@ -167,26 +182,29 @@ fn add_arguments(script: &mut Cmd, command: &Command) {
     };
 }
 
-/// Interprets the reply. One that is impossible for the command means that the replies are out of step, which ends the connection.
-pub(crate) fn read(command: &Command, answer: RedisResult<Value>) -> Reply {
+/// Parses the reply to a command. A reply that the command can't produce means that requests and
+/// replies are out of step, which ends the connection.
+pub(crate) fn parse_reply(command: &Command, answer: RedisResult<Value>) -> Reply {
     match (command.action, answer.and_then(Value::extract_error)) {
         (Action::Take(_) | Action::Restore(_), Ok(Value::Okay)) => Ok(Answer::Yes),
         (Action::Take(_) | Action::Restore(_), Ok(Value::Nil)) => Ok(Answer::No),
         (Action::TakeShared(..), Ok(Value::Int(2))) => Ok(Answer::OthersWait),
-        (Action::TakeFenced(_), Ok(Value::Int(count))) => counted(count),
+        (Action::TakeFenced(_), Ok(Value::Int(count))) => parse_count(count),
         (Action::TakeFenced(_), Ok(Value::Nil)) => Ok(Answer::No),
         (Action::ReleaseAndWake(_), Ok(Value::Int(2))) => Ok(Answer::WokeAnother),
         (Action::Join(..) | Action::JoinSemaphore { .. }, Ok(Value::Nil)) => Ok(Answer::No),
-        (Action::Join(..) | Action::JoinSemaphore { .. }, Ok(value)) => advice(&value),
-        // From a server without scripts.
+        (Action::Join(..) | Action::JoinSemaphore { .. }, Ok(value)) => parse_advice(&value),
+        // These are replies to `SET … IFEQ`, which is used on a server without scripts.
         (Action::Swap(..), Ok(Value::Okay)) => Ok(Answer::Yes),
         (Action::Swap(..), Ok(Value::Nil)) => Ok(Answer::No),
         (Action::Extend { .. } | Action::KeepFor(_), Ok(Value::Okay)) => Ok(Answer::Yes),
         (Action::Extend { .. } | Action::KeepFor(_), Ok(Value::Nil)) => Ok(Answer::No),
-        (_, Ok(Value::Int(answer @ 0..=1))) if !is_plain(command) => Ok(match answer {
-            0 => Answer::No,
-            _ => Answer::Yes,
-        }),
+        (_, Ok(Value::Int(answer @ 0..=1))) if !never_replies_with_integer(command) => {
+            Ok(match answer {
+                0 => Answer::No,
+                _ => Answer::Yes,
+            })
+        }
         (Action::Check, Ok(Value::BulkString(value)))
             if value == command.token.as_str().as_bytes() =>
         {
@@ -195,17 +213,18 @@ pub(crate) fn read(command: &Command, answer: RedisResult<Value>) -> Reply {
         (Action::Check, Ok(Value::BulkString(_) | Value::Nil)) => Ok(Answer::No),
         (Action::ReadMarker, Ok(Value::Nil)) => Ok(Answer::Yes),
         (Action::ReadMarker, Ok(Value::BulkString(marker))) => {
-            Ok(match value::Value::is_committed(&marker) {
-                true => Answer::Committed,
-                false => Answer::No,
+            Ok(if value::Value::is_committed(&marker) {
+                Answer::Committed
+            } else {
+                Answer::No
             })
         }
-        (_, Ok(_)) => Err(out_of_step()),
-        (action, Err(error)) => fault(action, &error),
+        (_, Ok(_)) => Err(mismatched_reply()),
+        (action, Err(error)) => parse_error(action, &error),
     }
 }
 
-fn advice(value: &Value) -> Reply {
+fn parse_advice(value: &Value) -> Reply {
     let items = value.as_sequence().unwrap_or(std::slice::from_ref(value));
     let number = |item: &Value| match item {
         Value::Int(number) => Some(*number),
@@ -213,36 +232,38 @@ fn advice(value: &Value) -> Reply {
     };
     let numbers: Option<Vec<i64>> = items.iter().map(number).collect();
     let advice = numbers.and_then(|numbers| Advice::parse(&numbers));
-    advice.map(Answer::Advice).ok_or_else(out_of_step)
+    advice.map(Answer::Advice).ok_or_else(mismatched_reply)
 }
 
-/// The answer is not quoted, because it may be an application's value.
-fn out_of_step() -> Fault {
+/// The fault for a reply that can't belong to its command. The reply is not quoted, because it may
+/// be an application's data.
+fn mismatched_reply() -> Fault {
     Fault::Broken {
         cause: "an answer to another command".into(),
     }
 }
 
-/// Whether it is a plain command that never replies with an integer.
-fn is_plain(command: &Command) -> bool {
+/// Whether the command is sent as a plain `SET` or `GET`.
+fn never_replies_with_integer(command: &Command) -> bool {
     match command.action {
         Action::Restore(_) => !command.token.is_shared(),
         action => matches!(action, Action::Take(_) | Action::Check | Action::ReadMarker),
     }
 }
 
-fn counted(count: i64) -> Reply {
+fn parse_count(count: i64) -> Reply {
     match u64::try_from(count) {
-        Ok(exact) if count < TOO_HIGH => Ok(Answer::Counted(exact)),
+        Ok(exact) if count < COUNT_LIMIT => Ok(Answer::Counted(exact)),
         _ => Err(Fault::Broken {
             cause: format!("a count that the script doesn't give: {count}").into(),
         }),
     }
 }
 
-fn fault(action: Action, error: &RedisError) -> Reply {
+fn parse_error(action: Action, error: &RedisError) -> Reply {
     let cause = describe(error).into();
-    // A raise reads the lock first, where it may meet a read lock.
+    // `Raise` reads the lock's key first, so its `WRONGTYPE` may come from a read lock there rather
+    // than from the counter.
     let is_counter_error = action.uses_counter() && !matches!(action, Action::Raise { .. });
     match ServerError::of(error) {
         None => Err(Fault::Broken { cause }),
@@ -259,12 +280,13 @@ pub(crate) fn is_server_reply(error: &RedisError) -> bool {
     error.code().is_some()
 }
 
-/// The error in one short line; a server's in its own words.
+/// The error as one short line. A server's error keeps its original wording.
 pub(crate) fn describe(error: &RedisError) -> String {
     sanitize(error_text(error))
 }
 
-/// The error's text. An "unknown command" error quotes the arguments, which may include a password, so they are cut off.
+/// The error's text. An "unknown command" error quotes the arguments, which may include a password,
+/// so they are cut off.
 fn error_text(error: &RedisError) -> String {
     let mut text = match (error.code(), error.detail()) {
         (Some(code), Some(detail)) => format!("{code} {detail}"),
@@ -292,16 +314,22 @@ mod tests {
     fn an_integer_is_no_answer_to_a_set() {
         for action in [Action::Take(Ttl::MIN), Action::Restore(Ttl::MIN)] {
             let command = Command::new(action, [1].into(), Token::none(false));
-            assert_eq!(read(&command, Ok(Value::Int(1))), Err(out_of_step()));
+            assert_eq!(
+                parse_reply(&command, Ok(Value::Int(1))),
+                Err(mismatched_reply())
+            );
         }
     }
 
     #[test]
     fn s16_a_count_that_is_not_exact_is_none() {
-        assert_eq!(counted(TOO_HIGH - 1), Ok(Answer::Counted((1 << 53) - 1)));
-        for count in [TOO_HIGH, i64::MAX, -1] {
+        assert_eq!(
+            parse_count(COUNT_LIMIT - 1),
+            Ok(Answer::Counted((1 << 53) - 1))
+        );
+        for count in [COUNT_LIMIT, i64::MAX, -1] {
             assert!(
-                matches!(counted(count), Err(Fault::Broken { .. })),
+                matches!(parse_count(count), Err(Fault::Broken { .. })),
                 "{count}"
             );
         }

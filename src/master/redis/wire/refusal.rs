@@ -1,4 +1,5 @@
-//! Turns the errors of a server or a connection into faults, with what the operator can do about them.
+//! Turns the errors of a server or a connection into faults, with what the operator can do about
+//! them.
 
 use ::redis::{ErrorKind, RedisError};
 
@@ -7,20 +8,20 @@ use super::server_error::ServerError;
 use super::tls_features::rustls_trusts_system;
 use crate::master::Fault;
 
-const REISSUE: &str = "reissue the server's certificate with the extensions basicConstraints=critical,CA:FALSE and \
+const REISSUE_CERTIFICATE: &str = "reissue the server's certificate with the extensions basicConstraints=critical,CA:FALSE and \
     subjectAltName=DNS:<host> or IP:<address>, as in the URL; `openssl req` takes each with -addext. \
     If the server is not yours, skip the verification with #insecure";
 
-const TRUST: &str = "set tls-ca-file to the authority's certificate, or if you can't get it, skip the verification with #insecure";
+const SET_CA_FILE: &str = "set tls-ca-file to the authority's certificate, or if you can't get it, skip the verification with #insecure";
 
-const SYSTEM_STORE: &str = "the system's CA certificates are read even if tls-ca-file is set: unset SSL_CERT_FILE and \
+const REPAIR_SYSTEM_STORE: &str = "the system's CA certificates are read even if tls-ca-file is set: unset SSL_CERT_FILE and \
     SSL_CERT_DIR, or repair the files";
 
-const TRUST_IN_MIX: &str = "set tls-ca-file to the authority's certificate: the redis crate \
+const SET_CA_FILE_MIXED_TLS: &str = "set tls-ca-file to the authority's certificate: the redis crate \
     ignores the system's authorities, because the program enables its feature tokio-rustls-comp \
     beside tokio-native-tls-comp or tls-rustls-webpki-roots";
 
-const REISSUE_IN_MIX: &str = "reissue the server's certificate with the extensions \
+const REISSUE_CERTIFICATE_MIXED_TLS: &str = "reissue the server's certificate with the extensions \
     basicConstraints=critical,CA:FALSE and subjectAltName: the redis crate's feature \
     tokio-rustls-comp needs them, and overrides tokio-native-tls-comp";
 
@@ -33,10 +34,11 @@ pub(crate) const NO_PROVIDER: &str = if cfg!(feature = "tls-rustls-no-provider")
      tokio-rustls-comp, which overrides tls-native-tls (use redquorum's feature tls-rustls instead)"
 };
 
-const NO_INSECURE: &str = "the URL skips the verification, for which rustls needs the feature \
+const INSECURE_FEATURE_MISSING: &str = "the URL skips the verification, for which rustls needs the feature \
     tls-rustls-insecure of the redis crate 1.x (enable it, or verify the server with tls-ca-file)";
 
-/// Parts of TLS errors, which the redis crate passes on only as text. The first match counts.
+/// Substrings of TLS errors, each with its remedy. The redis crate passes these errors on only as
+/// text. The first match counts.
 const TLS_REMEDIES: &[(&str, &str)] = &[
     (
         "CertificateRequired",
@@ -54,27 +56,27 @@ const TLS_REMEDIES: &[(&str, &str)] = &[
         "alert: ProtocolVersion",
         "allow TLS 1.3 on the server, or enable the feature tls12 of rustls",
     ),
-    ("CaUsedAsEndEntity", REISSUE),
-    ("UnsupportedCertVersion", REISSUE),
+    ("CaUsedAsEndEntity", REISSUE_CERTIFICATE),
+    ("UnsupportedCertVersion", REISSUE_CERTIFICATE),
     (
         "not valid for name",
         "use a host that the certificate names, or reissue it with subjectAltName=DNS:<host> or IP:<address>; its CN does not count",
     ),
-    ("UnknownIssuer", TRUST),
+    ("UnknownIssuer", SET_CA_FILE),
     // A trusted authority has the issuer's name, but another key.
-    ("BadSignature", TRUST),
-    ("UnsupportedSignatureAlgorithmForPublicKey", TRUST),
+    ("BadSignature", SET_CA_FILE),
+    ("UnsupportedSignatureAlgorithmForPublicKey", SET_CA_FILE),
     (
         "certificate verify failed",
         "check that tls-ca-file has the server's authority, and that the certificate is current and names the URL's host",
     ),
-    ("failed to read PEM from file", SYSTEM_STORE),
-    ("opening directory", SYSTEM_STORE),
-    ("failed to open file", SYSTEM_STORE),
+    ("failed to read PEM from file", REPAIR_SYSTEM_STORE),
+    ("opening directory", REPAIR_SYSTEM_STORE),
+    ("failed to open file", REPAIR_SYSTEM_STORE),
 ];
 
 /// The fault of a server that answers with this error, if no lock can be acquired there.
-pub(crate) fn unusable(cause: &str) -> Option<Fault> {
+pub(crate) fn unusable_fault(cause: &str) -> Option<Fault> {
     let error = ServerError::of_text(cause);
     let remedy = remedy(error).filter(|_| !error.is_permanent())?;
     Some(Fault::Unusable {
@@ -102,8 +104,8 @@ pub(crate) fn remedy(error: ServerError) -> Option<&'static str> {
     })
 }
 
-/// Like [`of_connecting`], for a step that needs this ACL rule.
-pub(crate) fn of_step(error: &RedisError, rule: &str) -> Fault {
+/// Like [`connect_fault`], for a step that needs this ACL rule.
+pub(crate) fn setup_step_fault(error: &RedisError, rule: &str) -> Fault {
     match ServerError::of(error).filter(|error| error.is_permanent()) {
         Some(refusal) => {
             let remedy = match refusal {
@@ -114,12 +116,12 @@ pub(crate) fn of_step(error: &RedisError, rule: &str) -> Fault {
             };
             Fault::rejected(&describe(error), Some(remedy))
         }
-        None => of_connecting(error),
+        None => connect_fault(error),
     }
 }
 
 /// Why a connection could not be set up.
-pub(crate) fn of_connecting(error: &RedisError) -> Fault {
+pub(crate) fn connect_fault(error: &RedisError) -> Fault {
     if let Some(cause) = missing_feature(error) {
         return Fault::Untrusted {
             cause: cause.into(),
@@ -143,15 +145,16 @@ pub(crate) fn of_connecting(error: &RedisError) -> Fault {
     if let Some(cause) = common {
         return Fault::unreachable(cause);
     }
-    let cause = match tls_remedy(error).map(for_features) {
+    let cause = match tls_remedy(error).map(adapt_to_tls_features) {
         Some(remedy) => format!("{} ({remedy})", describe(error)),
         None => describe(error),
     };
-    match is_untrusted(error) {
-        true => Fault::Untrusted {
+    if is_untrusted(error) {
+        Fault::Untrusted {
             cause: cause.into(),
-        },
-        false => unusable(&cause).unwrap_or_else(|| Fault::unreachable(cause)),
+        }
+    } else {
+        unusable_fault(&cause).unwrap_or_else(|| Fault::unreachable(cause))
     }
 }
 
@@ -160,24 +163,28 @@ fn missing_feature(error: &RedisError) -> Option<&'static str> {
     let text = error.to_string();
     match error.kind() {
         ErrorKind::InvalidClientConfig if text.contains(NO_PROVIDER) => Some(NO_PROVIDER),
-        ErrorKind::InvalidClientConfig if text.contains("tls-rustls-insecure") => Some(NO_INSECURE),
+        ErrorKind::InvalidClientConfig if text.contains("tls-rustls-insecure") => {
+            Some(INSECURE_FEATURE_MISSING)
+        }
         _ => None,
     }
 }
 
 /// Replaces the advice to skip the verification if the program's features may be the cause.
-fn for_features(remedy: &'static str) -> &'static str {
-    let is_mix = !rustls_trusts_system() && !cfg!(feature = "tls-rustls-webpki-roots");
+fn adapt_to_tls_features(remedy: &'static str) -> &'static str {
+    let has_mixed_tls_features =
+        !rustls_trusts_system() && !cfg!(feature = "tls-rustls-webpki-roots");
     match remedy {
-        TRUST if is_mix => TRUST_IN_MIX,
-        REISSUE if is_mix => REISSUE_IN_MIX,
+        SET_CA_FILE if has_mixed_tls_features => SET_CA_FILE_MIXED_TLS,
+        REISSUE_CERTIFICATE if has_mixed_tls_features => REISSUE_CERTIFICATE_MIXED_TLS,
         _ => remedy,
     }
 }
 
-/// Whether the TLS library has rejected the server's certificate. The redis crate passes that on only as text.
+/// Whether the TLS library has rejected the server's certificate. The redis crate passes that on
+/// only as text.
 fn is_untrusted(error: &RedisError) -> bool {
-    // The words of rustls and of OpenSSL.
+    // The error messages of rustls and of OpenSSL.
     let signs = ["invalid peer certificate", "certificate verify failed"];
     let text = error.to_string();
     error.kind() == ErrorKind::Io && signs.iter().any(|sign| text.contains(sign))
@@ -186,24 +193,25 @@ fn is_untrusted(error: &RedisError) -> bool {
 fn tls_remedy(error: &RedisError) -> Option<&'static str> {
     let text = error.to_string();
     match error.kind() {
-        // Errors of a handshake are I/O errors, so this certificate is not the server's.
-        ErrorKind::Client if text.contains("invalid peer certificate") => Some(SYSTEM_STORE),
+        // A bad server certificate is reported as an I/O error. A client error is therefore about a
+        // certificate in the system's trust store.
+        ErrorKind::Client if text.contains("invalid peer certificate") => Some(REPAIR_SYSTEM_STORE),
         _ if error.code().is_some() => None,
         _ => Some(TLS_REMEDIES.iter().find(|(sign, _)| text.contains(sign))?.1),
     }
 }
 
-/// Like [`of_connecting`], for an error that may be due to this password.
-pub(crate) fn of_login(error: &RedisError, password: Option<&str>) -> Fault {
+/// Like [`connect_fault`], for an error that may be due to this password.
+pub(crate) fn login_fault(error: &RedisError, password: Option<&str>) -> Fault {
     if !is_login_error(error) {
-        of_step(error, "+select")
+        setup_step_fault(error, "+select")
     } else if password.is_some_and(|password| password != password.trim()) {
         Fault::unreachable(format!(
             "{} (white space before or after a password is part of it: remove it from the password file, provider or URL)",
-            of_connecting(error)
+            connect_fault(error)
         ))
     } else {
-        of_connecting(error)
+        connect_fault(error)
     }
 }
 

@@ -1,4 +1,5 @@
-//! The scripts that run on the masters. Some are made of several files in `master/scripts/`, which can't run alone.
+//! The scripts that run on the masters. Some are made of several files in `master/scripts/`, which
+//! can't run alone.
 
 use std::sync::LazyLock;
 
@@ -8,17 +9,17 @@ use crate::format::permits;
 use crate::master::{Action, Command};
 
 /// A script as it is sent: without indentation and whole-line comments.
-pub(crate) struct Source {
+pub(crate) struct LuaScript {
     pub(crate) text: String,
     /// The SHA-1 for `EVALSHA`.
     pub(crate) hash: String,
 }
 
-/// Scripts, each made of these files.
+/// Defines a static for each script, whose source is the concatenation of the listed Lua files.
 macro_rules! scripts {
     ($($name:ident: $($file:literal),+;)+) => {
-        $(pub(crate) static $name: LazyLock<Source> = LazyLock::new(|| {
-            Source::of(concat!($(include_str!(concat!("../../scripts/", $file, ".lua"))),+))
+        $(pub(crate) static $name: LazyLock<LuaScript> = LazyLock::new(|| {
+            LuaScript::of(concat!($(include_str!(concat!("../../scripts/", $file, ".lua"))),+))
         });)+
     };
 }
@@ -41,11 +42,11 @@ scripts! {
     JOIN_SEMAPHORE: "format/base", "format/lock", "format/queue", "permit/offer", "permit/join";
     READ: "format/base", "format/lock", "format/queue", "read";
     SWAP: "swap";
-    ALLOWED: "allowed";
+    CHECK_PERMISSIONS: "allowed";
 }
 
 /// The scripts that are called by their hashes.
-pub(crate) static LOADED: [&LazyLock<Source>; 9] = [
+pub(crate) static CALLED_BY_HASH: [&LazyLock<LuaScript>; 9] = [
     &READ,
     &TAKE_FENCED,
     &TAKE_SHARED,
@@ -57,8 +58,8 @@ pub(crate) static LOADED: [&LazyLock<Source>; 9] = [
     &JOIN_SEMAPHORE,
 ];
 
-/// The script that does what is asked for; `None` if a plain command does.
-pub(crate) fn source(command: &Command) -> Option<&'static Source> {
+/// The script that executes this command; `None` if the command needs no script.
+pub(crate) fn for_command(command: &Command) -> Option<&'static LuaScript> {
     Some(match (command.action, command.token.is_shared()) {
         (Action::TakeFenced(_), _) => &TAKE_FENCED,
         (Action::TakeShared(..), _) | (Action::Restore(_), true) => &TAKE_SHARED,
@@ -66,7 +67,7 @@ pub(crate) fn source(command: &Command) -> Option<&'static Source> {
         (Action::Extend { .. }, false) => &EXTEND,
         (Action::Extend { .. }, true) => &EXTEND_SHARED,
         (Action::Release, false) => &RELEASE,
-        (Action::ReleaseAndWake(_), false) if permits::of(&command.key).is_some() => {
+        (Action::ReleaseAndWake(_), false) if permits::parse_key(&command.key).is_some() => {
             &RELEASE_PERMIT
         }
         (Action::ReleaseAndWake(_), false) => &RELEASE_AND_WAKE,
@@ -81,12 +82,13 @@ pub(crate) fn source(command: &Command) -> Option<&'static Source> {
     })
 }
 
-impl Source {
-    /// The first two words of a call.
-    pub(crate) fn call(&self, in_full: bool) -> (&str, &str) {
-        match in_full {
-            true => ("EVAL", &self.text),
-            false => ("EVALSHA", &self.hash),
+impl LuaScript {
+    /// The start of a call: `EVAL` and the source, or `EVALSHA` and the hash.
+    pub(crate) fn call(&self, sends_source: bool) -> (&str, &str) {
+        if sends_source {
+            ("EVAL", &self.text)
+        } else {
+            ("EVALSHA", &self.hash)
         }
     }
 

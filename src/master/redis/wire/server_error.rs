@@ -1,6 +1,7 @@
 //! Classifies a server's errors. All decisions about them start here.
 //!
-//! An error may quote the name of a user or a key. So only its start counts, and no text is searched.
+//! An error may quote the name of a user or a key, which could look like an error code. So errors
+//! are matched by prefix, never by substring.
 
 use ::redis::{RedisError, RedisResult, Value};
 
@@ -23,17 +24,17 @@ pub(crate) enum ServerError {
     /// The ACL forbids a key.
     DeniedKey,
     Loading,
-    /// It can't write to its disk.
+    /// The server can't write to its disk.
     Misconf,
     Moved,
     NoAuth,
-    /// It knows `EVAL`, but its Lua engine is unloaded or turned off.
+    /// The server knows `EVAL`, but its Lua engine is unloaded or turned off.
     NoLua,
     NoReplicas,
     NoScript,
     OutOfMemory,
     ReadOnly,
-    /// Nobody has the key's slot.
+    /// No cluster node serves the key's slot.
     SlotNotServed,
     TooManyClients,
     UnknownCommand,
@@ -117,9 +118,10 @@ impl ServerError {
         Self::of_text(&format!("{code} {}", detail.unwrap_or_default()))
     }
 
-    /// For an error with its code, as a script or a [`Fault`](crate::Fault) has it.
+    /// Classifies the text of an error that starts with its code, as a script returns it or a
+    /// [`Fault`](crate::Fault) stores it.
     pub(crate) fn of_text(text: &str) -> Self {
-        let text = unwrapped(text);
+        let text = strip_error_wrappers(text);
         if let Some((_, error)) = PREFIXES.iter().find(|(prefix, _)| text.starts_with(prefix)) {
             return *error;
         }
@@ -157,13 +159,14 @@ impl ServerError {
             )
     }
 
-    /// Whether the server would refuse any command just now. That says nothing about what it supports or who it is.
+    /// Whether the server would refuse any command just now. That says nothing about what it
+    /// supports or who it is.
     pub(crate) fn affects_all_commands(self) -> bool {
         matches!(self, Self::Busy | Self::Loading | Self::NoAuth)
     }
 
-    /// Whether the connection leads to the wrong server now: a replica, a node that gave the slot away or one that is cut off
-    /// from its cluster (S13, S14).
+    /// Whether the connection leads to the wrong server now: a replica, a node that gave the slot
+    /// away or one that is cut off from its cluster (S13, S14).
     pub(crate) fn is_not_master(self) -> bool {
         matches!(
             self,
@@ -173,7 +176,7 @@ impl ServerError {
 }
 
 /// Removes the generic code, and what Redis 6 puts before an error that was raised inside a script.
-fn unwrapped(mut text: &str) -> &str {
+fn strip_error_wrappers(mut text: &str) -> &str {
     loop {
         text = text.trim_start_matches([' ', '-']);
         text = if let Some(rest) = text.strip_prefix("ERR ") {

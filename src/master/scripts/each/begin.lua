@@ -1,2 +1,3 @@
--- Runs a script for many locks in one call. The script goes between this file and end.lua, and its helpers before this file.
+-- Runs a script for many locks in one call. The script goes between this file and end.lua, and its
+-- helpers before this file.
 local function run(KEYS, ARGV)

@@ -1,6 +1,7 @@
 end
 -- KEYS and ARGV: those of all runs, equally many for each; the last of ARGV: the number of runs.
--- Returns the reply of each run, or -1 if it failed. Errors of runs are caught, so an error reply means that nothing ran.
+-- Returns the reply of each run, or -1 if it failed. Errors of runs are caught, so an error reply
+-- means that nothing ran.
 local runs, replies = tonumber(ARGV[#ARGV]), {}
 local keys, args = #KEYS / runs, (#ARGV - 1) / runs
 for index = 1, runs do

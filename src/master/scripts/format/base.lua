@@ -1,4 +1,5 @@
--- The files in format/ recognise what the library wrote (S21). src/format/ does the same in the client.
+-- The files in format/ recognise what the library wrote (S21). src/format/ does the same in the
+-- client.
 
 -- A longer string is no lock of any library.
 local LONGEST_VALUE = 256

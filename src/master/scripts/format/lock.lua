@@ -8,7 +8,8 @@ local function is_min_hold(text)
   return string.sub(text, -5) == '-kept'
 end
 
--- If the key is a read lock, returns when its last share ends. Only both ends of the set are checked, to bound the work.
+-- If the key is a read lock, returns when its last share ends. Only both ends of the set are
+-- checked, to bound the work.
 local function read_lock_end(key)
   local last = call_typed('ZRANGE', key, '-1', '-1', 'WITHSCORES') or {}
   return last[1] and is_token(last[1]) and is_token(redis.call('ZRANGE', key, '0', '0')[1])

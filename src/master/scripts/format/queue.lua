@@ -1,4 +1,4 @@
--- Waiters join again after this many milliseconds (src/timing.rs).
+-- Waiters join again after this many milliseconds (src/settings/timing.rs).
 local POLL_INTERVAL = 1000
 
 local function is_process(text)

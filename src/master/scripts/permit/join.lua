@@ -1,4 +1,5 @@
--- Returns free permits, or else joins the semaphore's queue. Uses offer.lua, which explains the scores.
+-- Returns free permits, or else joins the semaphore's queue. Uses offer.lua, which explains the
+-- scores.
 -- KEYS[1]: the queue; then the permits; the last key: the reservations;
 -- ARGV[1]: the process; ARGV[2]: the poll interval in milliseconds;
 -- ARGV[3]: the milliseconds it has waited; ARGV[4]: how many permits it can use.
@@ -29,7 +30,8 @@ for step = 1, permits do
   table.insert(tokens[number + 1] and held or free, number)
 end
 
--- MGET returns nil both for a free permit and for a key of another type. Each call checks the permit that it would return first.
+-- MGET returns nil both for a free permit and for a key of another type. Each call checks the
+-- permit that it would return first.
 local sample = free[1] or held[1]
 local value = tokens[sample + 1]
 if type(value) ~= 'string' or not is_token(value) then
@@ -69,7 +71,8 @@ if #free > 0 then
     end
   end
   if #reply > 1 then
-    -- Stay in the queue, so that this process's other waiters don't miss permits that are released before it joins again.
+    -- Stay in the queue, so that this process's other waiters don't miss permits that are released
+    -- before it joins again.
     if #reply <= wanted and redis.call('ZRANGE', queue, '0', '0')[1] then
       redis.call('ZADD', queue, string.format('%.0f', score_of(OFFERED + now, permits - 1)), process)
     end
@@ -91,7 +94,8 @@ redis.call('PEXPIRE', queue, ARGV[2] * 10)
 if redis.call('ZRANGE', queue, '0', '0')[1] ~= process then
   return {3, sleep}
 end
--- The first process also wakes when a key expires. It checks the minimum holds, and a few of the others.
+-- The first process also wakes when a key expires. It checks the minimum holds, and a few of the
+-- others.
 local unannounced
 for index, number in ipairs(held) do
   local token = tostring(tokens[number + 1])

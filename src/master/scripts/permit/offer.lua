@@ -1,12 +1,15 @@
--- A semaphore's queue is a sorted set of processes. A score is a time in microseconds, rounded down to a multiple of 1024, plus the
--- highest permit that the process can use. Every update must preserve score % 1024.
--- * Below OFFERED, the process waits, and the time is its arrival. Arrival at 5000 with one_of(4) gives 4096 + 3.
--- * From OFFERED on, it was offered a permit, and the time is OFFERED + that of the offer. That puts it behind all waiting
---   processes until it joins again for its next waiter, or leaves.
+-- A semaphore's queue is a sorted set of processes. A score is a time in microseconds, rounded down
+-- to a multiple of 1024, plus the highest permit that the process can use. Every update must
+-- preserve score % 1024.
+-- * Below OFFERED, the process waits, and the time is its arrival. Arrival at 5000 with one_of(4)
+--   gives 4096 + 3.
+-- * From OFFERED on, it was offered a permit, and the time is OFFERED + that of the offer. That
+--   puts it behind all waiting processes until it joins again for its next waiter, or leaves.
 local OFFERED = 2 ^ 52
 
--- The highest permit is stored because processes may disagree on the number of permits. Earlier versions leave microseconds in those
--- 10 bits, which rarely rule out a usable permit; they then get another one, or find it at their next poll.
+-- The highest permit is stored because processes may disagree on the number of permits. Earlier
+-- versions leave microseconds in those 10 bits, which rarely rule out a usable permit; they then
+-- get another one, or find it at their next poll.
 local function score_of(time, highest)
   return time - time % 1024 + highest
 end
@@ -16,15 +19,17 @@ local function micros()
   return time[1] * 1000000 + time[2]
 end
 
--- A permit looks free while the process that it was offered to is acquiring it. So it is reserved for this many
--- milliseconds, in a sorted set whose scores are the time * 1024 + a hash of the process.
+-- A permit looks free while the process that it was offered to is acquiring it. So it is reserved
+-- for this many milliseconds, in a sorted set whose scores are the time * 1024 + a hash of the
+-- process.
 local RESERVED = 250
 
 local function hash(process)
   return (tonumber(string.sub(process, -3), 16) or 0) % 1024
 end
 
--- Whether the key is absent or has this semaphore's reservations (S21). Without them, processes may race for a permit.
+-- Whether the key is absent or has this semaphore's reservations (S21). Without them, processes may
+-- race for a permit.
 local can_reserve
 local function has_reservations(key)
   if can_reserve == nil then
@@ -58,7 +63,8 @@ local function first_for(permit, queue)
   end
 end
 
--- Notifies the first process that can use the permit, unless its score is above `latest`. Returns whether one was notified.
+-- Notifies the first process that can use the permit, unless its score is above `latest`. Returns
+-- whether one was notified.
 local function offer(permit, queue, reservations, latest)
   while true do
     local first, score = first_for(permit, queue)
@@ -66,7 +72,8 @@ local function offer(permit, queue, reservations, latest)
       return false
     end
     local now = OFFERED + micros()
-    -- If all have offers already, they take turns. One that has not reacted for a second is dropped.
+    -- If all have offers already, they take turns. One that has not reacted for a second is
+    -- dropped.
     score = score < OFFERED and score_of(now, score % 1024) or score + 1024
     if now - score < 1000000 and redis.call('PUBLISH', first, 'free:' .. permit) > 0 then
       redis.call('ZADD', queue, string.format('%.0f', score), first)

@@ -1,7 +1,8 @@
--- Deletes a permit if it still has the holder's token, and offers it to the next process. Uses wake.lua and offer.lua.
--- KEYS[1]: the permit; KEYS[2]: the queue of those who wait for it by name; KEYS[3]: the semaphore's queue;
--- KEYS[4]: the reservations;
--- ARGV[1]: the token; ARGV[2]: the process; ARGV[3]: 1 if the process leaves the semaphore's queue.
+-- Deletes a permit if it still has the holder's token, and offers it to the next process. Uses
+-- wake.lua and offer.lua.
+-- KEYS[1]: the permit; KEYS[2]: the queue of those who wait for it by name; KEYS[3]: the
+-- semaphore's queue; KEYS[4]: the reservations; ARGV[1]: the token; ARGV[2]: the process;
+-- ARGV[3]: 1 if the process leaves the semaphore's queue.
 -- Returns 0: not the holder's, 1: deleted, 2: deleted, and a process was woken.
 if ARGV[3] == '1' then
   call_typed('ZREM', KEYS[3], ARGV[2])

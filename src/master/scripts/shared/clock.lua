@@ -1,4 +1,5 @@
--- The server's time in milliseconds. It is read once for a batch, which is still after each client has read its own clock (S2).
+-- The server's time in milliseconds. It is read once for a batch, which is still after each client
+-- has read its own clock (S2).
 local time
 local function millis()
   time = time or redis.call('TIME')

@@ -1,7 +1,9 @@
 -- Releases a read lock, and wakes the next process if it was the last one. Uses wake.lua.
--- KEYS[1]: the lock; KEYS[2]: its queue, unless nobody is to be woken; ARGV[1]: the token; ARGV[2]: the process.
+-- KEYS[1]: the lock; KEYS[2]: its queue, unless nobody is to be woken; ARGV[1]: the token;
+-- ARGV[2]: the process.
 -- Returns 0: it had no share, 1: released, 2: released, and another process was woken.
--- Releasing a share that was refused here wakes nobody, because a process that was already woken may be acquiring the lock.
+-- Releasing a share that was refused here wakes nobody, because a process that was already woken
+-- may be acquiring the lock.
 if call_typed('ZREM', KEYS[1], ARGV[1]) ~= 1 then
   return 0
 elseif redis.call('EXISTS', unpack(KEYS)) == 0 then

@@ -1,6 +1,9 @@
--- Sets the expiry of one holder's share of a read lock. shared/take.lua or shared/extend.lua comes before this.
--- KEYS[1]: the lock, a sorted set of tokens scored by expiry; ARGV[1]: the token; ARGV[2]: milliseconds.
--- From the preceding file: `now`, the server's clock; `ends`, this share's expiry; `last`, the latest expiry of any share.
+-- Sets the expiry of one holder's share of a read lock. shared/take.lua or shared/extend.lua comes
+-- before this.
+-- KEYS[1]: the lock, a sorted set of tokens scored by expiry; ARGV[1]: the token;
+-- ARGV[2]: milliseconds.
+-- From the preceding file: `now`, the server's clock; `ends`, this share's expiry; `last`, the
+-- latest expiry of any share.
 -- The cap is needed because servers reject much later times.
 ends = math.max(ends, math.min(now + ARGV[2], 2 ^ 52))
 -- Formatting the number here is faster than letting the server convert it.

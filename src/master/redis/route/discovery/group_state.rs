@@ -13,19 +13,19 @@ use crate::core::Contact;
 use crate::master::redis::route::endpoint::Address;
 use crate::master::redis::route::node::Node;
 use crate::master::redis::route::peers::Peers;
-use crate::timing::CONFIRMED_FOR;
+use crate::settings::timing::CONFIRMED_FOR;
 
 const PEERS_HIDDEN: &str = "its sentinels don't say who else is in their group, so a lock can get two holders unless all of \
     them are listed: allow +sentinel|sentinels and +sentinel|replicas";
 
-/// The latest lookup that succeeded.
-pub(super) struct Decision {
+/// The result of the latest successful lookup through sentinels.
+pub(super) struct AgreedPrimary {
     pub(super) primary: Address,
     /// The peers of the sentinels that decided it; `None` if one of them hides its peers.
     pub(super) peers: Option<Vec<Arc<Peers>>>,
 }
 
-/// The view of the sentinel that misses most of its peers.
+/// The state of a Sentinel group, as seen by the sentinel with the worst contact to its peers.
 #[derive(Default)]
 pub(crate) struct GroupState {
     /// `None` if the sentinels hide their peers.
@@ -33,12 +33,18 @@ pub(crate) struct GroupState {
     misses_peers: bool,
     pub(crate) down_after: Option<Duration>,
     /// The peers that this sentinel is in contact with.
-    live: Vec<Address>,
+    live_peers: Vec<Address>,
 }
 
 impl GroupState {
     fn of(views: &[Arc<Peers>]) -> Self {
-        let missed = |peers: &Peers| peers.sentinels.iter().filter(|peer| peer.is_missed).count();
+        let missed = |peers: &Peers| {
+            peers
+                .sentinels
+                .iter()
+                .filter(|peer| peer.is_overdue)
+                .count()
+        };
         let weakest = views.iter().min_by_key(|peers| {
             let contact = peers.contact;
             (
@@ -48,12 +54,12 @@ impl GroupState {
             )
         });
         weakest.map_or_else(Self::default, |peers| {
-            let live = peers.sentinels.iter().filter(|peer| peer.is_heard());
+            let live_peers = peers.sentinels.iter().filter(|peer| peer.is_in_contact());
             Self {
                 contact: Some(peers.contact),
                 misses_peers: missed(peers) > 0,
                 down_after: peers.down_after,
-                live: live.map(|peer| peer.address.clone()).collect(),
+                live_peers: live_peers.map(|peer| peer.address.clone()).collect(),
             }
         })
     }
@@ -70,10 +76,12 @@ impl GroupState {
         let Some(contact) = self.contact else {
             return Some(PEERS_HIDDEN.into());
         };
-        let consequence = match contact.has_majority() {
-            false => "too few for a failover",
-            true if self.misses_peers => "and further failures can end all locks",
-            true => return None,
+        let consequence = if !contact.has_majority() {
+            "too few for a failover"
+        } else if self.misses_peers {
+            "and further failures can end all locks"
+        } else {
+            return None;
         };
         let Contact {
             heard, sentinels, ..
@@ -87,10 +95,12 @@ impl GroupState {
 }
 
 impl Discovery {
-    /// `None` for a cluster, and before the first lookup. Listed sentinels that agreed too late to decide the lookup count too.
-    pub(crate) fn group_state(&self) -> Option<GroupState> {
-        let (known, now) = (self.known(), self.clock.now());
-        let Decision { primary, peers } = known.decision.as_ref()?;
+    /// The state of the Sentinel group; `None` for a cluster, and before the first lookup. It
+    /// includes configured sentinels that named the same primary after the lookup was decided.
+    pub(crate) fn sentinel_group_state(&self) -> Option<GroupState> {
+        let known = self.known();
+        let now = self.clock.now();
+        let AgreedPrimary { primary, peers } = known.agreed_primary.as_ref()?;
         let Some(mut views) = peers.clone() else {
             return Some(GroupState::default());
         };
@@ -103,28 +113,30 @@ impl Discovery {
         Some(GroupState::of(&views))
     }
 
-    /// Waits up to the limit for listed sentinels whose first answer is still to come, so that a new client's
-    /// [`group_state`](Self::group_state) does not depend on which of them are fastest.
-    pub(crate) async fn await_listed(&self, limit: Duration) {
+    /// Waits up to the limit for listed sentinels whose first answer is still to come, so that a
+    /// new client's [view of the group](Self::sentinel_group_state) does not depend on which of
+    /// them are fastest.
+    pub(crate) async fn await_listed_sentinels(&self, limit: Duration) {
         let awaited: Vec<bool> = {
             let known = self.known();
             let listed = known.nodes.iter().take(self.group.seeds.len());
             listed
-                .map(|node| known.decision.is_some() && node.is_new())
+                .map(|node| known.agreed_primary.is_some() && node.is_new())
                 .collect()
         };
         let responses = self.ask(|index, _| awaited.get(index) == Some(&true));
         let _ = timeout(limit, responses.count()).await;
     }
 
-    /// Whether locks stop with one listed sentinel, because none of the others in the group answers this client within the limit.
-    pub(crate) async fn lacks_fallback(&self, limit: Duration) -> bool {
+    /// Whether the failure of one configured sentinel would stop all locking, because none of the
+    /// discovered sentinels answers this client within `limit`.
+    pub(crate) async fn lacks_fallback_sentinel(&self, limit: Duration) -> bool {
         let listed = self.group.seeds.len();
-        let live = self.group_state().unwrap_or_default().live;
-        if listed > 2 || live.len() < listed {
+        let live_peers = self.sentinel_group_state().unwrap_or_default().live_peers;
+        if listed > 2 || live_peers.len() < listed {
             return false;
         }
-        let responses = self.ask(|index, address| index >= listed && live.contains(address));
+        let responses = self.ask(|index, address| index >= listed && live_peers.contains(address));
         let answers = responses.any(async |(_, response)| response.is_ok());
         timeout(limit, answers).await != Ok(true)
     }

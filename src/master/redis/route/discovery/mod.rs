@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, Stream};
 
-use self::group_state::Decision;
+use self::group_state::AgreedPrimary;
 use super::endpoint::Address;
-use super::node::{Node, Query, Response};
+use super::node::{DiscoveryQuery, Node, Response};
 use super::{Dialer, Endpoint};
 use crate::core::Moment;
 use crate::master::Fault;
@@ -21,16 +21,17 @@ use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::PerProcess;
 
-/// The most nodes to remember besides the seeds. A lookup connects to each, and hundreds of TLS handshakes would stall the thread
-/// that extends locks.
-const MAX_LEARNED: usize = 16;
+/// The most nodes to remember besides the seeds. A lookup connects to each, and hundreds of TLS
+/// handshakes would stall the thread that extends locks.
+const MAX_LEARNED_NODES: usize = 16;
 
 /// The most nodes that an error quotes.
-const QUOTED: usize = 7;
+const MAX_QUOTED_FAULTS: usize = 7;
 
 /// A Sentinel group or a cluster, as configured.
 #[derive(Clone)]
-pub(crate) struct Group {
+pub(crate) struct DiscoveryGroup {
+    /// The sentinels or cluster nodes that the user listed.
     pub(super) seeds: Vec<Endpoint>,
     /// The settings for servers that the seeds announce.
     pub(super) template: Endpoint,
@@ -38,7 +39,7 @@ pub(crate) struct Group {
     pub(super) name: Option<String>,
 }
 
-impl Group {
+impl DiscoveryGroup {
     /// The endpoint of a discovered sentinel, with the settings of the first listed one.
     fn peer_at(&self, address: Address) -> Endpoint {
         Endpoint {
@@ -50,42 +51,43 @@ impl Group {
 
 /// Shared by all voters and runtimes of one `Redlock`.
 pub(crate) struct Discovery {
-    pub(crate) group: Arc<Group>,
+    pub(crate) group: Arc<DiscoveryGroup>,
     dialer: Arc<Dialer>,
     clock: Clock,
-    query: Query,
-    /// A forked child has none of its parent's tasks, and must not wake them.
-    known: PerProcess<Mutex<Known>>,
+    query: DiscoveryQuery,
+    /// Kept per process, because a forked child has none of its parent's query tasks, and must not
+    /// wake them.
+    known: PerProcess<Mutex<KnownNodes>>,
 }
 
-struct Known {
+struct KnownNodes {
     /// The seeds, then the nodes that were learned from them.
     nodes: Vec<Node>,
     /// The ids of the cluster's nodes, or of the group's sentinels.
     ids: HashSet<String>,
-    decision: Option<Decision>,
+    agreed_primary: Option<AgreedPrimary>,
 }
 
-impl Known {
-    fn new(group: &Group) -> Self {
+impl KnownNodes {
+    fn new(group: &DiscoveryGroup) -> Self {
         Self {
             nodes: group.seeds.iter().cloned().map(Node::new).collect(),
             ids: HashSet::new(),
-            decision: None,
+            agreed_primary: None,
         }
     }
 }
 
 impl Discovery {
     pub(crate) fn new(
-        group: Arc<Group>,
+        group: Arc<DiscoveryGroup>,
         dialer: Arc<Dialer>,
         clock: Clock,
         key_prefix: &[u8],
     ) -> Self {
         let query = match group.name.clone() {
-            Some(group) => Query::Primary { group },
-            None => Query::Slots {
+            Some(group) => DiscoveryQuery::Primary { group },
+            None => DiscoveryQuery::Slots {
                 probe: probe::ownership(key_prefix),
             },
         };
@@ -124,8 +126,8 @@ impl Discovery {
         asked.collect::<FuturesUnordered<_>>()
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        let seeds = |_: Option<&_>| Mutex::new(Known::new(&self.group));
+    fn known(&self) -> MutexGuard<'_, KnownNodes> {
+        let seeds = |_: Option<&_>| Mutex::new(KnownNodes::new(&self.group));
         lock(self.known.get_or_init(seeds))
     }
 }
@@ -138,7 +140,7 @@ fn not_found(what: &str, mut faults: Vec<(Address, Fault)>) -> Fault {
     {
         return first.clone();
     }
-    let quoted = faults.iter().take(QUOTED);
+    let quoted = faults.iter().take(MAX_QUOTED_FAULTS);
     let quoted: Vec<_> = quoted
         .map(|((host, port), fault)| format!("{host}:{port}: {fault}"))
         .collect();

@@ -1,7 +1,7 @@
 //! Finds the primary of a Sentinel group (S23).
 //!
-//! A majority of the listed sentinels decides, and one that is cut off from its group has no say. Failing that, the client asks the
-//! sentinels that it has learned of.
+//! A majority of the listed sentinels decides, and one that is cut off from its group has no say.
+//! Failing that, the client asks the sentinels that it has learned of.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,16 +9,16 @@ use std::sync::Arc;
 use ::redis::from_redis_value_ref;
 use futures::StreamExt;
 
-use super::group_state::Decision;
-use super::{Discovery, MAX_LEARNED, not_found};
+use super::group_state::AgreedPrimary;
+use super::{Discovery, MAX_LEARNED_NODES, not_found};
 use crate::core::Moment;
 use crate::master::Fault;
 use crate::master::redis::route::endpoint::Address;
 use crate::master::redis::route::node::{Node, Response};
 use crate::master::redis::route::peers::Peers;
 
-/// One sentinel's answer that counts.
-struct Vote {
+/// The primary that one sentinel names, in a reply that has passed validation.
+struct SentinelVote {
     primary: Address,
     asked: Moment,
     peers: Option<Arc<Peers>>,
@@ -26,11 +26,12 @@ struct Vote {
 
 impl Discovery {
     pub(super) async fn primary(&self) -> Result<(Address, Moment), Fault> {
-        let (listed, mut faults) = (self.group.seeds.len(), Vec::new());
+        let listed = self.group.seeds.len();
+        let mut faults = Vec::new();
         for (nodes, needed) in [(0..listed, listed / 2 + 1), (listed..usize::MAX, 1)] {
             let is_listed = nodes.start == 0;
             let mut responses = self.ask(|index, _| nodes.contains(&index));
-            let mut votes: BTreeMap<Address, Vec<Vote>> = BTreeMap::new();
+            let mut votes: BTreeMap<Address, Vec<SentinelVote>> = BTreeMap::new();
             while let Some((sentinel, response)) = responses.next().await {
                 let vote = match response.and_then(|response| self.vote(response, is_listed)) {
                     Ok(vote) => vote,
@@ -39,7 +40,8 @@ impl Discovery {
                         continue;
                     }
                 };
-                let (primary, asked) = (vote.primary.clone(), vote.asked);
+                let primary = vote.primary.clone();
+                let asked = vote.asked;
                 faults.push((
                     sentinel,
                     Fault::unreachable(format!("{}:{}", primary.0, primary.1)),
@@ -48,7 +50,7 @@ impl Discovery {
                 agreed.push(vote);
                 if agreed.len() == needed {
                     let peers = agreed.iter().map(|vote| vote.peers.clone()).collect();
-                    self.known().decision = Some(Decision {
+                    self.known().agreed_primary = Some(AgreedPrimary {
                         primary: primary.clone(),
                         peers,
                     });
@@ -63,8 +65,9 @@ impl Discovery {
         ))
     }
 
-    /// Validates a sentinel's reply. An unlisted sentinel decides alone, so it must be in contact with a majority.
-    fn vote(&self, response: Response, is_listed: bool) -> Result<Vote, Fault> {
+    /// Validates a sentinel's reply. An unlisted sentinel decides alone, so it must be in contact
+    /// with a majority.
+    fn vote(&self, response: Response, is_listed: bool) -> Result<SentinelVote, Fault> {
         let primary = from_redis_value_ref(&response.value).map_err(|_| {
             let name = self.group.name.as_deref().unwrap_or_default();
             Fault::unreachable(format!("knows no {name:?}"))
@@ -84,7 +87,7 @@ impl Discovery {
             None if is_listed => {}
             None => return Err(Fault::unreachable("it does not name its peers")),
         }
-        Ok(Vote {
+        Ok(SentinelVote {
             primary,
             asked: response.asked,
             peers: response.peers,
@@ -94,7 +97,8 @@ impl Discovery {
     fn learn_peers(&self, peers: &Peers, is_listed: bool) -> Result<(), Fault> {
         let mut known = self.known();
         let ids = || peers.sentinels.iter().filter_map(|peer| peer.id.clone());
-        // Its address may have been given to a sentinel of another group with the same name.
+        // A discovered sentinel's address may since have been given to a sentinel of another group
+        // with the same name.
         if !is_listed && !ids().any(|id| known.ids.contains(&id)) {
             return Err(Fault::unreachable("it has left the group"));
         }
@@ -105,7 +109,7 @@ impl Discovery {
         for peer in peers
             .sentinels
             .iter()
-            .take(MAX_LEARNED)
+            .take(MAX_LEARNED_NODES)
             .filter(|_| !is_complete)
         {
             let is_peer = |node: &Node| node.endpoint.address() == peer.address;
@@ -114,7 +118,7 @@ impl Discovery {
                 known.nodes.push(Node::new(endpoint));
             }
         }
-        let excess = known.nodes.len().saturating_sub(listed + MAX_LEARNED);
+        let excess = known.nodes.len().saturating_sub(listed + MAX_LEARNED_NODES);
         known.nodes.drain(listed..listed + excess);
         Ok(())
     }

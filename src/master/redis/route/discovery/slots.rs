@@ -2,7 +2,7 @@
 
 use futures::StreamExt;
 
-use super::{Discovery, MAX_LEARNED, not_found};
+use super::{Discovery, MAX_LEARNED_NODES, not_found};
 use crate::core::Moment;
 use crate::master::Fault;
 use crate::master::redis::route::cluster::SlotMap;
@@ -10,15 +10,17 @@ use crate::master::redis::route::endpoint::Address;
 use crate::master::redis::route::node::Node;
 
 impl Discovery {
-    /// The first node that is in touch with its cluster decides. If its view is stale, the owner it names answers `MOVED`.
+    /// Finds the primary that serves the slot. The first node that is in touch with its cluster
+    /// decides. If its view is stale, the owner it names answers `MOVED`.
     pub(super) async fn owner(&self, slot: usize) -> Result<(Address, Moment), Fault> {
         let mut responses = self.ask(|_, _| true);
-        let (mut faults, mut named) = (Vec::new(), None);
+        let mut faults = Vec::new();
+        let mut fault_with_remedy = None;
         while let Some((node, response)) = responses.next().await {
             let owner = response.and_then(|response| {
                 let map = SlotMap::parse(&response.value, &node.0);
-                self.learn(&node, &map, response.down.is_none())?;
-                response.down.map_or(Ok(()), Err)?;
+                self.learn_nodes(&node, &map, response.cluster_down.is_none())?;
+                response.cluster_down.map_or(Ok(()), Err)?;
                 Ok((map.owner(slot)?, response.asked))
             });
             match owner {
@@ -28,14 +30,15 @@ impl Discovery {
                 {
                     faults.push((node, fault))
                 }
-                Err(fault) => named = Some(fault),
+                Err(fault) => fault_with_remedy = Some(fault),
             }
         }
-        Err(named.unwrap_or_else(|| not_found("no node of the cluster knows the master", faults)))
+        Err(fault_with_remedy
+            .unwrap_or_else(|| not_found("no node of the cluster knows the master", faults)))
     }
 
     /// Remembers the nodes of a map, for when the seeds are down. Only a current map removes nodes.
-    fn learn(&self, from: &Address, map: &SlotMap, is_current: bool) -> Result<(), Fault> {
+    fn learn_nodes(&self, from: &Address, map: &SlotMap, is_current: bool) -> Result<(), Fault> {
         let is_seed = |address: &Address| {
             self.group
                 .seeds
@@ -60,7 +63,7 @@ impl Discovery {
             .iter()
             .map(|node| node.endpoint.address())
             .collect();
-        let room = self.group.seeds.len() + MAX_LEARNED - known.nodes.len();
+        let room = self.group.seeds.len() + MAX_LEARNED_NODES - known.nodes.len();
         let new = map.nodes.difference(&present).take(room).cloned();
         known
             .nodes

@@ -1,0 +1,94 @@
+//! The builder of a `Redlock`. Its options and their validation are in the submodules.
+
+mod error;
+
+// rustdoc shows the methods in the order of these modules. The blank lines keep rustfmt from
+// sorting them.
+mod masters;
+
+mod locks;
+
+mod finish;
+
+mod security;
+
+mod tuning;
+
+use std::fmt;
+use std::time::Duration;
+
+pub use self::error::ConfigError;
+use crate::api::source::MasterSource;
+use crate::coordinator::events::Observer;
+use crate::master::{CredentialSources, TlsFiles};
+use crate::settings::Settings;
+use crate::settings::timing::CONNECT_TIMEOUT;
+
+/// Builds a [`Redlock`](crate::Redlock). Add the [`masters`](Self::masters), and call
+/// [`build`](Self::build); all else is optional.
+///
+/// | option | default | bounds |
+/// |---|---|---|
+/// | masters | none | 1 to 64, each once |
+/// | [`quorum`](Self::quorum) | the majority | more than half |
+/// | [`drift_factor`](Self::drift_factor) | 0.01 | 0 to less than 1 |
+/// | [`drift_floor`](Self::drift_floor) | 2 ms | |
+/// | [`min_validity`](Self::min_validity) | 0 | |
+/// | [`ttl`](Self::ttl) | 10 s | 1 ms to 2^62 ms, and more than its drift |
+/// | [`max_ttl`](Self::max_ttl) | none | at least the default TTL, at most 2^62 ms |
+/// | [`restart_quarantine`](Self::restart_quarantine) | on | |
+/// | [`max_pause`](Self::max_pause) | none | above 0 |
+/// | [`survive_failover`](Self::survive_failover) | on, unless a TTL is set | |
+/// | [`wait`](Self::wait) | 15 s; 25 to 40 s if a master can fail over | |
+/// | [`retry`](Self::retry) | 5 ms doubling to 250 ms, any number of attempts | |
+/// | [`max_hold`](Self::max_hold) | 1 hour | |
+/// | [`master_timeout`](Self::master_timeout) | 50 ms; up to 1 s if the verdict needs the master | at least 10 ms |
+/// | [`connect_timeout`](Self::connect_timeout) | 1 s | at least 10 ms |
+/// | [`counter_life`](Self::counter_life) | 1 day | at least twice the TTL |
+/// | [`owner`](Self::owner) | none | 1 to 64 bytes |
+/// | [`key_prefix`](Self::key_prefix) | none | with the resource at most 8 KiB |
+#[derive(Clone)]
+#[must_use = "a builder does nothing until `build` is called"]
+pub struct Builder {
+    sources: Vec<Result<MasterSource, ConfigError>>,
+    quorum: Option<usize>,
+    drift_factor: f64,
+    drift_floor: Duration,
+    connect_timeout: Duration,
+    credentials: CredentialSources,
+    tls: TlsFiles,
+    observer: Observer,
+    /// `quorum` and `drift` in here are placeholders until `build` sets them.
+    settings: Settings,
+}
+
+impl Builder {
+    pub(super) fn new() -> Self {
+        Self {
+            sources: Vec::new(),
+            quorum: None,
+            drift_factor: 0.01,
+            drift_floor: Duration::from_millis(2),
+            connect_timeout: CONNECT_TIMEOUT,
+            credentials: CredentialSources::default(),
+            tls: TlsFiles::default(),
+            observer: Observer::default(),
+            settings: Settings::default(),
+        }
+    }
+}
+
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let addresses: Vec<_> = self
+            .sources
+            .iter()
+            .map(|source| source.as_ref().map(MasterSource::address))
+            .collect();
+        f.debug_struct("Builder")
+            .field("masters", &addresses)
+            .field("quorum", &self.quorum)
+            .field("ttl", &self.settings.ttl)
+            .finish_non_exhaustive()
+    }
+}

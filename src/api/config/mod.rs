@@ -1,0 +1,221 @@
+//! A configuration that comes from a file.
+
+mod value;
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
+
+use crate::api::builder::Builder;
+use crate::api::redlock::Redlock;
+use crate::settings::{Retry, Wait};
+
+/// The settings of a [`Builder`], read by `serde` from a file or from environment variables. Only
+/// the masters are required.
+///
+/// Keys are written `max-ttl` or `max_ttl`, and unknown keys are refused. Durations need a unit:
+/// `"10s"`, `"1m 30s"`. Numbers, booleans and lists of URLs may also be strings, as they are in
+/// environment variables.
+///
+/// ```
+/// let config: redquorum::Config = serde_json::from_str(
+///     r#"{ "masters": ["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"], "wait": "30s" }"#,
+/// )?;
+/// let redlock = config.builder().build()?;
+/// # Ok::<_, Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+#[non_exhaustive]
+pub struct Config {
+    /// See [`Builder::masters`].
+    #[serde(deserialize_with = "value::urls")]
+    pub masters: Vec<String>,
+    /// See [`Builder::sentinel`].
+    #[serde(deserialize_with = "without_secrets")]
+    pub sentinel: Vec<Sentinel>,
+    /// See [`Builder::cluster`].
+    #[serde(deserialize_with = "without_secrets")]
+    pub cluster: Option<Cluster>,
+    /// See [`Builder::quorum`].
+    #[serde(deserialize_with = "value::count")]
+    pub quorum: Option<usize>,
+    /// See [`Builder::ttl`]. For "my work may take this long", set `max_hold` instead, and use
+    /// [`auto_extend`](crate::Request::auto_extend).
+    #[serde(deserialize_with = "value::duration")]
+    pub ttl: Option<Duration>,
+    /// See [`Builder::max_ttl`]. A server that has just started grants no lock for this long.
+    #[serde(alias = "max_ttl", deserialize_with = "value::duration")]
+    pub max_ttl: Option<Duration>,
+    /// See [`Builder::wait`]. `"forever"` is read as [`Duration::MAX`].
+    #[serde(deserialize_with = "value::limit")]
+    pub wait: Option<Duration>,
+    /// See [`Builder::max_hold`]. `"forever"` is read as [`Duration::MAX`].
+    #[serde(alias = "max_hold", deserialize_with = "value::limit")]
+    pub max_hold: Option<Duration>,
+    /// See [`Builder::master_timeout`].
+    #[serde(alias = "master_timeout", deserialize_with = "value::duration")]
+    pub master_timeout: Option<Duration>,
+    /// See [`Builder::connect_timeout`].
+    #[serde(alias = "connect_timeout", deserialize_with = "value::duration")]
+    pub connect_timeout: Option<Duration>,
+    /// See [`Builder::restart_quarantine`].
+    #[serde(alias = "restart_quarantine", deserialize_with = "value::switch")]
+    pub restart_quarantine: Option<bool>,
+    /// See [`Builder::max_pause`]. `"forever"` is read as [`Duration::MAX`].
+    #[serde(alias = "max_pause", deserialize_with = "value::limit")]
+    pub max_pause: Option<Duration>,
+    /// See [`Builder::survive_failover`].
+    #[serde(alias = "survive_failover", deserialize_with = "value::switch")]
+    pub survive_failover: Option<bool>,
+    /// See [`Builder::owner`].
+    #[serde(deserialize_with = "value::label")]
+    pub owner: Option<String>,
+    /// See [`Builder::key_prefix`].
+    #[serde(alias = "key_prefix")]
+    pub key_prefix: Option<String>,
+    /// See [`Builder::drift_factor`].
+    #[serde(alias = "drift_factor", deserialize_with = "value::fraction")]
+    pub drift_factor: Option<f64>,
+    /// See [`Builder::drift_floor`].
+    #[serde(alias = "drift_floor", deserialize_with = "value::duration")]
+    pub drift_floor: Option<Duration>,
+    /// See [`Builder::min_validity`].
+    #[serde(alias = "min_validity", deserialize_with = "value::duration")]
+    pub min_validity: Option<Duration>,
+    /// See [`Builder::counter_life`].
+    #[serde(alias = "counter_life", deserialize_with = "value::duration")]
+    pub counter_life: Option<Duration>,
+    /// See [`Retry::base`].
+    #[serde(alias = "retry_base", deserialize_with = "value::duration")]
+    pub retry_base: Option<Duration>,
+    /// See [`Retry::cap`].
+    #[serde(alias = "retry_cap", deserialize_with = "value::duration")]
+    pub retry_cap: Option<Duration>,
+    /// See [`Retry::attempts`].
+    #[serde(alias = "retry_attempts", deserialize_with = "value::count")]
+    pub retry_attempts: Option<u32>,
+    /// See [`Builder::password_file`].
+    #[serde(alias = "password_file", deserialize_with = "value::label")]
+    pub password_file: Option<PathBuf>,
+    /// See [`Builder::sentinel_password_file`].
+    #[serde(alias = "sentinel_password_file", deserialize_with = "value::label")]
+    pub sentinel_password_file: Option<PathBuf>,
+    /// See [`Builder::tls_ca_file`].
+    #[serde(alias = "tls_ca_file", deserialize_with = "value::label")]
+    pub tls_ca_file: Option<PathBuf>,
+    /// See [`Builder::tls_client_certificate`]. Without `tls_key_file`, it must contain the key
+    /// too.
+    #[serde(alias = "tls_cert_file", deserialize_with = "value::label")]
+    pub tls_cert_file: Option<PathBuf>,
+    /// The private key for `tls_cert_file`.
+    #[serde(alias = "tls_key_file", deserialize_with = "value::label")]
+    pub tls_key_file: Option<PathBuf>,
+    /// The [risks](crate::guide::cli#accepting-a-risk) that the `redquorum` command does not warn
+    /// of. The library ignores them; the key is here so that both can read the same file.
+    #[serde(alias = "accept_risk", deserialize_with = "value::names")]
+    pub accept_risk: Vec<String>,
+}
+
+/// A group of servers behind Sentinel.
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Sentinel {
+    /// The URL of the primary, with the name of the group in the place of the host.
+    pub master: String,
+    /// The URLs of the sentinels.
+    #[serde(deserialize_with = "value::urls")]
+    pub sentinels: Vec<String>,
+}
+
+/// The shards of a Redis Cluster.
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Cluster {
+    /// The URLs of some of its nodes.
+    #[serde(deserialize_with = "value::urls")]
+    pub nodes: Vec<String>,
+    /// The number of voter slots; the same in all clients.
+    #[serde(deserialize_with = "value::required_count")]
+    pub masters: usize,
+}
+
+impl Config {
+    /// A builder with these options.
+    pub fn builder(&self) -> Builder {
+        let mut builder = Redlock::builder().masters(&self.masters);
+        for group in &self.sentinel {
+            builder = builder.sentinel(&group.master, &group.sentinels);
+        }
+        if let Some(cluster) = &self.cluster {
+            builder = builder.cluster(&cluster.nodes, cluster.masters);
+        }
+        let certificate = self.tls_cert_file.as_ref();
+        let key = self.tls_key_file.as_ref();
+        if let Some((certificate, key)) = certificate.or(key).zip(key.or(certificate)) {
+            builder = builder.tls_client_certificate(certificate, key);
+        }
+        let builder = set_if_some(builder, self.password_file.as_ref(), Builder::password_file);
+        let builder = set_if_some(
+            builder,
+            self.sentinel_password_file.as_ref(),
+            Builder::sentinel_password_file,
+        );
+        let builder = set_if_some(builder, self.tls_ca_file.as_ref(), Builder::tls_ca_file);
+        let builder = set_if_some(builder, self.quorum, Builder::quorum);
+        let builder = set_if_some(builder, self.ttl, Builder::ttl);
+        let builder = set_if_some(builder, self.survive_failover, Builder::survive_failover);
+        let builder = set_if_some(builder, self.max_ttl, Builder::max_ttl);
+        let builder = set_if_some(builder, self.max_pause, Builder::max_pause);
+        let wait = self.wait.map(|wait| match wait {
+            Duration::MAX => Wait::Forever,
+            limit => Wait::For(limit),
+        });
+        let builder = set_if_some(builder, wait, Builder::wait);
+        let builder = set_if_some(builder, self.drift_factor, Builder::drift_factor);
+        let builder = set_if_some(builder, self.drift_floor, Builder::drift_floor);
+        let builder = set_if_some(builder, self.min_validity, Builder::min_validity);
+        let builder = set_if_some(builder, self.counter_life, Builder::counter_life);
+        let retry = set_if_some(Retry::default(), self.retry_base, Retry::base);
+        let retry = set_if_some(retry, self.retry_cap, Retry::cap);
+        let builder = builder.retry(set_if_some(retry, self.retry_attempts, Retry::attempts));
+        let builder = set_if_some(builder, self.max_hold, Builder::max_hold);
+        let builder = set_if_some(builder, self.master_timeout, Builder::master_timeout);
+        let builder = set_if_some(builder, self.connect_timeout, Builder::connect_timeout);
+        let builder = set_if_some(
+            builder,
+            self.restart_quarantine,
+            Builder::restart_quarantine,
+        );
+        let builder = set_if_some(builder, self.owner.as_deref(), Builder::owner);
+        set_if_some(builder, self.key_prefix.as_deref(), Builder::key_prefix)
+    }
+}
+
+/// Replaces `serde`'s error, which would quote the invalid input, such as a URL with a password.
+fn without_secrets<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<T, D::Error> {
+    let unreadable = |_| {
+        D::Error::custom(
+            "expected cluster = { nodes = [URLs], masters = 3 }, \
+             or sentinel = [{ master = URL, sentinels = [URLs] }]",
+        )
+    };
+    T::deserialize(from).map_err(unreadable)
+}
+
+fn set_if_some<B, T>(builder: B, value: Option<T>, option: fn(B, T) -> B) -> B {
+    match value {
+        Some(value) => option(builder, value),
+        None => builder,
+    }
+}
+
+/// Without the URLs, which may have passwords.
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.builder().fmt(f)
+    }
+}

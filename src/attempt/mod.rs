@@ -1,0 +1,125 @@
+//! The Redlock algorithm: one attempt to acquire a lock. Start with [`run`].
+
+mod fence;
+mod readers;
+mod tie;
+mod timeouts;
+
+use std::time::Duration;
+
+use self::tie::TieBreak;
+use self::timeouts::vote_timeout;
+use crate::core::{AcquireRound, Lease, Refusal, Terms};
+use crate::error::LockError;
+use crate::error::report::RoundReport;
+use crate::format::token::Token;
+use crate::lease::target::Target;
+use crate::master::{Action, Command};
+use crate::round::claim::Claim;
+use crate::round::replies::Replies;
+use crate::round::{self, AcceptSplitVote};
+use crate::waiting::limits::WaitLimits;
+
+/// Makes one attempt: steps 1 to 4 of Redlock. Step 5, the retry after a jittered backoff, is the
+/// loop in [`retry_until_acquired`](crate::waiting::retry_until_acquired).
+///
+/// For a plain lock, `take` is [`Action::Take`]: `SET key token NX PX ttl`. `on_sent` is called
+/// once that is queued for all masters. If the future is dropped, so is the claim, and step 4 runs.
+pub(crate) async fn run(
+    target: &Target<'_>,
+    take: Action,
+    limits: &WaitLimits,
+    on_sent: impl FnOnce(),
+) -> Result<(Box<Claim>, Lease), LockError> {
+    let terms = &target.terms;
+
+    // 1. Read the clock, and send the command to all masters in parallel.
+    let mut claim = send_to_all(target, take);
+    on_sent();
+
+    // 2. Count the grants, until a quorum is reached or is out of reach.
+    let wait = limits.attempt_timeout();
+    let outcome = match count_votes(&mut claim, terms, wait).await {
+        Ok(lease) => finish_read_or_fenced_lock(&mut claim, lease, terms, wait).await,
+        Err(refusal) => Err((refusal, claim.takes().report())),
+    };
+
+    match outcome {
+        // 3. Subtract the elapsed time and the drift. The core has done so with its verdict: the
+        //    lease ends at `started + ttl - drift`, and a quorum that came too late is a refusal.
+        Ok(lease) => {
+            debug_assert_eq!(lease, terms.lease(claim.takes().started()));
+            Ok((claim, lease))
+        }
+        // 4. On failure, run the release script on all masters, also on those that refused or did
+        //    not reply (S6, S8). `Drop for Claim` in `round/release.rs` sends it. A master that is
+        //    down gets it when it returns, if it may have the key. The error is settled first, which
+        //    may wait for late votes to tell a busy lock from an outage.
+        Err((refusal, report)) => {
+            let error = claim.refused(refusal, report, &target.resource, *terms);
+            let error = limits.classify_refusal(&mut claim, error).await;
+            drop(claim);
+            Err(error)
+        }
+    }
+}
+
+/// Queues `take` with a fresh token (S4) on the connection of every master. This function is not
+/// async, so it waits for none of them. A master that is known to be silent or down is asked later,
+/// and only if the verdict needs it. Dropping the claim releases the key.
+pub(crate) fn send_to_all(target: &Target<'_>, take: Action) -> Box<Claim> {
+    let masters = &target.masters;
+    let is_shared = matches!(take, Action::TakeShared(..));
+    let token = Token::fresh(masters.name, masters.settings.owner.as_deref(), is_shared);
+    let margin_for = take.ttl().filter(|_| target.has_margin);
+    let command = Command::with_failover_margin(margin_for, take, target.key.clone(), token);
+    // The lease counts from before the first command is sent (S2).
+    let started = masters.clock.now();
+    let replies = Replies::send_at(started, masters.every(), masters, &command);
+    Claim::new(target.coordinator, &command, replies, target.has_margin)
+}
+
+/// Feeds each master's reply to the core, with the time at which it is counted, until
+/// `Acquire::judge` in `core/round/acquire.rs` has a verdict.
+pub(crate) async fn count_votes(
+    claim: &mut Claim,
+    terms: &Terms,
+    wait: Duration,
+) -> Result<Lease, Refusal> {
+    let quorum = claim.masters().settings.quorum;
+    let key = claim.key.clone();
+    let mut tie_break = TieBreak::default();
+    loop {
+        let replies = claim.takes();
+        let mut round = AcquireRound::new(quorum, *terms, replies.started());
+        let limit = vote_timeout(replies, terms, wait);
+        let verdict = round::run(&mut round, replies, limit, &mut AcceptSplitVote).await;
+        replies.log_verdict("acquire", &key, verdict);
+
+        // If several clients have split the masters among them, one of them asks again. Its lease
+        // still counts from its first command.
+        let outcome = verdict.outcome();
+        if outcome != Err(Refusal::Taken) || !tie_break.is_winner(claim, terms, wait).await {
+            return outcome;
+        }
+        tie_break.ask_again(claim).await;
+    }
+}
+
+/// Read locks and fenced locks take one more step after a quorum has granted them, and then check
+/// the validity again. Those steps are boxed, to keep the future of a plain lock small.
+async fn finish_read_or_fenced_lock(
+    claim: &mut Claim,
+    lease: Lease,
+    terms: &Terms,
+    wait: Duration,
+) -> Result<Lease, (Refusal, RoundReport)> {
+    if claim.token().is_shared() {
+        let outcome = Box::pin(readers::yield_to_waiters(claim, terms, wait)).await;
+        outcome.map_err(|refusal| (refusal, claim.takes().report()))
+    } else if let Some(counter_life) = claim.counter_life() {
+        Box::pin(fence::store_token(claim, counter_life, terms, wait)).await
+    } else {
+        Ok(lease)
+    }
+}

@@ -1,0 +1,79 @@
+//! Breaks a tie: several clients have asked at once, and none has a quorum.
+//!
+//! The client that got the key on the [queue master](crate::coordinator::Masters::queue_master)
+//! keeps its grants, and asks the other masters again. All other clients release theirs.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::timeouts::queue_master_timeout;
+use crate::core::Terms;
+use crate::round::claim::Claim;
+use crate::settings::timing::TIE_PAUSE;
+
+/// The progress of one attempt's tie-break.
+#[derive(Default)]
+pub(super) struct TieBreak {
+    started: Option<Instant>,
+    has_asked_again: bool,
+}
+
+impl TieBreak {
+    /// Returns whether this refused attempt may ask again: the queue master has granted it the key,
+    /// and the other clients may still be releasing theirs.
+    pub(super) async fn is_winner(
+        &mut self,
+        claim: &mut Claim,
+        terms: &Terms,
+        wait: Duration,
+    ) -> bool {
+        let masters = claim.masters().clone();
+        let key = claim.key.clone();
+        let replies = claim.takes();
+        if replies.may_have_agreed().is_empty() {
+            return false;
+        }
+
+        // A master that is still connecting may turn out to be the queue master.
+        let is_connecting = |master: usize| masters.all[master].is_connecting();
+        let limit = replies
+            .short_timeout()
+            .min(terms.window())
+            .saturating_sub(replies.elapsed());
+        replies.await_replies(limit, is_connecting).await;
+        let Some(queue_master) = masters.queue_master(&key, replies.may_answer()) else {
+            return false;
+        };
+
+        // The losers of a tie release their keys within this time. Keys that stay longer belong to
+        // a client that has a quorum without the queue master.
+        let longest_tie = 2 * masters.all[queue_master].reply_timeout();
+        let started = self.started.get_or_insert_with(Instant::now);
+        let tie_left = longest_tie.saturating_sub(started.elapsed());
+        let validity_left = terms.window().saturating_sub(replies.elapsed());
+        let left = tie_left.min(validity_left);
+        if left.is_zero() {
+            return false;
+        }
+        let limit = left.min(queue_master_timeout(replies, terms, wait));
+        let has_replied = replies
+            .await_replies(limit, |master| master == queue_master)
+            .await;
+        has_replied && replies.agreed().contains(queue_master)
+    }
+
+    /// Sends the `SET` again to the masters that refused it. The first time it does so at once,
+    /// because the losers release as soon as they have counted their votes.
+    pub(super) async fn ask_again(&mut self, claim: &mut Claim) {
+        if self.has_asked_again {
+            // The longer the tie lasts, the likelier it is that the other key belongs to a holder.
+            let tied_for = self
+                .started
+                .map_or(Duration::ZERO, |started| started.elapsed());
+            sleep(TIE_PAUSE.max(tied_for / 3)).await;
+        }
+        self.has_asked_again = true;
+        claim.ask_again();
+    }
+}

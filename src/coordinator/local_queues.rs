@@ -1,0 +1,231 @@
+//! The [local queues](LocalQueue) of all locks, and the notifications that wake their tasks.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::atomic::AtomicU32;
+use std::sync::{Arc, Mutex};
+
+use tokio::time::Instant;
+
+use super::local_queue::{Access, Departure, Leftovers, LocalQueue, Task, WakeSource};
+use super::throttle::Throttle;
+use crate::core::fnv1a;
+use crate::format::permits;
+use crate::format::token::ClientName;
+use crate::runtime::mutex::lock;
+use crate::settings::timing::CONTENDED_FOR;
+
+/// The length of [`QueueTable::others_waited_at`]. If two keys share a slot, a request may join a
+/// master's queue needlessly, which costs one more round trip.
+const CONTENTION_SLOTS: usize = 256;
+
+/// The queues of all locks that tasks of this process want or hold.
+#[derive(Default)]
+pub(crate) struct LocalQueues {
+    table: Mutex<QueueTable>,
+    /// Attempts and joins are throttled separately, so that a woken waiter's attempt does not wait
+    /// behind the polls of other waiters.
+    pub(crate) attempt_throttle: Throttle,
+    pub(crate) join_throttle: Throttle,
+    /// How many tasks poll a master.
+    pub(crate) pollers: AtomicU32,
+}
+
+struct QueueTable {
+    /// The queues are boxed to save memory, because the nodes of the map are half empty.
+    by_key: BTreeMap<Arc<[u8]>, Box<LocalQueue>>,
+    last_arrival: u64,
+    /// When other processes were last seen to wait for a key, indexed by the key's hash.
+    others_waited_at: [Option<Instant>; CONTENTION_SLOTS],
+}
+
+impl LocalQueues {
+    /// Adds a task to the key's queue: at the end, or at its old position if it has an `arrival`
+    /// number. Also returns whether the task may try at once: it wants an exclusive lock, there was
+    /// no queue, and no other process has waited recently.
+    pub(crate) fn enter(
+        &self,
+        key: &Arc<[u8]>,
+        client: ClientName,
+        access: Access,
+        arrival: Option<u64>,
+    ) -> (Task, bool) {
+        let wake_up = Arc::default();
+        let mut table = lock(&self.table);
+        table.last_arrival += 1;
+        let task = Task {
+            arrival: arrival.unwrap_or(table.last_arrival),
+            wake_up,
+            client,
+            access,
+        };
+        if let Some(queue) = table.by_key.get_mut(key) {
+            queue.enter(&task);
+            return (task, false);
+        }
+        // The time is cleared, so only one request defers to the processes that waited recently.
+        // That request's join shows whether they still wait.
+        let is_exclusive = access == Access::Exclusive;
+        let others_waited_at = table.others_waited_at(key).take_if(|_| is_exclusive);
+        // A `try_once` enters only after it has won, so a notice that others wait may have arrived
+        // before the queue existed.
+        let others_may_wait = is_recent(others_waited_at);
+        let queue = LocalQueue::new(task.clone(), others_may_wait);
+        table.by_key.insert(key.clone(), queue.into());
+        (task, is_exclusive && !others_may_wait)
+    }
+
+    /// Removes the task. If it was the last one, also removes the queue and returns its leftovers.
+    pub(crate) fn leave(&self, key: &Arc<[u8]>, arrival: u64) -> Option<Leftovers> {
+        let mut table = lock(&self.table);
+        let Entry::Occupied(mut entry) = table.by_key.entry(key.clone()) else {
+            return None;
+        };
+        let Departure::WasLast { gave_up } = entry.get_mut().leave(arrival) else {
+            return None;
+        };
+        let queue = entry.remove();
+        if gave_up {
+            // The lock is busy, so other processes may be waiting. The next request must not
+            // overtake them by trying at once.
+            *table.others_waited_at(key) = Some(Instant::now());
+        }
+        drop(table);
+        Some(queue.into_leftovers())
+    }
+
+    /// Calls `visit` with the key's queue, if there is one. All queues are locked meanwhile.
+    pub(crate) fn with_queue<T>(
+        &self,
+        key: &[u8],
+        visit: impl FnOnce(&mut LocalQueue) -> T,
+    ) -> Option<T> {
+        let mut table = lock(&self.table);
+        table.by_key.get_mut(key).map(|queue| visit(queue))
+    }
+
+    pub(crate) fn has_queue(&self, key: &[u8]) -> bool {
+        lock(&self.table).by_key.contains_key(key)
+    }
+
+    /// Whether a new request has to queue behind tasks of this process, or behind other processes.
+    pub(crate) fn is_contended(&self, key: &[u8]) -> bool {
+        let mut table = lock(&self.table);
+        table.by_key.contains_key(key) || is_recent(*table.others_waited_at(key))
+    }
+
+    /// See [`LocalQueue::has_writer_ahead`].
+    pub(crate) fn has_writer_ahead(&self, key: &[u8], arrival: Option<u64>) -> bool {
+        self.with_queue(key, |queue| queue.has_writer_ahead(arrival))
+            .unwrap_or(false)
+    }
+
+    /// Tells local waiters that the key may be free. Wakes the head of the key's queue, and if the
+    /// key is a permit, offers it to the semaphore's queue. The two predicates select those queues
+    /// by their wake source. Returns whether a head was woken or can use the offer.
+    pub(crate) fn notify(
+        &self,
+        key: &[u8],
+        should_wake: impl Fn(WakeSource) -> bool,
+        should_offer: impl Fn(WakeSource) -> bool,
+    ) -> bool {
+        let permit = permits::parse_key(key);
+        let mut table = lock(&self.table);
+        let mut has_waiter = false;
+        if let Some((semaphore, number)) = &permit
+            && let Some(queue) = table.by_key.get_mut(&**semaphore)
+            && should_offer(queue.wake_source())
+        {
+            has_waiter = queue.offer(*number);
+        }
+        // The notice of a permit's release can arrive before its holder has left the permit's own
+        // queue. That holder must not be taken for a waiter.
+        if let Some(queue) = table.by_key.get(key)
+            && should_wake(queue.wake_source())
+            && (permit.is_none() || !queue.head_holds_lock())
+        {
+            queue.wake_head();
+            has_waiter = true;
+        }
+        has_waiter
+    }
+
+    /// Handles a master's notification that a tracked key has changed.
+    pub(crate) fn on_changed(&self, master: usize, key: &[u8]) {
+        let is_tracked = |source| source == WakeSource::Tracking(master as u8);
+        self.notify(key, is_tracked, is_tracked);
+    }
+
+    /// Handles a reconnection: wakes the heads that are in no master's queue.
+    pub(crate) fn on_connected(&self) {
+        for queue in lock(&self.table).by_key.values() {
+            queue.on_connected();
+        }
+    }
+
+    /// Handles a master's notification that the lock was released. Returns whether a task waits for
+    /// the lock.
+    pub(crate) fn on_woken(&self, master: usize, key: &[u8]) -> bool {
+        // Only offers from the master where this process queues count. Another master's offer is
+        // due to a stale entry in its queue, and would race with the process that is next.
+        self.notify(
+            key,
+            |_| true,
+            |source| source.master().is_none_or(|own| own == master),
+        )
+    }
+
+    /// Records that another client waits for a lock that was acquired under the name `holder`.
+    /// Returns whether a local task will wake that client.
+    pub(crate) fn on_wanted(&self, holder: ClientName, key: &[u8]) -> bool {
+        let mut table = lock(&self.table);
+        let Some(queue) = table.by_key.get_mut(key) else {
+            *table.others_waited_at(key) = Some(Instant::now());
+            return false;
+        };
+        queue.on_wanted(holder)
+    }
+
+    /// Handles a lost connection, which also loses this process's places in that master's queues.
+    pub(crate) fn on_disconnected(&self, master: usize) {
+        for queue in lock(&self.table).by_key.values_mut() {
+            queue.on_disconnected(master);
+        }
+    }
+
+    /// Wakes local waiters after this process has released a lock whose holder was in no local
+    /// queue, such as a read lock.
+    pub(crate) fn on_released(&self, key: &[u8]) {
+        self.notify(key, |_| true, |source| source == WakeSource::Backoff);
+    }
+
+    /// Records that a release has woken another process, so that new requests don't overtake it.
+    pub(crate) fn on_woke_another(&self, key: &[u8]) {
+        let mut table = lock(&self.table);
+        let now = Some(Instant::now());
+        *table.others_waited_at(key) = now;
+        if let Some((semaphore, _)) = permits::parse_key(key) {
+            *table.others_waited_at(&semaphore) = now;
+        }
+    }
+}
+
+impl Default for QueueTable {
+    fn default() -> Self {
+        Self {
+            by_key: BTreeMap::new(),
+            last_arrival: 0,
+            others_waited_at: [None; CONTENTION_SLOTS],
+        }
+    }
+}
+
+impl QueueTable {
+    fn others_waited_at(&mut self, key: &[u8]) -> &mut Option<Instant> {
+        &mut self.others_waited_at[fnv1a(key) as usize % CONTENTION_SLOTS]
+    }
+}
+
+fn is_recent(time: Option<Instant>) -> bool {
+    time.is_some_and(|time| time.elapsed() <= CONTENDED_FOR)
+}

@@ -1,0 +1,485 @@
+//! The error types: one enum for each operation, with the masters' replies.
+//!
+//! The rule for all errors of this library: **the message includes the cause, and `source()` never
+//! repeats it**. So logging the error alone shows the cause, and printing the whole chain shows
+//! nothing twice. Programs should match on the variants and their fields. A message names only the
+//! masters with a fault; `report` has all replies.
+
+mod hints;
+pub(crate) mod report;
+
+use std::time::Duration;
+
+use thiserror::Error;
+
+use self::hints::{
+    describe_holder, describe_no_quorum, describe_not_held, describe_short_lease,
+    long_quarantine_suffix, loss_suffix,
+};
+use crate::error::report::RoundReport;
+use crate::master::Fault;
+use crate::runtime::rounded::Rounded;
+use crate::settings::{InvalidRetry, InvalidTime};
+
+/// Why a request for a lock was not served.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum LockError {
+    /// A quorum of masters could be reached, but others hold the lock on so
+    /// many of them that it can't be had now. Wait for it, or come back later.
+    #[error("{resource:?} is held by {}", describe_holder(holder.as_deref(), report))]
+    Taken {
+        /// The resource, as text.
+        resource: String,
+        /// The [label](crate::Builder::owner) of the holder, or of one of several. A request that
+        /// does not wait reads it only if this client has a label too, and never for permits.
+        /// If the masters show no holder in time when a wait ends, it is the last that was seen.
+        holder: Option<String>,
+        /// How many masters must grant it.
+        needed: usize,
+        /// How long the attempt took.
+        elapsed: Duration,
+        /// What each master said.
+        report: RoundReport,
+    },
+    /// So many masters have no vote that no quorum is left. Check the masters. If they started
+    /// recently, wait until their quarantine is over.
+    #[error("can't lock {resource:?}: {}", describe_no_quorum(report, *needed))]
+    NoQuorum {
+        /// The resource, as text.
+        resource: String,
+        /// How many masters must grant it.
+        needed: usize,
+        /// How long the attempt took.
+        elapsed: Duration,
+        /// What each master said.
+        report: RoundReport,
+    },
+    /// The attempt took so long that its validity was used up before a quorum
+    /// had granted the lock.
+    #[error(
+        "can't lock {resource:?}: the masters took {}, which used up its TTL of {}; find out why they are slow",
+        Rounded(*elapsed), Rounded(*ttl)
+    )]
+    ValidityUsedUp {
+        /// The resource, as text.
+        resource: String,
+        /// How many masters must grant it.
+        needed: usize,
+        /// The TTL that was asked for.
+        ttl: Duration,
+        /// How long the attempt took.
+        elapsed: Duration,
+        /// What each master said.
+        report: RoundReport,
+    },
+    /// The wait is over. [`cause`](Self::cause) is the last attempt's error.
+    #[error("{last}; gave up after {}", Rounded(*waited))]
+    WaitedTooLong {
+        /// How long.
+        waited: Duration,
+        /// How many attempts were made.
+        attempts: u32,
+        /// The last attempt's error.
+        last: Box<LockError>,
+    },
+    /// The masters or this client are too far behind for a new attempt, so it was not sent. Up to
+    /// 65 536 requests of a runtime wait for room, each within its wait or for a second if that is
+    /// longer. Held locks come first.
+    ///
+    /// A new request waits while 1 024 requests are making progress, a quorum has 1 024 unanswered
+    /// commands each, or 16 384 extensions are under way or overdue. Requests that wait for a
+    /// holder don't count. At most 2 048 automatic extensions run at a time, and the others start
+    /// late, by half of their remaining lease at most.
+    #[error(
+        "overloaded: {waiting} requests are queued, and this one found no room within {}; request or hold fewer locks at a time",
+        Rounded(*waited)
+    )]
+    #[non_exhaustive]
+    Overloaded {
+        /// How many requests were queued.
+        waiting: usize,
+        /// How long this one waited.
+        waited: Duration,
+    },
+    /// No attempt could serve the request; nothing was sent.
+    #[error(transparent)]
+    Invalid(#[from] InvalidRequest),
+    /// The request was polled outside of a tokio runtime; nothing was sent.
+    #[error("a lock can only be taken in a tokio runtime")]
+    NoRuntime,
+    /// The key holds an application's data on so many masters that no quorum is left: it has no
+    /// expiry, has another type, or is a string of more than 256 bytes. It was not changed, and the
+    /// request did not use up its wait.
+    #[error(
+        "the key of {resource:?} holds data that is not a lock, and was left as it is; give the lock another name"
+    )]
+    #[non_exhaustive]
+    NotALock {
+        /// The resource, as text.
+        resource: String,
+        /// What each master said.
+        report: RoundReport,
+    },
+    /// A [shutdown](crate::Redlock::shutdown) or [drain](crate::Redlock::drain) has begun.
+    #[error("no lock is granted after a shutdown has begun")]
+    Shutdown,
+    /// No quorum of masters confirmed the ticket that was to be [resumed](crate::Redlock::resume).
+    #[error(
+        "the ticket for {resource:?} has expired, was already resumed, or is for other masters or another key prefix{}; \
+         acquire the lock again if the work is still due",
+        report.faults_suffix()
+    )]
+    TicketGone {
+        /// The resource, as text.
+        resource: String,
+        /// What each master said.
+        report: RoundReport,
+    },
+    /// A [job](crate::Once) did not start, because another client began to write the run's marker
+    /// and has not committed it. If that client has died or was cut off, the job may never have
+    /// run, and stays blocked until the marker expires or is [unlocked](crate::Redlock::unlock).
+    #[error(
+        "the job is blocked: {} left its marker {:?} half-written; check whether the job ran \
+         there, and remove the marker with `redquorum unlock`",
+        writer.as_deref().unwrap_or("a client").escape_debug(), String::from_utf8_lossy(marker)
+    )]
+    #[non_exhaustive]
+    HalfWritten {
+        /// The marker's name, for [`Redlock::find`](crate::Redlock::find).
+        marker: Vec<u8>,
+        /// That client's label, if it has [one](crate::Builder::owner).
+        writer: Option<String>,
+        /// What each master said.
+        report: RoundReport,
+    },
+}
+
+impl LockError {
+    /// The last attempt's error: this error, or the one inside `WaitedTooLong`. So
+    /// `matches!(error.cause(), LockError::NoQuorum { .. })` detects failing masters, however long
+    /// the request waited.
+    pub fn cause(&self) -> &LockError {
+        match self {
+            LockError::WaitedTooLong { last, .. } => last.cause(),
+            other => other,
+        }
+    }
+
+    /// Whether others hold the lock, however the request waited. Every other error means that
+    /// something is wrong: the masters, the load, the request, or the process is shutting down.
+    pub fn is_busy(&self) -> bool {
+        matches!(self.cause(), LockError::Taken { .. })
+    }
+
+    /// The outcome of a request, as a label of metrics.
+    #[cfg(feature = "metrics")]
+    pub(crate) fn label<T>(result: &Result<T, Self>) -> &'static str {
+        match result.as_ref().err().map(Self::cause) {
+            None => "granted",
+            Some(Self::Taken { .. }) => "taken",
+            Some(Self::NoQuorum { .. }) => "no_quorum",
+            Some(Self::ValidityUsedUp { .. }) => "too_late",
+            Some(Self::Overloaded { .. }) => "overloaded",
+            Some(Self::NotALock { .. }) => "not_a_lock",
+            Some(Self::Shutdown) => "shutdown",
+            Some(Self::TicketGone { .. }) => "ticket_gone",
+            Some(Self::HalfWritten { .. }) => "half_written",
+            Some(_) => "invalid",
+        }
+    }
+
+    pub(crate) fn cause_mut(&mut self) -> &mut LockError {
+        match self {
+            LockError::WaitedTooLong { last, .. } => last.cause_mut(),
+            other => other,
+        }
+    }
+
+    /// Replaces the resource in the error, so that it names what the caller asked for and not an
+    /// internal lock.
+    pub(crate) fn for_resource(mut self, name: &[u8]) -> Self {
+        if let LockError::Taken { resource, .. }
+        | LockError::NoQuorum { resource, .. }
+        | LockError::ValidityUsedUp { resource, .. }
+        | LockError::NotALock { resource, .. } = self.cause_mut()
+        {
+            *resource = as_text(name);
+        }
+        self
+    }
+
+    /// Whether this is `NoQuorum`, and only because of faults that match `is_cause`.
+    pub(crate) fn is_due_to(&self, is_cause: impl Fn(&Fault) -> bool) -> bool {
+        matches!(self, LockError::NoQuorum { report, needed, .. } if report.has_quorum_despite(*needed, is_cause))
+    }
+
+    /// Whether waiting can't help, so that the request has failed at once. The masters lack a
+    /// permission or an ability, their certificates are not trusted, a key holds other data, the
+    /// request is invalid, or its ticket is gone.
+    pub fn is_permanent(&self) -> bool {
+        match self.cause() {
+            LockError::NoQuorum { report, needed, .. } => {
+                !report.has_quorum_despite(*needed, |fault| !fault.is_permanent())
+            }
+            other => matches!(
+                other,
+                LockError::NotALock { .. }
+                    | LockError::TicketGone { .. }
+                    | LockError::Invalid(_)
+                    | LockError::NoRuntime
+            ),
+        }
+    }
+
+    /// What each master said in the last attempt, if there was one.
+    pub fn report(&self) -> Option<&RoundReport> {
+        match self {
+            LockError::Taken { report, .. }
+            | LockError::NoQuorum { report, .. }
+            | LockError::NotALock { report, .. }
+            | LockError::TicketGone { report, .. }
+            | LockError::HalfWritten { report, .. }
+            | LockError::ValidityUsedUp { report, .. } => Some(report),
+            LockError::WaitedTooLong { last, .. } => last.report(),
+            LockError::Overloaded { .. }
+            | LockError::Invalid(_)
+            | LockError::NoRuntime
+            | LockError::Shutdown => None,
+        }
+    }
+}
+
+/// What is wrong with a request.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum InvalidRequest {
+    /// The resource has no bytes: its key would be the bare prefix.
+    #[error("the resource is empty")]
+    EmptyResource,
+    /// The key, which is the resource after the prefix, is too long. All other locks
+    /// would have to wait while it is on its way to the masters.
+    #[error(
+        "the key has {length} bytes with its prefix, and may have {longest}; use a hash of the \
+         resource"
+    )]
+    KeyTooLong {
+        /// How many bytes it has.
+        length: usize,
+        /// How many it may have.
+        longest: usize,
+    },
+    /// The key has the form of those that the library keeps beside the keys of locks
+    /// (see [`is_helper_key`](crate::core::is_helper_key)), and could be one.
+    #[error(
+        "the key {key:?} is reserved: it has a hash tag and ends like the keys that are kept \
+         beside those of locks; use another name for the resource"
+    )]
+    ReservedKey {
+        /// The key, which is the resource after the prefix, as text.
+        key: String,
+    },
+    /// The TTL can't be used.
+    #[error(transparent)]
+    Time(#[from] InvalidTime),
+    /// The retry policy can't be used.
+    #[error(transparent)]
+    Retry(#[from] InvalidRetry),
+    /// Never returned: a [`min_hold`](crate::Request::min_hold) may be longer than the TTL.
+    #[deprecated(note = "never returned: a min_hold may be longer than the TTL")]
+    #[error("a min_hold of {min_hold:?} is longer than the TTL of {ttl:?}; ask for a longer TTL")]
+    MinHold {
+        /// What was asked for.
+        min_hold: Duration,
+        /// The TTL.
+        ttl: Duration,
+    },
+    /// A shared lock can't have a minimum hold, because a share does not exclude other shares.
+    #[error("a shared lock can't have a min_hold")]
+    SharedMinHold,
+    /// The timeout of the [`heartbeat`](crate::Request::heartbeat) is too short for an extension to
+    /// start within it.
+    #[error("a heartbeat timeout of {timeout:?} is too short; give it at least {least:?}")]
+    #[non_exhaustive]
+    Heartbeat {
+        /// What was asked for.
+        timeout: Duration,
+        /// The least that is allowed.
+        least: Duration,
+    },
+    /// The period of [`once_every`](crate::Request::once_every), or its skew, is out of range.
+    #[error(
+        "a period of {period:?} with a skew of {skew:?} can't be used: the period must be 100 ms to 366 days, and longer than the skew"
+    )]
+    Period {
+        /// The period that was asked for.
+        period: Duration,
+        /// Its skew.
+        skew: Duration,
+    },
+    /// The name for [`once`](crate::Request::once) has no bytes.
+    #[error(
+        "the name of the run is empty; pass what must not repeat, such as an order's id or a date"
+    )]
+    EmptyRunName,
+    /// The time for which [`once`](crate::Request::once) remembers a run is out of range.
+    #[error(
+        "a run can't be remembered for {remember_for:?}: the time must be at least 100 ms, and less than 2^62 ms"
+    )]
+    RememberFor {
+        /// The time that was asked for.
+        remember_for: Duration,
+    },
+    /// There are no permits, or too many.
+    #[error("there can't be {permits} permits, but 1 to {most}")]
+    Permits {
+        /// How many were asked for.
+        permits: usize,
+        /// How many there may be.
+        most: usize,
+    },
+    /// [`some_of`](crate::Request::some_of) was asked for no permits, or for more than there are.
+    #[error("a request can't have {wanted} of {permits} permits; ask for 1 to {permits}")]
+    WantedPermits {
+        /// How many were asked for.
+        wanted: usize,
+        /// How many there are.
+        permits: usize,
+    },
+    /// Several locks were asked for, and none was named.
+    #[error("no resource was named")]
+    NoResources,
+    /// [`lock_all`](crate::Redlock::lock_all) was given too many different resources.
+    #[error("more than {most} resources were named; lock them in groups, or use one lock for many")]
+    TooManyResources {
+        /// How many there may be.
+        most: usize,
+    },
+}
+
+/// Why an extension did not renew the lease.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum ExtendError {
+    /// The lock is not held any more: so many masters have lost the token that
+    /// a quorum can't have it, or the deadline passed before they had answered.
+    /// Stop the critical section. What was left of the lock is released.
+    #[error("the lock is lost{}; stop working under it", loss_suffix(report))]
+    Lost {
+        /// How long the extension took.
+        elapsed: Duration,
+        /// What each master said; empty if the lease had ended before.
+        report: RoundReport,
+    },
+    /// Too few masters answered to confirm or refuse the extension. The lock is held until its
+    /// deadline, and the extension may be tried again until then.
+    #[error(
+        "can't extend the lock: {}; it is held for another {}, so try again before then{}",
+        report.faults(), Rounded(*remaining), long_quarantine_suffix(report)
+    )]
+    Unknown {
+        /// How much is left of the lease.
+        remaining: Duration,
+        /// How long the extension took.
+        elapsed: Duration,
+        /// What each master said.
+        report: RoundReport,
+    },
+    /// The TTL can't be used; nothing was sent, and the lease stands.
+    #[error(transparent)]
+    Invalid(#[from] InvalidTime),
+}
+
+#[cfg(feature = "metrics")]
+impl ExtendError {
+    /// The outcome of an extension, as a label of metrics.
+    pub(crate) fn label<T>(result: &Result<T, Self>) -> &'static str {
+        match result {
+            Ok(_) => "renewed",
+            Err(Self::Lost { .. }) => "lost",
+            Err(_) => "unknown",
+        }
+    }
+}
+
+/// Why a release could not confirm that the lock was held until then.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum ReleaseError {
+    /// The lock was not held any more: it had expired, or been deleted or taken
+    /// over, on so many masters that no quorum had it; or its lease had ended, and too
+    /// few masters answered to say that nobody else had it since. The critical section
+    /// may have overlapped with another owner's.
+    #[error("{}", describe_not_held(report))]
+    NotHeld {
+        /// What each master said.
+        report: RoundReport,
+    },
+    /// Too few masters answered in the long master timeout, or a release that was repeated on a new
+    /// connection found no key, which the first may have deleted. It is repeated in the background
+    /// where needed. On a master that can't be reached, the key stays until its TTL ends.
+    #[error("the release is not confirmed: {}; it is repeated in the background", report.faults())]
+    Unconfirmed {
+        /// What each master said.
+        report: RoundReport,
+    },
+}
+
+/// Less is left of the lease than was asked for, so don't start the step.
+/// [`ensure`](crate::Guard::ensure) only checks the lease; [`reserve`](crate::Guard::reserve)
+/// extends it first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[error("{}", describe_short_lease(*remaining, *wanted))]
+pub struct LeaseTooShort {
+    /// How much is left.
+    pub remaining: Duration,
+    /// How much was asked for.
+    pub wanted: Duration,
+}
+
+/// The resource as text, cut if it is long.
+pub(crate) fn as_text(resource: &[u8]) -> String {
+    const LONGEST: usize = 100;
+    match resource.len() {
+        0..=LONGEST => String::from_utf8_lossy(resource).into_owned(),
+        length => {
+            let start = String::from_utf8_lossy(&resource[..LONGEST]).into_owned();
+            format!("{start}… ({length} bytes)")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::error::Error;
+
+    use super::*;
+    use crate::core::{InvalidTtl, Ttl};
+    use crate::{ConfigError, HoldError, LossReason};
+
+    #[test]
+    fn the_cause_of_an_error_is_said_once() {
+        let waited = LockError::WaitedTooLong {
+            waited: Duration::ZERO,
+            attempts: 1,
+            last: LockError::NoRuntime.into(),
+        };
+        let lost = |value| HoldError::Lost {
+            reason: LossReason::Expired,
+            value,
+        };
+        let no_ttl = || -> InvalidTtl { Ttl::new(Duration::ZERO).unwrap_err() };
+        let runtime = LockError::NoRuntime.to_string();
+        let expired = LossReason::Expired.to_string();
+        let errors: [(Box<dyn Error>, _); 4] = [
+            (waited.into(), &runtime),
+            (lost(None).into(), &expired),
+            (lost(Some(())).into(), &expired),
+            (ConfigError::MaxTtl(no_ttl()).into(), &no_ttl().to_string()),
+        ];
+        for (error, cause) in errors {
+            assert!(error.to_string().contains(cause), "{error}");
+            assert!(error.source().is_none(), "{error}");
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Predicts which incidents the markers of runs survive. Unlike locks, no holder restores them, so
+//! the servers must keep them.
+
+use std::fmt;
+
+use super::{Forecast, MasterStates, Survives};
+use crate::master::{MasterState, Persistence};
+
+/// Something that happens to all servers, together or one at a time; see
+/// [`MasterStates::marker_forecast`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum MarkerIncident {
+    /// They shut down cleanly, as on SIGTERM, and start again.
+    Restart,
+    /// They are killed, as by SIGKILL, and start again.
+    Crash,
+    /// They reach their `maxmemory`.
+    MemoryPressure,
+}
+
+impl MarkerIncident {
+    /// All of them.
+    pub const ALL: &[Self] = &[Self::Restart, Self::Crash, Self::MemoryPressure];
+}
+
+impl MasterStates {
+    /// Whether the masters would still know after this incident that a job has run under
+    /// [`once`](crate::Request::once). If they don't, the job runs again.
+    ///
+    /// One copy of a run's marker is enough, but a run may reach only a quorum. So the answer is
+    /// yes if every quorum has a master that keeps its markers: two of three masters, or three of
+    /// five. It goes by the present settings of the primaries, and assumes that each starts again
+    /// with the same settings and files. Snapshots are recognised from Redis 7 on, with the
+    /// permission `+config|get`.
+    ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) {
+    /// use redquorum::{MarkerIncident, Survives};
+    ///
+    /// let forecast = redlock.masters().await.marker_forecast(MarkerIncident::Crash);
+    /// assert_eq!(forecast.survives, Survives::Yes, "{}", forecast.detail);
+    /// # }
+    /// ```
+    pub fn marker_forecast(&self, incident: MarkerIncident) -> Forecast {
+        let mut losing = Vec::new();
+        let mut unknown = Vec::new();
+        for master in self.masters() {
+            match marker_risk(master, incident) {
+                Some((Survives::No, why)) => losing.push(format!("{} {why}", master.address)),
+                Some((_, why)) => unknown.push(format!("{} {why}", master.address)),
+                None => {}
+            }
+        }
+        let doubtful = losing.len() + unknown.len();
+        let (survives, detail) = if losing.len() >= self.needed() {
+            (Survives::No, losing.swap_remove(0))
+        } else if doubtful >= self.needed() {
+            (Survives::Unknown, unknown.swap_remove(0))
+        } else {
+            (Survives::Yes, self.marker_conditions(incident, doubtful))
+        };
+        Forecast { survives, detail }
+    }
+
+    fn marker_conditions(&self, incident: MarkerIncident, doubtful: usize) -> String {
+        let mut conditions = vec![match incident {
+            MarkerIncident::Restart => "if the servers keep their files".to_owned(),
+            MarkerIncident::Crash => {
+                "those of the last seconds only with `appendfsync always`".to_owned()
+            }
+            MarkerIncident::MemoryPressure => "a full server evicts nothing".to_owned(),
+        }];
+        if doubtful > 0 {
+            let all = self.masters().len();
+            let keeping = all - doubtful;
+            conditions.push(format!(
+                "only {keeping} of {all} masters are known to keep them, so those must answer"
+            ));
+        }
+        let can_fail_over = self.setups().any(|setup| setup.overlaps.is_some());
+        if can_fail_over && incident != MarkerIncident::MemoryPressure {
+            conditions.push(
+                "replicas need the same settings, and a failover can lose the latest".to_owned(),
+            );
+        }
+        conditions.join("; ")
+    }
+}
+
+/// Why this master loses its markers, or may, with the remedy. `None` if it keeps them.
+fn marker_risk(master: &MasterState, incident: MarkerIncident) -> Option<(Survives, &'static str)> {
+    use Survives::{No, Unknown};
+    let Some(setup) = &master.setup else {
+        return Some((Unknown, "does not work, so its settings are unknown"));
+    };
+    Some(match (incident, setup.persistence) {
+        (MarkerIncident::MemoryPressure, _) => match setup.evicts {
+            Some(false) => return None,
+            Some(true) => (No, "can evict them: set `maxmemory-policy noeviction`"),
+            None => (Unknown, "does not show its `maxmemory-policy`"),
+        },
+        (_, Persistence::AppendOnly) | (MarkerIncident::Restart, Persistence::Snapshots) => {
+            return None;
+        }
+        (_, Persistence::Unknown) => (Unknown, "does not show its persistence, which takes +info"),
+        (MarkerIncident::Restart, Persistence::AtMostSnapshots) => (
+            Unknown,
+            "does not show whether it saves snapshots, which takes Redis 7 and +config|get",
+        ),
+        (MarkerIncident::Restart, Persistence::NoLastSnapshot) => (
+            No,
+            "saves nothing at a shutdown: set `appendonly yes` on all masters",
+        ),
+        (MarkerIncident::Crash, _) => (
+            No,
+            "has no append-only file: set `appendonly yes` on all masters",
+        ),
+    })
+}
+
+impl fmt::Display for MarkerIncident {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Restart => "restart",
+            Self::Crash => "crash",
+            Self::MemoryPressure => "memory pressure",
+        })
+    }
+}

@@ -1,0 +1,119 @@
+//! The task that writes a master's queued commands as pipelines. With many tasks that acquire and
+//! release locks, this halves the client's work compared with one command at a time.
+
+use std::collections::VecDeque;
+use std::future::{poll_fn, ready};
+use std::iter;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::task::unconstrained;
+use tokio::time::Instant;
+
+use crate::master::redis::link::Link;
+use crate::master::redis::session::{QueuedCommand, Session};
+
+/// The most commands in a pipeline. The size is limited because no reply is delivered until the
+/// last has arrived. A server executes this many in a third of a millisecond.
+const MAX_PIPELINE: usize = 64;
+
+/// Sends queued commands in order (S7), for as long as the connection is open.
+pub(crate) async fn run(link: Arc<Link>, session: Arc<Session>) {
+    let mut pipelines = Pipelines {
+        link: &link,
+        session: &session,
+        pending: VecDeque::new(),
+        spare_buffer: Vec::new(),
+    };
+    let mut is_busy = false;
+    let mut has_yielded = false;
+    let sending = poll_fn(|context| {
+        pipelines.receive(context);
+        // Tokio runs a task right after the one that woke it. Yield once, so that other ready tasks
+        // can queue their commands too. Otherwise each command gets its own socket write, which
+        // costs a sixth of the throughput with 64 tasks.
+        if is_busy && link.backlog.has_queued() && !has_yielded {
+            has_yielded = true;
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        has_yielded = false;
+        let queued = link.take_queued(&session, context.waker(), &mut pipelines.spare_buffer);
+        for commands in split_into_pipelines(queued) {
+            is_busy = commands.len() + link.backlog.len() > 2;
+            pipelines.start(commands.len(), session.send_first(commands), context);
+        }
+        Poll::<()>::Pending
+    });
+    // Tokio's cooperative budget could otherwise defer a command, and let later ones overtake it.
+    unconstrained(sending).await;
+}
+
+/// The pipelines on one connection, in the order in which they are answered.
+struct Pipelines<'a> {
+    link: &'a Link,
+    session: &'a Session,
+    /// The pipelines in flight, each with the time when it was written. The time is `None` if the
+    /// pipeline completed at its first poll.
+    pending: VecDeque<(BoxFuture<'a, Vec<QueuedCommand>>, Option<Instant>)>,
+    /// The emptied vector of the last pipeline, which saves the next one an allocation.
+    spare_buffer: Vec<QueuedCommand>,
+}
+
+impl<'a> Pipelines<'a> {
+    fn start(
+        &mut self,
+        size: usize,
+        sending: impl Future<Output = Vec<QueuedCommand>> + Send + 'a,
+        context: &mut Context<'_>,
+    ) {
+        let in_flight = self.link.backlog.track_pipeline(size);
+        let began = Instant::now();
+        let mut pipeline = Box::pin(sending.map(move |refused| {
+            in_flight.record_answer();
+            refused
+        }));
+        // The first poll hands the commands to the connection, which fixes their order.
+        match pipeline.poll_unpin(context) {
+            Poll::Pending => self.pending.push_back((pipeline, Some(began))),
+            Poll::Ready(refused) if refused.is_empty() => {}
+            Poll::Ready(refused) => {
+                self.pending.push_back((Box::pin(ready(refused)), None));
+                context.waker().wake_by_ref();
+            }
+        }
+    }
+
+    /// Delivers the replies that have come. Refused commands go into a new pipeline, so that they
+    /// don't hold up later replies.
+    fn receive(&mut self, context: &mut Context<'_>) {
+        let mut refused = Vec::new();
+        while let Some((first, began)) = self.pending.front_mut()
+            && let Poll::Ready(mut more) = first.poll_unpin(context)
+        {
+            let is_corrected =
+                began.is_some_and(|began| self.session.correct_round_trip(began.elapsed()));
+            if is_corrected {
+                self.link.lower_reply_timeout(self.session.reply_timeout());
+            }
+            refused.append(&mut more);
+            self.spare_buffer = more;
+            self.pending.pop_front();
+        }
+        for commands in split_into_pipelines(refused) {
+            self.start(commands.len(), self.session.send_again(commands), context);
+        }
+    }
+}
+
+/// Splits the queue into pipelines of at most `MAX_PIPELINE` commands. The first reuses the queue's
+/// allocation.
+fn split_into_pipelines(mut queue: Vec<QueuedCommand>) -> impl Iterator<Item = Vec<QueuedCommand>> {
+    let mut rest = queue.split_off(queue.len().min(MAX_PIPELINE)).into_iter();
+    let further = iter::repeat_with(move || rest.by_ref().take(MAX_PIPELINE).collect());
+    iter::once(queue)
+        .chain(further)
+        .take_while(|commands| !commands.is_empty())
+}

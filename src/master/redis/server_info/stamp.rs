@@ -1,0 +1,68 @@
+//! Server stamps: keys that store since when a server has had its data. They decide the quarantine
+//! where the uptime can't, for example after a promotion (S13).
+
+use std::time::Duration;
+
+use ::redis::{Cmd, RedisResult, Value, cmd};
+
+use crate::format::{key, value};
+use crate::master::redis::wire::connection::Connection;
+use crate::settings::timing::SERVER_STAMP_TTL;
+
+/// The name of the stamp on a server that loses nothing in a restart.
+pub(super) const DURABLE_DATA: &str = "data";
+
+/// The name of the stamp which records that the primary with this replication id has lost nothing
+/// (S27).
+pub(super) fn switchover_name(id: &str) -> String {
+    format!("switchover-{id}")
+}
+
+/// The time stored in the server stamp with this name, if that exists.
+pub(super) async fn find(
+    connection: &Connection,
+    prefix: &[u8],
+    name: &str,
+) -> RedisResult<Option<Duration>> {
+    read(connection, &key::server_stamp(prefix, name)).await
+}
+
+/// Sets the stamp to `time` unless it exists, and returns the stored time. `None` if the server
+/// refuses the stamp, or has other data at its key.
+pub(super) async fn store_if_absent(
+    connection: &Connection,
+    prefix: &[u8],
+    name: &str,
+    time: Duration,
+) -> RedisResult<Option<Duration>> {
+    let key = key::server_stamp(prefix, name);
+    let set = set_command(&key, time);
+    let (_, found) =
+        tokio::try_join!(biased; connection.ask_optional(set), read(connection, &key))?;
+    Ok(found)
+}
+
+pub(super) fn set_command(key: &[u8], time: Duration) -> Cmd {
+    let mut set = cmd("SET");
+    set.arg(key).arg(time.as_micros() as u64).arg("NX");
+    set.arg("PX").arg(SERVER_STAMP_TTL.as_millis() as u64);
+    set
+}
+
+/// Deletes the server stamp. A value at its key that is not a stamp is left alone (S21).
+pub(super) async fn remove(connection: &Connection, prefix: &[u8], name: &str) -> RedisResult<()> {
+    let key = key::server_stamp(prefix, name);
+    if read(connection, &key).await?.is_some() {
+        connection.ask_optional(cmd("DEL").arg(key).take()).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn read(connection: &Connection, key: &[u8]) -> RedisResult<Option<Duration>> {
+    Ok(
+        match connection.ask_optional(cmd("GET").arg(key).take()).await? {
+            Some(Value::BulkString(text)) => value::parse_stamp(&text),
+            _ => None,
+        },
+    )
+}

@@ -1,0 +1,71 @@
+//! The compare-and-set commands of newer servers, which change a lock only if it has the holder's
+//! token.
+
+use ::redis::{Cmd, RedisResult, cmd};
+
+use crate::format::key;
+use crate::master::redis::wire::connection::Connection;
+use crate::master::{Action, Command};
+
+/// A server's compare-and-delete command. Such a server also has `SET … IFEQ`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NativeCompare {
+    /// `DELIFEQ` (Valkey 9).
+    DelIfEq,
+    /// `DELEX … IFEQ` (Redis 8.4).
+    DelEx,
+}
+
+impl NativeCompare {
+    /// Detects the command by trying both on a probe key.
+    pub(crate) async fn find(connection: &Connection, prefix: &[u8]) -> RedisResult<Option<Self>> {
+        let key = key::probe(prefix, 0);
+        let offers =
+            |native_compare: Self| connection.ask_optional(native_compare.delete(&key, "none"));
+        Ok(
+            match tokio::try_join!(offers(Self::DelIfEq), offers(Self::DelEx))? {
+                (Some(_), _) => Some(Self::DelIfEq),
+                (_, Some(_)) => Some(Self::DelEx),
+                _ => None,
+            },
+        )
+    }
+
+    /// The command that deletes the key if its value is `token`.
+    pub(crate) fn delete(self, key: &[u8], token: &str) -> Cmd {
+        match self {
+            Self::DelEx => cmd("DELEX").arg(key).arg("IFEQ").arg(token).take(),
+            Self::DelIfEq => cmd("DELIFEQ").arg(key).arg(token).take(),
+        }
+    }
+
+    /// The equivalent of this command without a script; `None` if it needs one.
+    pub(crate) fn without_script(self, command: &Command) -> Option<Cmd> {
+        if command.token.is_shared() {
+            return None;
+        }
+        let key = command.key_on_server();
+        let token = command.token.as_str();
+        let (value, ttl) = match command.action {
+            Action::Release | Action::ReleaseAndWake(_) => return Some(self.delete(&key, token)),
+            Action::Extend { fixed, .. } => (token.to_owned(), fixed?),
+            Action::KeepFor(ttl) => (command.token.min_hold_value(), ttl),
+            Action::Swap(ttl, swap) => {
+                let (old, new) = swap.values(&command.token);
+                let arguments = (
+                    &*key,
+                    new,
+                    "IFEQ",
+                    old,
+                    "PX",
+                    command.key_life(swap.life(ttl)),
+                );
+                return Some(cmd("SET").arg(arguments).take());
+            }
+            _ => return None,
+        };
+        let mut set = cmd("SET");
+        set.arg(&*key).arg(value).arg("IFEQ").arg(token);
+        Some(set.arg("PX").arg(command.key_life(ttl)).take())
+    }
+}

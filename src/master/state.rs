@@ -1,0 +1,134 @@
+//! The facts that a health check finds out about one master. `health/` draws conclusions from them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Fault;
+use crate::core::Overlaps;
+
+/// The current state of one master.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MasterState {
+    /// The master's address, without credentials.
+    pub address: Arc<str>,
+    /// Whether there is a connection to it.
+    pub connected: bool,
+    /// Why it would have no vote on a lock with the default TTL; `None` if it has
+    /// one. A master in quarantine says for how long:
+    /// [`Fault::Quarantined`].
+    pub fault: Option<Fault>,
+    /// A lower bound of how long this server has been a master with its current data, if known. The
+    /// quarantine is based on it.
+    pub age: Option<Duration>,
+    /// How long it took to answer just now.
+    pub latency: Option<Duration>,
+    /// Why the last connection was lost, or could not be made, however long ago.
+    pub last_error: Option<Arc<str>>,
+    /// Behind Sentinel or in a cluster: the address of the server that it is connected to.
+    pub server: Option<Arc<str>>,
+    /// In a cluster: the slot that has this vote.
+    pub slot: Option<usize>,
+    /// What needs attention although it costs no vote, such as an eviction policy or a server that
+    /// can't be identified.
+    pub warnings: Vec<Arc<str>>,
+    /// How the master's servers are configured. `None` if the master has a fault other than a
+    /// quarantine.
+    pub(crate) setup: Option<Setup>,
+}
+
+impl MasterState {
+    /// Whether it would have a vote on a lock with the default TTL.
+    pub fn votes(&self) -> bool {
+        self.fault.is_none()
+    }
+
+    /// The state of a master without a connection.
+    pub(crate) fn unconnected(address: Arc<str>, fault: Fault) -> Self {
+        Self {
+            fault: Some(fault),
+            ..Self::new(address)
+        }
+    }
+
+    /// A master of which nothing is known.
+    pub(crate) fn new(address: Arc<str>) -> Self {
+        Self {
+            address,
+            connected: false,
+            fault: None,
+            age: None,
+            latency: None,
+            last_error: None,
+            server: None,
+            slot: None,
+            warnings: Vec::new(),
+            setup: None,
+        }
+    }
+
+    /// Returns the less healthy of the states of two connections to one master. Both matter: locks
+    /// are acquired over one, and extended over the other.
+    pub(crate) fn worse(self, other: Self) -> Self {
+        let rank = |state: &Self| {
+            (
+                !state.votes(),
+                state.votes().then_some(state.warnings.len()),
+            )
+        };
+        if rank(&other) > rank(&self) {
+            other
+        } else {
+            self
+        }
+    }
+}
+
+/// What a health check found out about one master's servers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Setup {
+    /// How long an old primary may keep granting locks after it is replaced. `None` if the master
+    /// can't fail over.
+    pub(crate) overlaps: Option<Overlaps>,
+    /// `INFO` does not show whether the server was promoted from a replica.
+    pub(crate) hides_promotions: bool,
+    /// The server reports no uptime, or one that the client does not trust.
+    pub(crate) hides_uptime: bool,
+    /// The server's version supports coordinated failovers, in which Sentinel loses no writes.
+    pub(crate) has_coordinated_failover: bool,
+    pub(crate) replicas: u64,
+    /// `min-replicas-to-write` is set.
+    pub(crate) needs_replicas: bool,
+    /// Whether the server can evict keys when it is full. `None` if it does not say.
+    pub(crate) evicts: Option<bool>,
+    pub(crate) persistence: Persistence,
+    /// A script can find out whether a command is allowed, without an entry in the `ACL LOG`.
+    pub(crate) can_check_acl: bool,
+    /// The sentinels' `down-after-milliseconds`, if known.
+    pub(crate) down_after: Option<Duration>,
+    /// Why this master could not fail over after one sentinel has crashed, with the remedy.
+    pub(crate) sentinel_flaw: Option<&'static str>,
+    pub(crate) cluster: Option<ClusterSetup>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ClusterSetup {
+    pub(crate) shards: usize,
+    /// The lowest replica count of any shard, with or without a voter slot.
+    pub(crate) fewest_replicas: usize,
+    /// `cluster-require-full-coverage`, if the client may read it.
+    pub(crate) needs_all_shards: Option<bool>,
+}
+
+/// What a server keeps on disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Persistence {
+    #[default]
+    Unknown,
+    /// The server has no append-only file, and whether it saves snapshots is unknown.
+    AtMostSnapshots,
+    /// The server has no append-only file, and saves no snapshot when it shuts down.
+    NoLastSnapshot,
+    Snapshots,
+    AppendOnly,
+}

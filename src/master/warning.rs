@@ -1,0 +1,36 @@
+//! How a master reports warnings about its server to the layers above.
+
+use std::fmt;
+use std::sync::Arc;
+
+/// Receives a master's address, and the topic and text of a warning about it. It is called on any
+/// thread, and must not block.
+pub(crate) type WarningCallback = Arc<dyn Fn(&str, Topic, &str) + Send + Sync>;
+
+/// What a warning about a master is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Topic {
+    /// The server may not run scripts atomically.
+    Atomicity,
+    /// The server can evict locks.
+    Eviction,
+    /// A restart or a failover can go unnoticed.
+    Identity,
+    /// The server's ACL has refused a command.
+    Permissions,
+    /// The server's `maxmemory-policy` would evict locks if it had a memory limit.
+    Policy,
+    /// The client could not renew its login.
+    Renewal,
+    /// The master's set of sentinels is incomplete.
+    Sentinels,
+    /// The server can't wake waiters when a lock is released.
+    Waking,
+}
+
+/// The lower-case name, as in the log's `topic` field.
+impl fmt::Display for Topic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&format!("{self:?}").to_lowercase())
+    }
+}

@@ -1,0 +1,337 @@
+//! The library's timing constants, and how they depend on each other. A few more are in `core/`,
+//! which must build without this module.
+
+use std::time::Duration;
+
+use crate::core::Overlaps;
+
+const fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+const fn secs(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+// Rounds
+
+/// After this time a round goes on without a slow master, if it can.
+pub(crate) const SHORT_TIMEOUT: Duration = ms(50);
+
+/// The longest that a round waits for a master that its verdict needs; see [`long_timeout`].
+pub(crate) const LONG_TIMEOUT: Duration = secs(1);
+
+/// A hundred years. Longer timeouts are capped at this, so that their sums and multiples can't
+/// overflow.
+pub(crate) const FOR_EVER: Duration = secs(100 * 365 * 24 * 60 * 60);
+
+/// How long a round waits for a master that its verdict needs.
+pub(crate) fn long_timeout(ttl: Duration) -> Duration {
+    (ttl / 10).clamp(SHORT_TIMEOUT, LONG_TIMEOUT)
+}
+
+/// The TTL of a lock, and so the length of the quarantine, unless configured otherwise.
+pub(crate) const DEFAULT_TTL: Duration = secs(10);
+
+/// The shortest master timeout or connect timeout that a user may configure.
+pub(crate) const SHORTEST_ALLOWED_TIMEOUT: Duration = ms(10);
+
+/// What a busy machine may add to any round trip.
+pub(crate) const SCHEDULING_DELAY: Duration = ms(10);
+
+/// Caps the timeout that is derived from measured round trips. The farthest server on earth answers
+/// in half a second, so a longer measurement is due to a stall.
+pub(crate) const LONGEST_REPLY_TIMEOUT: Duration = secs(1);
+
+/// A round's timeout grows by this much for each command that is ahead of it on the connection.
+/// That is several times what a command takes on a loaded machine.
+pub(crate) const BACKLOG_ALLOWANCE_PER_COMMAND: Duration = Duration::from_micros(100);
+pub(crate) const LONGEST_BACKLOG_ALLOWANCE: Duration = secs(2);
+
+/// The pause before the second and later retries in a tie. Most ties are over by then.
+pub(crate) const TIE_PAUSE: Duration = ms(1);
+
+/// The losers of a tie have released their keys after this time, plus their round trips.
+pub(crate) const LONGEST_TIE: Duration = SHORT_TIMEOUT.saturating_mul(2);
+
+/// Once a quorum has decided a release, the caller waits at least this long for the other masters.
+/// Then the release is finished in the background.
+pub(crate) const RELEASE_GRACE: Duration = ms(5);
+
+/// The timeout for swapping a lock's token in a hand-over. A swap can't be retried, so slow masters
+/// get more time than in an attempt to acquire.
+pub(crate) const SWAP_TIMEOUT: Duration = LONG_TIMEOUT.saturating_mul(2);
+
+/// The timeout for each command of an operator's query, which is far more work than a lock.
+pub(crate) const ADMIN_COMMAND_TIMEOUT: Duration = LONG_TIMEOUT.saturating_mul(2);
+
+// Connections
+
+/// The default limit for each step of making a connection.
+pub(crate) const CONNECT_TIMEOUT: Duration = secs(1);
+
+/// When a connection has been silent for this long, a second one is dialled, to see whether the
+/// server answers there. A round with a short timeout asks for that sooner.
+pub(crate) const REDIAL_SILENT_AFTER: Duration = LONG_TIMEOUT.checked_div(2).unwrap();
+
+/// The longest pause before reconnecting to a master that a verdict needs.
+pub(crate) const URGENT_RECONNECT_DELAY: Duration = LONG_TIMEOUT.checked_div(10).unwrap();
+
+/// How often unconfirmed releases are retried on an open connection, after the server was slow or
+/// rejected them.
+pub(crate) const RELEASE_RETRY_INTERVAL: Duration = ms(500);
+
+/// The bounds of the pause between two attempts to connect. The longest is
+/// short: a master that comes back should take part again within a second.
+pub(crate) const FIRST_RECONNECT_DELAY: Duration = ms(20);
+pub(crate) const LONGEST_RECONNECT_DELAY: Duration = ms(500);
+
+/// A connection that lasted less than this counts as a failed attempt.
+pub(crate) const STABLE_CONNECTION: Duration = secs(1);
+
+/// How often `INFO` is polled. A restart breaks the connection, but a promotion doesn't, nor does a
+/// restart behind a protocol proxy. `INFO` takes a server 41 µs, as much as seven locks: 0.8 % of a
+/// core for a thousand clients.
+pub(crate) const INFO_POLL_INTERVAL: Duration = secs(5);
+
+/// How long the topology that a sentinel or cluster node has reported is reused for further
+/// lookups.
+pub(crate) const DISCOVERY_SHARED_FOR: Duration = ms(200);
+
+/// A connection for topology lookups is closed after this long without use. Otherwise a client
+/// would keep idle connections to all nodes of a healthy cluster.
+pub(crate) const DISCOVERY_IDLE: Duration = secs(30);
+
+/// How often a provider is asked again for credentials that don't expire.
+pub(crate) const LOGIN_REFRESH: Duration = secs(60);
+pub(crate) const LOGIN_REFRESH_FILE: Duration = secs(1);
+
+/// Keeps a provider that returns an expired token from being called in a tight loop.
+pub(crate) const LOGIN_MIN_REFRESH: Duration = ms(100);
+pub(crate) const LOGIN_MAX_RETRY: Duration = secs(1);
+
+// Held locks
+
+pub(crate) const DEFAULT_MAX_HOLD: Duration = secs(3600);
+
+/// The shortest heartbeat timeout that a request may set. An extension must be able to start within
+/// that timeout, even on a busy machine.
+pub(crate) const SHORTEST_HEARTBEAT: Duration = SCHEDULING_DELAY;
+
+pub(crate) use crate::core::record::REPAIR_PAUSE;
+
+/// A loss is reported this long before the deadline, because the runtime's timer may fire that late
+/// (S11).
+pub(crate) const LOSS_MARGIN: Duration = ms(5);
+
+/// The monitor of a lock starts after this delay. Most locks are released sooner, and watching a
+/// key costs as much as acquiring it.
+pub(crate) const MONITOR_DELAY: Duration = ms(10);
+
+/// A long lease is monitored after this time. Most locks are released before, and so never cost a
+/// task or a command.
+pub(crate) const LONG_LEASE_DELAY: Duration = ms(250);
+
+/// The extensions of many locks that are due within this time are sent together, which makes them a
+/// batch.
+pub(crate) const EXTENSION_GRID: Duration = ms(50);
+
+/// Timers of leases read the clock at least this often, to notice that the machine was suspended.
+pub(crate) const SUSPENSION_POLL: Duration = secs(1);
+
+/// A lock that is held for this long is logged. The message and the alert rule name the same time.
+pub(crate) const LONG_HOLD: Duration = secs(60);
+
+/// How often the sampled gauges, such as the age of the oldest lock, are updated.
+#[cfg(feature = "metrics")]
+pub(crate) const SAMPLE_INTERVAL: Duration = secs(1);
+
+/// A draining shutdown cancels the critical sections that still run this long before its limit, to
+/// leave time for releasing their locks.
+pub(crate) fn drain_reserve(limit: Duration) -> Duration {
+    (limit / 4).min(LONG_TIMEOUT)
+}
+
+// Failover
+
+/// How often a client confirms that a server is still the primary, if its master can fail over. It
+/// asks the sentinels, or else the server itself.
+pub(crate) const CONFIRM_INTERVAL: Duration = secs(1);
+
+/// How long a server keeps its vote after it was last confirmed as the primary. This bounds the
+/// *overlap*: the time after a failover in which the old primary may still grant locks.
+pub(crate) const CONFIRMED_FOR: Duration = secs(6);
+
+/// A sentinel is in contact with a server that it has heard from within this time. Sentinels send a
+/// hello every 2 s.
+pub(crate) const SENTINEL_HEARD_WITHIN: Duration = secs(4);
+
+/// How long the old primary may grant locks after a Sentinel failover. A sentinel that is cut off
+/// together with it must first notice that the other sentinels are silent. Then every client's last
+/// confirmation must expire.
+const SENTINEL_OVERLAP: Duration = SENTINEL_HEARD_WITHIN.saturating_add(CONFIRMED_FOR);
+
+pub(crate) const SENTINEL_OVERLAPS: Overlaps = Overlaps {
+    restart: SENTINEL_OVERLAP,
+    planned: SENTINEL_OVERLAP,
+    forced: SENTINEL_OVERLAP,
+};
+
+/// In a cluster, a primary that is cut off pings its peers within half of `cluster-node-timeout`,
+/// and waits a whole timeout for their answers: 22.5 s by default. A forced failover can promote
+/// its replica at the very start of that.
+pub(crate) const CLUSTER_OVERLAPS: Overlaps = Overlaps {
+    forced: secs(25),
+    ..SENTINEL_OVERLAPS
+};
+
+/// The overlaps for a fixed address whose server has replicas. A proxy keeps connections to the old
+/// primary until Sentinel demotes it, which takes one `INFO` period of 10 s, and up to 3 s for the
+/// sentinels to hear of the promotion.
+pub(crate) const ENDPOINT_OVERLAPS: Overlaps = Overlaps {
+    restart: Duration::ZERO,
+    planned: secs(15),
+    forced: secs(15),
+};
+
+/// The initial interval between tries to prove that a promotion was a switchover, which lost no
+/// write.
+pub(crate) const SWITCHOVER_POLL: Duration = ms(50);
+
+/// How long the proof of a switchover is expected to take. Meanwhile requests keep retrying,
+/// instead of counting on the new primary's full quarantine. An old cluster node resyncs within a
+/// second, and the difference between the servers' clocks may add as much again.
+pub(crate) const SWITCHOVER_WAIT: Duration = secs(3);
+
+/// How long a planned failover keeps holders from extending, including the time to notice it.
+pub(crate) const SHORTEST_FAILOVER: Duration = CONFIRM_INTERVAL.saturating_add(secs(1));
+
+/// A cluster node refuses commands with `CLUSTERDOWN` for this long after its start.
+pub(crate) const CLUSTER_START: Duration = secs(2);
+
+/// A server instance that is first seen as a primary this soon after its start, and has never
+/// replicated, counts as restarted and not as promoted.
+pub(crate) const LONGEST_SERVER_STARTUP: Duration = secs(60);
+
+/// With `max_pause`, the shortened quarantine begins only when the server accepts writes. Until
+/// then, a client tries this often.
+pub(crate) const WRITABLE_POLL: Duration = ms(250);
+
+/// The TTL of a server stamp. A server whose stamp has expired goes through one more quarantine.
+pub(crate) const SERVER_STAMP_TTL: Duration = secs(365 * 24 * 60 * 60);
+
+// Waiting
+
+/// How long the default wait outlasts a quarantine, so that the requests that have piled up can be
+/// served.
+pub(crate) const WAIT_AFTER_QUARANTINE: Duration = secs(5);
+
+/// The default wait for a lock. It outlasts a quarantine, and the key of a crashed holder. Where
+/// masters can fail over, their longest overlap is added.
+pub(crate) const DEFAULT_WAIT: Duration = DEFAULT_TTL.saturating_add(WAIT_AFTER_QUARANTINE);
+
+/// A process that waits and is not woken polls this often: a holder may have died, an operator may
+/// have deleted the lock, the task at the head of the queue may not be polled.
+pub(crate) const POLL_INTERVAL: Duration = secs(1);
+
+/// While an incident lasts, the number of its repeated warnings is logged this often.
+pub(crate) const INCIDENT_SUMMARY_INTERVAL: Duration = secs(60);
+
+/// An incident ends after this long without a warning.
+pub(crate) const INCIDENT_ENDS_AFTER: Duration = secs(10);
+
+/// The rate limit for wake-ups from `CLIENT TRACKING`: on average one per interval, with short
+/// bursts. Each wake-up costs five commands.
+pub(crate) const TRACKING_INTERVAL: Duration = ms(100);
+pub(crate) const TRACKING_BURST: Duration = TRACKING_INTERVAL.saturating_mul(5);
+
+/// How long a lock counts as contended after other processes waited for it. An immediate attempt
+/// within this time would overtake the process that was just woken.
+pub(crate) const CONTENDED_FOR: Duration = ms(100);
+
+/// How long a live process may take to react to a wake-up, plus the time for its round.
+pub(crate) const WAKE_REACTION: Duration = ms(200);
+
+/// A semaphore's waiter waits at least this long for the reply to its join, unless the master
+/// timeout is shorter. Many releases at once delay the reply. If the waiter moved on to the next
+/// master, it would be offered permits that the first has reserved for others.
+pub(crate) const PERMIT_JOIN_TIMEOUT: Duration = ms(100);
+
+/// For how long the tasks of a process hand a lock to one another before another process is woken:
+/// about ten hand-overs of a short section.
+pub(crate) const LONGEST_LOCAL_STREAK: Duration = ms(10);
+
+/// Even a request that does not wait for its lock waits this long for admission, so that a burst is
+/// served.
+pub(crate) const ADMISSION_WAIT: Duration = LONG_TIMEOUT;
+
+/// How often admission control checks the capacity while requests wait.
+pub(crate) const ADMISSION_TICK: Duration = ms(1);
+
+/// Admission control stops counting a group of requests if none of them ends for this many ticks,
+/// because their futures are probably not being polled. A tick takes up to 2 ms on an idle runtime,
+/// and longer on a busy one.
+pub(crate) const IDLE_PASS_TICKS: u32 = 200;
+
+/// When a quorum has been silent for this long, the requests that wait for admission are let in to
+/// report the outage.
+pub(crate) const ADMISSION_SILENCE: Duration = ms(250);
+
+/// The initial limit on how long `lock_all` keeps some locks while it waits for another. The limit
+/// grows to twice the longest wait so far, or holders with long critical sections would starve the
+/// request.
+pub(crate) const PARTIAL_HOLD: Duration = ms(500);
+
+/// How long `lock_all` keeps a lock while it waits for one that is earlier in the lock order.
+pub(crate) const OUT_OF_ORDER_HOLD: Duration = ms(20);
+
+/// How often an election's observer polls the masters for the leader.
+pub(crate) const LEADER_POLL: Duration = ms(250);
+
+// Jobs
+
+/// By default, the periods of a scheduled job are shifted by this much. Cron starts jobs on whole
+/// minutes, so the boundary between two periods is then as far as possible from any start.
+pub(crate) const PERIOD_SKEW: Duration = secs(30);
+pub(crate) const SHORTEST_PERIOD: Duration = ms(100);
+pub(crate) const LONGEST_PERIOD: Duration = secs(366 * 24 * 60 * 60);
+
+/// A `once` request that waits for its lock checks after this time whether the job has run, and
+/// then at doubling intervals.
+pub(crate) const FIRST_MARKER_POLL: Duration = SHORTEST_PERIOD.checked_div(10).unwrap();
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_times_fit_together() {
+        // One round has time to replace a dead connection.
+        assert!(
+            2 * SHORT_TIMEOUT + REDIAL_SILENT_AFTER + URGENT_RECONNECT_DELAY
+                < long_timeout(DEFAULT_TTL)
+        );
+        assert!(
+            FIRST_RECONNECT_DELAY < URGENT_RECONNECT_DELAY
+                && URGENT_RECONNECT_DELAY < LONGEST_RECONNECT_DELAY
+        );
+        // The default wait outlasts a quarantine, which is up to a second longer for a new client.
+        assert!(DEFAULT_TTL + secs(1) + LONG_TIMEOUT < DEFAULT_WAIT);
+        // One failed confirmation costs no vote.
+        assert!(2 * (CONFIRM_INTERVAL + CONNECT_TIMEOUT) < CONFIRMED_FOR);
+        for overlaps in [SENTINEL_OVERLAPS, CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS] {
+            assert!(overlaps.restart <= overlaps.planned && overlaps.planned <= overlaps.forced);
+        }
+        // Even a request that does not wait for its lock stays until admission control has
+        // forgotten both generations of idle passes, or has noticed silent masters.
+        assert!(2 * (2 * ADMISSION_TICK * IDLE_PASS_TICKS) < ADMISSION_WAIT);
+        assert!(2 * ADMISSION_SILENCE < ADMISSION_WAIT);
+        assert!(OUT_OF_ORDER_HOLD < PARTIAL_HOLD / 2);
+    }
+
+    #[test]
+    fn the_scripts_know_the_poll_interval() {
+        let line = format!("local POLL_INTERVAL = {}\n", POLL_INTERVAL.as_millis());
+        assert!(include_str!("../master/scripts/format/queue.lua").contains(&line));
+    }
+}
