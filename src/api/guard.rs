@@ -274,10 +274,14 @@ impl Guard {
     /// timeout. If a master has not answered by then, the release is repeated in the background
     /// until it has.
     ///
+    /// If the lock was lost, and another thread is still logging that, it waits up to 1 s for that
+    /// thread. A drop does not, so call this before your program exits on a loss.
+    ///
     /// # Errors
     ///
     /// [`ReleaseError::NotHeld`] if the lock had been lost before, and
-    /// [`ReleaseError::Unconfirmed`] if too many replies were late or lost.
+    /// [`ReleaseError::Unconfirmed`] if too many replies were late or lost. A lease that has run
+    /// out is no error if a quorum still had the token.
     ///
     /// # Panics
     ///
@@ -308,6 +312,9 @@ impl Guard {
         });
         let is_gone = outcome == ReleaseOutcome::Gone;
         self.lease.report_release(is_gone.then(|| replies.report()));
+        if was_over || is_gone {
+            self.lease.incidents().wait_until_logged().await;
+        }
         let not_held = |end| ReleaseError::NotHeld {
             report: self
                 .lease

@@ -48,8 +48,8 @@ where
     F: FnOnce(LeaseHandle) -> S,
     S: Future,
 {
-    let value = supervise(&guards, section, finish_on_loss).await?;
-    release(guards, value).await
+    let ended = supervise(&guards, section, finish_on_loss).await;
+    finish(guards, ended).await
 }
 
 /// Runs the section until it ends, a lock is lost, or a shutdown or drain stops it.
@@ -106,9 +106,16 @@ pub(crate) fn flatten<T, E: From<HoldError>>(
     Err(error.into())
 }
 
-/// Releases the locks. Returns `HoldError::Lost` if the replies show that one was lost before the
-/// section ended.
-pub(crate) async fn release<T>(guards: Vec<Guard>, value: T) -> Result<T, HoldError<T>> {
+/// Releases the locks of a section that has ended. Returns `HoldError::Lost` if the replies show
+/// that one was lost before. After a known loss or a shutdown, they are released in the background.
+pub(crate) async fn finish<T>(
+    guards: Vec<Guard>,
+    ended: Result<T, HoldError<T>>,
+) -> Result<T, HoldError<T>> {
+    if matches!(ended, Err(HoldError::Lost { .. })) {
+        guards[0].state().incidents().wait_until_logged().await;
+    }
+    let value = ended?;
     for error in release_all(guards).await {
         match error {
             ReleaseError::NotHeld { report } => {

@@ -40,7 +40,7 @@ use crate::core::{Lease, MasterSet, Moment, Terms};
 use crate::error::{LeaseTooShort, as_text};
 use crate::round::claim::Claim;
 use crate::round::release::Release;
-use crate::runtime::incident::{IncidentKind, Occurrence};
+use crate::runtime::incident::{IncidentKind, IncidentLog, Occurrence};
 use crate::runtime::mutex::lock;
 use crate::settings::timing::LOSS_MARGIN;
 
@@ -354,6 +354,8 @@ impl LeaseState {
     /// Ends the lease and notifies all who wait for that. Returns `reason`, or the earlier reason
     /// if the lease was already over.
     pub(crate) fn lose(&self, reason: LossReason) -> LossReason {
+        // Before the holder can see the loss.
+        let pending_warning = (reason != LossReason::Released).then(|| self.incidents().announce());
         let (lease, lost_token, schedule) = {
             let mut state = self.state();
             if let Some(before) = &state.loss {
@@ -377,11 +379,16 @@ impl LeaseState {
             self.log_loss(end, self.now().since(lease.deadline()));
         }
         self.report_end_of_hold(end);
+        drop(pending_warning);
         if let Some(token) = lost_token {
             token.cancel();
         }
         self.changed.notify_waiters();
         reason
+    }
+
+    pub(crate) fn incidents(&self) -> &IncidentLog {
+        &self.claim.coordinator.activity().incidents
     }
 
     /// Logs a warning about this lock, or counts it if there are many of its kind.

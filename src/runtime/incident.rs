@@ -13,13 +13,16 @@ use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
-use tokio::time::sleep;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
 use crate::core::Moment;
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
 use crate::runtime::rounded::Rounded;
-use crate::settings::timing::{INCIDENT_ENDS_AFTER, INCIDENT_SUMMARY_INTERVAL, POLL_INTERVAL};
+use crate::settings::timing::{
+    INCIDENT_ENDS_AFTER, INCIDENT_SUMMARY_INTERVAL, LOSS_REPORT_TIMEOUT, POLL_INTERVAL,
+};
 
 /// The log target, which the manual documents. At level `debug` it shows every occurrence.
 const TARGET: &str = "redquorum::incident";
@@ -50,6 +53,8 @@ pub(crate) struct IncidentLog {
     state: Mutex<LogState>,
     /// The latest attempt found no quorum. Every request reads this, so it is outside the mutex.
     lacks_quorum: AtomicBool,
+    /// Has a receiver for each warning that a thread is about to log.
+    pending: watch::Sender<()>,
 }
 
 #[derive(Default)]
@@ -73,6 +78,7 @@ struct OpenIncident {
 impl IncidentLog {
     /// Warns if this begins an incident, and otherwise counts it.
     pub(crate) fn record(&self, occurrence: Occurrence, now: Moment) {
+        let _pending = self.announce();
         if occurrence.kind == NO_QUORUM {
             self.lacks_quorum.store(true, Relaxed);
         }
@@ -92,6 +98,20 @@ impl IncidentLog {
             tracing::warn!(target: TARGET, resource, reason, "{}", occurrence.message);
         } else {
             tracing::debug!(target: TARGET, resource, reason, "{}", occurrence.message);
+        }
+    }
+
+    /// Makes [`wait_until_logged`](Self::wait_until_logged) wait until the result is dropped.
+    pub(crate) fn announce(&self) -> watch::Receiver<()> {
+        self.pending.subscribe()
+    }
+
+    /// Waits for the warnings that other threads are logging. A holder can see its loss before the
+    /// line that stands for it is written, and may exit on it.
+    pub(crate) async fn wait_until_logged(&self) {
+        if !self.pending.is_closed() {
+            // Boxed, to keep the future of every release small.
+            let _ = Box::pin(timeout(LOSS_REPORT_TIMEOUT, self.pending.closed())).await;
         }
     }
 

@@ -124,6 +124,10 @@ pub(crate) use crate::core::record::REPAIR_PAUSE;
 /// (S11).
 pub(crate) const LOSS_MARGIN: Duration = ms(5);
 
+/// How long a release or a section waits for another thread to log the loss of its lock. It needs a
+/// limit, because the holder may be what blocks the log, for example by a lock on standard output.
+pub(crate) const LOSS_REPORT_TIMEOUT: Duration = secs(1);
+
 /// The monitor of a lock starts after this delay. Most locks are released sooner, and watching a
 /// key costs as much as acquiring it.
 pub(crate) const MONITOR_DELAY: Duration = ms(10);

@@ -17,7 +17,7 @@ use std::time::{Duration, SystemTime};
 pub use self::deprecated::{OncePer, Run};
 use self::schedule::Schedule;
 use self::start::PreparedRun;
-use crate::api::section::{flatten, release, spawn, supervise};
+use crate::api::section::{finish, flatten, spawn, supervise};
 use crate::kinds::marker;
 use crate::round::marker::Marker;
 use crate::{Fenced, Guard, HoldError, Kind, LeaseHandle, Plain, Request, Wait};
@@ -214,11 +214,7 @@ impl<K: Kind> Once<K> {
         if self.until_success && has_succeeded {
             guards = commit_success(marker, guards).await?;
         }
-        let released = match ended {
-            Ok(result) => release(guards, result).await,
-            stopped => stopped,
-        };
-        flatten(released).map(Outcome::Ran)
+        flatten(finish(guards, ended).await).map(Outcome::Ran)
     }
 }
 
