@@ -1,8 +1,8 @@
 //! A client that `scripts/build-released` compiles against every release. Its arguments are a
 //! resource and the masters. A number before the masters turns the restart quarantine on, and is
-//! the TTL in seconds. It reads one order a line, and answers with the fencing token (0 for a plain
-//! lock), or `null` if it holds no lock. The answer to `detach` is the ticket, and `recipes` has
-//! the orders that came with 544a5b4.
+//! the TTL in seconds. A second number is `max_pause`. It reads one order a line, and answers with
+//! the fencing token (0 for a plain lock), or `null` if it holds no lock. The answer to `detach` is
+//! the ticket, and `recipes` has the orders that came with 544a5b4.
 
 #[cfg(feature = "recipes")]
 #[path = "client/recipes.rs"]
@@ -20,10 +20,17 @@ async fn main() {
     let mut arguments = std::env::args().skip(1).peekable();
     let resource = arguments.next().unwrap();
     let seconds = arguments.next_if(|argument| !argument.contains("://"));
+    #[cfg(feature = "max-pause")]
+    let max_pause = arguments.next_if(|argument| !argument.contains("://"));
     let builder = Redlock::builder().masters(arguments).ttl(LONG).wait(LONG);
     let builder = match seconds {
         Some(seconds) => builder.ttl(Duration::from_secs(seconds.parse().unwrap())),
         None => builder.restart_quarantine(false),
+    };
+    #[cfg(feature = "max-pause")]
+    let builder = match max_pause {
+        Some(seconds) => builder.max_pause(Duration::from_secs(seconds.parse().unwrap())),
+        None => builder,
     };
     #[cfg(feature = "recipes")]
     let builder = builder.owner(concat!("[::1]:", env!("CARGO_PKG_NAME")));

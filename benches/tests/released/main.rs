@@ -1,5 +1,6 @@
 //! Released clients beside the current one, on the same masters. `make interop` builds them.
 
+mod marks;
 mod recipes;
 mod switchover;
 
@@ -12,10 +13,13 @@ use redquorum_benches::support::process::Process;
 use redquorum_benches::support::{self, fleet::Fleet};
 use serde::de::DeserializeOwned;
 
-const RELEASES: [&str; 5] = ["7c263dc", "9b23a16", "ca9a13c", "544a5b4", "2b4c90b"];
-const WITH_READ_LOCKS_AND_QUEUES: [&str; 4] = ["9b23a16", "ca9a13c", "544a5b4", "2b4c90b"];
-const WITH_TICKETS: [&str; 3] = ["ca9a13c", "544a5b4", "2b4c90b"];
-const WITH_RECIPES: [&str; 2] = ["544a5b4", "2b4c90b"];
+const RELEASES: [&str; 6] = [
+    "7c263dc", "9b23a16", "ca9a13c", "544a5b4", "2b4c90b", "5e6e89e",
+];
+const WITH_READ_LOCKS_AND_QUEUES: [&str; 5] =
+    ["9b23a16", "ca9a13c", "544a5b4", "2b4c90b", "5e6e89e"];
+const WITH_TICKETS: [&str; 4] = ["ca9a13c", "544a5b4", "2b4c90b", "5e6e89e"];
+const WITH_RECIPES: [&str; 3] = ["544a5b4", "2b4c90b", "5e6e89e"];
 const CURRENT: &str = "current";
 const RESOURCE: &str = "stock";
 
@@ -29,6 +33,13 @@ impl Client {
     /// A client that observes the restart quarantine for this TTL.
     fn with_quarantine(version: &str, url: String, ttl: Duration) -> Self {
         Self::with_arguments(version, vec![ttl.as_secs().to_string(), url])
+    }
+
+    /// A client that would observe the quarantine for `ttl`, but limits it to `max_pause`.
+    fn with_max_pause(version: &str, url: String, ttl: Duration, max_pause: Duration) -> Self {
+        let ttl = ttl.as_secs().to_string();
+        let max_pause = max_pause.as_secs().to_string();
+        Self::with_arguments(version, vec![ttl, max_pause, url])
     }
 
     fn with_arguments(version: &str, arguments: Vec<String>) -> Self {

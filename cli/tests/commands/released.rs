@@ -1,5 +1,5 @@
 //! The flags, variables, configuration keys, exit statuses and JSON fields of releases 9b23a16,
-//! ca9a13c, 544a5b4 and 2b4c90b. Add to these; never change them.
+//! ca9a13c, 544a5b4, 2b4c90b and 5e6e89e. Add to these; never change them.
 
 use serde_json::Value;
 use tokio::process::Command;
@@ -127,6 +127,18 @@ async fn released_command_lines_keep_their_exit_status() {
             0,
             "printf '\\nmax-pause = \"forever\"' >>all.toml; rq status",
         ),
+        (
+            0,
+            "rq status --accept-risk atomicity,calendar,eviction,identity,persistence",
+        ),
+        (2, "REDQUORUM_ACCEPT_RISK=nonsense rq status"),
+        (
+            0,
+            "printf '\\naccept-risk = [\"eviction\"]' >>all.toml; rq status",
+        ),
+        (0, "rq list --markers | grep '{job}:once:a:run'"),
+        (0, "rq top --count 1 && rq top ke -n 2 --interval 100ms"),
+        (0, "rq top -n 1 --stuck-after 1s --leader a --leader b"),
         (1, "rq status >/dev/full"),
         (7, "rq run a -- sh -c 'exit 7'"),
         (143, "rq run a -- sh -c 'kill $$'"),
@@ -143,6 +155,11 @@ async fn released_command_lines_keep_their_exit_status() {
     let down = [
         (69, "rq status"),
         (69, "rq list"),
+        (69, "rq top -n 1"),
+        (
+            0,
+            "rq top -n 1 --json | grep '\"fault\":\".*\"locks\":null'",
+        ),
         (69, "rq unlock a -y"),
         (0, "rq who a --json | grep '\"fault\":\"'"),
         (69, "rq run a --wait 0s -- true"),
@@ -201,6 +218,7 @@ async fn released_json_fields_keep_their_types() {
         status["tolerance"] == 0 && status["warnings"].is_array(),
         "{status}"
     );
+    assert_eq!(status["runbook"][0], "A single server");
     let master = &status["masters"][0];
     assert!(
         master.get("server").is_some() && master["warnings"].is_array(),
@@ -271,6 +289,39 @@ async fn released_json_fields_of_list_and_unlock_keep_their_types() {
         "{unlocked}"
     );
     assert_eq!(unlocked["holders"][0]["state"], "min-hold");
+}
+
+#[tokio::test]
+async fn released_json_fields_of_top_keep_their_types() {
+    let fleet = Fleet::start(1).await;
+    let json = async |line| serde_json::from_str::<Value>(&shell(&fleet, line).await.1).unwrap();
+
+    let sample = json("rq run a -- rq top -n 1 --stuck-after 1h --json").await;
+    assert!(
+        sample["time"].is_string() && sample["quorum"] == true,
+        "{sample}"
+    );
+    assert!(sample["masters"][0]["address"].is_string(), "{sample}");
+    assert_eq!(sample.get("fault"), Some(&Value::Null));
+    let lock = &sample["locks"][0];
+    assert!(
+        lock["lock"] == "a" && lock["kind"] == "exclusive" && lock["state"] == "held",
+        "{lock}"
+    );
+    assert!(lock["changes"] == 0 && lock["waiters"] == 0, "{lock}");
+    let holder = &lock["holders"][0];
+    assert!(
+        holder["name"] == "file" && holder["state"] == "held",
+        "{holder}"
+    );
+    assert!(
+        holder["age_seconds"].is_f64() && holder["remaining_seconds"].is_f64(),
+        "{holder}"
+    );
+    assert_eq!(holder.get("extended_seconds_ago"), Some(&Value::Null));
+
+    let leader = json("rq run a -- rq top -n 1 --leader a --json").await;
+    assert_eq!(leader["locks"][0]["state"], "leader");
 }
 
 #[tokio::test]
@@ -347,7 +398,7 @@ async fn released_json_fields_of_jobs_keep_their_types() {
 #[tokio::test]
 #[ignore = "needs the released command: make interop"]
 async fn interop_each_command_sees_the_runs_of_the_other() {
-    for release in ["544a5b4", "2b4c90b"] {
+    for release in ["544a5b4", "2b4c90b", "5e6e89e"] {
         let here = env!("CARGO_MANIFEST_DIR");
         see_the_runs_of_each_other(&format!("{here}/../target/debug/command-{release}")).await;
     }

@@ -1,0 +1,98 @@
+//! What 5e6e89e was the first to store: the marks of `max_pause`, and the mark that dates a server
+//! with a false uptime.
+
+use std::time::Duration;
+
+use redquorum_benches::support::imitation::Imitation;
+use redquorum_benches::support::inspect;
+use redquorum_benches::support::server::Server;
+use redquorum_benches::support::wait::{LONG_TTL, eventually, finished};
+
+use crate::{CURRENT, Client, RESOURCE};
+
+const RELEASE: &str = "5e6e89e";
+const DEFAULT_TTL: Duration = Duration::from_secs(10);
+
+#[tokio::test]
+async fn s24_a_pause_that_one_version_has_ended_is_over_for_the_other() {
+    tokio::join!(end_pause(RELEASE, CURRENT), end_pause(CURRENT, RELEASE));
+}
+
+async fn end_pause(writer: &str, reader: &str) {
+    let server = Server::start().await;
+    // A pause also lasts until the server is that old, and only a mark can make a server old.
+    let imitated = Imitation::REDIS_CLOUD.in_front_of(server.addr()).await;
+    let url = format!("redis://{imitated}");
+    let short_pause = Duration::from_secs(1);
+    let mut witness = Client::with_max_pause(writer, url.clone(), LONG_TTL, short_pause);
+    witness.does("lock").await.unwrap();
+    witness.does("release").await;
+
+    let run_id = info(&server, "server", "run_id").await;
+    let start_mark = format!("{{writable-{run_id}}}:since");
+    let end_mark = format!("{{voting-{run_id}}}:since");
+    for mark in [&start_mark, &end_mark] {
+        assert!(server.get(mark).await.is_some(), "{writer} left no {mark}");
+    }
+
+    // The server becomes older than this pause, but stays in quarantine. So only a client that
+    // reads the backdated start mark gets a lock soon.
+    let long_pause = LONG_TTL / 4;
+    let age = LONG_TTL / 2;
+    let age_mark = format!("{{{run_id}}}:since");
+    server
+        .run(&format!("DECRBY {age_mark} {}", age.as_micros()))
+        .await;
+    // The start mark's age is the part of its TTL that has passed.
+    let remaining: u64 = server.ask(&format!("TTL {start_mark}")).await;
+    let backdated = remaining - age.as_secs();
+    server
+        .run(&format!("EXPIRE {start_mark} {backdated}"))
+        .await;
+    // The newcomer may not store an end mark of its own, so it must read the witness's.
+    let keys = format!("~*{RESOURCE}* ~{age_mark} ~{start_mark} %R~{end_mark}");
+    server
+        .run(&format!("ACL SETUSER default resetkeys {keys}"))
+        .await;
+    let mut newcomer = Client::with_max_pause(reader, url, LONG_TTL, long_pause);
+    finished(newcomer.does("lock")).await.unwrap();
+}
+
+#[tokio::test]
+async fn s13_a_server_with_a_false_uptime_is_as_old_as_the_mark_of_the_other_version() {
+    for (writer, reader) in [(RELEASE, CURRENT), (CURRENT, RELEASE)] {
+        // The mark is named after the ids that the server shows.
+        let server = Server::start().await;
+        let run_id = info(&server, "server", "run_id").await;
+        date(&server, Imitation::REDIS_CLOUD, &run_id, writer, reader).await;
+
+        let server = Server::start().await;
+        let run_id = info(&server, "server", "run_id").await;
+        let replication_id = info(&server, "replication", "master_replid").await;
+        let both_ids = format!("{run_id}-{replication_id}");
+        let without_uptime = Imitation::without(&["uptime_in_seconds"]);
+        date(&server, without_uptime, &both_ids, writer, reader).await;
+    }
+}
+
+async fn date(server: &Server, imitation: Imitation, name: &str, writer: &str, reader: &str) {
+    let url = format!("redis://{}", imitation.in_front_of(server.addr()).await);
+    let mark = format!("{{{name}}}:since");
+    let mut witness = Client::with_quarantine(writer, url.clone(), DEFAULT_TTL);
+    witness.0.tell(&"lock").await;
+    eventually(&format!("{writer} leaves {mark}"), async || {
+        server.get(&mark).await.is_some()
+    })
+    .await;
+    drop(witness);
+
+    // With this TTL, only a client that reads the backdated mark gets a lock within the hour.
+    let backdating = (2 * LONG_TTL).as_micros();
+    server.run(&format!("DECRBY {mark} {backdating}")).await;
+    let mut newcomer = Client::with_quarantine(reader, url, LONG_TTL);
+    finished(newcomer.does("lock")).await.unwrap();
+}
+
+async fn info(server: &Server, section: &str, field: &str) -> String {
+    inspect::info(&server.url(), section, field).await.unwrap()
+}
