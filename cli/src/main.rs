@@ -1,5 +1,8 @@
 //! The `redquorum` command: runs programs under locks, and shows and frees locks.
 
+// These macros block, and panic if the write fails. Print through `output`.
+#![deny(clippy::print_stdout, clippy::print_stderr, clippy::dbg_macro)]
+
 mod config_file;
 mod events;
 mod exit;
@@ -14,6 +17,7 @@ mod run;
 mod settings;
 mod signals;
 mod status;
+mod stderr;
 mod top;
 mod waiting;
 
@@ -95,13 +99,15 @@ fn main() -> ExitCode {
     let arguments = Arguments::try_parse()
         .unwrap_or_else(|error| without_urls(without_hidden_subcommands(error)).exit());
     arguments.output.start_log();
-    ExitCode::from(arguments.execute().unwrap_or_else(|exit| {
+    let status = arguments.execute().unwrap_or_else(|exit| {
         if !matches!(&arguments.command, Command::Run(run) if run.is_hidden_by_quiet(&exit)) {
             let output = arguments.output;
             output.message_with_reason("error", &exit, exit.reason());
         }
         exit.status()
-    }))
+    });
+    stderr::finish();
+    ExitCode::from(status)
 }
 
 impl Arguments {
@@ -110,7 +116,10 @@ impl Arguments {
         let config = || self.settings.config(output);
         let redlock = || Ok::<_, Exit>(config()?.builder().build()?);
         match &self.command {
-            Command::Run(run) => block_on(run.run(&config()?, &self.settings, output)),
+            Command::Run(run) => {
+                output.start_queue().map_err(Exit::Output)?;
+                block_on(run.run(&config()?, &self.settings, output))
+            }
             Command::Status => block_on(status::show(&redlock()?, output)),
             Command::Who(who) => block_on(who.run(&redlock()?, &self.settings, output)),
             Command::List(list) => block_on(list.run(&redlock()?, &self.settings, output)),
@@ -121,7 +130,13 @@ impl Arguments {
                 clap_complete::generate(*shell, &mut Self::command(), "redquorum", &mut script);
                 output::print(&script).map(|()| 0)
             }
-            Command::Under(under) => Err(under.exec()),
+            Command::Under(under) => {
+                let failure = under.exec();
+                // The lock is held until this process exits. If there is no room for the queue's
+                // thread, the error is still printed, in place.
+                let _ = output.start_queue();
+                Err(failure)
+            }
             Command::Watchdog { supervisor } => {
                 job::watchdog::watch(*supervisor);
                 Ok(0)

@@ -10,6 +10,7 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
 
 use crate::exit::Exit;
+use crate::stderr;
 
 #[derive(Args, Clone, Copy)]
 #[command(next_help_heading = "Output")]
@@ -37,6 +38,15 @@ impl Output {
         tracing_subscriber::registry()
             .with(lines.with_writer(move || Log(self)).with_filter(shown))
             .init();
+    }
+
+    /// From now on, no message waits for stderr; see [`stderr`].
+    pub fn start_queue(self) -> io::Result<()> {
+        stderr::start_queue(move |lost| {
+            let lines = if lost == 1 { "line was" } else { "lines were" };
+            let text = format!("stderr was blocked or full, so {lost} {lines} lost");
+            self.line("notice", text, None)
+        })
     }
 
     /// Prints a command's result on stdout, in one of its two forms.
@@ -71,17 +81,20 @@ impl Output {
 
     /// Like `message`, with the field `reason` in JSON.
     pub fn message_with_reason(self, field: &str, text: impl Display, reason: Option<&str>) {
+        // There is nowhere left to report a failure.
+        let _ = stderr::write(self.line(field, text, reason));
+    }
+
+    fn line(self, field: &str, text: impl Display, reason: Option<&str>) -> String {
         let mut json = json!({ field: text.to_string() });
         if let Some(reason) = reason {
             json["reason"] = reason.into();
         }
-        let line = if self.json {
+        if self.json {
             json_line(&json)
         } else {
             format!("redquorum: {}\n", escape(&text.to_string()))
-        };
-        // There is nowhere left to report a failure.
-        let _ = io::stderr().write_all(line.as_bytes());
+        }
     }
 }
 

@@ -18,6 +18,7 @@ use crate::output::Output;
 use crate::risk::{AcceptedRisks, Risk};
 use crate::settings::{Settings, duration, limit, time_limit};
 use crate::signals::Signals;
+use crate::stderr;
 use crate::waiting::{self, WantedLock};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -304,6 +305,8 @@ impl Run {
             time: self.time_limit,
             max_hold: config.max_hold.unwrap_or(Duration::MAX),
         };
+        // Warnings come before the job's own output.
+        stderr::catch_up();
         let job = Job::spawn(&self.program, &variables, output);
         let job = job.map_err(|error| Exit::program(&self.program[0], error))?;
         job.supervise(lease, ttl, limits, signals).await

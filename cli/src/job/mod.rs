@@ -32,6 +32,7 @@ use self::watchdog::Watchdog;
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::signals::{Signals, deliver_pending, make_pending, take_default_action};
+use crate::stderr;
 
 /// From SIGTERM to SIGKILL if the lock is already lost. Another host may hold it during that time.
 const KILL_DELAY_AFTER_LOSS: Duration = Duration::from_secs(1);
@@ -119,6 +120,7 @@ impl FinishedJob {
     /// shell's loop.
     pub fn exit(self) -> u8 {
         if self.interrupted {
+            stderr::finish();
             if self.caller_missed_interrupt {
                 signal_own_group(SIGINT);
             }
@@ -364,12 +366,13 @@ impl Job {
                 let left = time_allowed(lease, ttl);
                 self.output.notice(format!("suspended: continue the job within {left:.1?}, or it loses the lock and is killed"));
             }
-            if self.stop_pending {
-                self.stop_pending = false;
-                deliver_pending(SIGTSTP);
-            } else {
-                take_default_action(SIGTSTP);
+            // The stop is pending during the wait for the notice, so that SIGCONT cancels the stop.
+            if !self.stop_pending {
+                make_pending(SIGTSTP);
             }
+            self.stop_pending = false;
+            stderr::catch_up();
+            deliver_pending(SIGTSTP);
             // Without a shell above it this process does not stop, and the job may stop again at
             // once: don't spin.
             sleep(POLL_INTERVAL).await;

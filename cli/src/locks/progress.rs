@@ -1,12 +1,12 @@
 //! A line on the terminal that says how far a listing has come.
 
-use std::io::{self, IsTerminal, Write};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use redquorum::overview::Progress;
 
 use crate::output::Output;
+use crate::stderr;
 
 const REDRAW_AFTER: Duration = Duration::from_millis(100);
 
@@ -23,7 +23,7 @@ impl ProgressLine {
     pub fn new(output: Output) -> Self {
         Self {
             // With --json or --verbose, a progress line would garble the other output on stderr.
-            is_wanted: io::stderr().is_terminal() && !output.json && !output.verbose,
+            is_wanted: stderr::is_terminal() && !output.json && !output.verbose,
             drawn_at: Mutex::new(None),
         }
     }
@@ -50,5 +50,5 @@ impl Drop for ProgressLine {
 
 fn draw(text: &str) {
     // There is nowhere left to report a failure.
-    let _ = io::stderr().write_all(format!("{text:WIDTH$}\r").as_bytes());
+    let _ = stderr::write(format!("{text:WIDTH$}\r"));
 }

@@ -1,6 +1,6 @@
 //! `unlock`: removes the holders of a lock, or a marker.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 
 use clap::Args;
 use redquorum::overview::is_marker;
@@ -14,6 +14,7 @@ use super::text::{describe, label, master_faults, name_and_key};
 use crate::exit::Exit;
 use crate::output::Output;
 use crate::settings::Settings;
+use crate::stderr;
 
 #[derive(Args)]
 pub struct Unlock {
@@ -120,7 +121,7 @@ impl Unlock {
         }
         let mut answer = String::new();
         if asks {
-            let prompt = io::stderr().write_all(b"Unlock? [y/N] ");
+            let prompt = stderr::write("Unlock? [y/N] ".to_owned());
             prompt
                 .and_then(|()| io::stdin().read_line(&mut answer))
                 .map_err(|_| Exit::Unconfirmed)?;

@@ -13,7 +13,7 @@ mod screen;
 mod text;
 mod view;
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::num::NonZeroU64;
 use std::time::{Duration, SystemTime};
 
@@ -27,6 +27,7 @@ use crate::exit::Exit;
 use crate::output::{Output, json_line};
 use crate::settings::{self, Settings};
 use crate::signals::Signals;
+use crate::stderr;
 
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -75,7 +76,7 @@ impl Top {
     }
 
     fn is_live(&self, output: Output) -> bool {
-        let logs_to_terminal = output.verbose && io::stderr().is_terminal();
+        let logs_to_terminal = output.verbose && stderr::is_terminal();
         self.count.is_none() && !output.json && !logs_to_terminal && screen::is_available()
     }
 

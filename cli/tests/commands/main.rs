@@ -12,6 +12,8 @@ mod limits;
 mod listing;
 mod not_found;
 mod once;
+#[cfg(target_os = "linux")]
+mod output;
 mod progress;
 mod pty;
 mod released;

@@ -15,6 +15,18 @@ pub const PROMPT: &str = "ready>";
 pub const CTRL_C: &str = "\x03";
 pub const CTRL_Z: &str = "\x1a";
 
+/// A new pseudo-terminal: the user's end, and the path of the programs' end.
+pub fn open_device() -> (File, String) {
+    let pty = posix_openpt(OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)
+        .unwrap();
+    grantpt(&pty).and_then(|()| unlockpt(&pty)).unwrap();
+    let device = rustix::pty::ptsname(&pty, Vec::new()).unwrap();
+    (
+        std::os::fd::OwnedFd::from(pty).into(),
+        device.into_string().unwrap(),
+    )
+}
+
 pub struct Terminal {
     pty: File,
     unread: String,
@@ -24,15 +36,10 @@ pub struct Terminal {
 
 impl Terminal {
     pub async fn open(host: &Host) -> Self {
-        let pty =
-            posix_openpt(OFlag::O_RDWR | OFlag::O_NOCTTY | OFlag::O_CLOEXEC | OFlag::O_NONBLOCK)
-                .unwrap();
-        grantpt(&pty).and_then(|()| unlockpt(&pty)).unwrap();
-        let device = rustix::pty::ptsname(&pty, Vec::new()).unwrap();
-        let device = device.to_str().unwrap();
+        let (pty, device) = open_device();
         host.write("ask", "echo asking; read word </dev/tty; echo got-$word");
         let mut terminal = Self {
-            pty: std::os::fd::OwnedFd::from(pty).into(),
+            pty,
             unread: String::new(),
             emulator: vt100::Parser::default(),
             _shell: session::start(
