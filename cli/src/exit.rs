@@ -9,6 +9,8 @@ use nix::unistd::Pid;
 use redquorum::{AdminError, ConfigError, LockError};
 use thiserror::Error;
 
+use crate::resources::Shortage;
+
 /// The section of `--help` on exit statuses.
 pub const HELP: &str = "\
 Exit status:
@@ -17,6 +19,7 @@ Exit status:
   2    invalid command line
   65   invalid configuration or request, or the key holds data that is not a lock
   69   no quorum of masters is available
+  71   a limit on open files, processes or threads is too low; `run` has not started the program
   74   the lock was lost while the program ran, or `max-hold` stopped its extension
   75   the lock is held by someone else, or the job already ran for this name or period
   124  the job was ended at its --time-limit
@@ -60,6 +63,8 @@ pub enum Exit {
     TimeLimit(Duration),
     #[error("{program}: {error}")]
     Program { program: String, error: io::Error },
+    #[error(transparent)]
+    Shortage(#[from] Shortage),
     #[error("received {0} while waiting for the lock")]
     Signal(Signal),
     #[error("can't write the output: {0}")]
@@ -67,7 +72,11 @@ pub enum Exit {
 }
 
 impl Exit {
+    /// Why the program could not be started. A limit of the host is not the program's fault.
     pub fn program(program: &OsStr, error: io::Error) -> Self {
+        if Shortage::explains(&error) {
+            return Shortage(error).into();
+        }
         let program = program.to_string_lossy().into_owned();
         Exit::Program { program, error }
     }
@@ -95,6 +104,7 @@ impl Exit {
             },
             Exit::Admin(_) => UNAVAILABLE,
             Exit::Nested(_) | Exit::AlreadyRan(..) | Exit::Running(..) | Exit::Blocked(_) => TAKEN,
+            Exit::Shortage(_) => 71,
             Exit::Lost { .. } => 74,
             Exit::TimeLimit(_) => 124,
             Exit::Program { error, .. } if error.kind() == io::ErrorKind::NotFound => 127,

@@ -12,6 +12,7 @@ mod locks;
 mod once;
 mod output;
 mod quote;
+mod resources;
 mod risk;
 mod run;
 mod settings;
@@ -26,9 +27,11 @@ use std::process::ExitCode;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
+use redquorum::Redlock;
 
 use crate::exit::Exit;
 use crate::output::Output;
+use crate::resources::Shortage;
 use crate::run::Run;
 use crate::settings::Settings;
 
@@ -113,18 +116,23 @@ fn main() -> ExitCode {
 impl Arguments {
     fn execute(&self) -> Result<u8, Exit> {
         let output = self.output;
-        let config = || self.settings.config(output);
-        let redlock = || Ok::<_, Exit>(config()?.builder().build()?);
+        let settings = &self.settings;
         match &self.command {
             Command::Run(run) => {
-                output.start_queue().map_err(Exit::Output)?;
-                block_on(run.run(&config()?, &self.settings, output))
+                output.start_queue().map_err(Shortage)?;
+                block_on(async { run.run(&settings.config(output)?, settings, output).await })
             }
-            Command::Status => block_on(status::show(&redlock()?, output)),
-            Command::Who(who) => block_on(who.run(&redlock()?, &self.settings, output)),
-            Command::List(list) => block_on(list.run(&redlock()?, &self.settings, output)),
-            Command::Unlock(unlock) => block_on(unlock.run(&redlock()?, &self.settings, output)),
-            Command::Top(top) => block_on(top.run(&self.settings, output)),
+            Command::Status => block_on(async { status::show(&self.client()?, output).await }),
+            Command::Who(who) => {
+                block_on(async { who.run(&self.client()?, settings, output).await })
+            }
+            Command::List(list) => {
+                block_on(async { list.run(&self.client()?, settings, output).await })
+            }
+            Command::Unlock(unlock) => {
+                block_on(async { unlock.run(&self.client()?, settings, output).await })
+            }
+            Command::Top(top) => block_on(top.run(settings, output)),
             Command::Completions { shell } => {
                 let mut script = Vec::new();
                 clap_complete::generate(*shell, &mut Self::command(), "redquorum", &mut script);
@@ -143,15 +151,22 @@ impl Arguments {
             }
         }
     }
+
+    fn client(&self) -> Result<Redlock, Exit> {
+        let redlock = self.settings.config(self.output)?.builder().build()?;
+        resources::check_for_client(&redlock)?;
+        Ok(redlock)
+    }
 }
 
 /// Runs the command on the main thread. Linux sends a child its parent-death signal when the thread
 /// that spawned it exits, so that thread must live as long as the process.
-fn block_on<F: Future>(command: F) -> F::Output {
+fn block_on(command: impl Future<Output = Result<u8, Exit>>) -> Result<u8, Exit> {
+    resources::check_for_runtime()?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
-        .build();
-    let runtime = runtime.expect("there is room for a runtime");
+        .build()
+        .map_err(Shortage)?;
     let output = runtime.block_on(command);
     // Dropping the runtime would wait for a DNS lookup or a file read that hangs.
     runtime.shutdown_background();

@@ -15,6 +15,7 @@ use crate::job::{self, FENCING_TOKEN, FinishedJob, Job, Limits, PERMIT, ProgramE
 use crate::once::blocked::is_refusal;
 use crate::once::{OnceFlags, OnceJob};
 use crate::output::Output;
+use crate::resources::{self, Shortage};
 use crate::risk::{AcceptedRisks, Risk};
 use crate::settings::{Settings, duration, limit, time_limit};
 use crate::signals::Signals;
@@ -87,11 +88,11 @@ impl Run {
         settings: &Settings,
         output: Output,
     ) -> Result<u8, Exit> {
-        let mut signals =
-            Signals::listen().map_err(|error| Exit::program(&self.program[0], error))?;
+        let mut signals = Signals::listen().map_err(Shortage)?;
         let once = OnceJob::new(&self.name, &self.once, settings);
         let once = once.as_ref();
         let redlock = self.redlock(config, once)?;
+        resources::check_for_job(&redlock)?;
         let leaves_key = once.is_some() || !self.min_hold.is_zero();
         if leaves_key {
             // Check the program before locking: the marker or minimum hold would make other hosts

@@ -98,7 +98,7 @@ impl ProgramEnd {
     pub fn of(result: &Result<FinishedJob, Exit>) -> Self {
         match result {
             Ok(finished) if finished.has_started => Self::Exited(finished.status),
-            Ok(_) | Err(Exit::Program { .. }) => Self::NotStarted,
+            Ok(_) | Err(Exit::Program { .. } | Exit::Shortage(_)) => Self::NotStarted,
             Err(_) => Self::Terminated,
         }
     }

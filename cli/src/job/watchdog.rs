@@ -6,14 +6,18 @@
 
 use std::io::{self, Write};
 use std::process::{Child, Stdio};
-use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getpid};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::{Errno, read, retry_on_intr};
 
 use super::launch::own_command;
 use super::tree::ProcessTree;
+
+/// Some systems refuse a timeout of many days.
+const LONGEST_POLL: Duration = Duration::from_secs(60 * 60);
 
 /// The supervisor's handle. Dropping it without `dismiss` kills the job.
 pub struct Watchdog(Child);
@@ -61,34 +65,59 @@ impl Watchdog {
 }
 
 /// The watchdog process. It inherits the blocked signals of `run`, so a SIGTERM to a whole service
-/// leaves it running.
+/// leaves it running. It starts no thread, because a limit might refuse one after the job has
+/// started.
 pub fn watch(supervisor: i32) {
     let supervisor = Pid::from_raw(supervisor);
-    let (sender, lines) = mpsc::channel::<u64>();
-    std::thread::spawn(move || {
-        let mut numbers = io::stdin()
-            .lines()
-            .map_while(|line| line.ok()?.parse().ok());
-        numbers.try_for_each(|number| sender.send(number))
-    });
-    let [Ok(Ok(program @ 2..)), Ok(Ok(group @ 2..))] =
-        [(); 2].map(|()| lines.recv().map(i32::try_from))
-    else {
+    let (Some(program), Some(group)) = (read_pid(), read_pid()) else {
         return;
     };
-    let mut tree = ProcessTree::new(
-        supervisor,
-        getpid(),
-        Pid::from_raw(program),
-        Pid::from_raw(group),
-    );
+    let mut tree = ProcessTree::new(supervisor, getpid(), program, group);
     let mut allowed = Duration::MAX;
-    while let Ok(millis) = lines.recv_timeout(allowed) {
-        let received = std::time::Instant::now();
+    while let Some(millis) = read_number(allowed) {
+        let received = Instant::now();
         tree.refresh();
         allowed = Duration::from_millis(millis).saturating_sub(received.elapsed());
     }
     // Stopped processes can't fork, so the second pass finds children that the first one missed.
     tree.signal(Signal::SIGSTOP);
     tree.signal(Signal::SIGKILL);
+}
+
+fn read_pid() -> Option<Pid> {
+    let pid = i32::try_from(read_number(Duration::MAX)?).ok()?;
+    // A signal to 0 or to the group 1 would reach processes outside the job.
+    (pid > 1).then(|| Pid::from_raw(pid))
+}
+
+/// Reads a line from stdin. `None` if none comes in time, or the supervisor has exited.
+fn read_number(limit: Duration) -> Option<u64> {
+    if !has_input_within(limit) {
+        return None;
+    }
+    // A line is written at once, so these reads don't block. A buffer would hide lines from `poll`.
+    let mut line = String::new();
+    loop {
+        let mut byte = [0];
+        match retry_on_intr(|| read(io::stdin(), &mut byte)) {
+            Ok(1) if byte == *b"\n" => return line.parse().ok(),
+            Ok(1) => line.push(byte[0].into()),
+            _ => return None,
+        }
+    }
+}
+
+fn has_input_within(limit: Duration) -> bool {
+    let began = Instant::now();
+    let stdin = io::stdin();
+    loop {
+        let left = limit.saturating_sub(began.elapsed());
+        let timeout = Timespec::try_from(left.min(LONGEST_POLL)).expect("an hour fits");
+        match poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&timeout)) {
+            Ok(0) if left.is_zero() => return false,
+            Ok(0) | Err(Errno::INTR) => {}
+            Ok(_) => return true,
+            Err(_) => return false,
+        }
+    }
 }

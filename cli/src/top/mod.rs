@@ -25,6 +25,7 @@ use self::sampler::Sampler;
 use self::view::{Dashboard, Health};
 use crate::exit::Exit;
 use crate::output::{Output, json_line};
+use crate::resources::{self, Shortage};
 use crate::settings::{self, Settings};
 use crate::signals::Signals;
 use crate::stderr;
@@ -57,10 +58,11 @@ impl Top {
         // Block the signals before the library starts a thread, so that all threads inherit the
         // mask.
         let signals = self.is_live(output).then(Signals::listen);
-        let signals = signals.transpose().map_err(Exit::Output)?;
+        let signals = signals.transpose().map_err(Shortage)?;
 
         let config = settings.config(output)?;
         let redlock = config.builder().build()?;
+        resources::check_for_client(&redlock)?;
         let prefix = self.prefix.as_deref().unwrap_or_default();
         let rules = StatusRules {
             stuck_after: self.stuck_after,

@@ -17,6 +17,8 @@ mod output;
 mod progress;
 mod pty;
 mod released;
+#[cfg(target_os = "linux")]
+mod resources;
 mod risks;
 mod session;
 mod shell;

@@ -1,0 +1,117 @@
+//! Checks that the host's limits leave enough open files and threads, and names a limit that
+//! doesn't.
+//!
+//! The checks come first, because a later shortage is hard to report. Tokio panics without a
+//! descriptor for its signals or a thread for a DNS lookup, and a master without a connection
+//! looks like one that is down.
+
+use std::os::fd::AsFd;
+use std::sync::Mutex;
+use std::{fmt, io, thread};
+
+use redquorum::Redlock;
+use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
+
+/// A runtime's poller, and its share of the signal handling.
+const RUNTIME_FILES: usize = 4;
+
+/// The socket pair for signals, which the first runtime creates.
+const SIGNAL_FILES: usize = 2;
+
+/// The terminal, and the pipes to the processes that start a job.
+const JOB_FILES: usize = 6;
+
+/// One each for the library's runtime, its log, and DNS lookups or file reads.
+const LIBRARY_THREADS: usize = 3;
+
+/// The watchdog, the leader of the job's process group, and the program.
+const JOB_PROCESSES: usize = 3;
+
+/// The system has refused a descriptor, a thread or a process.
+#[derive(Debug, thiserror::Error)]
+pub struct Shortage(#[from] pub io::Error);
+
+impl Shortage {
+    /// Whether a limit of the host has caused this error.
+    pub fn explains(error: &io::Error) -> bool {
+        matches!(
+            Errno::from_io_error(error),
+            Some(Errno::MFILE | Errno::NFILE | Errno::AGAIN)
+        )
+    }
+}
+
+impl fmt::Display for Shortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match Errno::from_io_error(&self.0) {
+            Some(Errno::MFILE) => {
+                let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+                write!(
+                    f,
+                    "the limit of {limit} open files is too low: raise it with `ulimit -n`"
+                )
+            }
+            Some(Errno::NFILE) => f.write_str(
+                "the host's limit on open files is reached: raise it, on Linux with `sysctl fs.file-max`",
+            ),
+            Some(Errno::AGAIN) => f.write_str(
+                "the limit on processes and threads is reached: raise it with `ulimit -u`, or raise the container's pids limit",
+            ),
+            _ => write!(f, "the system refused a thread or a file: {}", self.0),
+        }
+    }
+}
+
+/// Call it before the first runtime is built. It leaves room for the library's runtime, which also
+/// suffices to read the settings before that starts.
+pub fn check_for_runtime() -> Result<(), Shortage> {
+    check_files(2 * RUNTIME_FILES + SIGNAL_FILES)
+}
+
+/// Call it before the client's first request.
+pub fn check_for_client(redlock: &Redlock) -> Result<(), Shortage> {
+    check_files(client_files(redlock))?;
+    check_threads(LIBRARY_THREADS)
+}
+
+/// Like [`check_for_client`], with room for a job. A host that can't start the job should not take
+/// the lock, because other hosts may skip the job meanwhile.
+pub fn check_for_job(redlock: &Redlock) -> Result<(), Shortage> {
+    check_files(client_files(redlock) + JOB_FILES)?;
+    check_threads(LIBRARY_THREADS + JOB_PROCESSES)
+}
+
+/// The library's runtime, and a connection to each master.
+fn client_files(redlock: &Redlock) -> usize {
+    RUNTIME_FILES + redlock.addresses().count()
+}
+
+/// Opens the descriptors, because the limit does not say how many were inherited.
+fn check_files(count: usize) -> Result<(), Shortage> {
+    let mut open = Vec::new();
+    for _ in 0..count {
+        open.push(io::stdin().as_fd().try_clone_to_owned()?);
+    }
+    Ok(())
+}
+
+/// Starts the threads, because the limits also count other processes. Linux has the same limits for
+/// threads and processes.
+fn check_threads(count: usize) -> Result<(), Shortage> {
+    let gate = Mutex::new(());
+    thread::scope(|scope| {
+        // The closed gate keeps all threads alive at once.
+        let closed = gate.lock();
+        let mut threads = Vec::new();
+        for _ in 0..count {
+            threads.push(thread::Builder::new().spawn_scoped(scope, || drop(gate.lock()))?);
+        }
+        drop(closed);
+        // The scope alone would not wait until the threads have exited.
+        for thread in threads {
+            thread.join().expect("the thread only waits");
+        }
+        Ok(())
+    })
+}
