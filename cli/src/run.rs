@@ -308,7 +308,7 @@ impl Run {
         };
         // Warnings come before the job's own output.
         stderr::catch_up();
-        let job = Job::spawn(&self.program, &variables, output);
+        let job = Job::spawn(&self.program, &variables, lease, ttl, output);
         let job = job.map_err(|error| Exit::program(&self.program[0], error))?;
         job.supervise(lease, ttl, limits, signals).await
     }

@@ -35,11 +35,15 @@ pub fn own_command(subcommand: &str) -> Command {
 
 /// Spawns the program in a new process group, and returns its pid and the group. A placeholder
 /// process leads the group. If the program led it and were `setsid`, it would fork and exit at
-/// once, and the lock would be released while the job still ran.
-pub fn spawn_in_new_group(mut command: Command) -> io::Result<(Pid, Pid)> {
+/// once, and the lock would be released while the job still ran. `before_start` gets the group.
+pub fn spawn_in_new_group(
+    mut command: Command,
+    before_start: impl FnOnce(Pid),
+) -> io::Result<(Pid, Pid)> {
     // A watchdog serves as the placeholder, because it does nothing until it gets input.
     let mut founder = own_command("watchdog").stdin(Stdio::piped()).spawn()?;
     let group = founder.id() as i32;
+    before_start(Pid::from_raw(group));
     let program = command.process_group(group).spawn();
     founder.kill()?;
     founder.wait()?;

@@ -134,6 +134,8 @@ impl Job {
     pub fn spawn(
         program: &[OsString],
         variables: &[(&str, String)],
+        lease: &LeaseHandle,
+        ttl: Duration,
         output: Output,
     ) -> io::Result<Self> {
         #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -154,8 +156,10 @@ impl Job {
             .env_remove(FENCING_TOKEN)
             .env_remove(PERMIT)
             .envs(variables.iter().cloned());
-        let (program, group) = launch::spawn_in_new_group(command)?;
-        watchdog.watch(program, group);
+        let (program, group) = launch::spawn_in_new_group(command, |group| {
+            watchdog.watch_group(group, time_allowed(lease, ttl));
+        })?;
+        watchdog.watch_program(program);
         Ok(Self {
             program,
             group,

@@ -1,8 +1,9 @@
 //! A second process that kills the job if `run` can't: because it was killed, or is stopped until
 //! the lease ends.
 //!
-//! It reads lines from a pipe: the program's pid and process group, then again and again the
-//! milliseconds for which the job may go on.
+//! It reads lines from a pipe. Before the job starts, it gets the job's process group and the
+//! milliseconds for which the job may run. Then come the program's pid, and again and again the
+//! milliseconds that are left.
 
 use std::io::{self, Write};
 use std::process::{Child, Stdio};
@@ -38,8 +39,15 @@ impl Watchdog {
         Pid::from_raw(self.0.id() as i32)
     }
 
-    pub fn watch(&mut self, program: Pid, group: Pid) {
-        self.send(format_args!("{program}\n{group}"));
+    /// Call it before the program starts, because this process may be stopped or killed right
+    /// afterwards.
+    pub fn watch_group(&mut self, group: Pid, time_allowed: Duration) {
+        self.send(format_args!("{group}\n{}", time_allowed.as_millis()));
+    }
+
+    /// Adds the program, which may start a process group of its own.
+    pub fn watch_program(&mut self, program: Pid) {
+        self.send(program);
     }
 
     /// Tells the watchdog to kill the job after this time, unless it gets a new deadline first.
@@ -69,23 +77,44 @@ impl Watchdog {
 /// started.
 pub fn watch(supervisor: i32) {
     let supervisor = Pid::from_raw(supervisor);
-    let (Some(program), Some(group)) = (read_pid(), read_pid()) else {
+    let Some(group) = read_pid(Duration::MAX) else {
         return;
     };
-    let mut tree = ProcessTree::new(supervisor, getpid(), program, group);
-    let mut allowed = Duration::MAX;
-    while let Some(millis) = read_number(allowed) {
-        let received = Instant::now();
-        tree.refresh();
-        allowed = Duration::from_millis(millis).saturating_sub(received.elapsed());
+    let mut countdown = Countdown::new(read_number(Duration::MAX).unwrap_or(0));
+    let program = read_pid(countdown.left());
+    let mut tree = ProcessTree::new(supervisor, getpid(), program.unwrap_or(group), group);
+    if program.is_some() {
+        while let Some(millis) = read_number(countdown.left()) {
+            countdown = Countdown::new(millis);
+            tree.refresh();
+        }
     }
     // Stopped processes can't fork, so the second pass finds children that the first one missed.
     tree.signal(Signal::SIGSTOP);
     tree.signal(Signal::SIGKILL);
 }
 
-fn read_pid() -> Option<Pid> {
-    let pid = i32::try_from(read_number(Duration::MAX)?).ok()?;
+/// The time for which the job may go on.
+struct Countdown {
+    began: Instant,
+    length: Duration,
+}
+
+impl Countdown {
+    fn new(millis: u64) -> Self {
+        Self {
+            began: Instant::now(),
+            length: Duration::from_millis(millis),
+        }
+    }
+
+    fn left(&self) -> Duration {
+        self.length.saturating_sub(self.began.elapsed())
+    }
+}
+
+fn read_pid(limit: Duration) -> Option<Pid> {
+    let pid = i32::try_from(read_number(limit)?).ok()?;
     // A signal to 0 or to the group 1 would reach processes outside the job.
     (pid > 1).then(|| Pid::from_raw(pid))
 }

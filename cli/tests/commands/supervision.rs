@@ -72,6 +72,22 @@ async fn the_job_ends_if_the_command_is_stopped_for_the_whole_lease() {
     assert_eq!(run.status().await, Some(74));
 }
 
+/// With many at once, some jobs get the CPU before their `run` goes on.
+#[tokio::test]
+async fn a_job_is_guarded_from_its_first_instruction() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    host.write("job", "kill -STOP $PPID; echo $$ >$1; exec sleep 100");
+    let names = Vec::from_iter((0..60).map(|number| format!("job{number}")));
+    let mut runs = Vec::new();
+    for name in &names {
+        runs.push(host.start(&format!("redquorum run {name} -q -- sh job {name}")));
+    }
+    for name in &names {
+        let pid = host.pid(name).await;
+        eventually("the job ends", async || !is_running(pid)).await;
+    }
+}
+
 #[tokio::test]
 async fn a_cancelled_job_keeps_the_lock_until_its_children_have_cleaned_up() {
     let (host, fleet) = Host::with_masters(1).await;
