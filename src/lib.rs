@@ -127,6 +127,9 @@ pub use crate::api::config::{Cluster, Config, Sentinel};
 #[cfg(feature = "redis")]
 #[doc(hidden)]
 pub use crate::coordinator::events;
+#[cfg(feature = "testing")]
+#[doc(hidden)]
+pub use crate::coordinator::leak_detector::LeakDetector;
 #[cfg(feature = "redis")]
 #[doc(hidden)]
 pub use crate::format::marker;

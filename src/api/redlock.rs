@@ -56,9 +56,10 @@ impl Redlock {
     ) -> Self {
         #[cfg(feature = "metrics")]
         crate::metrics::start();
-        Self {
-            coordinator: Arc::new(Coordinator::new(sources, settings, observer, clock)),
-        }
+        let coordinator = Arc::new(Coordinator::new(sources, settings, observer, clock));
+        #[cfg(feature = "testing")]
+        crate::coordinator::leak_detector::LeakDetector::watch(&coordinator);
+        Self { coordinator }
     }
 
     /// Asks for the lock of a resource. Its bytes become the key on the masters as

@@ -2,6 +2,8 @@
 //! masters.
 
 pub mod events;
+#[cfg(feature = "testing")]
+pub(crate) mod leak_detector;
 pub(crate) mod local_queue;
 mod local_queues;
 pub(crate) mod lock_status;
