@@ -19,9 +19,9 @@ use crate::settings::timing::{DEFAULT_TTL, LONG_LEASE_DELAY, MONITOR_DELAY};
 #[derive(Default)]
 pub(super) struct MonitorSchedule {
     phase: MonitorPhase,
-    /// Identifies the monitor's timer, and orders timers that are due at the same time, so that a
-    /// simulation is repeatable. 0 until the first timer is set.
-    timer_id: u64,
+    /// Identifies the monitor's timer and its watch. It also orders timers that are due at the same
+    /// time, so that a simulation is repeatable. 0 until the first of the two is set.
+    id: u64,
     /// The masters that may have lost the key, and have yet to be asked.
     suspects: MasterSet,
     /// The connections over which the key is watched. Set by the monitor's first run.
@@ -38,6 +38,14 @@ enum MonitorPhase {
     Running,
     /// Something changed during the current run, so the monitor must run again.
     RerunRequested,
+}
+
+impl MonitorSchedule {
+    fn assign_id(&mut self) {
+        if self.id == 0 {
+            self.id = new_timer_id();
+        }
+    }
 }
 
 impl LeaseState {
@@ -98,12 +106,10 @@ impl LeaseState {
     }
 
     fn set_timer(self: &Arc<Self>, schedule: &mut MonitorSchedule, at: Moment) {
-        if schedule.timer_id == 0 {
-            schedule.timer_id = new_timer_id();
-        }
+        schedule.assign_id();
         self.cancel_timer(schedule);
         schedule.phase = MonitorPhase::IdleUntil(at);
-        self.wake_at((at, schedule.timer_id), self.clone().into());
+        self.wake_at((at, schedule.id), self.clone().into());
     }
 
     pub(super) fn wake_at(&self, timer: Timer, waker: Waker) {
@@ -115,7 +121,7 @@ impl LeaseState {
 
     fn cancel_timer(&self, schedule: &MonitorSchedule) {
         if let MonitorPhase::IdleUntil(at) = schedule.phase {
-            self.masters().scheduler.cancel((at, schedule.timer_id));
+            self.masters().scheduler.cancel((at, schedule.id));
         }
     }
 
@@ -123,12 +129,13 @@ impl LeaseState {
     pub(super) fn begin_watching(self: &Arc<Self>, masters: &Arc<Masters>) -> Option<usize> {
         let mut state = self.state();
         state.loss.is_none().then(|| {
+            // `reserve` runs the monitor without setting a timer first.
+            state.schedule.assign_id();
             state.schedule.watched_over = Some(masters.clone());
             state.schedule.suspects = masters.every();
-            masters.watches.insert(
-                (self.claim.key.clone(), state.schedule.timer_id),
-                self.clone(),
-            )
+            masters
+                .watches
+                .insert((self.claim.key.clone(), state.schedule.id), self.clone())
         })
     }
 
@@ -138,7 +145,7 @@ impl LeaseState {
         if let Some(masters) = schedule.watched_over {
             masters
                 .watches
-                .remove(&(self.claim.key.clone(), schedule.timer_id));
+                .remove(&(self.claim.key.clone(), schedule.id));
         }
     }
 
