@@ -333,12 +333,16 @@ impl Progress {
         let confirmations = Confirmations::new(masters.every().without(retried));
         let kept = confirmations.clone();
         let quorum = masters.settings.quorum;
-        let unconfirmed = masters.background.unconfirmed.subscribe();
+        let mut unconfirmed = masters.background.unconfirmed.subscribe();
         let runtime = self.coordinator.background_runtime(masters);
         runtime.spawn(async move {
             let mut free = kept.subscribe();
-            let _ = timeout(life, free.wait_for(|free| quorum.is_met_by(free.len()))).await;
-            drop(unconfirmed);
+            tokio::select! {
+                biased;
+                _ = timeout(life, free.wait_for(|free| quorum.is_met_by(free.len()))) => {}
+                // The channel closes with the coordinator. No shutdown can follow then.
+                _ = unconfirmed.changed() => {}
+            }
         });
         confirmations
     }
