@@ -4,6 +4,7 @@ use redquorum::{MemoryMaster, Wait};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::harness::on_virtual_time;
 use crate::support::kind::Kind;
 use crate::{assert_none, client, memory_masters, ms, occupy, prepare};
 
@@ -65,53 +66,61 @@ async fn assert_all(wait: u64, stall: u64, expected: bool) {
     assert_none(failures);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_held_lock_is_busy_although_the_masters_stall_as_the_wait_ends() {
-    assert_all(500, 50, true).await;
-    assert_all(4_500, 50, true).await;
+#[test]
+fn a_held_lock_is_busy_although_the_masters_stall_as_the_wait_ends() {
+    on_virtual_time(async {
+        assert_all(500, 50, true).await;
+        assert_all(4_500, 50, true).await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn masters_that_have_stalled_for_seconds_are_broken_although_the_lock_was_busy() {
-    assert_all(8_000, 5_000, false).await;
+#[test]
+fn masters_that_have_stalled_for_seconds_are_broken_although_the_lock_was_busy() {
+    on_virtual_time(async {
+        assert_all(8_000, 5_000, false).await;
+    });
 }
 
 /// The first waiter asks the masters, and the second sleeps through the outage.
-#[tokio::test(start_paused = true)]
-async fn an_old_refusal_does_not_hide_an_outage_that_another_task_has_met() {
-    let masters = memory_masters();
-    let _held = client(&masters).lock("a").auto_extend().await.unwrap();
-    let redlock = client(&masters);
-    let mut tasks = JoinSet::new();
-    // Readers that arrive together all make an attempt.
-    for wait in (0..20).map(|number| ms(6_000 - number)) {
-        tasks.spawn(redlock.lock("a").shared().wait(wait).into_future());
-    }
-    sleep(ms(500)).await;
-    masters.iter().for_each(MemoryMaster::stall);
-    for result in tasks.join_all().await {
-        let error = result.unwrap_err();
-        assert!(!error.is_busy(), "{error}");
-    }
+#[test]
+fn an_old_refusal_does_not_hide_an_outage_that_another_task_has_met() {
+    on_virtual_time(async {
+        let masters = memory_masters();
+        let _held = client(&masters).lock("a").auto_extend().await.unwrap();
+        let redlock = client(&masters);
+        let mut tasks = JoinSet::new();
+        // Readers that arrive together all make an attempt.
+        for wait in (0..20).map(|number| ms(6_000 - number)) {
+            tasks.spawn(redlock.lock("a").shared().wait(wait).into_future());
+        }
+        sleep(ms(500)).await;
+        masters.iter().for_each(MemoryMaster::stall);
+        for result in tasks.join_all().await {
+            let error = result.unwrap_err();
+            assert!(!error.is_busy(), "{error}");
+        }
+    });
 }
 
 /// One refusal and one fault already end the round, before the third master has failed.
-#[tokio::test(start_paused = true)]
-async fn one_refusal_beside_two_broken_masters_is_not_busy() {
-    let mut failures = Vec::new();
-    for kind in kinds() {
-        for wait in [Wait::No, ms(200).into(), ms(3_000).into()] {
-            let masters = memory_masters();
-            let redlock = client(&masters);
-            let other = client(&masters);
-            let _held = occupy(kind, &other, "a").await;
-            let call = prepare(kind, &redlock, "a").await;
-            masters[0].kill();
-            masters[1].stall();
-            if call.hold(wait, || ()).await.unwrap_err().is_busy() {
-                failures.push((kind, format!("{wait:?}")));
+#[test]
+fn one_refusal_beside_two_broken_masters_is_not_busy() {
+    on_virtual_time(async {
+        let mut failures = Vec::new();
+        for kind in kinds() {
+            for wait in [Wait::No, ms(200).into(), ms(3_000).into()] {
+                let masters = memory_masters();
+                let redlock = client(&masters);
+                let other = client(&masters);
+                let _held = occupy(kind, &other, "a").await;
+                let call = prepare(kind, &redlock, "a").await;
+                masters[0].kill();
+                masters[1].stall();
+                if call.hold(wait, || ()).await.unwrap_err().is_busy() {
+                    failures.push((kind, format!("{wait:?}")));
+                }
             }
         }
-    }
-    assert_none(failures);
+        assert_none(failures);
+    });
 }

@@ -7,14 +7,13 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::join_all;
 use redquorum::core::Ttl;
-use redquorum::{
-    Builder, DetachError, ExtendError, Guard, LockError, MemoryMaster, Redlock, Retry, Wait,
-};
+use redquorum::{Builder, DetachError, ExtendError, Guard, LockError, Redlock, Retry, Wait};
+use tokio::runtime::RuntimeFlavor::CurrentThread;
 use tokio::time::{sleep, timeout};
 
+use crate::harness::{memory_master, on_real_servers, on_virtual_time};
 use crate::support::call::Call;
 use crate::support::client::patient;
-use crate::support::fleet::Fleet;
 use crate::support::held::Held;
 use crate::support::kind::{DAY, Kind};
 use crate::support::wait::{LIMIT, finished};
@@ -163,54 +162,61 @@ async fn hand_over(redlock: &Redlock, guard: Guard, ttl: Duration) {
     guard.release().await.unwrap();
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_free_lock_is_granted_and_kept() {
-    let builder = Redlock::builder().memory_masters(&memory_masters());
-    let check = async |call, wait, _: &_| use_lock(call, wait, ms(4_000)).await;
-    sweep(builder, &pausable_kinds(), check).await;
+#[test]
+fn a_free_lock_is_granted_and_kept() {
+    on_virtual_time(async {
+        let builder = Redlock::builder().memory_masters(&memory_masters());
+        let check = async |call, wait, _: &_| use_lock(call, wait, ms(4_000)).await;
+        sweep(builder, &pausable_kinds(), check).await;
+    });
 }
 
-#[tokio::test]
-async fn a_real_server_accepts_what_the_client_accepts() {
-    let fleet = Fleet::start(1).await;
-    let check = async |call, wait, _: &_| use_lock(call, wait, Duration::ZERO).await;
-    sweep(patient(fleet.builder()), &Kind::ALL, check).await;
+#[test]
+fn a_real_server_accepts_what_the_client_accepts() {
+    on_real_servers(1, CurrentThread, async |fleet| {
+        let check = async |call, wait, _: &_| use_lock(call, wait, Duration::ZERO).await;
+        sweep(patient(fleet.builder()), &Kind::ALL, check).await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_held_lock_is_waited_for() {
-    let builder = Redlock::builder().memory_masters(&memory_masters()[..1]);
-    let kinds = Vec::from_iter(Kind::all_but(&[Kind::Blocking, Kind::Resume]));
-    sweep(builder, &kinds, async |call, wait, other| {
-        let held = sized(call.kind.call(other, &call.name)).occupy().await;
-        let holding = async {
+#[test]
+fn a_held_lock_is_waited_for() {
+    on_virtual_time(async {
+        let builder = Redlock::builder().memory_masters(&memory_masters()[..1]);
+        let kinds = Vec::from_iter(Kind::all_but(&[Kind::Blocking, Kind::Resume]));
+        sweep(builder, &kinds, async |call, wait, other| {
+            let held = sized(call.kind.call(other, &call.name)).occupy().await;
+            let holding = async {
+                sleep(ms(100)).await;
+                drop(held);
+            };
+            match tokio::join!(call.clone().acquire(wait), holding).0 {
+                Ok(_) | Err(LockError::Invalid(_)) => {}
+                Err(error) => assert!(error.is_busy() && wait < ms(100), "{}: {error}", call.name),
+            }
+        })
+        .await;
+    });
+}
+
+#[test]
+fn a_job_is_skipped_and_its_marker_restored() {
+    on_virtual_time(async {
+        let masters = memory_masters();
+        let builder = Redlock::builder().memory_masters(&masters);
+        sweep(builder, &[Kind::Once], async |mut call, wait, _| {
+            call.any_min_hold = Duration::ZERO;
+            use_lock(call.clone(), wait, Duration::ZERO).await;
+            masters[0].wipe();
+            match call.acquire_or_skip(wait.into()).await {
+                Err(LockError::Invalid(_)) => return,
+                repeated => assert!(repeated.unwrap().is_none()),
+            }
             sleep(ms(100)).await;
-            drop(held);
-        };
-        match tokio::join!(call.clone().acquire(wait), holding).0 {
-            Ok(_) | Err(LockError::Invalid(_)) => {}
-            Err(error) => assert!(error.is_busy() && wait < ms(100), "{}: {error}", call.name),
-        }
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_job_is_skipped_and_its_marker_restored() {
-    let masters = memory_masters();
-    let builder = Redlock::builder().memory_masters(&masters);
-    sweep(builder, &[Kind::Once], async |mut call, wait, _| {
-        call.any_min_hold = Duration::ZERO;
-        use_lock(call.clone(), wait, Duration::ZERO).await;
-        masters[0].wipe();
-        match call.acquire_or_skip(wait.into()).await {
-            Err(LockError::Invalid(_)) => return,
-            repeated => assert!(repeated.unwrap().is_none()),
-        }
-        sleep(ms(100)).await;
-        assert_eq!(masters[0].keys().len(), 1);
-    })
-    .await;
+            assert_eq!(masters[0].keys().len(), 1);
+        })
+        .await;
+    });
 }
 
 /// Gives each extreme time to each call of a holder.
@@ -246,96 +252,112 @@ async fn check_holders(builder: Builder, kinds: &[Kind]) {
     assert_none(failed);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_holder_may_ask_for_any_time() {
-    let builder = Redlock::builder().memory_masters(&memory_masters());
-    check_holders(builder, &pausable_kinds()).await;
+#[test]
+fn a_holder_may_ask_for_any_time() {
+    on_virtual_time(async {
+        let builder = Redlock::builder().memory_masters(&memory_masters());
+        check_holders(builder, &pausable_kinds()).await;
+    });
 }
 
-#[tokio::test]
-async fn a_holder_may_ask_a_real_server_for_any_time() {
-    let fleet = Fleet::start(1).await;
-    check_holders(patient(fleet.builder()), &Kind::ALL).await;
+#[test]
+fn a_holder_may_ask_a_real_server_for_any_time() {
+    on_real_servers(1, CurrentThread, async |fleet| {
+        check_holders(patient(fleet.builder()), &Kind::ALL).await;
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_drain_or_shutdown_ends_at_any_limit() {
-    let mut failed = Vec::new();
-    for limit in times() {
-        let check = async |kind| {
-            let redlock = client(&memory_masters());
-            let call = prepare(kind, &redlock, "a").await;
-            let held = call.acquire(Wait::No).await.unwrap();
-            let holding = async {
-                sleep(ms(100)).await;
-                drop(held);
+#[test]
+fn a_drain_or_shutdown_ends_at_any_limit() {
+    on_virtual_time(async {
+        let mut failed = Vec::new();
+        for limit in times() {
+            let check = async |kind| {
+                let redlock = client(&memory_masters());
+                let call = prepare(kind, &redlock, "a").await;
+                let held = call.acquire(Wait::No).await.unwrap();
+                let holding = async {
+                    sleep(ms(100)).await;
+                    drop(held);
+                };
+                let (drained, ()) = tokio::join!(redlock.drain(limit), holding);
+                assert_eq!(drained.is_ok(), limit > DAY);
+                redlock.settled().await;
+                redlock.shutdown(limit).await.unwrap();
             };
-            let (drained, ()) = tokio::join!(redlock.drain(limit), holding);
-            assert_eq!(drained.is_ok(), limit > DAY);
-            redlock.settled().await;
-            redlock.shutdown(limit).await.unwrap();
+            failed.extend(failures(&pausable_kinds(), &format!("{limit:?}"), check).await);
+        }
+        assert_none(failed);
+    });
+}
+
+#[test]
+fn names_and_counts_out_of_range_are_refused_before_anything_is_sent() {
+    on_virtual_time(async {
+        let masters = memory_masters();
+        let redlock = client(&masters);
+        let check = async |kind: Kind| {
+            let mut calls = Vec::new();
+            for name in [String::new(), "n".repeat(100_000)] {
+                if kind != Kind::OneOf || !name.is_empty() {
+                    calls.push(kind.call(&redlock, &name));
+                }
+                if matches!(
+                    kind,
+                    Kind::Once | Kind::OnceSpawned | Kind::OnceUntilSuccess
+                ) {
+                    let mut call = kind.call(&redlock, "a");
+                    call.run = name;
+                    calls.push(call);
+                }
+            }
+            if kind.is_permit() {
+                calls.extend(
+                    [0, 1 << 16, usize::MAX].map(|size| kind.call(&redlock, "a").size(size)),
+                );
+            }
+            for call in calls {
+                let error = call.acquire(Wait::Forever).await.unwrap_err();
+                assert!(matches!(error, LockError::Invalid(_)), "{error}");
+            }
         };
-        failed.extend(failures(&pausable_kinds(), &format!("{limit:?}"), check).await);
-    }
-    assert_none(failed);
+        assert_none(failures(&pausable_kinds(), "", check).await);
+        assert!(masters.iter().all(|master| master.executed() == 0));
+        // Released versions grant this, since a permit's key is never empty.
+        drop(redlock.lock("").one_of(1).await.unwrap());
+
+        for count in [0, usize::MAX] {
+            redlock.lock("a").some_of(count, 3).await.unwrap_err();
+            redlock.inspect_permits("a", count).await.unwrap_err();
+            let names = (0..count).map(|number| number.to_string());
+            redlock.lock_all(names).await.unwrap_err();
+            Redlock::builder()
+                .memory_masters(&masters)
+                .quorum(count)
+                .build()
+                .unwrap_err();
+            Redlock::builder()
+                .cluster(["redis://127.0.0.1"], count)
+                .build()
+                .unwrap_err();
+        }
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn names_and_counts_out_of_range_are_refused_before_anything_is_sent() {
-    let masters = memory_masters();
-    let redlock = client(&masters);
-    let check = async |kind: Kind| {
-        let mut calls = Vec::new();
-        for name in [String::new(), "n".repeat(100_000)] {
-            if kind != Kind::OneOf || !name.is_empty() {
-                calls.push(kind.call(&redlock, &name));
-            }
-            if matches!(
-                kind,
-                Kind::Once | Kind::OnceSpawned | Kind::OnceUntilSuccess
-            ) {
-                let mut call = kind.call(&redlock, "a");
-                call.run = name;
-                calls.push(call);
-            }
+#[test]
+fn a_memory_master_takes_any_time() {
+    on_virtual_time(async {
+        let masters = [memory_master("m1")];
+        let redlock = client(&masters);
+        masters[0].set("a", "other", Some(Duration::MAX));
+        assert!(redlock.lock("a").try_once().await.unwrap_err().is_busy());
+        masters[0].delay(Duration::MAX);
+        let refused = timeout(ms(3_000), redlock.lock("b").try_once()).await;
+        assert!(matches!(refused, Ok(Err(LockError::NoQuorum { .. }))));
+        // Each command is a task until it is answered, and the master takes 100 years each way.
+        // A single sleep would be beyond the range of tokio's timer wheel.
+        for _year in 0..210 {
+            sleep(365 * DAY).await;
         }
-        if kind.is_permit() {
-            calls.extend([0, 1 << 16, usize::MAX].map(|size| kind.call(&redlock, "a").size(size)));
-        }
-        for call in calls {
-            let error = call.acquire(Wait::Forever).await.unwrap_err();
-            assert!(matches!(error, LockError::Invalid(_)), "{error}");
-        }
-    };
-    assert_none(failures(&pausable_kinds(), "", check).await);
-    assert!(masters.iter().all(|master| master.executed() == 0));
-    // Released versions grant this, since a permit's key is never empty.
-    drop(redlock.lock("").one_of(1).await.unwrap());
-
-    for count in [0, usize::MAX] {
-        redlock.lock("a").some_of(count, 3).await.unwrap_err();
-        redlock.inspect_permits("a", count).await.unwrap_err();
-        let names = (0..count).map(|number| number.to_string());
-        redlock.lock_all(names).await.unwrap_err();
-        Redlock::builder()
-            .memory_masters(&masters)
-            .quorum(count)
-            .build()
-            .unwrap_err();
-        Redlock::builder()
-            .cluster(["redis://127.0.0.1"], count)
-            .build()
-            .unwrap_err();
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_memory_master_takes_any_time() {
-    let masters = [MemoryMaster::new("m1")];
-    let redlock = client(&masters);
-    masters[0].set("a", "other", Some(Duration::MAX));
-    assert!(redlock.lock("a").try_once().await.unwrap_err().is_busy());
-    masters[0].delay(Duration::MAX);
-    let refused = timeout(ms(3_000), redlock.lock("b").try_once()).await;
-    assert!(matches!(refused, Ok(Err(LockError::NoQuorum { .. }))));
+    });
 }

@@ -3,12 +3,17 @@
 //!
 //! Sweeps over the moment of a fault use in-process masters, where time is exact. Queues and
 //! threads need real servers.
+//!
+//! Each test runs in `on_virtual_time` or `on_real_servers` of the [`harness`], which then checks
+//! that no lease, task or connection is left.
 #![allow(unreachable_pub)]
 
 mod busy;
 mod cancellation;
 mod distance;
 mod extremes;
+mod harness;
+mod leaks;
 mod max_outage;
 mod outage;
 mod waiters;
@@ -27,7 +32,7 @@ const fn ms(millis: u64) -> Duration {
 
 /// Three masters with a round trip of 10 ms.
 fn memory_masters() -> [MemoryMaster; 3] {
-    let masters = ["m1", "m2", "m3"].map(MemoryMaster::new);
+    let masters = ["m1", "m2", "m3"].map(harness::memory_master);
     masters.iter().for_each(|master| master.delay(ms(5)));
     masters
 }

@@ -6,6 +6,7 @@ use redquorum::{HoldError, LockError, MemoryMaster, Wait};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::harness::on_virtual_time;
 use crate::support::call::Call;
 use crate::support::kind::Kind;
 use crate::{assert_none, client, memory_masters, ms, occupy, prepare};
@@ -28,55 +29,61 @@ async fn verdict(call: Call) -> (Duration, Option<HoldError>) {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_request_ends_with_its_wait_whenever_the_masters_fail() {
-    let mut failures = Vec::new();
-    for kind in Kind::all_but(&[Kind::Election, Kind::Blocking]) {
-        for (is_held, is_killed) in [(false, false), (false, true), (true, false), (true, true)] {
-            for after in (2..230).step_by(5) {
-                let masters = memory_masters();
-                let call = prepare(kind, &client(&masters), "a").await;
-                let mut _holder = None;
-                if is_held && kind != Kind::Resume {
-                    _holder = Some(occupy(kind, &client(&masters), "a").await);
-                }
-                let outage = async {
-                    sleep(ms(after)).await;
-                    if is_killed {
-                        masters.iter().for_each(MemoryMaster::kill);
-                    } else {
-                        masters.iter().for_each(MemoryMaster::stall);
+#[test]
+fn a_request_ends_with_its_wait_whenever_the_masters_fail() {
+    on_virtual_time(async {
+        let mut failures = Vec::new();
+        for kind in Kind::all_but(&[Kind::Election, Kind::Blocking]) {
+            for (is_held, is_killed) in [(false, false), (false, true), (true, false), (true, true)]
+            {
+                for after in (2..230).step_by(5) {
+                    let masters = memory_masters();
+                    let call = prepare(kind, &client(&masters), "a").await;
+                    let mut _holder = None;
+                    if is_held && kind != Kind::Resume {
+                        _holder = Some(occupy(kind, &client(&masters), "a").await);
                     }
-                };
-                let ((took, error), ()) = tokio::join!(verdict(call), outage);
-                // To give up the swap itself would spend the ticket, so it has its own limit.
-                let limit = match error {
-                    Some(HoldError::Lock(LockError::TicketGone { .. })) => ms(after + 2_010),
-                    _ => LIMIT,
-                };
-                if took > limit {
-                    let case = format!("held: {is_held}, killed: {is_killed}, after {after} ms");
-                    failures.push((kind, format!("{case}: {took:?}")));
-                }
-                if took < ms(after) {
-                    // A later outage does not meet the request either.
-                    break;
+                    let outage = async {
+                        sleep(ms(after)).await;
+                        if is_killed {
+                            masters.iter().for_each(MemoryMaster::kill);
+                        } else {
+                            masters.iter().for_each(MemoryMaster::stall);
+                        }
+                    };
+                    let ((took, error), ()) = tokio::join!(verdict(call), outage);
+                    // To give up the swap itself would spend the ticket, so it has its own limit.
+                    let limit = match error {
+                        Some(HoldError::Lock(LockError::TicketGone { .. })) => ms(after + 2_010),
+                        _ => LIMIT,
+                    };
+                    if took > limit {
+                        let case =
+                            format!("held: {is_held}, killed: {is_killed}, after {after} ms");
+                        failures.push((kind, format!("{case}: {took:?}")));
+                    }
+                    if took < ms(after) {
+                        // A later outage does not meet the request either.
+                        break;
+                    }
                 }
             }
         }
-    }
-    assert_none(failures);
+        assert_none(failures);
+    });
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_request_without_a_limit_outlasts_an_outage() {
-    for kind in Kind::all_but(&[Kind::Blocking]) {
-        let masters = memory_masters();
-        let call = prepare(kind, &client(&masters), "a").await;
-        masters.iter().for_each(MemoryMaster::cut_off);
-        let mut held = Box::pin(call.hold(Wait::Forever, || ()));
-        timeout(ms(60_000), &mut held).await.unwrap_err();
-        masters.iter().for_each(MemoryMaster::restart);
-        assert!(timeout(ms(1_000), held).await.unwrap().unwrap(), "{kind:?}");
-    }
+#[test]
+fn a_request_without_a_limit_outlasts_an_outage() {
+    on_virtual_time(async {
+        for kind in Kind::all_but(&[Kind::Blocking]) {
+            let masters = memory_masters();
+            let call = prepare(kind, &client(&masters), "a").await;
+            masters.iter().for_each(MemoryMaster::cut_off);
+            let mut held = Box::pin(call.hold(Wait::Forever, || ()));
+            timeout(ms(60_000), &mut held).await.unwrap_err();
+            masters.iter().for_each(MemoryMaster::restart);
+            assert!(timeout(ms(1_000), held).await.unwrap().unwrap(), "{kind:?}");
+        }
+    });
 }

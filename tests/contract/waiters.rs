@@ -2,12 +2,15 @@
 
 use std::time::Instant;
 
+use futures::future::join_all;
 use redquorum::Wait;
+use tokio::runtime::RuntimeFlavor::MultiThread;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::harness::on_real_servers;
+use crate::support::builder;
 use crate::support::client::connect;
-use crate::support::fleet::Fleet;
 use crate::support::kind::Kind;
 use crate::support::server::Server;
 use crate::support::wait::{LIMIT, LONG_TTL, finished, until};
@@ -29,10 +32,10 @@ async fn calls(master: &Server) -> u64 {
 }
 
 /// Waiters for one lock, with this many names for `once`. Returns what is wrong.
-async fn crowd(kind: Kind, count: usize, names: usize) -> Option<(Kind, String)> {
-    let fleet = Fleet::start(1).await;
-    let holder = connect(fleet.builder().ttl(LONG_TTL)).await;
-    let redlock = fleet.client().await;
+async fn crowd(server: &Server, kind: Kind, count: usize, names: usize) -> Option<(Kind, String)> {
+    let builder = builder().masters([server.url()]);
+    let holder = connect(builder.clone().ttl(LONG_TTL)).await;
+    let redlock = connect(builder).await;
     let held = occupy(kind, &holder, "a").await;
     let mut waiters = JoinSet::new();
     for number in 0..count {
@@ -45,9 +48,9 @@ async fn crowd(kind: Kind, count: usize, names: usize) -> Option<(Kind, String)>
     let mut rates = Vec::new();
     let is_cheap = until(LIMIT, async || {
         let began = Instant::now();
-        let before = (calls(&fleet[0]).await, commands(&fleet[0]).await);
+        let before = (calls(server).await, commands(server).await);
         sleep(ms(2_000)).await;
-        let after = (calls(&fleet[0]).await, commands(&fleet[0]).await);
+        let after = (calls(server).await, commands(server).await);
         let rate = |count| count as f64 / began.elapsed().as_secs_f64();
         let calls = rate(after.0 - before.0);
         let commands = rate(after.1 - before.1);
@@ -63,17 +66,23 @@ async fn crowd(kind: Kind, count: usize, names: usize) -> Option<(Kind, String)>
 }
 
 /// A ticket is the lock itself, so nobody waits for a holder with one.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_hundred_waiters_cost_as_much_as_a_few() {
-    let cases = Kind::all_but(&[Kind::Resume]).map(|kind| (kind, 1));
-    let cases = cases.chain([(Kind::Once, 100), (Kind::OnceUntilSuccess, 100)]);
-    let crowds = futures::future::join_all(cases.map(|(kind, names)| crowd(kind, 100, names)));
-    assert_none(crowds.await.into_iter().flatten().collect());
+#[test]
+fn a_hundred_waiters_cost_as_much_as_a_few() {
+    let mut cases = Vec::from_iter(Kind::all_but(&[Kind::Resume]).map(|kind| (kind, 1)));
+    cases.extend([(Kind::Once, 100), (Kind::OnceUntilSuccess, 100)]);
+    on_real_servers(cases.len(), MultiThread, async |fleet| {
+        let cases = fleet.iter().zip(cases);
+        let crowds = cases.map(|(server, (kind, names))| crowd(server, kind, 100, names));
+        assert_none(join_all(crowds).await.into_iter().flatten().collect());
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_waiters_cost_as_much_as_a_few() {
-    for kind in [Kind::Plain, Kind::Once, Kind::OnceUntilSuccess] {
-        assert_eq!(crowd(kind, 1_000, 1_000).await, None);
-    }
+#[test]
+fn a_thousand_waiters_cost_as_much_as_a_few() {
+    let kinds = [Kind::Plain, Kind::Once, Kind::OnceUntilSuccess];
+    on_real_servers(kinds.len(), MultiThread, async |fleet| {
+        for (server, kind) in fleet.iter().zip(kinds) {
+            assert_eq!(crowd(server, kind, 1_000, 1_000).await, None);
+        }
+    });
 }
