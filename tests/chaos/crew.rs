@@ -8,6 +8,7 @@ use tokio::sync::{Mutex, mpsc};
 use tokio::time::timeout;
 
 use crate::WORKER;
+use crate::log_pipe::LogPipe;
 use crate::protocol::{Id, Job, Report};
 use crate::rule::Rule;
 use crate::support::process::{Answers, Process, this_program};
@@ -45,6 +46,7 @@ pub struct Crew {
 struct Worker {
     id: Id,
     process: Process,
+    log: LogPipe,
 }
 
 impl Crew {
@@ -80,6 +82,25 @@ impl Crew {
     /// Lets it go on.
     pub async fn cont(&self, seat: usize) {
         self.seats[seat].lock().await.process.signal(Signal::CONT);
+    }
+
+    /// Makes each write to a worker's log block, for this long.
+    pub async fn stall_log(&self, seat: usize, length: Duration) {
+        self.seats[seat].lock().await.log.stall(length).await;
+    }
+
+    /// Makes each write to a worker's log fail, for this long.
+    pub async fn fill_log(&self, seat: usize, length: Duration) {
+        self.seats[seat].lock().await.log.fail(length).await;
+    }
+
+    /// How many lines the present worker of each seat has logged.
+    pub async fn logged_lines(&self) -> Vec<usize> {
+        let mut lines = Vec::new();
+        for seat in &self.seats {
+            lines.push(seat.lock().await.log.lines());
+        }
+        lines
     }
 
     /// Kills a process (`SIGKILL`) and starts another in its place.
@@ -137,14 +158,16 @@ impl Crew {
 impl Worker {
     /// Starts this program again.
     fn start(id: Id, broken: Option<Rule>) -> (Self, Answers) {
+        let (log, stderr) = LogPipe::open();
         let mut process = Process::spawn(
             this_program()
                 .arg(WORKER)
                 .env("REDQUORUM_BREAK", broken.map_or("nothing", Rule::name))
+                .stderr(stderr)
                 .process_group(0),
         );
         let answers = process.take_answers();
-        (Self { id, process }, answers)
+        (Self { id, process, log }, answers)
     }
 
     async fn say(&mut self, what: &impl serde::Serialize) {

@@ -43,6 +43,10 @@ pub enum Kind {
     Stop,
     /// A worker is killed while it holds locks, and replaced.
     Die,
+    /// A worker's log is a full pipe that nobody reads.
+    LogStall,
+    /// Each write to a worker's log fails.
+    LogFull,
 }
 
 impl Kind {
@@ -63,6 +67,8 @@ impl Kind {
         Kind::ScriptFlush,
         Kind::Clock,
         Kind::Stop,
+        Kind::LogStall,
+        Kind::LogFull,
     ];
 
     pub fn color(self) -> &'static str {
@@ -80,6 +86,8 @@ impl Kind {
             Kind::HalfOpen => "#e0a458",
             Kind::ScriptFlush => "#2e8b57",
             Kind::Clock => "#00aacc",
+            Kind::LogStall => "#4f7f7f",
+            Kind::LogFull => "#a33b5e",
         }
     }
 
@@ -102,6 +110,8 @@ impl Kind {
             Kind::Clock => "clock ahead",
             Kind::Stop => "worker stopped",
             Kind::Die => "worker killed",
+            Kind::LogStall => "log stalled",
+            Kind::LogFull => "log full",
         }
     }
 }

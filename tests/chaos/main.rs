@@ -11,6 +11,7 @@
 //! | `run.rs` | one run, from the start of the masters to the last key |
 //! | `nemesis.rs`, `master.rs`, `fault.rs` | what is broken when; how; the record of it |
 //! | `crew.rs`, `protocol.rs` | worker processes as their parent sees them; what is said |
+//! | `log_pipe.rs` | a worker's log, and its faults |
 //! | `worker.rs`, `errand.rs` | a worker process: this program, executed again; what its tasks do |
 //! | `owned.rs`, `hold.rs`, `section.rs` | the locks that a task wants and has; how they are told; what is done under them |
 //! | `history.rs`, `ledger.rs` | what happened; who had which lock when: the checker |
@@ -24,11 +25,15 @@
 //! vote at once, except when all restart together. The printed seed fixes the choices, but not the
 //! machine's timing.
 //!
+//! Each worker logs to its standard error, with an ordinary subscriber. That log stalls, or fails
+//! like a full disk. A run begins with both faults, unless it has `--healthy-logs`.
+//!
 //! A run fails if two conflicting holds overlap on a clock that all processes share, if fencing
 //! tokens are out of order, if a counter on a sixth server loses an update, or if a wait overruns
-//! its limit by 2 s. After the faults every lock must be granted again, and a released or dropped
-//! lock must leave no key after 1 s. `target/chaos/timeline.svg` shows the holders and faults of
-//! the last 30 s.
+//! its limit by 2 s. So does any panic in a worker, except the subscriber's on the library's thread
+//! for logs. After the faults every lock must be granted again, every worker must log again, and a
+//! released or dropped lock must leave no key after 1 s. `target/chaos/timeline.svg` shows the
+//! holders and faults of the last 30 s.
 //!
 //! `make chaos SEED=7` repeats a seed. `make chaos BREAK=quarantine` must find a violation within
 //! 60 s. The other rules to break are `quorum`, `fresh-tokens`, `drift` and `check`.
@@ -42,6 +47,7 @@ mod fault;
 mod history;
 mod hold;
 mod ledger;
+mod log_pipe;
 mod master;
 mod nemesis;
 mod options;

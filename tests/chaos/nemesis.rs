@@ -36,6 +36,9 @@ const ROUNDING: Duration = Duration::from_secs(1);
 /// The latest that a clock goes ahead after it was told to.
 const LATEST: Duration = Duration::from_secs(1);
 
+/// The shortest fault of a log. It outlasts any lease, and the time by which a wait may overrun.
+const LOG_FAULT: Duration = Duration::from_secs(3);
+
 pub struct Nemesis {
     pub masters: Vec<Arc<Master>>,
     pub crew: Arc<Crew>,
@@ -44,6 +47,7 @@ pub struct Nemesis {
     pub max_ttl: Duration,
     /// The rule that is switched off: what it does is what shows that.
     pub broken: Option<Rule>,
+    pub breaks_logs: bool,
     /// When the clocks may go ahead again.
     pub clocks_due: u64,
 }
@@ -64,6 +68,8 @@ const OF_PROCESSES: &[(Kind, usize)] = &[
     (Kind::Clock, 10),
     (Kind::Stop, 6),
     (Kind::Die, 6),
+    (Kind::LogStall, 4),
+    (Kind::LogFull, 4),
 ];
 
 const OF_CONTAINERS: &[(Kind, usize)] = &[
@@ -74,6 +80,8 @@ const OF_CONTAINERS: &[(Kind, usize)] = &[
     (Kind::Clock, 5),
     (Kind::Stop, 5),
     (Kind::Die, 5),
+    (Kind::LogStall, 3),
+    (Kind::LogFull, 3),
 ];
 
 /// The faults that are on.
@@ -113,6 +121,9 @@ impl Nemesis {
     pub async fn rage(mut self, over: watch::Receiver<bool>) {
         let mut under = Under::default();
         let mut rage = clock::now();
+        if self.breaks_logs && self.broken.is_none() {
+            self.break_two_logs(&mut under);
+        }
         while !*over.borrow() {
             under.reap();
             match self.broken {
@@ -147,7 +158,10 @@ impl Nemesis {
             Kind::Lag => self.lag(under).await,
             Kind::KillAll => self.kill_all(under).await,
             Kind::ScriptFlush => self.flush_scripts(&under.victims).await,
-            kind @ (Kind::Stop | Kind::Die) => self.strike_worker(kind, under),
+            Kind::LogStall | Kind::LogFull if !self.breaks_logs => {}
+            kind @ (Kind::Stop | Kind::Die | Kind::LogStall | Kind::LogFull) => {
+                self.strike_worker(kind, under);
+            }
             kind if under.masters() < MINORITY => self.strike_master(kind, under),
             _ => {}
         }
@@ -201,15 +215,29 @@ impl Nemesis {
         }
     }
 
+    /// Chance alone would leave these faults out of many short runs.
+    fn break_two_logs(&mut self, under: &mut Under) {
+        let seat = self.dice.index(self.crew.seats());
+        self.strike_seat(Kind::LogStall, seat, under);
+        self.strike_seat(Kind::LogFull, (seat + 1) % self.crew.seats(), under);
+    }
+
     fn strike_worker(&mut self, kind: Kind, under: &mut Under) {
         let seat = self.dice.index(self.crew.seats());
+        self.strike_seat(kind, seat, under);
+    }
+
+    fn strike_seat(&mut self, kind: Kind, seat: usize, under: &mut Under) {
         let victim = Victim::Worker(seat);
         if !under.victims.insert(victim) {
             return;
         }
         let crew = self.crew.clone();
         let faults = self.faults.clone();
-        let length = self.max_ttl / 2 + self.dice.millis(0, 2_000);
+        let length = match kind {
+            Kind::LogStall | Kind::LogFull => LOG_FAULT + self.dice.millis(0, 1_000),
+            _ => self.max_ttl / 2 + self.dice.millis(0, 2_000),
+        };
         under.way.spawn(async move {
             let _mark = faults.begin(kind, victim);
             match kind {
@@ -218,6 +246,8 @@ impl Nemesis {
                     sleep(length).await;
                     crew.cont(seat).await;
                 }
+                Kind::LogStall => crew.stall_log(seat, length).await,
+                Kind::LogFull => crew.fill_log(seat, length).await,
                 _ => crew.replace(seat).await,
             }
             victim

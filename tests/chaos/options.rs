@@ -13,6 +13,7 @@ const USAGE: &str = "usage: chaos [OPTION …]
   --workers N      processes (4)
   --tasks N        of each (6)
   --resources N    that they want, two permits among them (8)
+  --healthy-logs   never stall or fill the workers' logs
   --containers     on the masters of scripts/test-compose";
 
 const NOT_BUILT_IN: &str =
@@ -28,6 +29,7 @@ pub struct Options {
     pub workers: usize,
     pub tasks: usize,
     pub resources: usize,
+    pub breaks_logs: bool,
     pub containers: bool,
 }
 
@@ -93,6 +95,7 @@ impl Default for Options {
             workers: 4,
             tasks: 6,
             resources: 8,
+            breaks_logs: true,
             containers: false,
         }
     }
@@ -114,6 +117,7 @@ impl Options {
                 "--resources" => {
                     options.resources = PERMITS + count(args.next())?.saturating_sub(PERMITS).max(1)
                 }
+                "--healthy-logs" => options.breaks_logs = false,
                 "--containers" => options.containers = true,
                 _ => return Err(USAGE.to_owned()),
             }

@@ -140,6 +140,7 @@ impl Stage {
             dice: Rng::of(options.seed),
             max_ttl: MAX_TTL,
             broken: options.broken,
+            breaks_logs: options.breaks_logs,
             clocks_due: 0,
         };
         let raging = tokio::spawn(nemesis.rage(is_over));
@@ -175,7 +176,24 @@ impl Stage {
             );
         }
         self.hear_for(PEACE).await;
+        self.check_that_all_log().await;
         recovered.map(|at| clock::between(peace, at))
+    }
+
+    /// Each worker logs a new line. Lines from before the end of the faults have been read by now.
+    async fn check_that_all_log(&mut self) {
+        let before = self.crew.logged_lines().await;
+        let deadline = Instant::now() + ENDING;
+        for (seat, before) in before.into_iter().enumerate() {
+            while self.crew.logged_lines().await[seat] == before {
+                if Instant::now() > deadline {
+                    let what =
+                        format!("worker {seat} logs nothing for {ENDING:?} after the faults");
+                    return self.history.violated(Kind::Other, what);
+                }
+                self.hear_for(Duration::from_millis(20)).await;
+            }
+        }
     }
 
     /// All tasks end, and no key is left.

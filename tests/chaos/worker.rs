@@ -1,7 +1,7 @@
-//! A worker process: it is told a job on standard input, reports on standard output, and ends when
-//! its input does.
+//! A worker process: it is told a job on standard input, reports on standard output, logs to
+//! standard error, and ends when its input does.
 
-use std::panic;
+use std::panic::{self, PanicHookInfo};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use std::time::Duration;
 use redquorum::{Redlock, Wait};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tracing_subscriber::filter::LevelFilter;
 
 use crate::PREFIX;
 use crate::errand::Errands;
@@ -19,13 +20,23 @@ use crate::support::{inspect, process};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The thread on which the library calls the subscriber.
+const LOG_THREAD: &str = "redquorum-log";
+
 pub async fn run() {
     die_with_the_parent();
     panic::set_hook(Box::new(|panicked| {
-        tell(&Report::Panicked {
-            what: panicked.to_string(),
-        });
+        if !is_of_full_log(panicked) {
+            let thread = std::thread::current();
+            tell(&Report::Panicked {
+                what: format!("thread {} {panicked}", thread.name().unwrap_or("unnamed")),
+            });
+        }
     }));
+    tracing_subscriber::fmt()
+        .with_max_level(LevelFilter::DEBUG)
+        .with_writer(std::io::stderr)
+        .init();
     let job = process::requests()
         .next()
         .expect("the parent tells the job");
@@ -36,6 +47,13 @@ pub async fn run() {
     work(&job, &redlock, lines).await;
     // What goes on in the background goes on until the parent closes the input.
     std::future::pending().await
+}
+
+/// Whether the subscriber has panicked because it can't write, on the one thread where that does
+/// no harm.
+fn is_of_full_log(panicked: &PanicHookInfo<'_>) -> bool {
+    std::thread::current().name() == Some(LOG_THREAD)
+        && panicked.to_string().contains("failed printing to stderr")
 }
 
 /// One line, at once: whoever dies next has said it.
