@@ -28,6 +28,7 @@ use crate::support::rng::Rng;
 const SURVIVOR: usize = 999;
 
 pub(crate) fn redlock(world: &World, client: usize) -> Redlock {
+    world.detect_leaks(client);
     builder(world, client)
         .build()
         .expect("the configuration is valid")

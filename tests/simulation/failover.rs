@@ -41,6 +41,7 @@ use std::time::Duration;
 pub(crate) use self::plan::Plan;
 pub(crate) use self::workload::redlock;
 use super::clock::now;
+use super::leaks;
 use super::run::step;
 use super::sim::Sim;
 use super::world::World;
@@ -72,5 +73,5 @@ pub(crate) fn run(world: &Rc<World>) -> Result<(), String> {
         events::apply(world, plan, &mut sim);
         step(world, &mut sim)?;
     }
-    Ok(())
+    leaks::check(world, &mut sim)
 }

@@ -12,6 +12,7 @@ use super::master::Master;
 use super::nemesis::Event;
 use super::progress::holding;
 use super::progress::results::Released;
+use super::setting::Planted;
 use super::tickets;
 use super::wish::{Kind, Wish};
 use super::world::World;
@@ -115,6 +116,9 @@ impl Relied {
                 &lease.key,
                 handle.fencing_token().expect("it is fenced"),
             );
+        }
+        if world.setting.planted == Planted::ForgottenHandle {
+            std::mem::forget(handle.clone());
         }
         tickets::granted(world, &lease);
         drain::granted(world, &lease);

@@ -21,6 +21,8 @@
 //!   drains (`drain.rs`).
 //! - Progress, throughout (`progress.rs`).
 //! - After the faults, every client reconnects and gets every lock, and no key is left.
+//! - At the end, every client drops its tasks, guards, handles and `Redlock`. No lease, task or
+//!   connection is then left in its process (`leaks.rs`).
 //!
 //! `planted.rs` shows that the checks find bugs, and `rare.rs` scripts cases that few seeds reach.
 //!
@@ -41,6 +43,7 @@ mod frame;
 mod job;
 mod journal;
 mod late_writes;
+mod leaks;
 mod ledger;
 mod leftovers;
 mod liveness;

@@ -328,6 +328,11 @@ impl Network {
         }
     }
 
+    /// Whether the client has a connection that it has not closed.
+    pub(crate) fn has_open_connection(&self, client: usize) -> bool {
+        self.paths[client].iter().any(|path| !path.open.is_empty())
+    }
+
     pub(crate) fn set_of(&self, id: usize) -> Set {
         self.connections[id].set
     }

@@ -178,3 +178,10 @@ fn s13_an_old_primary_that_outlives_the_overlap() {
 fn s23_a_sentinel_that_lies_about_its_peers() {
     is_found(Planted::LyingSentinel, "S13", 1_000_001);
 }
+
+#[test]
+fn a_client_that_forgets_a_handle() {
+    let all = "leaks its coordinator, links, connections, tasks";
+    is_found(Planted::ForgottenHandle, all, 2);
+    is_found(Planted::ForgottenHandle, all, 1_000_001);
+}

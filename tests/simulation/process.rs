@@ -132,6 +132,24 @@ impl Process {
         self.main = self.tasks.spawn_local(main);
     }
 
+    /// Drops the caller's own tasks. They own the `Redlock`, the guards, and the handles in the
+    /// ledger.
+    pub(crate) fn drop_owners(&mut self) {
+        self.install();
+        let _entered = self.library.enter();
+        self.tasks = LocalSet::new();
+        simulation::set_runtimes(None);
+    }
+
+    /// Counts the tasks of all runtimes, without the caller's own.
+    pub(crate) fn live_tasks(&self) -> usize {
+        let callers = self.caller.iter().map(Executor::handle);
+        let runtimes = callers.chain([self.library.handle()]);
+        runtimes
+            .map(|runtime| runtime.metrics().num_alive_tasks())
+            .sum()
+    }
+
     pub(crate) fn tick(&mut self) {
         let world = self.world.clone();
         let client = self.client;

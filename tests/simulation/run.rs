@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::clock::now;
 use super::failover;
+use super::leaks;
 use super::master::Master;
 use super::nemesis::Nemesis;
 use super::setting::{Planted, Setting};
@@ -78,7 +79,7 @@ impl Run {
         let setting = &self.world.setting;
         if !matches!(
             setting.planted,
-            Planted::Nothing | Planted::NoQueues | Planted::RarePolls
+            Planted::Nothing | Planted::NoQueues | Planted::RarePolls | Planted::ForgottenHandle
         ) {
             // The others show during the faults, and the rest of a run takes time.
             return Ok(());
@@ -92,7 +93,8 @@ impl Run {
         let remains = self.world.setting.remains(self.nemesis.memory_was_lost);
         let remains = remains + Duration::from_secs(6);
         self.within(remains, "keys are left", |run| run.keys().is_empty())?;
-        self.world.late_writes.borrow().check(&self.world)
+        self.world.late_writes.borrow().check(&self.world)?;
+        leaks::check(&self.world, &mut self.sim)
     }
 
     /// After this time something must be so.

@@ -109,6 +109,8 @@ pub(crate) enum Planted {
     NoDemotion,
     /// A sentinel that is cut off says that it hears the others, and its primary needs no replica.
     LyingSentinel,
+    /// A client never drops the handles of its leases.
+    ForgottenHandle,
 }
 
 impl Setting {

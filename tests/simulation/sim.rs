@@ -44,6 +44,18 @@ impl Sim {
         process.replace_runtime(order, main);
     }
 
+    /// Drops the client's own tasks, with all that they own. Its runtimes go on.
+    pub(crate) fn drop_owners(&mut self, client: usize) {
+        let process = self.processes[client].as_mut().expect("it is running");
+        process.drop_owners();
+    }
+
+    pub(crate) fn live_tasks(&self, client: usize) -> usize {
+        self.processes[client]
+            .as_ref()
+            .map_or(0, Process::live_tasks)
+    }
+
     pub(crate) fn is_running(&self, client: usize) -> bool {
         self.processes[client].is_some()
     }

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use redquorum::LeakDetector;
 use redquorum::core::is_helper_key;
 use tokio::sync::{Notify, broadcast};
 
@@ -63,6 +64,8 @@ pub(crate) struct World {
     pub(crate) sections: Vec<Sections>,
     /// The locks that each client's present process has given up.
     pub(crate) given_up: Vec<RefCell<Vec<Released>>>,
+    /// Watches the `Redlock` of each client's present process.
+    pub(crate) leak_detectors: Vec<RefCell<Option<LeakDetector>>>,
     deferred: RefCell<BTreeMap<Duration, Vec<Check>>>,
     pub(crate) sightings: RefCell<Sightings>,
     /// Clients that have been connected to all masters.
@@ -116,6 +119,7 @@ impl World {
             sections: vec![Sections::default(); setting.clients],
             drains: vec![Cell::default(); setting.clients],
             given_up: (0..setting.clients).map(|_| RefCell::default()).collect(),
+            leak_detectors: (0..setting.clients).map(|_| RefCell::default()).collect(),
             deferred: RefCell::default(),
             setting,
             journal: RefCell::new(Journal::new(logs)),
@@ -182,6 +186,11 @@ impl World {
             }
             self.waiters.borrow().check(self);
         }
+    }
+
+    /// Call it just before a new process builds its `Redlock`.
+    pub(crate) fn detect_leaks(&self, client: usize) {
+        self.leak_detectors[client].replace(Some(LeakDetector::start()));
     }
 
     /// A client's process has ended.

@@ -85,6 +85,7 @@ pub(crate) fn redlock(world: &World, client: usize) -> Redlock {
         Planted::NoMargin => builder.survive_failover(false),
         _ => builder,
     };
+    world.detect_leaks(client);
     builder.build().expect("the configuration is valid")
 }
 
