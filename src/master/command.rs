@@ -113,6 +113,14 @@ impl Action {
         }
     }
 
+    /// Whether this action asks for a new lock.
+    pub(crate) fn is_take(self) -> bool {
+        matches!(
+            self,
+            Action::Take(_) | Action::TakeFenced(_) | Action::TakeShared(..)
+        )
+    }
+
     pub(crate) fn uses_counter(self) -> bool {
         matches!(self, Action::TakeFenced(_) | Action::Raise { .. })
     }

@@ -25,6 +25,8 @@ struct InboxState {
 struct UnreadReplies {
     replies: SmallVec<[MasterReply; 5]>,
     has_fault: bool,
+    /// The masters that have parked the command, each with the fault to report if it is withdrawn.
+    parked: Vec<(usize, Fault)>,
     /// The waiting task, and how many unread replies it needs.
     reader: Option<(Waker, usize)>,
 }
@@ -53,6 +55,15 @@ impl Inbox {
         received.has_fault = false;
         for (master, reply, receipt) in received.replies.drain(..) {
             each(master, reply, receipt);
+        }
+    }
+
+    /// Makes sure that the commands which are still parked are never sent. Each gets its fault as
+    /// the reply.
+    pub(crate) fn withdraw_parked(&self) {
+        let received = &mut *lock(&self.0.received);
+        for (master, fault) in received.parked.drain(..) {
+            received.replies.push((master, Err(fault), None));
         }
     }
 
@@ -98,6 +109,25 @@ impl ReplyTo {
     pub(crate) fn is_awaited(&self) -> bool {
         let inbox = self.inbox.as_ref();
         inbox.is_some_and(|inbox| !inbox.is_closed.load(Ordering::Acquire))
+    }
+
+    /// Notes that the command is not sent for now, so that the round may still
+    /// [withdraw](Inbox::withdraw_parked) it.
+    pub(crate) fn park(&mut self, fault: Fault) {
+        if let Some(inbox) = &self.inbox {
+            lock(&inbox.received).parked.push((self.master, fault));
+        }
+    }
+
+    /// Returns whether the parked command may be sent. Otherwise it was withdrawn, and must get no
+    /// further reply.
+    pub(crate) fn unpark(&mut self) -> bool {
+        self.inbox = self.inbox.take().filter(|inbox| {
+            let parked = &mut lock(&inbox.received).parked;
+            let position = parked.iter().position(|(master, _)| *master == self.master);
+            position.map(|position| parked.remove(position)).is_some()
+        });
+        self.inbox.is_some()
     }
 
     pub(crate) fn set_margin(&mut self, margin: Duration) {

@@ -52,6 +52,13 @@ impl Sent {
         &mut self.record
     }
 
+    /// Cancels the acquire commands that are still queued, and returns the record. Those already
+    /// sent come before the release.
+    pub(super) fn cancel_takes(&mut self) -> &mut LockRecord {
+        self.takes.cancel();
+        self.record()
+    }
+
     pub(super) fn is_released(&self) -> bool {
         self.record.is_released()
     }

@@ -37,7 +37,7 @@ impl Claim {
         let mut sent = self.sent();
         let masters = self.live_masters();
         let pending = sent
-            .record()
+            .cancel_takes()
             .release_lost(self.via(&masters), masters.clock.now());
         let release = pending.map(|pending| self.send_pending(&mut sent, &masters, pending, None));
         drop(sent);
@@ -46,7 +46,7 @@ impl Claim {
 
     fn send_release(&self, sent: &mut Sent) -> Release {
         let masters = self.live_masters();
-        let record = sent.record();
+        let record = sent.cancel_takes();
         let refusal = record.refusal();
         let pending = record.release(self.via(&masters), masters.clock.now());
         self.send_pending(sent, &masters, pending, refusal)
@@ -60,9 +60,6 @@ impl Claim {
         mut pending: PendingRelease,
         refusal: Option<Refusal>,
     ) -> Release {
-        // Cancels acquire commands that are still queued. Those already sent come before the
-        // release.
-        sent.takes.cancel();
         let place = sent.place.take();
         let wakes = || match (&place, refusal) {
             // If the request's connections have ended, waiters could not notify this holder, so

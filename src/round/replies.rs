@@ -250,6 +250,9 @@ impl Replies {
 
     /// Awaits no further replies. Commands that are still queued are not sent, except for releases.
     pub(crate) fn cancel(&mut self) {
+        if let Some(inbox) = &self.inbox {
+            inbox.withdraw_parked();
+        }
         self.read();
         self.inbox = None;
     }

@@ -2,11 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use redquorum::{ExtendError, Fault, LockError, Vote};
+use futures::FutureExt;
+use futures::future::join_all;
+use redquorum::{ExtendError, Fault, LockError, Vote, Wait};
+use tokio::time::timeout;
 
 use crate::support::fleet::Fleet;
+use crate::support::kind::Kind;
 use crate::support::server::Server;
-use crate::support::wait::{LONG_TTL, eventually};
+use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
 use crate::support::{client, inspect};
 
 /// How long a round waits for a master that it needs, with the default TTL.
@@ -98,4 +102,36 @@ async fn the_report_tells_who_was_asked_and_who_was_not() {
         );
         assert!(hung.latency >= Some(TIMEOUT), "{refused}");
     }
+}
+
+/// Each command that is written to a silent connection stays in memory, and needs a release.
+#[tokio::test]
+async fn requests_do_not_pile_up_on_a_hung_server() {
+    const REQUESTS: usize = 900;
+
+    let mut fleet = Fleet::start(1).await;
+    let redlock = fleet.client().await;
+    fleet[0].stop();
+    let first = (0..300).map(|number| redlock.lock(format!("first {number}")).try_once());
+    assert!(join_all(first).await.iter().all(Result::is_err));
+
+    // Half of the callers give up in the middle of the round.
+    let kinds = [Kind::Plain, Kind::Fenced, Kind::Shared].into_iter();
+    let requests = kinds.cycle().zip(0..REQUESTS).map(|(kind, number)| {
+        let name = format!("later {}", number % 64);
+        let patience = [TIMEOUT / 10, LIMIT][number % 2];
+        timeout(patience, kind.call(&redlock, &name).acquire(Wait::No))
+    });
+    for result in join_all(requests).await {
+        assert!(!matches!(result, Ok(Ok(_))));
+    }
+
+    let mut waiting = redlock.lock("waiting").into_future();
+    assert!((&mut waiting).now_or_never().is_none());
+    fleet[0].cont();
+    finished(waiting).await.unwrap().release().await.unwrap();
+    redlock.drain(LIMIT).await.unwrap();
+    fleet.assert_no_keys().await;
+    let sets = fleet[0].commandstats("set").await;
+    assert!(sets < 400, "the server got {sets} SETs");
 }

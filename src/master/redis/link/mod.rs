@@ -4,6 +4,7 @@
 mod address;
 pub(super) mod backlog;
 mod handshake;
+mod parked;
 mod sender;
 mod silence;
 pub(super) mod supervisor;
@@ -22,6 +23,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::backlog::Backlog;
+use self::parked::{MAX_UNANSWERED, ParkedCommands};
 use crate::core::{Moment, Takeover, Term, Ttl};
 use crate::master::redis::route::timeouts::ConnectionTimeouts;
 use crate::master::redis::route::{Dialer, Discovery, Route};
@@ -73,6 +75,8 @@ struct SendQueue {
     state: LinkState,
     /// The commands to send, in order, as soon as there is a connection.
     commands: Vec<QueuedCommand>,
+    /// Empty unless the state is `Silent`.
+    parked: ParkedCommands,
     /// The waker of the sending task. Taken when a command is queued.
     sender: Option<Waker>,
     /// The link's tasks have ended, so nothing would send a command.
@@ -85,10 +89,17 @@ fn enqueue(
     command: &Arc<Command>,
     reply: ReplyTo,
 ) {
+    if let Some(earlier) = queue.parked.unpark_before(command) {
+        queue.commands.push(earlier);
+    }
     queue.commands.push(QueuedCommand {
         command: command.clone(),
         reply,
     });
+    wake_sender(backlog, queue);
+}
+
+fn wake_sender(backlog: &Backlog, mut queue: MutexGuard<'_, SendQueue>) {
     backlog.set_queued(queue.commands.len());
     let sender = queue.sender.take();
     drop(queue);
@@ -154,6 +165,7 @@ impl Link {
             queue: Mutex::new(SendQueue {
                 state: LinkState::Connecting,
                 commands: Vec::new(),
+                parked: ParkedCommands::default(),
                 sender: None,
                 has_ended: false,
             }),
@@ -176,7 +188,11 @@ impl Link {
         };
         self.reply_timeout
             .store(reply_timeout.as_micros() as u64, Ordering::Relaxed);
-        lock(&self.queue).state = state;
+        let mut queue = lock(&self.queue);
+        queue.state = state;
+        let parked = queue.parked.unpark_all();
+        queue.commands.extend(parked);
+        wake_sender(&self.backlog, queue);
         self.state_changed.notify_waiters();
     }
 
@@ -231,7 +247,7 @@ impl Link {
 
     /// Queues a command, unless the master has no vote, or can't be reached.
     pub(crate) fn send(&self, command: &Arc<Command>, now: Moment, need: Need, mut reply: ReplyTo) {
-        let queue = lock(&self.queue);
+        let mut queue = lock(&self.queue);
         let refusal = match &queue.state {
             _ if queue.has_ended => Some(Fault::unreachable(RUNTIME_ENDED)),
             LinkState::Connecting => None,
@@ -251,9 +267,18 @@ impl Link {
             }
             LinkState::Silent { .. } | LinkState::Down { .. } => Some(queue.state.fault()),
         };
-        match refusal.or_else(|| self.backlog.refusal(command.action)) {
-            None => enqueue(&self.backlog, queue, command, reply),
-            Some(fault) => reply.refuse(fault),
+        if let Some(fault) = refusal.or_else(|| self.backlog.refusal(command.action)) {
+            return reply.refuse(fault);
+        }
+        let must_park = matches!(queue.state, LinkState::Silent { .. })
+            && command.action.is_take()
+            && self.backlog.len() >= MAX_UNANSWERED;
+        if must_park {
+            let fault = queue.state.fault();
+            let command = command.clone();
+            queue.parked.park(QueuedCommand { command, reply }, fault);
+        } else {
+            enqueue(&self.backlog, queue, command, reply);
         }
     }
 
@@ -280,6 +305,7 @@ impl Link {
             .collect();
         let mut queue = lock(&self.queue);
         let fault = queue.state.fault();
+        queue.parked.refuse(&tokens, &fault);
         queue
             .commands
             .retain_mut(|QueuedCommand { command, reply }| {
@@ -403,7 +429,8 @@ impl Link {
         // Empty the queue before the state changes. A command that is sent in reaction to the new
         // state must wait for the next dial, not fail with this one.
         let mut queue = lock(&self.queue);
-        let queued = mem::take(&mut queue.commands);
+        let mut queued = mem::take(&mut queue.commands);
+        queued.extend(queue.parked.unpark_all());
         self.backlog.set_queued(0);
         drop(queue);
         self.set_state(LinkState::Down {

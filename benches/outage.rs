@@ -1,0 +1,77 @@
+//! What it costs a service if its only server hangs, while requests for new locks keep coming. All
+//! settings are the defaults, so each request waits for 15 s.
+//!
+//! `cargo bench -p redquorum-benches --bench outage`, or `make bench`.
+
+use std::alloc::System;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use redquorum::Redlock;
+use redquorum_benches::Counts::{Less, Worst};
+use redquorum_benches::support::server::Server;
+use redquorum_benches::{Bar, Reading, Subject, program, take_turns};
+use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
+use tokio::task::JoinSet;
+use tokio::time::interval;
+
+#[global_allocator]
+static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    let rows = [
+        ("20", "the server hangs, at 20 requests a second"),
+        ("500", "the server hangs, at 500 requests a second"),
+    ];
+    program::run("outage", &rows, ["1", "180"], async |row, options| {
+        let rate = row.parse().expect("a number");
+        let measure = async |_| hang(rate, options.length()).await;
+        take_turns(&[Subject::Redquorum], options, measure).await
+    })
+    .await
+}
+
+async fn hang(rate: u32, length: Duration) -> Vec<Reading> {
+    let mut server = Server::start().await;
+    let redlock = Redlock::builder().masters([server.url()]).build();
+    let redlock = redlock.expect("one master");
+    // This waits for the quarantine.
+    let ready = redlock.lock("ready").await.expect("the master votes");
+    ready.release().await.expect("the master answers");
+
+    let heap_before = heap();
+    let mut peak = heap_before;
+    let mut requests = JoinSet::new();
+    let mut ticks = interval(Duration::from_secs(1) / rate);
+    server.stop();
+    for number in 0..(f64::from(rate) * length.as_secs_f64()) as u64 {
+        ticks.tick().await;
+        let request = redlock.lock(format!("order:{number}"));
+        requests.spawn(async { request.await.is_ok() });
+        while requests.try_join_next().is_some() {}
+        peak = peak.max(heap());
+    }
+
+    server.cont();
+    let returned = Instant::now();
+    let first = redlock.lock("afterwards").await;
+    let took = first.map(|_| returned.elapsed().as_secs_f64());
+    requests.join_all().await;
+    let growth = (peak - heap_before) / 1e6;
+    vec![
+        Reading::new("heap growth", Less("MB"), Ok(growth)).bar(Bar::Value(20.0)),
+        Reading::new(
+            "a new lock after its return",
+            Worst("s"),
+            took.map_err(|error| error.to_string()),
+        )
+        .bar(Bar::Value(2.0)),
+    ]
+}
+
+/// How many bytes are allocated.
+fn heap() -> f64 {
+    let heap = ALLOCATOR.stats();
+    heap.bytes_allocated as f64 - heap.bytes_deallocated as f64
+}

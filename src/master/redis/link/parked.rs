@@ -1,0 +1,73 @@
+//! Keeps requests for locks from piling up on a connection that has stopped answering.
+//!
+//! A command that is written can't be taken back. It stays in memory until its reply comes, and it
+//! needs a release. So once enough commands are unanswered, further acquisitions are *parked*: they
+//! are sent when the master answers again, unless their rounds have withdrawn them by then.
+
+use std::collections::{BTreeMap, HashSet};
+use std::mem;
+use std::sync::Arc;
+
+use crate::master::redis::session::QueuedCommand;
+use crate::master::{Command, Fault};
+
+/// How many commands a silent connection is sent before acquisitions are parked.
+pub(super) const MAX_UNANSWERED: usize = 256;
+
+#[derive(Default)]
+pub(super) struct ParkedCommands {
+    /// The acquisitions of each key, oldest first.
+    by_key: BTreeMap<Arc<[u8]>, Vec<QueuedCommand>>,
+    /// How many more commands may be parked before the withdrawn ones are removed.
+    until_cleanup: usize,
+}
+
+impl ParkedCommands {
+    /// `fault` is the command's result if it is never sent.
+    pub(super) fn park(&mut self, mut queued: QueuedCommand, fault: Fault) {
+        if self.until_cleanup == 0 {
+            self.by_key.retain(|_, commands| {
+                commands.retain(|parked| parked.reply.is_awaited());
+                !commands.is_empty()
+            });
+            let awaited: usize = self.by_key.values().map(Vec::len).sum();
+            self.until_cleanup = MAX_UNANSWERED.max(awaited / 4);
+        }
+        self.until_cleanup -= 1;
+        queued.reply.park(fault);
+        let key = queued.command.key.clone();
+        let commands = self.by_key.entry(key);
+        commands
+            .or_insert_with(|| Vec::with_capacity(1))
+            .push(queued);
+    }
+
+    /// Removes the acquisition with this command's key and token, which must be sent before it
+    /// (S7).
+    pub(super) fn unpark_before(&mut self, later: &Command) -> Option<QueuedCommand> {
+        let commands = self.by_key.get_mut(&later.key)?;
+        let is_same =
+            |parked: &QueuedCommand| parked.command.token.as_str() == later.token.as_str();
+        let position = commands.iter().rposition(is_same)?;
+        if_still_wanted(commands.remove(position))
+    }
+
+    /// Fails the acquisitions with these tokens.
+    pub(super) fn refuse(&mut self, tokens: &HashSet<&str>, fault: &Fault) {
+        for parked in self.by_key.values_mut().flatten() {
+            if tokens.contains(parked.command.token.as_str()) && parked.reply.unpark() {
+                parked.reply.refuse(fault.clone());
+            }
+        }
+    }
+
+    /// Removes all commands that are still wanted.
+    pub(super) fn unpark_all(&mut self) -> impl Iterator<Item = QueuedCommand> + use<> {
+        let all = mem::take(self).by_key.into_values().flatten();
+        all.filter_map(if_still_wanted)
+    }
+}
+
+fn if_still_wanted(mut parked: QueuedCommand) -> Option<QueuedCommand> {
+    parked.reply.unpark().then_some(parked)
+}
