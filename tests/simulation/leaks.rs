@@ -9,7 +9,11 @@ use super::sim::Sim;
 use super::world::World;
 
 /// A client that is cut off from a master tries to connect seven more times, for its releases.
-const CLOSING_LIMIT: Duration = ms(20_000);
+const LAST_DIALS: Duration = ms(20_000);
+
+/// A master that refuses a release is asked again until the key has expired. That takes the key's
+/// TTL, the failover margin of up to 15 s, and one more retry.
+const REFUSALS_BEYOND_TTL: Duration = ms(16_000);
 
 /// The task that reports incidents stays until it has logged their last count, which it does once
 /// a minute.
@@ -24,7 +28,7 @@ pub(crate) fn check(world: &World, sim: &mut Sim) -> Result<(), String> {
         sim.drop_owners(*client);
     }
 
-    let closing_ends = now() + CLOSING_LIMIT;
+    let closing_ends = now() + LAST_DIALS.max(world.setting.longest_ttl() + REFUSALS_BEYOND_TTL);
     while let Some(client) = clients.iter().find(|client| is_open(world, **client)) {
         if now() >= closing_ends {
             return Err(describe(world, sim, *client));
