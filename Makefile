@@ -80,6 +80,8 @@ lint: ## Check the format, and run clippy on everything
 	@scripts/need cc libssl
 	cargo fmt --all --check
 	for host in tests/hosts/*/Cargo.toml; do cargo fmt --check --manifest-path $$host || exit; done
+	@# S28: only the log's thread calls the subscriber. clippy.toml forbids the other macros.
+	! grep -rnE '\b(event|span)! *[({]' src --include='*.rs' --exclude-dir=log
 	cargo clippy --locked --workspace --all-targets --all-features -- -D warnings
 
 docs: ## Build the documentation; a warning is an error
@@ -98,11 +100,12 @@ licences: ## Check the licences and sources of the dependencies with cargo-deny
 platforms: ## Type-check everything for macOS, and the library for Windows
 	scripts/check-platforms
 
-bench: ## Compare with the baseline and other libraries (20 minutes); OUT=dir for files of figures
+bench: ## Compare with the baseline and other libraries (30 minutes); OUT=dir for files of figures
 	@scripts/need redis-server cc
 	cargo bench --locked -p redquorum-benches --bench compare -- $(if $(OUT),--out $(abspath $(OUT)))
 	cargo bench --locked -p redquorum-benches --bench contention -- $(if $(OUT),--out $(abspath $(OUT)))
 	cargo bench --locked -p redquorum-benches --bench leases -- $(if $(OUT),--out $(abspath $(OUT)))
+	cargo bench --locked -p redquorum-benches --bench outage -- $(if $(OUT),--out $(abspath $(OUT)))
 	cargo bench --locked -p redquorum-benches --bench listing -- $(if $(OUT),--out $(abspath $(OUT)))
 	cargo bench --locked -p redquorum-benches --bench costs -- $(if $(OUT),--out $(abspath $(OUT)))
 

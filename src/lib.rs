@@ -39,13 +39,49 @@
 //! any runtime. Each multi-thread runtime also has its own connections, over which it acquires and
 //! releases locks. The thread and its connections are created on first use.
 //!
-//! A program that is not async gets a second thread, and the feature `metrics` adds a third. DNS,
-//! files, credentials and TLS handshakes use temporary threads. The library installs no signal
-//! handler, panic hook, logger or recorder, and sets no environment variable.
+//! A holder does not depend on that thread to stop. A section and [`Guard::lost`] also wake at the
+//! deadline, by a timer of the runtime that has requested the lock.
+//!
+//! Further threads start on first use: one each for the log, the feature `metrics` and the tasks of
+//! a provider of credentials, and one with the timers of callers that have no runtime to rely on.
+//! DNS, files, credentials and TLS handshakes use temporary threads. If the system refuses a thread,
+//! a warning or an error names the limit. The library installs no signal handler, panic hook, logger
+//! or recorder, and sets no environment variable.
 //!
 //! A process may fork after `build()`. The child opens its own connections. Its copies of the
 //! parent's guards are never valid, and dropping them releases nothing. Pass a future that was
 //! pending at the fork to [`std::mem::forget`]: to drop its tokio timers can hang the child.
+//!
+//! # Logs and metrics
+//!
+//! The library queues its log lines and measurements, and threads of their own pass them to your
+//! subscriber and recorder. If those block or panic, locks are kept, released and reported lost as
+//! usual. Once 32 768 lines or 65 536 measurements are waiting, further ones are dropped, and a
+//! warning later says how many. A line keeps its caller's span and scoped subscriber, but gets its
+//! time and thread name when it is written.
+//!
+//! So that a program which exits leaves its last warnings, these wait for the queue:
+//! [`settled`](Redlock::settled), a shutdown or drain, a release or section whose lock was lost,
+//! and the end of a thread that has used the library. On Linux with glibc, that includes the return
+//! from `main` and [`exit`](std::process::exit). Each waits for at most 1 s, and not at all for a
+//! subscriber or recorder that has been stuck for that long.
+//!
+//! ## What your own threads can still do
+//!
+//! - **A section that blocks its thread can't be stopped**, for example while it writes to a full
+//!   pipe. Its lock is still extended, up to `max_hold`. But if the lock is lost, the section goes on
+//!   until its next `.await`, so call [`reserve`](LeaseHandle::reserve) right before a write. The
+//!   same holds for all sections of a runtime whose workers are all blocked, and their requests and
+//!   releases wait too.
+//! - A spawned section enters its caller's span, as your own tasks do. That blocks if your
+//!   subscriber logs such entries. The library also asks the subscriber for the current span, which
+//!   never blocks with `tracing-subscriber`.
+//! - A thread-local recorder of `metrics` is called in place, because no other thread can reach it.
+//!   So is the log, at the end of a request or a wait for the queue, if it can't get a thread.
+//! - The library's thread still calls your wakers and allocator, and rustls and mio if you enable
+//!   their logs. If one blocks, locks are not extended, and their holders stop at the deadline.
+//! - With `panic = "abort"`, any panic ends the process. `tracing_subscriber::fmt` panics if both its
+//!   writer and standard error fail, unless you set `log_internal_errors(false)`.
 //!
 //! # Cargo features
 //!
@@ -79,6 +115,9 @@
 #![cfg_attr(not(feature = "redis"), allow(rustdoc::broken_intra_doc_links))]
 // Items show the feature that they need, unless it is the default one.
 #![cfg_attr(docsrs, feature(doc_cfg), doc(auto_cfg(hide(feature = "redis"))))]
+// Only the threads for reports may call the program's subscriber or recorder (S28).
+#![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods))]
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 pub mod core;
 

@@ -1,4 +1,4 @@
-//! A loss is in the log when a release or a section returns, although the library's thread writes
+//! A loss is in the log when a release or a section returns, although another thread writes
 //! the line. A program that exits on a loss would otherwise leave no trace of its cause.
 //!
 //! These tests hold up that thread, so they have a process of their own, and take turns.

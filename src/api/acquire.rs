@@ -28,7 +28,8 @@ impl<K: Kind> Request<K> {
     ///
     /// If a lock is lost, the section is dropped at its next `.await`, unless
     /// [`finish_on_loss`](Self::finish_on_loss) lets it go on. Code between two awaits can't be
-    /// stopped, so call [`reserve`](LeaseHandle::reserve) before a step that matters.
+    /// stopped, so call [`reserve`](LeaseHandle::reserve) before a step that matters. That includes
+    /// [a log line of your own](crate#what-your-own-threads-can-still-do) that blocks.
     ///
     /// # Errors
     ///

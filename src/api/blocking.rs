@@ -55,14 +55,19 @@ pub fn hold<K: Kind, T>(
 ///
 /// # Panics
 ///
-/// In a task of a runtime: await it there. Also if the system has no room for one more thread.
+/// In a task of a runtime: await it there.
+///
+/// If the system has no room for that thread, the future is polled outside of any runtime. A request
+/// then fails with [`LockError::NoThread`](crate::LockError::NoThread), which names the limit. Calls
+/// that are documented to panic outside of a runtime do so.
 pub fn block_on<F: IntoFuture>(future: F) -> F::Output {
-    let runtime =
-        background::sync_callers_runtime().expect("there is room for the library's thread");
-    // Panics if called from a task. The future itself must run outside this `block_on`, or tokio
-    // would forbid its sections to block.
-    runtime.block_on(async {});
-    let _entered = runtime.enter();
+    let runtime = background::second_runtime();
+    let _entered = runtime.as_ref().map(|runtime| {
+        // Panics if called from a task. The future itself must run outside this `block_on`, or
+        // tokio would forbid its sections to block.
+        runtime.block_on(async {});
+        runtime.enter()
+    });
     let mut future = pin!(future.into_future());
     let signal = Arc::new(ThreadWaker {
         thread: thread::current(),

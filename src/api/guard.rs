@@ -166,7 +166,7 @@ impl Guard {
             extended = self.lease.extend(&masters, terms, limit).await;
         }
         #[cfg(feature = "metrics")]
-        crate::metrics::extended(ExtendError::label(&extended));
+        crate::lease::count_extension(&extended);
         extended
     }
 
@@ -183,8 +183,9 @@ impl Guard {
     /// The future is independent of the guard: move it to another task, or race
     /// it with the critical section. From the first poll, the
     /// library's own thread watches the lock until its end. So it makes no
-    /// difference how often the future is polled, or in which runtime. After the
-    /// machine was suspended, or the process stopped, the future is ready within a
+    /// difference how often the future is polled, or in which runtime. The future also has a timer
+    /// of its own, and is ready by the deadline whatever has become of that thread. After the
+    /// machine was suspended, or the process stopped, it is ready within a
     /// second, and at once if it is polled.
     ///
     /// In a `select!`, all of the work must be the other branch's future. Code in a branch's body
@@ -274,8 +275,8 @@ impl Guard {
     /// timeout. If a master has not answered by then, the release is repeated in the background
     /// until it has.
     ///
-    /// If the lock was lost, and another thread is still logging that, it waits up to 1 s for that
-    /// thread. A drop does not, so call this before your program exits on a loss.
+    /// If the lock was lost, it then waits up to 1 s until the warning is
+    /// [in the log](crate#logs-and-metrics).
     ///
     /// # Errors
     ///
@@ -312,16 +313,13 @@ impl Guard {
         });
         let is_gone = outcome == ReleaseOutcome::Gone;
         self.lease.report_release(is_gone.then(|| replies.report()));
-        if was_over || is_gone {
-            self.lease.incidents().wait_until_logged().await;
-        }
         let not_held = |end| ReleaseError::NotHeld {
             report: self
                 .lease
                 .explain_loss(replies.report())
                 .with_lease_end(end),
         };
-        match outcome {
+        let result = match outcome {
             ReleaseOutcome::Released => Ok(Released {
                 removed: replies.agreed().len(),
                 masters: replies.masters().all.len(),
@@ -333,7 +331,14 @@ impl Guard {
             ReleaseOutcome::Unconfirmed => Err(ReleaseError::Unconfirmed {
                 report: replies.report(),
             }),
+        };
+        if was_over || is_gone {
+            // A shutdown waits for the guard, and must not wait for the log.
+            let coordinator = self.lease.claim().coordinator.clone();
+            drop((release, self));
+            coordinator.wait_until_logged().await;
         }
+        result
     }
 }
 

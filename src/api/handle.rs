@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::api::guard::Guard;
 use crate::error::LeaseTooShort;
 use crate::lease::{ExtensionFaults, LeaseState, LossReason, expiring, reserve};
+use crate::runtime::log::log;
 
 /// What a section sees of its lock: how long it may rely on it. A handle can't release
 /// the lock.
@@ -100,7 +101,8 @@ impl LeaseHandle {
             return Some(token);
         }
         WARNING.call_once(|| {
-            tracing::warn!(
+            log!(
+                WARN,
                 "each of several locks has its own fencing token; use `fencing_token_of(resource)`"
             );
         });
@@ -196,12 +198,17 @@ impl LeaseHandle {
         };
         let token = group.lost_token.get_or_init(|| {
             let token = CancellationToken::new();
-            let lost = self.lost();
-            let cancelled = token.clone();
-            self.lease.claim().background_runtime().spawn(async move {
-                lost.await;
-                cancelled.cancel();
-            });
+            // The library's thread brings the news of a deletion while the caller's runtime is
+            // blocked. The other task meets the deadline without that thread.
+            let library = self.lease.claim().background_runtime();
+            for runtime in [library, self.lease.deadline_runtime()] {
+                let lost = self.lost();
+                let cancelled = token.clone();
+                runtime.spawn(async move {
+                    lost.await;
+                    cancelled.cancel();
+                });
+            }
             token
         });
         if self.loss().is_some() {

@@ -18,6 +18,7 @@ use crate::format::permits;
 use crate::health::{ForecastSettings, MasterStates};
 use crate::master::Opener;
 use crate::runtime::clock::Clock;
+use crate::runtime::log;
 use crate::settings::Settings;
 
 /// A coordinator of locks over N independent masters. Make one with the [`builder`](Self::builder)
@@ -56,6 +57,7 @@ impl Redlock {
     ) -> Self {
         #[cfg(feature = "metrics")]
         crate::metrics::start();
+        log::flush_at_thread_exit();
         let coordinator = Arc::new(Coordinator::new(sources, settings, observer, clock));
         #[cfg(feature = "testing")]
         crate::coordinator::leak_detector::LeakDetector::watch(&coordinator);
@@ -180,11 +182,19 @@ impl Redlock {
     /// that was not sent yet is lost with the process, and its key stays until the TTL
     /// ends.
     ///
+    /// It then waits up to 1 s until the subscriber and the recorder have the
+    /// [log lines and metrics](crate#logs-and-metrics) so far. So call it before a test reads them.
+    ///
+    /// # Panics
+    ///
+    /// If it has to wait for those in a tokio runtime without its timer.
+    ///
     /// # Cancel safety
     ///
     /// Dropping the future changes nothing.
     pub async fn settled(&self) {
         self.coordinator.background().unsettled.closed().await;
+        self.coordinator.wait_until_reported().await;
     }
 
     /// How each master is just now: whether it is connected, whether it would have a vote on a lock

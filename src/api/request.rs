@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use tokio::runtime::Handle;
-use tracing::Instrument;
 
 use crate::api::guard::Guard;
 use crate::api::kind::{Fenceable, Kind, Plain, Shared};
@@ -18,6 +17,7 @@ use crate::coordinator::Coordinator;
 use crate::core::{Refusal, Terms, Ttl, is_helper_key};
 use crate::error::{InvalidRequest, LockError, as_text};
 use crate::lease::target::Target;
+use crate::runtime::log::{self, in_span, text};
 use crate::settings::timing::SHORTEST_HEARTBEAT;
 use crate::settings::{InvalidTime, Retry, SurviveFailover, Wait};
 use crate::waiting::limits::{Failure, WaitLimits};
@@ -48,6 +48,7 @@ const LONGEST_KEY: usize = 8 * 1024;
 /// | `Invalid` | the request can't be served by any attempt; nothing was sent |
 /// | `Shutdown` | a [shutdown](crate::Redlock::shutdown) or [drain](crate::Redlock::drain) has begun |
 /// | `NoRuntime` | it was polled outside of a tokio runtime; nothing was sent |
+/// | `NoThread` | the system has no thread or file to spare for [`blocking`](crate::blocking); nothing was sent |
 ///
 /// # Cancel safety
 ///
@@ -321,8 +322,6 @@ impl<K: Kind> Request<K> {
     where
         F: Future<Output = Result<T, LockError>>,
     {
-        let span =
-            tracing::debug_span!("lock", resource = as_text(&self.resource), kind = ?self.kind);
         #[cfg(feature = "metrics")]
         let began = std::time::Instant::now();
         // `_active` is dropped after the acquisition's future, so that a shutdown also waits for
@@ -337,12 +336,22 @@ impl<K: Kind> Request<K> {
         let result = tokio::select! {
             biased;
             () = ending.cancelled() => Err(LockError::Shutdown),
-            result = acquire().instrument(span) => result,
+            result = in_span!(
+                "lock",
+                resource = as_text(&self.resource),
+                kind = text(format_args!("{:?}", self.kind));
+                acquire()
+            ) => result,
         };
         self.coordinator
             .log_outcome(&activity.incidents, result.as_ref().err());
         #[cfg(feature = "metrics")]
-        crate::metrics::request_ended(LockError::label(&result), began.elapsed());
+        crate::metrics::record(crate::metrics::Measurement::Request {
+            outcome: LockError::label(&result),
+            waited: began.elapsed(),
+        });
+        log::flush_at_thread_exit();
+        log::write_if_without_thread();
         result
     }
 }
@@ -360,7 +369,7 @@ impl<K> Request<K> {
     /// Checks the request for this resource, and finds the masters for the caller's runtime.
     pub(crate) fn target(&self, resource: &Arc<[u8]>) -> Result<Target<'_>, LockError> {
         let (key, terms) = self.check(resource)?;
-        let runtime = Handle::try_current().map_err(|_| LockError::NoRuntime)?;
+        let runtime = Handle::try_current().map_err(|_| LockError::outside_runtime())?;
         Ok(Target {
             coordinator: &self.coordinator,
             masters: self.coordinator.masters(&runtime),

@@ -16,6 +16,7 @@ use crate::api::unfinished::{UnfinishedSection, UnreadResult};
 use crate::error::report::RoundReport;
 use crate::error::{LockError, ReleaseError};
 use crate::lease::{LeaseState, LossReason};
+use crate::runtime::log::{log, text};
 
 /// Spawns a section whose locks are already held on the caller's runtime, and awaits it.
 pub(crate) async fn spawn<T, E>(
@@ -27,7 +28,10 @@ where
     E: From<HoldError> + Send + 'static,
 {
     let section = section.map(|result| UnreadResult::new(lease, result));
-    match tokio::spawn(section.in_current_span()).await {
+    // The task is the program's own code, and enters its caller's span as the caller would.
+    #[allow(clippy::disallowed_methods)]
+    let section = section.in_current_span();
+    match tokio::spawn(section).await {
         Ok(result) => result.read(),
         Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
         // Nobody can abort the task, so its runtime is shutting down.
@@ -113,7 +117,10 @@ pub(crate) async fn finish<T>(
     ended: Result<T, HoldError<T>>,
 ) -> Result<T, HoldError<T>> {
     if matches!(ended, Err(HoldError::Lost { .. })) {
-        guards[0].state().incidents().wait_until_logged().await;
+        let coordinator = guards[0].state().claim().coordinator.clone();
+        drop(guards);
+        coordinator.wait_until_logged().await;
+        return ended;
     }
     let value = ended?;
     for error in release_all(guards).await {
@@ -124,7 +131,11 @@ pub(crate) async fn finish<T>(
                     value: Some(value),
                 });
             }
-            unconfirmed => tracing::debug!(%unconfirmed, "the release of a section's lock"),
+            unconfirmed => log!(
+                DEBUG,
+                unconfirmed = text(unconfirmed),
+                "the release of a section's lock"
+            ),
         }
     }
     Ok(value)

@@ -2,11 +2,14 @@
 //! makes requests and sections drop theirs, and waits for the rest.
 
 use std::fmt;
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::future::poll_immediate;
 use thiserror::Error;
-use tokio::time::timeout;
+use tokio::time::error::Elapsed;
+use tokio::time::{Instant, timeout};
 
 use crate::Redlock;
 use crate::runtime::rounded::Rounded;
@@ -81,6 +84,8 @@ impl Redlock {
     /// can watch [`shutting_down`](Self::shutting_down). In a forked child, the guards and requests
     /// that the parent had at the fork don't count.
     ///
+    /// Within `limit`, it then waits up to 1 s for the [log and the metrics](crate#logs-and-metrics).
+    ///
     /// # Errors
     ///
     /// [`ShutdownError`] at the limit. The remaining guards stay valid, and you can call it again.
@@ -96,8 +101,9 @@ impl Redlock {
         let activity = self.coordinator.activity();
         activity.close();
         activity.stopping.cancel();
-        let released = timeout(limit, self.wait_until_released()).await;
-        self.coordinator.flush_warnings();
+        let began = Instant::now();
+        let released = unless_late(limit, self.wait_until_released()).await;
+        self.flush_reports(limit, began).await;
         released.map_err(|_| ShutdownError {
             limit,
             active: activity.users.len(),
@@ -146,13 +152,14 @@ impl Redlock {
         activity.close();
         let drained = async {
             let grace = limit - drain_reserve(limit);
-            if timeout(grace, activity.users.wait()).await.is_err() {
+            if unless_late(grace, activity.users.wait()).await.is_err() {
                 activity.stopping.cancel();
             }
             self.wait_until_released().await;
         };
-        let is_released = timeout(limit, drained).await.is_ok();
-        self.coordinator.flush_warnings();
+        let began = Instant::now();
+        let is_released = unless_late(limit, drained).await.is_ok();
+        self.flush_reports(limit, began).await;
         let stopped = activity.stopped.load(Ordering::SeqCst) - stopped_before;
         let all_abandoned = activity.abandoned.load(Ordering::SeqCst);
         activity
@@ -174,8 +181,16 @@ impl Redlock {
     /// Waits until no guard or request is left, and a quorum has confirmed each release.
     async fn wait_until_released(&self) {
         self.coordinator.activity().users.wait().await;
-        self.settled().await;
-        self.coordinator.background().unconfirmed.closed().await;
+        let background = self.coordinator.background();
+        background.unsettled.closed().await;
+        background.unconfirmed.closed().await;
+    }
+
+    /// Gives the log and the metrics what is left of `limit`, because the process is about to end.
+    async fn flush_reports(&self, limit: Duration, began: Instant) {
+        self.coordinator.flush_warnings();
+        let left = limit.saturating_sub(began.elapsed());
+        let _ = unless_late(left, self.coordinator.wait_until_reported()).await;
     }
 
     /// Waits until a [`shutdown`](Self::shutdown) or [`drain`](Self::drain) begins. Race it with
@@ -186,5 +201,15 @@ impl Redlock {
     /// Dropping the future changes nothing.
     pub async fn shutting_down(&self) {
         self.coordinator.activity().closing.cancelled().await;
+    }
+}
+
+/// A timeout that needs no timer if `future` is ready. A program that got no thread for
+/// [`blocking`](crate::blocking) can then still drain.
+async fn unless_late(limit: Duration, future: impl Future<Output = ()>) -> Result<(), Elapsed> {
+    let mut future = pin!(future);
+    match poll_immediate(&mut future).await {
+        Some(()) => Ok(()),
+        None => timeout(limit, future).await,
     }
 }

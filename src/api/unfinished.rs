@@ -9,6 +9,7 @@ use crate::error::as_text;
 use crate::lease::LeaseState;
 use crate::runtime::ending;
 use crate::runtime::incident::IncidentKind;
+use crate::runtime::log::log;
 
 /// Reports a section that is dropped halfway. It borrows the guard, so a drain, which waits for
 /// guards, can't miss the report.
@@ -30,7 +31,8 @@ impl<'a> UnfinishedSection<'a> {
     pub(super) fn stop(self) {
         let activity = self.0.state().claim().coordinator.activity();
         activity.stopped.fetch_add(1, Ordering::SeqCst);
-        tracing::warn!(
+        log!(
+            WARN,
             resource = as_text(self.0.resource()),
             "a shutdown stopped a section halfway; to let it finish, drain for long enough"
         );
@@ -45,17 +47,15 @@ impl Drop for UnfinishedSection<'_> {
         if lease.masters().is_forked() {
             return;
         }
-        let resource = as_text(lease.resource());
-        let abandoned = &lease.claim().coordinator.activity().abandoned;
-        if ending::is_thread_ending() {
+        if ending::is_thread_ending() || ending::is_runtime_ending() {
+            let abandoned = &lease.claim().coordinator.activity().abandoned;
             abandoned.fetch_add(1, Ordering::SeqCst);
-            // Log from another thread. A tracing subscriber panics once this thread's thread-locals
-            // are gone, which would abort the process.
-            let elsewhere = lease.claim().background_runtime();
-            elsewhere.spawn(async move { log_abandoned(&resource) });
-        } else if ending::is_runtime_ending() {
-            abandoned.fetch_add(1, Ordering::SeqCst);
-            log_abandoned(&resource);
+            log!(
+                ERROR,
+                resource = as_text(lease.resource()),
+                "a runtime ended, and dropped a section halfway; call drain before the runtime \
+                 ends (under actix-web, before the server stops)"
+            );
         } else if thread::panicking() {
             let kind = IncidentKind("sections that a panic stopped");
             lease.warn(kind, "a panic stopped a section halfway", None);
@@ -67,14 +67,6 @@ impl Drop for UnfinishedSection<'_> {
             );
         }
     }
-}
-
-fn log_abandoned(resource: &str) {
-    tracing::error!(
-        resource,
-        "a runtime ended, and dropped a section halfway; call drain before the runtime ends \
-         (under actix-web, before the server stops)"
-    );
 }
 
 /// The result of a spawned section. Reports an error that its caller never reads.

@@ -30,7 +30,7 @@ use crate::format::permits;
 use crate::format::token::ClientName;
 use crate::master::{ConnectionOwner, Listener, Master, Opener};
 #[cfg(feature = "metrics")]
-use crate::metrics::{Sample, Sampled, Sampler};
+use crate::metrics::{self, Sample, Sampled};
 use crate::runtime::activity::Activity;
 use crate::runtime::background;
 use crate::runtime::clock::Clock;
@@ -162,7 +162,7 @@ impl Coordinator {
         process.runtimes.push(masters.clone());
         #[cfg(feature = "metrics")]
         if matches!(self.clock, Clock::System) {
-            Sampler::of_process().add(&masters);
+            metrics::sample(&masters);
         }
         masters
     }

@@ -1,37 +1,22 @@
 //! Passes warnings about requests and locks to the [log of incidents](crate::runtime::incident).
 
-use std::sync::Arc;
-
 use tokio::runtime::Handle;
 
 use super::Coordinator;
 use crate::error::LockError;
 use crate::runtime::incident::{IncidentLog, NO_QUORUM, Occurrence};
-use crate::runtime::{background, ending};
+use crate::runtime::{background, flush, log};
 
 impl Coordinator {
     /// Logs a warning if it begins an incident, and otherwise counts it.
-    pub(crate) fn warn(self: &Arc<Self>, occurrence: Occurrence) {
-        // This thread's thread-locals are being destroyed. A `tracing` subscriber would panic
-        // without them and abort the process, so log on the library's thread.
-        if ending::is_thread_ending() {
-            let coordinator = self.clone();
-            if let Some(elsewhere) = background::runtime() {
-                elsewhere.spawn(async move { coordinator.warn(occurrence) });
-            }
-            return;
-        }
+    pub(crate) fn warn(&self, occurrence: Occurrence) {
         let incidents = &self.activity().incidents;
         incidents.record(occurrence, self.clock.now());
         self.start_reporter();
     }
 
     /// Warns if a request has failed for lack of a quorum, and otherwise notes that there was one.
-    pub(crate) fn log_outcome(
-        self: &Arc<Self>,
-        incidents: &IncidentLog,
-        error: Option<&LockError>,
-    ) {
+    pub(crate) fn log_outcome(&self, incidents: &IncidentLog, error: Option<&LockError>) {
         match error.map(LockError::cause) {
             Some(error @ LockError::NoQuorum { resource, .. }) => self.warn(Occurrence {
                 kind: NO_QUORUM,
@@ -62,5 +47,24 @@ impl Coordinator {
     /// Logs a summary of the warnings that have been counted but not logged yet.
     pub(crate) fn flush_warnings(&self) {
         self.activity().incidents.flush(self.clock.now());
+    }
+
+    /// Waits a moment for the lines that are queued or announced. A holder can see its loss before
+    /// the warning is written, and may exit on it.
+    pub(crate) async fn wait_until_logged(&self) {
+        // Boxed, to keep the future of every release small.
+        Box::pin(flush::until(self.clock, log::flush())).await;
+    }
+
+    /// Waits a moment for the queued lines and measurements.
+    pub(crate) async fn wait_until_reported(&self) {
+        // Both waits count from now, so their limits don't add up.
+        #[cfg(feature = "metrics")]
+        let is_recorded = crate::metrics::flush();
+        self.wait_until_logged().await;
+        #[cfg(feature = "metrics")]
+        if !self.clock.is_simulated() {
+            flush::until(self.clock, is_recorded).await;
+        }
     }
 }

@@ -8,6 +8,7 @@
 mod hints;
 pub(crate) mod report;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use thiserror::Error;
@@ -18,6 +19,7 @@ use self::hints::{
 };
 use crate::error::report::RoundReport;
 use crate::master::Fault;
+use crate::runtime::background;
 use crate::runtime::rounded::Rounded;
 use crate::settings::{InvalidRetry, InvalidTime};
 
@@ -108,6 +110,14 @@ pub enum LockError {
     /// The request was polled outside of a tokio runtime; nothing was sent.
     #[error("a lock can only be taken in a tokio runtime")]
     NoRuntime,
+    /// The request was made through [`blocking`](crate::blocking), whose thread could not be
+    /// started; nothing was sent.
+    #[error("{cause}")]
+    #[non_exhaustive]
+    NoThread {
+        /// The system's error, and the limit to raise.
+        cause: Arc<str>,
+    },
     /// The key holds an application's data on so many masters that no quorum is left: it has no
     /// expiry, has another type, or is a string of more than 256 bytes. It was not changed, and the
     /// request did not use up its wait.
@@ -180,12 +190,21 @@ impl LockError {
             Some(Self::Taken { .. }) => "taken",
             Some(Self::NoQuorum { .. }) => "no_quorum",
             Some(Self::ValidityUsedUp { .. }) => "too_late",
-            Some(Self::Overloaded { .. }) => "overloaded",
+            Some(Self::Overloaded { .. } | Self::NoThread { .. }) => "overloaded",
             Some(Self::NotALock { .. }) => "not_a_lock",
             Some(Self::Shutdown) => "shutdown",
             Some(Self::TicketGone { .. }) => "ticket_gone",
             Some(Self::HalfWritten { .. }) => "half_written",
             Some(_) => "invalid",
+        }
+    }
+
+    /// The error of a request that is polled outside of a runtime. [`blocking`](crate::blocking) does
+    /// that if it can't start its own.
+    pub(crate) fn outside_runtime() -> Self {
+        match background::second_runtime_failure() {
+            Some(cause) => Self::NoThread { cause },
+            None => Self::NoRuntime,
         }
     }
 
@@ -245,6 +264,7 @@ impl LockError {
             LockError::Overloaded { .. }
             | LockError::Invalid(_)
             | LockError::NoRuntime
+            | LockError::NoThread { .. }
             | LockError::Shutdown => None,
         }
     }

@@ -136,7 +136,7 @@ impl AutoExtend {
         // The metrics don't count an extension that was cancelled by the lock's release.
         #[cfg(feature = "metrics")]
         if extended.is_ok() || lease.loss() != Some(super::LossReason::Released) {
-            crate::metrics::extended(ExtendError::label(&extended));
+            super::count_extension(&extended);
         }
         // A loss needs no handling here: it has ended the lease and was logged.
         if let Err(ExtendError::Unknown { .. }) = extended {

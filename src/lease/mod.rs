@@ -2,7 +2,7 @@
 //! handles and the [monitor].
 
 mod auto_extend;
-mod expiring;
+mod deadline;
 mod extend;
 mod faults;
 mod limit;
@@ -23,10 +23,11 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
 
+use tokio::runtime::{self, Handle};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::expiring::expiring;
+pub(crate) use self::deadline::expiring;
 pub use self::faults::ExtensionFaults;
 use self::faults::ExtensionLog;
 use self::limit::ExtensionLimit;
@@ -34,13 +35,16 @@ pub use self::loss::LossReason;
 use self::monitor_schedule::MonitorSchedule;
 pub(crate) use self::reserve::reserve;
 use self::telemetry::HoldTelemetry;
+#[cfg(feature = "metrics")]
+pub(crate) use self::telemetry::count_extension;
 use crate::coordinator::Masters;
 use crate::core::record::{Extension, LockRecord};
 use crate::core::{Lease, MasterSet, Moment, Terms};
 use crate::error::{LeaseTooShort, as_text};
 use crate::round::claim::Claim;
 use crate::round::release::Release;
-use crate::runtime::incident::{IncidentKind, IncidentLog, Occurrence};
+use crate::runtime::incident::{IncidentKind, Occurrence};
+use crate::runtime::log;
 use crate::runtime::mutex::lock;
 use crate::settings::timing::LOSS_MARGIN;
 
@@ -48,6 +52,8 @@ use crate::settings::timing::LOSS_MARGIN;
 pub(crate) struct LeaseState {
     claim: Box<Claim>,
     resource: Arc<[u8]>,
+    /// The runtime of the request, which is known to have a timer.
+    requested_in: Option<runtime::Id>,
     state: Mutex<MutableState>,
     /// Notified when the lease ends, is shortened, or gets the extension that its holder waits for.
     changed: Notify,
@@ -86,6 +92,7 @@ impl LeaseState {
         let lease = Arc::new(Self {
             claim,
             resource,
+            requested_in: Handle::try_current().ok().map(|runtime| runtime.id()),
             state: Mutex::new(MutableState {
                 lease,
                 loss: None,
@@ -236,38 +243,29 @@ impl LeaseState {
         }
     }
 
-    /// Waits until the lease is over (S11). The monitor detects the loss, so it does not matter how
-    /// often this is polled.
-    pub(crate) async fn lost(self: Arc<Self>) -> LossReason {
-        if let Some(loss) = self.loss() {
-            return loss;
-        }
-        self.start_monitor();
-        self.wait_for(|| self.expire_if_due().err()).await
-    }
-
     /// Runs `work`, and drops it when the lease has ended. Dropping it cancels those of its
     /// commands that still wait to be sent or retried (S12).
     pub(crate) async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
-            () = self.wait_for(|| self.state().loss.as_ref().map(drop)) => None,
+            () = self.until_ended() => None,
             done = work => Some(done),
         }
     }
 
-    /// Waits until `find` returns something. It is called at each poll.
-    async fn wait_for<T>(&self, find: impl Fn() -> Option<T>) -> T {
-        loop {
+    /// Waits until something else has ended the lease. That is checked at each poll.
+    async fn until_ended(&self) {
+        while self.state().loss.is_none() {
             let mut changed = pin!(self.changed.notified());
-            changed.as_mut().enable();
-            let found = poll_fn(|context| match find() {
-                None => changed.as_mut().poll(context).map(|()| None),
-                found => Poll::Ready(found),
-            });
-            if let Some(found) = found.await {
-                return found;
-            }
+            poll_fn(|context| {
+                let has_ended = self.state().loss.is_some();
+                if has_ended {
+                    Poll::Ready(())
+                } else {
+                    changed.as_mut().poll(context)
+                }
+            })
+            .await;
         }
     }
 
@@ -296,14 +294,21 @@ impl LeaseState {
 
     /// A token that is cancelled when the lease is over.
     pub(crate) fn lost_token(self: &Arc<Self>) -> CancellationToken {
-        let token = if self.masters().is_forked() {
-            CancellationToken::new()
-        } else {
-            self.state().lost_token.get_or_insert_default().clone()
-        };
-        match self.loss() {
-            None => self.start_monitor(),
-            Some(_) => token.cancel(),
+        if self.masters().is_forked() {
+            let token = CancellationToken::new();
+            token.cancel();
+            return token;
+        }
+        let mut state = self.state();
+        let is_first_call = state.lost_token.is_none();
+        let token = state.lost_token.get_or_insert_default().clone();
+        drop(state);
+        if self.loss().is_some() {
+            token.cancel();
+        } else if is_first_call {
+            self.start_monitor();
+            // Nobody polls a token, so a task ends the lease at its deadline.
+            self.deadline_runtime().spawn(self.clone().lost());
         }
         token
     }
@@ -354,8 +359,8 @@ impl LeaseState {
     /// Ends the lease and notifies all who wait for that. Returns `reason`, or the earlier reason
     /// if the lease was already over.
     pub(crate) fn lose(&self, reason: LossReason) -> LossReason {
-        // Before the holder can see the loss.
-        let pending_warning = (reason != LossReason::Released).then(|| self.incidents().announce());
+        // The holder may exit as soon as it sees the loss, and must find the warning announced.
+        let _announced = (reason != LossReason::Released).then(log::announce);
         let (lease, lost_token, schedule) = {
             let mut state = self.state();
             if let Some(before) = &state.loss {
@@ -370,6 +375,11 @@ impl LeaseState {
             )
         };
         self.end_monitoring(schedule);
+        if let Some(token) = lost_token {
+            token.cancel();
+        }
+        self.changed.notify_waiters();
+
         let end = match &reason {
             // The lease had expired unnoticed before the release.
             LossReason::Released if !lease.is_valid(self.now()) => &LossReason::Expired,
@@ -379,16 +389,7 @@ impl LeaseState {
             self.log_loss(end, self.now().since(lease.deadline()));
         }
         self.report_end_of_hold(end);
-        drop(pending_warning);
-        if let Some(token) = lost_token {
-            token.cancel();
-        }
-        self.changed.notify_waiters();
         reason
-    }
-
-    pub(crate) fn incidents(&self) -> &IncidentLog {
-        &self.claim.coordinator.activity().incidents
     }
 
     /// Logs a warning about this lock, or counts it if there are many of its kind.

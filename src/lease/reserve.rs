@@ -1,7 +1,8 @@
 //! An extension at the holder's request. The [monitor](super::monitor) sends it, so it has the same
 //! limits (S12) and retries as an automatic extension, and does not depend on the caller's runtime.
 
-use std::pin::pin;
+use std::mem;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::task::Wake;
 use std::time::Duration;
@@ -50,20 +51,24 @@ impl LeaseState {
     /// now, or the lease is over.
     async fn extend_now(self: &Arc<Self>) {
         let deadline = self.terms().lease(self.now()).deadline();
-        // An extension that was already under way renews the lease to an earlier deadline, so this
-        // may ask twice.
-        while self.expire_if_due().is_ok() {
-            let mut changed = pin!(self.changed.notified());
-            changed.as_mut().enable();
-            {
-                let mut state = self.state();
-                if state.loss.is_some() || state.lease.deadline() >= deadline {
-                    return;
-                }
-                state.wants_extension = true;
+        let look = || {
+            let Ok(left) = self.expire_if_due() else {
+                return ControlFlow::Break(());
+            };
+            let mut state = self.state();
+            if state.lease.deadline() >= deadline {
+                return ControlFlow::Break(());
             }
-            self.wake_by_ref();
-            changed.await;
-        }
+            // An extension that was already under way renews the lease to an earlier deadline, so
+            // this may ask twice.
+            let has_asked = mem::replace(&mut state.wants_extension, true);
+            drop(state);
+            if !has_asked {
+                self.wake_by_ref();
+            }
+            ControlFlow::Continue(left)
+        };
+        let changed = || self.changed.notified();
+        self.wait_with_own_timer(look, changed).await;
     }
 }

@@ -10,7 +10,7 @@ use crate::core::record::{PendingRelease, ReleaseOutcome};
 use crate::core::{Moment, ReleaseVerdict};
 use crate::error::report::RoundReport;
 #[cfg(feature = "metrics")]
-use crate::metrics::{self, Sample, Sampled, Sampler};
+use crate::metrics::{self, Measurement, Sample, Sampled};
 use crate::round::release::ReleaseObserver;
 use crate::round::replies::Replies;
 #[cfg(feature = "metrics")]
@@ -60,7 +60,7 @@ impl LeaseState {
     pub(crate) fn start_hold_timer(self: &Arc<Self>) {
         #[cfg(feature = "metrics")]
         if !self.masters().clock.is_simulated() {
-            Sampler::of_process().add(self);
+            metrics::sample(self);
         }
         let mut state = self.state();
         state.telemetry.held_since = Some(self.now());
@@ -102,7 +102,7 @@ impl LeaseState {
             let held_for = self.now().since(self.claim.asked_at());
             self.state().telemetry.held_for = held_for;
             if !is_released {
-                metrics::lease_ended(end.label(), held_for);
+                count_lease_end(end, held_for);
             }
         }
     }
@@ -145,10 +145,22 @@ impl LeaseState {
         #[cfg(feature = "metrics")]
         if is_first {
             let held_for = self.state().telemetry.held_for;
-            metrics::lease_ended(end.label(), held_for);
+            count_lease_end(end, held_for);
         }
         is_first
     }
+}
+
+#[cfg(feature = "metrics")]
+fn count_lease_end(end: &LossReason, held: Duration) {
+    let reason = end.label();
+    metrics::record(Measurement::LeaseEnd { reason, held });
+}
+
+#[cfg(feature = "metrics")]
+pub(crate) fn count_extension(result: &Result<Duration, crate::ExtendError>) {
+    let outcome = crate::ExtendError::label(result);
+    metrics::record(Measurement::Extension { outcome });
 }
 
 /// Reports a loss that shows in the replies to a release that nobody awaits, such as that of a

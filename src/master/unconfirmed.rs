@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::{Action, Command, Master};
 use crate::core::{MasterSet, Ttl};
 use crate::format::token::Token;
+use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 
 /// How many releases are kept for a master that can't be reached. They take some 15 MiB. Further
@@ -141,8 +142,9 @@ impl UnconfirmedReleases {
         } else if !list.has_overflowed {
             list.has_overflowed = true;
             drop(list);
-            tracing::warn!(
-                master = %self.address,
+            log!(
+                WARN,
+                master = text(&self.address),
                 "{CAPACITY} releases are unconfirmed, so further keys stay until they expire; check the master"
             );
         }
@@ -215,7 +217,7 @@ impl RecentReleases {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, feature = "testing"))]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -229,14 +231,18 @@ mod tests {
             std::io::sink()
         });
         let _log = tracing::subscriber::set_default(log.finish());
+        let lines = || {
+            crate::runtime::log::wait_for_log();
+            LINES.load(Relaxed)
+        };
         let command = Command::new(Action::Release, [1].into(), Token::none(false));
         let release = UnconfirmedRelease::of(&command, Ttl::MIN);
         let list = UnconfirmedReleases::new("master".into());
         for overflows in 0..2 {
             (0..CAPACITY).for_each(|_| list.push(release.clone()));
-            assert_eq!(LINES.load(Relaxed), overflows);
+            assert_eq!(lines(), overflows);
             (0..2).for_each(|_| list.push(release.clone()));
-            assert_eq!(LINES.load(Relaxed), overflows + 1);
+            assert_eq!(lines(), overflows + 1);
             assert_eq!(list.all().len(), CAPACITY);
             list.remove(&vec![true; CAPACITY]);
         }

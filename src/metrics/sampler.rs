@@ -1,17 +1,11 @@
-//! The thread that periodically updates the gauges for the age of locks and the state of the
-//! masters. It also registers all series with a recorder that is installed late.
-//!
-//! It is a plain thread and not a tokio task, because programs fork after `build()`. If a runtime
-//! had started by then, their children would share tokio's signal pipe.
+//! Collects the values of the gauges that nothing announces: the age of locks, and the state of the
+//! masters.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Once, Weak, mpsc};
-use std::thread;
-use std::time::{Duration, UNIX_EPOCH};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
 use crate::runtime::mutex::lock;
-use crate::runtime::per_process::PerProcess;
-use crate::settings::timing::SAMPLE_INTERVAL;
 
 /// The state of all `Redlock`s of the process.
 #[derive(Default, PartialEq)]
@@ -28,28 +22,14 @@ pub(crate) trait Sampled: Send + Sync {
     fn add_to(&self, sample: &mut Sample);
 }
 
-pub(crate) struct Sampler {
-    /// When this process began to count, as time since the Unix epoch.
-    pub(super) started_at: Duration,
-    thread: Once,
+#[derive(Default)]
+pub(super) struct Sampler {
     sources: Mutex<Vec<Weak<dyn Sampled>>>,
 }
 
 impl Sampler {
-    /// The first call in each process starts the thread.
-    pub(crate) fn of_process() -> &'static Self {
-        static SAMPLER: PerProcess<Sampler> = PerProcess::new();
-        let sampler = SAMPLER.get_or_init(|_| Self {
-            started_at: UNIX_EPOCH.elapsed().unwrap_or_default(),
-            thread: Once::new(),
-            sources: Mutex::default(),
-        });
-        sampler.thread.call_once(|| sampler.start());
-        sampler
-    }
-
     /// Samples `source` until it is dropped.
-    pub(crate) fn add(&self, source: &Arc<impl Sampled + 'static>) {
+    pub(super) fn add(&self, source: &Arc<impl Sampled + 'static>) {
         let mut sources = lock(&self.sources);
         // Prune before the vector grows. Each dead `Weak` keeps its allocation, and very many locks
         // can end between two samples.
@@ -62,46 +42,7 @@ impl Sampler {
         sources.push(Arc::downgrade(source) as Weak<dyn Sampled>);
     }
 
-    /// Starts the thread, and waits for its first report. If the program forked while the thread
-    /// held a recorder's mutex, that mutex would stay locked in the child. For the same reason, the
-    /// thread calls a recorder only when something has changed.
-    fn start(&'static self) {
-        let (starting, started) = mpsc::channel::<()>();
-        let thread = thread::Builder::new().name("redquorum-metrics".into());
-        let spawned = thread.spawn(move || {
-            let mut reported = LastReport::default();
-            self.report(&mut reported);
-            drop(starting);
-            loop {
-                thread::sleep(SAMPLE_INTERVAL);
-                self.report(&mut reported);
-            }
-        });
-        match spawned {
-            Ok(_) => _ = started.recv(),
-            Err(error) => tracing::warn!(%error, "without a thread, some gauges are not reported"),
-        }
-    }
-
-    fn report(&self, reported: &mut LastReport) {
-        let mut sample = self.sample();
-        // A series can't be removed, so report 0 for a master that is no longer in use.
-        for master in reported.sample.masters_down.keys() {
-            sample.masters_down.entry(master.clone()).or_default();
-        }
-        let recorders = super::recorder_addresses();
-        let has_new_recorder = recorders != reported.recorders;
-        if has_new_recorder || sample != reported.sample {
-            super::set_sampled_gauges(&sample);
-        }
-        if has_new_recorder {
-            super::set_connected_gauges();
-            super::register(self.started_at);
-        }
-        *reported = LastReport { recorders, sample };
-    }
-
-    fn sample(&self) -> Sample {
+    pub(super) fn sample(&self) -> Sample {
         let mut sources = lock(&self.sources);
         sources.retain(|source| source.strong_count() > 0);
         let alive = sources.clone();
@@ -112,10 +53,4 @@ impl Sampler {
         }
         sample
     }
-}
-
-#[derive(Default)]
-struct LastReport {
-    recorders: (usize, usize),
-    sample: Sample,
 }

@@ -29,6 +29,7 @@ use crate::kinds::exclusive::Exclusive;
 use crate::kinds::permit::Semaphore;
 use crate::lease::LeaseState;
 use crate::lease::target::{MAX_CONCURRENT_ROUNDS, Target};
+use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 use crate::waiting::limits::{Failure, WaitLimits};
 use crate::waiting::{self, Contender, explain_refusal};
@@ -226,7 +227,11 @@ impl<'a> PermitCollector<'a> {
         // The release is awaited, so that a `try_once` right after this request finds the turnstile
         // free.
         if let Ok(Err(error)) = timeout(self.round_limit(limits), turnstile.release()).await {
-            tracing::debug!(%error, "the release of a semaphore's turnstile");
+            log!(
+                DEBUG,
+                error = text(error),
+                "the release of a semaphore's turnstile"
+            );
         }
         let guards = mem::take(&mut *lock(&held));
         let target = &self.semaphore.target;

@@ -3,6 +3,7 @@
 use super::replies::Replies;
 use crate::core::{AcquireVerdict, ExtendVerdict, LeaseLoss, Refusal, ReleaseVerdict};
 use crate::error::as_text;
+use crate::runtime::log::{log, text};
 
 const NO_QUORUM: &str = "no quorum, as too few masters voted";
 
@@ -15,11 +16,12 @@ pub(crate) trait Explained {
 impl Replies {
     /// Logs the end of a round. `purpose` is what the masters were asked to do.
     pub(crate) fn log_verdict(&self, purpose: &str, key: &[u8], verdict: impl Explained + Copy) {
-        tracing::debug!(
+        log!(
+            DEBUG,
             target: "redquorum::round",
             key = as_text(key),
             needed = self.masters().settings.quorum.needed(),
-            replies = %self.report(),
+            replies = text(self.report()),
             "{purpose}: {}",
             verdict.explained(self)
         );

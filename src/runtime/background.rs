@@ -1,62 +1,119 @@
-//! The library's own thread, for work that must continue while the caller's runtime is idle,
-//! blocked or gone: extending locks, detecting their loss, and retrying releases.
+//! The library's own runtimes, each on a thread of its own.
+//!
+//! They are kept apart because the first must run no code of the program (S28).
 
 use std::future::pending;
 use std::sync::{Arc, Mutex};
-use std::thread;
+use std::{io, thread};
 
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, Runtime};
 
+use crate::runtime::limit;
+use crate::runtime::log::log;
 use crate::runtime::mutex::lock;
+use crate::runtime::outbox::survives;
 use crate::runtime::per_process::PerProcess;
 
-/// A runtime that starts on first use. It is per process, because a forked child has none of its
-/// parent's threads.
-type LazyRuntime = PerProcess<Mutex<Option<Handle>>>;
+/// The target of the warning about a missing thread.
+const TARGET: &str = "redquorum::host";
 
-/// The runtime of the library's thread, started on first use. `None` if the runtime or the thread
-/// can't be created.
+/// A runtime, or why it could not be started.
+type Started = Result<Handle, Arc<str>>;
+
+/// A runtime that starts on first use.
+struct LazyRuntime {
+    thread_name: &'static str,
+    /// What the library does if the runtime can't be started.
+    otherwise: &'static str,
+    /// The latest try to start. A forked child has none of its parent's threads.
+    started: PerProcess<Mutex<Option<Started>>>,
+}
+
+static LIBRARY: LazyRuntime = LazyRuntime {
+    thread_name: "redquorum",
+    otherwise: "locks are extended on the caller's runtime, and are lost if that is blocked",
+    started: PerProcess::new(),
+};
+
+static SECOND: LazyRuntime = LazyRuntime {
+    thread_name: "redquorum-guest",
+    otherwise: "locks can be requested only in a tokio runtime of the program",
+    started: PerProcess::new(),
+};
+
+static PROVIDERS: LazyRuntime = LazyRuntime {
+    thread_name: "redquorum-login",
+    otherwise: "the provider of credentials can't be called",
+    started: PerProcess::new(),
+};
+
+/// The runtime of the library's thread, for work that must continue while the caller's runtime is
+/// idle, blocked or gone: extending locks, detecting their loss, and retrying releases. `None` if
+/// it can't be started.
 pub(crate) fn runtime() -> Option<Handle> {
-    static STARTED: LazyRuntime = PerProcess::new();
-    get_or_start(&STARTED, "redquorum")
+    LIBRARY.get().ok()
 }
 
-/// A second runtime, for the timers and tasks of programs that have none. Their tasks may block,
-/// and must not delay extensions.
-pub(crate) fn sync_callers_runtime() -> Option<Handle> {
-    static STARTED: LazyRuntime = PerProcess::new();
-    get_or_start(&STARTED, "redquorum-guest")
+/// A second runtime, for the timers and tasks of callers that have none.
+pub(crate) fn second_runtime() -> Option<Handle> {
+    SECOND.get().ok()
 }
 
-fn get_or_start(started: &LazyRuntime, name: &str) -> Option<Handle> {
-    let mut started = lock(started);
-    if started.is_none() {
-        *started = start(name);
+/// Why the [second runtime](second_runtime) could not be started, if that was tried.
+pub(crate) fn second_runtime_failure() -> Option<Arc<str>> {
+    lock(&SECOND.started).clone()?.err()
+}
+
+/// The runtime for the sockets, timers and tasks of providers of credentials. The error says why it
+/// can't be started.
+pub(crate) fn providers_runtime() -> Started {
+    PROVIDERS.get()
+}
+
+impl LazyRuntime {
+    /// Each call tries again until the runtime has started. Only the first failure is logged.
+    fn get(&self) -> Started {
+        let mut started = lock(&self.started);
+        if let Some(Ok(runtime)) = &*started {
+            return Ok(runtime.clone());
+        }
+        let result = start(self.thread_name).map_err(Arc::from);
+        let is_first_try = started.replace(result.clone()).is_none();
+        drop(started);
+        if is_first_try && let Err(cause) = &result {
+            log!(WARN, target: TARGET, "{cause}; until then, {}", self.otherwise);
+        }
+        result
     }
-    started.clone()
 }
 
-/// The limit on concurrent DNS lookups. If the name server is down, each lookup blocks a thread
-/// beyond its caller's timeout.
-const MAX_DNS_LOOKUPS: usize = 16;
-
-fn start(name: &str) -> Option<Handle> {
-    let mut builder = Builder::new_current_thread();
-    let builder = builder.enable_all().max_blocking_threads(MAX_DNS_LOOKUPS);
-    let runtime = builder.build().ok()?;
+fn start(name: &str) -> Result<Handle, String> {
+    let runtime = build().map_err(|error| match limit::file_remedy(&error) {
+        Some(remedy) => format!("no runtime can be started: {error}; {remedy}"),
+        None => format!("no runtime can be started: {error}"),
+    })?;
     let handle = runtime.handle().clone();
     let runtime = Arc::new(Mutex::new(Some(runtime)));
     let driven = runtime.clone();
     let drive = move || {
-        if let Some(runtime) = lock(&driven).take() {
-            runtime.block_on(pending::<()>());
+        let runtime = lock(&driven).take().expect("only this thread takes it");
+        // Tokio catches the panics of tasks, but not that of a waker which a timer calls.
+        loop {
+            survives(|| runtime.block_on(pending::<()>()));
         }
     };
-    let thread = thread::Builder::new().name(name.to_owned());
-    if thread.spawn(drive).is_err() {
+    if let Err(error) = thread::Builder::new().name(name.to_owned()).spawn(drive) {
         // Dropping a runtime in an async context panics.
-        lock(&runtime).take()?.shutdown_background();
-        return None;
+        if let Some(runtime) = lock(&runtime).take() {
+            runtime.shutdown_background();
+        }
+        return Err(limit::no_thread(&error));
     }
-    Some(handle)
+    Ok(handle)
+}
+
+fn build() -> io::Result<Runtime> {
+    // A runtime opens up to six files, and tokio panics if those for signals can't be opened.
+    drop([io::pipe()?, io::pipe()?, io::pipe()?]);
+    Builder::new_current_thread().enable_all().build()
 }

@@ -13,16 +13,14 @@ use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
-use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::core::Moment;
 use crate::runtime::clock::Clock;
+use crate::runtime::log::{self, log, text};
 use crate::runtime::mutex::lock;
 use crate::runtime::rounded::Rounded;
-use crate::settings::timing::{
-    INCIDENT_ENDS_AFTER, INCIDENT_SUMMARY_INTERVAL, LOSS_REPORT_TIMEOUT, POLL_INTERVAL,
-};
+use crate::settings::timing::{INCIDENT_ENDS_AFTER, INCIDENT_SUMMARY_INTERVAL, POLL_INTERVAL};
 
 /// The log target, which the manual documents. At level `debug` it shows every occurrence.
 const TARGET: &str = "redquorum::incident";
@@ -53,8 +51,6 @@ pub(crate) struct IncidentLog {
     state: Mutex<LogState>,
     /// The latest attempt found no quorum. Every request reads this, so it is outside the mutex.
     lacks_quorum: AtomicBool,
-    /// Has a receiver for each warning that a thread is about to log.
-    pending: watch::Sender<()>,
 }
 
 #[derive(Default)]
@@ -78,7 +74,8 @@ struct OpenIncident {
 impl IncidentLog {
     /// Warns if this begins an incident, and otherwise counts it.
     pub(crate) fn record(&self, occurrence: Occurrence, now: Moment) {
-        let _pending = self.announce();
+        // Another thread's flush must cover the first line of an incident that it has added to.
+        let _announced = log::announce();
         if occurrence.kind == NO_QUORUM {
             self.lacks_quorum.store(true, Relaxed);
         }
@@ -92,26 +89,17 @@ impl IncidentLog {
                 false
             }
         };
-        let resource = occurrence.resource;
-        let reason = occurrence.reason.map(tracing::field::display);
+        let Occurrence {
+            message,
+            resource,
+            reason,
+            ..
+        } = occurrence;
+        let reason = reason.map(tracing::field::display);
         if is_first {
-            tracing::warn!(target: TARGET, resource, reason, "{}", occurrence.message);
+            log!(WARN, target: TARGET, resource = resource, reason = reason, "{message}");
         } else {
-            tracing::debug!(target: TARGET, resource, reason, "{}", occurrence.message);
-        }
-    }
-
-    /// Makes [`wait_until_logged`](Self::wait_until_logged) wait until the result is dropped.
-    pub(crate) fn announce(&self) -> watch::Receiver<()> {
-        self.pending.subscribe()
-    }
-
-    /// Waits for the warnings that other threads are logging. A holder can see its loss before the
-    /// line that stands for it is written, and may exit on it.
-    pub(crate) async fn wait_until_logged(&self) {
-        if !self.pending.is_closed() {
-            // Boxed, to keep the future of every release small.
-            let _ = Box::pin(timeout(LOSS_REPORT_TIMEOUT, self.pending.closed())).await;
+            log!(DEBUG, target: TARGET, resource = resource, reason = reason, "{message}");
         }
     }
 
@@ -167,7 +155,6 @@ impl IncidentLog {
             true
         });
         state.has_reporter = has_more;
-        // Unlock before logging, because a tracing subscriber may block.
         drop(state);
         counts.iter().for_each(OpenIncident::log_summary);
         ends.iter().for_each(OpenIncident::log_end);
@@ -228,15 +215,16 @@ impl OpenIncident {
 
     /// Logs a summary or an end. Both are warnings, so that a log filter which shows the start of
     /// an incident also shows its end.
-    fn log(&self, text: std::fmt::Arguments<'_>) {
+    fn log(&self, message: std::fmt::Arguments<'_>) {
         let resources = (!self.unlogged_resources.is_empty()).then_some(&self.unlogged_resources);
-        tracing::warn!(
+        log!(
+            WARN,
             target: TARGET,
             count = self.count,
-            first_to_last = %Rounded(self.latest.since(self.began)),
-            including = resources.map(tracing::field::debug),
-            last_reason = self.latest_reason.as_ref().map(tracing::field::display),
-            "{text}"
+            first_to_last = text(Rounded(self.latest.since(self.began))),
+            including = resources.cloned().map(tracing::field::debug),
+            last_reason = self.latest_reason.as_ref().map(text),
+            "{message}"
         );
     }
 }

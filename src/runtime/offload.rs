@@ -1,7 +1,7 @@
 //! Polls futures that may block, each on a thread of its own.
 //!
-//! A runtime's blocking pool would not do: a hung mount would fill it, though DNS needs it, and
-//! would keep the runtime from shutting down.
+//! A runtime's blocking pool would not do: the work for one server could fill it, and would keep the
+//! runtime from shutting down.
 
 use std::sync::{Arc, Mutex, Weak};
 use std::{io, thread};
@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use crate::runtime::limit;
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::PerProcess;
 
@@ -54,7 +55,7 @@ impl Offload {
                     let _ = send.send(output);
                 }
             })
-            .map_err(|error| self.error(&format!("got no thread: {error}")))?;
+            .map_err(|error| self.error(&format!("failed, as {}", limit::no_thread(&error))))?;
         let output = output.await;
         cancel_on_drop.disarm();
         output.map_err(|_| self.error("panicked"))

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use super::clock::Clock;
 use super::mutex::lock;
+use super::outbox::survives;
 use crate::core::Moment;
 use crate::settings::timing::SUSPENSION_POLL;
 
@@ -101,7 +102,10 @@ impl Driver {
                 state.wakes_at = next.map(|((at, _), _)| now.after(SUSPENSION_POLL).min(*at));
                 state.wakes_at
             };
-            due.into_iter().for_each(Waker::wake);
+            for waker in due {
+                // A panic must not end the timers of all other leases.
+                survives(|| waker.wake());
+            }
             let Some(wakes_at) = wakes_at else { return };
             let _ = timeout(wakes_at.since(scheduler.clock.now()), earlier_timer_set).await;
         }
@@ -136,6 +140,25 @@ mod tests {
         let running = driver.run(|| looks.replace(looks.get() + 1) < 10);
         timeout(11 * SUSPENSION_POLL, running).await.unwrap();
         assert!(lock(&scheduler.state).timers.contains_key(&timer));
+    }
+
+    #[tokio::test]
+    async fn s28_a_timer_that_panics_stops_no_other() {
+        struct Panics;
+
+        impl Wake for Panics {
+            fn wake(self: Arc<Self>) {
+                panic!("on purpose");
+            }
+        }
+
+        let scheduler = Arc::new(Scheduler::new(Clock::System));
+        let log = Arc::new(Log(Mutex::default()));
+        let now = Clock::System.now();
+        let driver = scheduler.set((now, 0), Arc::new(Panics).into()).unwrap();
+        assert!(scheduler.set((now, 1), log.clone().into()).is_none());
+        driver.run(|| true).await;
+        assert_eq!(lock(&log.0).len(), 1);
     }
 
     #[tokio::test(start_paused = true)]

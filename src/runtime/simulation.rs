@@ -1,16 +1,19 @@
 //! Hooks for this library's simulation tests: custom streams, runtimes that the simulation
 //! schedules, and seeded randomness.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 
 pub use crate::runtime::clock::set_wall_time;
+pub use crate::runtime::log::wait_for_log;
 pub use crate::runtime::random::seed;
 
 /// A stream to a master, in place of TCP.
@@ -45,6 +48,7 @@ pub struct Runtimes {
 
 thread_local! {
     static RUNTIMES: RefCell<Option<Runtimes>> = const { RefCell::new(None) };
+    static PAUSE_OBSERVER: Cell<Option<PauseObserver>> = const { Cell::new(None) };
 }
 
 /// Sets the runtimes that clients of simulated masters use on this thread. With `None`, the current
@@ -56,4 +60,18 @@ pub fn set_runtimes(runtimes: Option<Runtimes>) {
 
 pub(crate) fn runtimes() -> Option<Runtimes> {
     RUNTIMES.try_with(|set| set.borrow().clone()).ok()?
+}
+
+/// Gets the number of attempts so far and the planned length, when a request with its own backoff
+/// begins a pause. The result is dropped at the end of the pause.
+pub type PauseObserver = fn(u32, Duration) -> Box<dyn Send>;
+
+/// Sets the observer of the pauses on this thread.
+pub fn set_pause_observer(observer: PauseObserver) {
+    PAUSE_OBSERVER.set(Some(observer));
+}
+
+pub(crate) fn observe_pause(attempts: u32, ends: Instant) -> Option<Box<dyn Send>> {
+    let observer = PAUSE_OBSERVER.get()?;
+    Some(observer(attempts, ends - Instant::now()))
 }

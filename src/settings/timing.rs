@@ -124,10 +124,6 @@ pub(crate) use crate::core::record::REPAIR_PAUSE;
 /// (S11).
 pub(crate) const LOSS_MARGIN: Duration = ms(5);
 
-/// How long a release or a section waits for another thread to log the loss of its lock. It needs a
-/// limit, because the holder may be what blocks the log, for example by a lock on standard output.
-pub(crate) const LOSS_REPORT_TIMEOUT: Duration = secs(1);
-
 /// The monitor of a lock starts after this delay. Most locks are released sooner, and watching a
 /// key costs as much as acquiring it.
 pub(crate) const MONITOR_DELAY: Duration = ms(10);
@@ -146,15 +142,37 @@ pub(crate) const SUSPENSION_POLL: Duration = secs(1);
 /// A lock that is held for this long is logged. The message and the alert rule name the same time.
 pub(crate) const LONG_HOLD: Duration = secs(60);
 
-/// How often the sampled gauges, such as the age of the oldest lock, are updated.
-#[cfg(feature = "metrics")]
-pub(crate) const SAMPLE_INTERVAL: Duration = secs(1);
-
 /// A draining shutdown cancels the critical sections that still run this long before its limit, to
 /// leave time for releasing their locks.
 pub(crate) fn drain_reserve(limit: Duration) -> Duration {
     (limit / 4).min(LONG_TIMEOUT)
 }
+
+// Logs and metrics
+
+/// The longest wait for the subscriber or the recorder, where the program may be about to exit.
+pub(crate) const REPORT_TIMEOUT: Duration = secs(1);
+
+/// How often such a wait looks at the queue.
+pub(crate) const FLUSH_POLL: Duration = ms(1);
+
+/// The pause after a thread for reports could not be started.
+pub(crate) const THREAD_RETRY_INTERVAL: Duration = secs(1);
+
+/// How long it takes at most until a logger of the `log` crate gets what its new filter allows.
+pub(crate) const LOG_FILTER_CACHED_FOR: Duration = secs(1);
+
+/// The bounds of the pause between two tries to log how many lines were lost.
+pub(crate) const FIRST_LOST_LINES_PAUSE: Duration = secs(1);
+pub(crate) const LONGEST_LOST_LINES_PAUSE: Duration = secs(30);
+
+/// How often the sampled gauges, such as the age of the oldest lock, are updated.
+#[cfg(feature = "metrics")]
+pub(crate) const SAMPLE_INTERVAL: Duration = secs(1);
+
+/// How long measurements gather before the recorder gets them.
+#[cfg(feature = "metrics")]
+pub(crate) const MEASUREMENT_BATCH_PAUSE: Duration = ms(1);
 
 // Failover
 

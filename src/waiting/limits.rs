@@ -19,6 +19,7 @@ use crate::error::{InvalidRequest, LockError, as_text};
 use crate::master::Fault;
 use crate::round::claim::Claim;
 use crate::runtime::incident::{IncidentKind, NO_QUORUM, Occurrence};
+use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 use crate::runtime::passes::Pass;
 use crate::runtime::rounded::Rounded;
@@ -359,8 +360,13 @@ impl RetryState {
     }
 
     /// Logs a refusal after which the request keeps waiting.
-    fn log(&self, refused: &LockError, coordinator: &Arc<Coordinator>) {
-        tracing::trace!(%refused, attempts = self.attempts, "trying again");
+    fn log(&self, refused: &LockError, coordinator: &Coordinator) {
+        log!(
+            TRACE,
+            refused = text(refused),
+            attempts = self.attempts,
+            "trying again"
+        );
         match refused {
             LockError::NoQuorum {
                 resource, report, ..

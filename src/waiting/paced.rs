@@ -47,9 +47,8 @@ impl PacedPause {
             }
         });
         loop {
-            // The simulation reads this span to check the length of each pause.
-            let micros = (self.ends - Instant::now()).as_micros() as u64;
-            let _span = tracing::trace_span!("pause", attempts = limits.attempts(), micros);
+            #[cfg(feature = "testing")]
+            let _observed = crate::runtime::simulation::observe_pause(limits.attempts(), self.ends);
             if let Ok(trigger) = timeout_at(self.ends, &mut until_free).await {
                 return trigger;
             }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock, Mutex};
 
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::format::FmtSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 
 #[derive(Clone, Default)]
@@ -34,11 +35,25 @@ impl Log {
         (log, logging)
     }
 
+    /// Like `of_thread_at(DEBUG)`, with a line for the end of each span.
+    pub fn of_thread_with_span_ends() -> (Self, impl Drop) {
+        Self::of_process();
+        let log = Self::default();
+        let writer = log.clone();
+        let subscriber = tracing_subscriber::fmt()
+            .with_max_level(LevelFilter::DEBUG)
+            .with_span_events(FmtSpan::CLOSE)
+            .with_ansi(false)
+            .with_writer(move || writer.clone());
+        (log, subscriber.finish().set_default())
+    }
+
     pub fn lines(&self) -> Vec<String> {
         self.lines_with("")
     }
 
     pub fn lines_with(&self, words: &str) -> Vec<String> {
+        redquorum::simulation::wait_for_log();
         let text = String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
         let lines = text.lines().filter(|line| line.contains(words));
         lines.map(str::to_owned).collect()

@@ -1,6 +1,7 @@
 //! What is logged. These tests need a process of their own, because one subscriber is global.
 #![allow(unreachable_pub)]
 
+mod context;
 mod detach;
 mod incidents;
 mod locks;

@@ -60,6 +60,7 @@ async fn p4_the_gauges_of_a_master_follow_its_state_and_its_clients() {
     let first = client::connect(builder.clone()).await;
     let of_first = proxy.open_connections();
     let second = client::connect(builder.clone()).await;
+    second.settled().await;
     assert_eq!(gauge(&connected), 1.0);
 
     drop(second);
@@ -67,6 +68,7 @@ async fn p4_the_gauges_of_a_master_follow_its_state_and_its_clients() {
         proxy.open_connections() == of_first
     })
     .await;
+    first.settled().await;
     assert_eq!(gauge(&connected), 1.0);
 
     fleet[0].run("CONFIG SET min-replicas-to-write 1").await;

@@ -15,6 +15,7 @@ use crate::format::swap::{Swap, TicketId};
 use crate::format::token::{ClientName, Token};
 use crate::master::{Action, Command};
 use crate::round::replies::Replies;
+use crate::runtime::log::log;
 use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, SHORT_TIMEOUT};
 
 impl Redlock {
@@ -87,7 +88,12 @@ async fn remove(
         };
     was_held |= !replies.agreed().is_empty();
     if was_held {
-        tracing::warn!(resource, token = holder.token, "a lock was freed by force");
+        log!(
+            WARN,
+            resource = resource,
+            token = holder.token.clone(),
+            "a lock was freed by force"
+        );
     }
     let needed = masters.settings.quorum.needed();
     if replies.agreed().len() + replies.refused().len() < needed {

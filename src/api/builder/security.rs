@@ -21,8 +21,8 @@ impl Builder {
     ///
     /// Calls may run concurrently, and may be cancelled. Each has a thread of its own, so one that
     /// blocks delays no extension. While 16 calls for a server are blocked past their time limit,
-    /// further ones for that server fail. Tasks that it spawns must not block: they run on the
-    /// thread that extends locks.
+    /// further ones for that server fail. Tasks that it spawns share one more thread. If they
+    /// block it, other calls are delayed, but no extension is.
     ///
     /// An AWS IAM token needs `rediss://`, and is signed for the name of the cache, not for its
     /// host. Passwords never appear in the errors or logs of this library.

@@ -227,7 +227,8 @@ async fn a_lock_that_nobody_watches_costs_no_task() {
     assert_eq!(metrics.num_alive_tasks(), 0);
     let token = locks[0].lost_token();
     let same = locks[0].lost_token();
-    assert_eq!(metrics.num_alive_tasks(), 1);
+    // The scheduler, and the task that waits for the deadline.
+    assert_eq!(metrics.num_alive_tasks(), 2);
     drop(locks);
     sleep(ms(1)).await;
     assert!(token.is_cancelled() && same.is_cancelled());

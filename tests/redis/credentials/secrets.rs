@@ -56,6 +56,7 @@ async fn a_password_is_used_and_never_shown() {
     assert!(refused.to_string().contains("host:99999"), "{refused}");
     shown.push(format!("{refused} {refused:?}"));
 
+    redquorum::simulation::wait_for_log();
     let logged = std::fs::read_to_string(&log).unwrap();
     assert!(logged.contains("redquorum"), "something was logged");
     for text in shown.iter().chain([&logged]) {

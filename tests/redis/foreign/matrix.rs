@@ -40,6 +40,7 @@ async fn s21_no_operation_changes_or_shows_data() {
     let fleet = Fleet::start(3).await;
     run(&fleet, &fleet.urls(), true, cases(|_, _| true)).await;
 
+    redquorum::simulation::wait_for_log();
     let log = std::fs::read_to_string(log.path()).unwrap();
     assert!(!log.is_empty());
     log.lines().for_each(|line| assert_hidden(&line));

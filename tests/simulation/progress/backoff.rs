@@ -1,20 +1,15 @@
 //! A request with a limited number of attempts keeps to the backoff that it was given.
 //!
-//! The network does not show which task sent a command, so the pauses come from the library's
-//! trace.
+//! The network does not show which task sent a command, so the pauses come from a hook in the
+//! library.
 //!
 //! A quarter of the plain requests that wait have such a backoff. No pause may exceed its bound
 //! except in a quarantine, or end early while the lock is held.
 
 use std::cell::RefCell;
-use std::fmt::Debug;
-use std::sync::Once;
 use std::time::Duration;
 
-use redquorum::{LockError, Retry};
-use tracing::field::Field;
-use tracing::span::{Attributes, Id, Record};
-use tracing::{Event, Metadata, Subscriber};
+use redquorum::{LockError, Retry, simulation};
 
 use super::View;
 use crate::clock::{TICK, ms, now};
@@ -120,45 +115,27 @@ tokio::task_local! {
 
 /// Runs a request, and also returns its pauses.
 pub(crate) async fn record<T>(request: impl Future<Output = T>) -> (T, Vec<Pause>) {
-    static INSTALL: Once = Once::new();
-    INSTALL.call_once(|| tracing::subscriber::set_global_default(Recorder).unwrap());
+    simulation::set_pause_observer(begin_pause);
     let recording = async { (request.await, PAUSES.with(RefCell::take)) };
     PAUSES.scope(RefCell::default(), recording).await
 }
 
-struct Recorder;
+fn begin_pause(attempts: u32, planned: Duration) -> Box<dyn Send> {
+    let pause = Pause {
+        attempts,
+        planned,
+        began: now(),
+        ..Pause::default()
+    };
+    // Scripted scenarios record nothing.
+    let _ = PAUSES.try_with(|pauses| pauses.borrow_mut().push(pause));
+    Box::new(EndOfPause)
+}
 
-impl Subscriber for Recorder {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.name() == "pause"
+struct EndOfPause;
+
+impl Drop for EndOfPause {
+    fn drop(&mut self) {
+        let _ = PAUSES.try_with(|pauses| pauses.borrow_mut().last_mut().unwrap().ended = now());
     }
-
-    fn new_span(&self, span: &Attributes<'_>) -> Id {
-        let mut pause = Pause {
-            began: now(),
-            ..Pause::default()
-        };
-        span.record(&mut |field: &Field, value: &dyn Debug| {
-            let number: u64 = format!("{value:?}").parse().unwrap();
-            match field.name() {
-                "attempts" => pause.attempts = number as u32,
-                _ => pause.planned = Duration::from_micros(number),
-            }
-        });
-        // Scripted scenarios record nothing.
-        let _ = PAUSES.try_with(|pauses| pauses.borrow_mut().push(pause));
-        Id::from_u64(1)
-    }
-
-    fn try_close(&self, _: Id) -> bool {
-        let closed =
-            PAUSES.try_with(|pauses| pauses.borrow_mut().last_mut().unwrap().ended = now());
-        closed.is_ok()
-    }
-
-    fn record(&self, _: &Id, _: &Record<'_>) {}
-    fn record_follows_from(&self, _: &Id, _: &Id) {}
-    fn event(&self, _: &Event<'_>) {}
-    fn enter(&self, _: &Id) {}
-    fn exit(&self, _: &Id) {}
 }

@@ -11,6 +11,7 @@ use crate::master::Fault;
 use crate::master::redis::link::{Link, LinkState};
 use crate::master::redis::session::Session;
 use crate::master::redis::wire::probe;
+use crate::runtime::log::{log, text};
 use crate::settings::timing::{SHORT_TIMEOUT, URGENT_RECONNECT_DELAY};
 
 /// Runs until the connection must be replaced, and returns the reason.
@@ -38,7 +39,12 @@ pub(crate) async fn watch(link: &Link, session: &Arc<Session>) -> &'static str {
             }
             never = link.backlog.measure_silence() => never,
         }
-        tracing::debug!(master = %link.route.address(), after = ?since.elapsed(), "it answers again");
+        log!(
+            DEBUG,
+            master = text(link.route.address()),
+            after = tracing::field::debug(since.elapsed()),
+            "it answers again"
+        );
         session.silence.clear();
         link.mark_connected(session);
         // Notifications may have been missed.

@@ -24,6 +24,7 @@ use crate::master::redis::server_info::log::VoteLog;
 use crate::master::redis::session::{QueuedCommand, Session};
 use crate::master::redis::wire::push::{changed_keys, parse_message};
 use crate::master::{Action, Command, ConnectionId, Fault, Inbox, ReplyTo};
+use crate::runtime::log::{log, text};
 use crate::runtime::random;
 use crate::settings::timing::{
     FIRST_RECONNECT_DELAY, LONGEST_RECONNECT_DELAY, RELEASE_RETRY_INTERVAL, STABLE_CONNECTION,
@@ -47,7 +48,12 @@ pub(crate) fn start(link: &Arc<Link>) -> AbortHandle {
         while let Err(ended) = tokio::spawn(run(guard.clone())).await
             && ended.is_panic()
         {
-            tracing::error!(master = %link.route.address(), %ended, "the task that keeps the connection");
+            log!(
+                ERROR,
+                master = text(link.route.address()),
+                ended = text(ended),
+                "the task that keeps the connection"
+            );
             let cause = "a panic ended the task that kept the connection; its message says why";
             link.refuse_queued(&Fault::unreachable(cause));
             link.mark_disconnected(Fault::unreachable(cause), false);
@@ -84,7 +90,7 @@ async fn run(guard: Arc<EndLinkOnDrop>) {
         let is_awaited = matches!(link.state(), LinkState::Connecting) || link.backlog.has_queued();
         let fault = match Box::pin(handshake::open(&link)).await {
             Ok(opened) => {
-                tracing::debug!(master = %link.route.address(), "connected");
+                log!(DEBUG, master = text(link.route.address()), "connected");
                 let began = Instant::now();
                 let session = opened.session.clone();
                 let cause = serve_connection(&link, opened, &mut old_primary, &mut log).await;
@@ -112,7 +118,12 @@ async fn run(guard: Arc<EndLinkOnDrop>) {
                 fault
             }
         };
-        tracing::debug!(master = %link.route.address(), cause = &*fault.cause(), "no connection");
+        log!(
+            DEBUG,
+            master = text(link.route.address()),
+            cause = fault.cause().to_string(),
+            "no connection"
+        );
         let reconnects_at_once = dials == 0;
         if !reconnects_at_once && !link.closed.is_cancelled() {
             log.report(Some(&fault));

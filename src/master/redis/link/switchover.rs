@@ -14,6 +14,7 @@ use crate::master::redis::route::Endpoint;
 use crate::master::redis::server_info::Info;
 use crate::master::redis::session::Session;
 use crate::master::redis::wire::connection::Connection;
+use crate::runtime::log::{log, text};
 use crate::settings::timing::{CONFIRM_INTERVAL, SWITCHOVER_POLL, SWITCHOVER_WAIT};
 
 /// How to reach the server of an earlier connection.
@@ -95,7 +96,11 @@ async fn poll_proof(link: &Link, session: &Session) -> RedisResult<Switchover> {
         .prove_switchover(connection, status)
         .await?;
     if let Some(server_term) = link.master_info.continued_term(connection, status).await? {
-        tracing::info!(master = %link.route.address(), "its new primary has lost nothing, and needs no quarantine of its own");
+        log!(
+            INFO,
+            master = text(link.route.address()),
+            "its new primary has lost nothing, and needs no quarantine of its own"
+        );
         session.continue_term(server_term);
         link.enter_term(server_term, link.master_info.eligibility.clock.now());
         link.caller.listener.on_all_changed();

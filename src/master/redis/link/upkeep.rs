@@ -15,6 +15,7 @@ use crate::master::redis::session::write_probe::probe_writes;
 use crate::master::redis::wire::probe;
 use crate::master::redis::wire::protocol;
 use crate::master::redis::wire::server_error::ServerError;
+use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 use crate::settings::timing::{CONFIRM_INTERVAL, INFO_POLL_INTERVAL};
 
@@ -157,7 +158,12 @@ async fn watch_for_failover(link: &Link, session: &Session) -> &'static str {
                     .record_confirmation(session.server_term(), asked);
             }
             Ok(_) => return "the sentinels name another primary",
-            Err(fault) => tracing::debug!(master = %link.route.address(), %fault, "not confirmed"),
+            Err(fault) => log!(
+                DEBUG,
+                master = text(link.route.address()),
+                fault = text(fault),
+                "not confirmed"
+            ),
         }
     }
 }

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use super::files::{self, FileError, Reloadable};
@@ -269,12 +269,22 @@ impl Logins {
         provider: Arc<ProviderFn>,
         server: CredentialsRequest,
     ) -> Result<Credentials, String> {
-        // Prefer the library's runtime. The caller's may shut down during the call, and the
-        // provider's timers would then panic.
-        let runtime = background::runtime().unwrap_or_else(Handle::current);
+        // The tasks that a provider spawns may block too, so they don't run on the library's thread
+        // (S28). The caller's runtime may shut down during the call, and timers would then panic.
+        let runtime = background::providers_runtime().map_err(|cause| cause.to_string())?;
         let name = format!("{}:{}", server.host, server.port);
         let call = async move { provider(server).await };
         let provided = self.provider_threads.run(&name, runtime, call).await;
         provided.map_err(|error| error.to_string())?
+    }
+}
+
+impl Drop for Logins {
+    /// A connection's task may be the last owner, and the provider's destructor may block (S28).
+    fn drop(&mut self) {
+        if let Some(provider) = self.provider.take() {
+            // Without a thread, the provider is dropped here.
+            let _ = thread::Builder::new().spawn(move || drop(provider));
+        }
     }
 }

@@ -1,11 +1,10 @@
 //! Opens and authenticates every connection: to masters, sentinels and cluster nodes.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
-use ::redis::io::AsyncDNSResolver;
 use ::redis::{
     AsyncConnectionConfig, ConnectionAddr, ConnectionInfo, ErrorKind, ProtocolVersion, PushInfo,
-    RedisError, RedisFuture, RedisResult, ServerErrorKind, cmd,
+    RedisError, RedisResult, ServerErrorKind, cmd,
 };
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -15,6 +14,7 @@ use super::credentials::{CredentialSources, Login, Logins};
 use super::crypto::CryptoSetup;
 use super::endpoint::{Endpoint, with_address};
 use super::files::FileError;
+use super::resolver::Resolver;
 use super::tls::{Tls, TlsFiles};
 use crate::master::Fault;
 use crate::master::redis::route::timeouts::ConnectionTimeouts;
@@ -22,6 +22,7 @@ use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::protocol::{describe, is_server_reply};
 use crate::master::redis::wire::refusal;
 use crate::master::redis::wire::server_error::ServerError;
+use crate::runtime::log::log;
 use crate::runtime::offload::Offload;
 use crate::runtime::rounded::Rounded;
 
@@ -37,6 +38,7 @@ pub(crate) type Pushes = mpsc::UnboundedReceiver<PushInfo>;
 pub(crate) struct Dialer {
     pub(crate) timeouts: ConnectionTimeouts,
     logins: Logins,
+    resolver: Resolver,
     tls: Tls,
     crypto: CryptoSetup,
     /// A TLS dial may read the system's certificates, which the redis crate does synchronously.
@@ -53,6 +55,7 @@ impl Dialer {
         Ok(Self {
             timeouts,
             logins: Logins::new(credentials, timeouts.provider())?,
+            resolver: Resolver::new(),
             tls: Tls::new(tls)?,
             crypto: CryptoSetup::default(),
             tls_threads: Offload::new("the TLS set-up, which reads the system's trust store,"),
@@ -167,7 +170,7 @@ impl Dialer {
             for name in endpoint.tls_names.iter() {
                 let named = with_address(info, (name.clone(), port));
                 let by_name = self
-                    .connect_resp3_or_resp2(endpoint, &named, Some(FixedResolver(ip)))
+                    .connect_resp3_or_resp2(endpoint, &named, Some(ip))
                     .await;
                 if !is_rejected(&by_name) {
                     return by_name;
@@ -181,14 +184,18 @@ impl Dialer {
         &self,
         endpoint: &Endpoint,
         info: &ConnectionInfo,
-        ip: Option<FixedResolver>,
+        ip: Option<IpAddr>,
     ) -> RedisResult<(Connection, Pushes)> {
         let connect = |protocol| {
             self.with_connect_timeout(self.connect(endpoint, info.clone(), ip, protocol))
         };
         match connect(ProtocolVersion::RESP3).await {
             Err(error) if speaks_no_resp3(&error) => {
-                tracing::debug!(cause = describe(&error), "no RESP3: going on with RESP2");
+                log!(
+                    DEBUG,
+                    cause = describe(&error),
+                    "no RESP3: going on with RESP2"
+                );
                 connect(ProtocolVersion::RESP2).await
             }
             result => result,
@@ -199,19 +206,17 @@ impl Dialer {
         &self,
         endpoint: &Endpoint,
         info: ConnectionInfo,
-        ip: Option<FixedResolver>,
+        ip: Option<IpAddr>,
         protocol: ProtocolVersion,
     ) -> RedisResult<(Connection, Pushes)> {
         let (sender, pushes) = mpsc::unbounded_channel();
         let mut config = AsyncConnectionConfig::new()
             .set_connection_timeout(None)
             .set_response_timeout(None)
+            .set_dns_resolver(self.resolver.with_fixed(ip))
             .set_pipeline_buffer_size(SEND_QUEUE_CAPACITY);
         if protocol == ProtocolVersion::RESP3 {
             config = config.set_push_sender(sender);
-        }
-        if let Some(ip) = ip {
-            config = config.set_dns_resolver(ip);
         }
         // `CLIENT SETINFO` would need one more permission, and servers before 7.2 don't know it.
         let settings = info.redis_settings().clone().set_skip_set_lib_name();
@@ -249,21 +254,6 @@ fn with_login(info: &ConnectionInfo, login: &Login) -> ConnectionInfo {
         settings = settings.set_password(password);
     }
     info.clone().set_redis_settings(settings)
-}
-
-/// Resolves any name to one address.
-#[derive(Clone, Copy)]
-struct FixedResolver(IpAddr);
-
-impl AsyncDNSResolver for FixedResolver {
-    fn resolve<'a, 'b: 'a>(
-        &'a self,
-        _host: &'b str,
-        port: u16,
-    ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
-        let only = std::iter::once(SocketAddr::new(self.0, port));
-        Box::pin(std::future::ready(Ok(Box::new(only) as Box<_>)))
-    }
 }
 
 /// Whether the error calls for a fallback to RESP2: old servers don't know `HELLO`, proxies may

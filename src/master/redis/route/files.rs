@@ -8,6 +8,7 @@ use std::thread;
 
 use tokio::sync::watch;
 
+use crate::runtime::limit;
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::{Inherited, PerProcess};
 
@@ -85,7 +86,7 @@ impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
     pub(super) async fn reload(&self) -> Result<T, String> {
         let mut reading = self
             .start_or_join_read()
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| limit::no_thread(&error))?;
         let read = reading
             .wait_for(Option::is_some)
             .await
@@ -97,8 +98,7 @@ impl<T: Clone + Send + Sync + 'static> Reloadable<T> {
     }
 
     /// Starts a read on a thread of its own, or joins the read in progress. A hung mount would
-    /// otherwise fill the runtime's blocking pool, which DNS needs, and keep the runtime from
-    /// shutting down.
+    /// otherwise fill the runtime's blocking pool, and keep the runtime from shutting down.
     fn start_or_join_read(&self) -> std::io::Result<ReadReceiver<T>> {
         let mut latest = lock(&self.reading);
         if let Some(reading) = &*latest

@@ -17,6 +17,7 @@ mod endpoint;
 mod files;
 mod node;
 mod peers;
+mod resolver;
 pub(super) mod timeouts;
 mod tls;
 pub(super) mod url;

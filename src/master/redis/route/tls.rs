@@ -8,6 +8,7 @@ use ::redis::{ConnectionAddr, ConnectionInfo};
 use tokio::time::timeout;
 
 use super::files::{self, FileError, Reloadable};
+use crate::runtime::log::log;
 
 #[derive(Clone, Default)]
 pub(crate) struct TlsFiles {
@@ -83,7 +84,11 @@ impl Tls {
         let reloaded = reloaded.unwrap_or_else(|_| Err("reading the files timed out".into()));
         let was_stale = self.is_stale.swap(reloaded.is_err(), Ordering::Relaxed);
         if !was_stale && let Err(cause) = reloaded {
-            tracing::warn!(cause, "using the TLS certificates that were read before");
+            log!(
+                WARN,
+                cause = cause,
+                "using the TLS certificates that were read before"
+            );
         }
         self.files.last_good()
     }

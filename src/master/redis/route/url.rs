@@ -6,6 +6,8 @@ use ::redis::{
 use thiserror::Error;
 
 use crate::master::redis::route::Route;
+use crate::runtime::flush;
+use crate::runtime::log::{self, log, text};
 
 const EXPECTED: &str = "expected redis://[[user]:password@]host[:port][/db]";
 
@@ -88,7 +90,16 @@ fn client(url: &str) -> Result<Client, String> {
                 "…"
             };
             // The command-line tool's log filter selects this warning by its target.
-            tracing::warn!(target: "redquorum::master::redis::url", master = %info.addr(), parameter, "ignoring an unknown URL parameter");
+            log!(
+                WARN,
+                target: "redquorum::master::redis::url",
+                master = text(info.addr()),
+                parameter = parameter.to_owned(),
+                "ignoring an unknown URL parameter"
+            );
+            // The program may fork next, and the log's thread must not hold a mutex of the
+            // subscriber just then.
+            flush::block_until(log::flush());
         }
     }
     Client::open(info).map_err(unreadable)

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 
 use crate::master::{Eligibility, Fault, Topic, WarningCallback};
+use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::{Inherited, PerProcess};
 use crate::runtime::rounded::Rounded;
@@ -82,12 +83,17 @@ impl MasterLog {
     }
 
     /// Reports the first warning on each topic.
-    pub(crate) fn warn(&self, topic: Topic, text: &str) {
+    pub(crate) fn warn(&self, topic: Topic, warning: &str) {
         let is_first = lock(&self.warned_topics).insert(topic);
         if is_first {
             let master = &self.master;
-            tracing::warn!(%master, %topic, "{text}");
-            (self.on_warning)(master, topic, text);
+            log!(
+                WARN,
+                master = text(master),
+                topic = text(topic),
+                "{warning}"
+            );
+            (self.on_warning)(master, topic, warning);
         }
     }
 
@@ -99,8 +105,9 @@ impl MasterLog {
     pub(crate) fn log_no_wake_ups(&self) {
         let is_first = lock(&self.warned_topics).insert(Topic::Waking);
         if is_first {
-            tracing::info!(
-                master = %self.master,
+            log!(
+                INFO,
+                master = text(&self.master),
                 "it can't wake this process when a lock is released: waiting by backoff alone"
             );
         }
@@ -128,25 +135,40 @@ impl VoteLog<'_> {
         self.is_failing = fault.is_some();
         vote.failing_connections += usize::from(self.is_failing);
         let change = vote.update(fault, Instant::now());
-        let fault = fault.map(tracing::field::display);
+        drop(vote);
         let MasterLog {
             master,
             is_quarantine_logged,
             ..
         } = self.log;
         match change {
-            Some(VoteChange::Lost) => tracing::warn!(%master, fault, "the master has no vote"),
+            Some(VoteChange::Lost) => log!(
+                WARN,
+                master = text(master),
+                fault = fault.map(text),
+                "the master has no vote"
+            ),
             // Log the quarantine, or the outage would seem to go on. Masters that fail together
             // return together, so only the first one logs it.
             Some(VoteChange::QuarantineAfterOutage) => {
                 let was_logged = is_quarantine_logged.swap(true, Relaxed);
                 if !was_logged {
-                    tracing::warn!(%master, fault, "a first master is back, but may not vote yet");
+                    log!(
+                        WARN,
+                        master = text(master),
+                        fault = fault.map(text),
+                        "a first master is back, but may not vote yet"
+                    );
                 }
             }
             Some(VoteChange::Back) => {
                 is_quarantine_logged.store(false, Relaxed);
-                tracing::info!(%master, "the master votes again, and has done so for {}", Rounded(INCIDENT_ENDS_AFTER));
+                log!(
+                    INFO,
+                    master = text(master),
+                    "the master votes again, and has done so for {}",
+                    Rounded(INCIDENT_ENDS_AFTER)
+                );
             }
             _ => {}
         }

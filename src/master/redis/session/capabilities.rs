@@ -10,6 +10,7 @@ use crate::master::redis::wire::native_compare::NativeCompare;
 use crate::master::redis::wire::permissions::remedy_for_scripts;
 use crate::master::redis::wire::protocol;
 use crate::master::redis::wire::server_error::ServerError;
+use crate::runtime::log::log;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Capabilities {
@@ -98,7 +99,7 @@ async fn subscribe(mut connection: Connection, client: ClientName) -> RedisResul
             if protocol::is_server_reply(&error)
                 || error.kind() == ErrorKind::InvalidClientConfig =>
         {
-            tracing::debug!(cause = protocol::describe(&error), "goes on without");
+            log!(DEBUG, cause = protocol::describe(&error), "goes on without");
             Ok(false)
         }
         Err(error) => Err(error),

@@ -11,6 +11,7 @@ use crate::format::{key, permits, value};
 use crate::master::queue::{Advice, Join};
 use crate::master::redis::wire::connection::Connection;
 use crate::master::{Action, Answer, Command, Fault, Reply};
+use crate::runtime::log::log;
 use crate::settings::timing::POLL_INTERVAL;
 
 /// Fencing counters must stay below this, because larger numbers are not exact in Lua or JSON. The
@@ -89,7 +90,7 @@ pub(crate) fn none_if_refused(answer: RedisResult<Value>) -> RedisResult<Option<
     match answer {
         Ok(value) => Ok(Some(value)),
         Err(error) if is_server_reply(&error) => {
-            tracing::debug!(cause = describe(&error), "goes on without");
+            log!(DEBUG, cause = describe(&error), "goes on without");
             Ok(None)
         }
         Err(error) => Err(error),

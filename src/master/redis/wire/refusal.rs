@@ -1,12 +1,17 @@
 //! Turns the errors of a server or a connection into faults, with what the operator can do about
 //! them.
 
+use std::error::Error;
+use std::io;
+use std::sync::Arc;
+
 use ::redis::{ErrorKind, RedisError};
 
 use super::protocol::describe;
 use super::server_error::ServerError;
 use super::tls_features::rustls_trusts_system;
 use crate::master::Fault;
+use crate::runtime::limit;
 
 const REISSUE_CERTIFICATE: &str = "reissue the server's certificate with the extensions basicConstraints=critical,CA:FALSE and \
     subjectAltName=DNS:<host> or IP:<address>, as in the URL; `openssl req` takes each with -addext. \
@@ -145,6 +150,9 @@ pub(crate) fn connect_fault(error: &RedisError) -> Fault {
     if let Some(cause) = common {
         return Fault::unreachable(cause);
     }
+    if let Some(remedy) = io_error(error).and_then(limit::file_remedy) {
+        return Fault::unreachable(format!("{} ({remedy})", describe(error)));
+    }
     let cause = match tls_remedy(error).map(adapt_to_tls_features) {
         Some(remedy) => format!("{} ({remedy})", describe(error)),
         None => describe(error),
@@ -156,6 +164,13 @@ pub(crate) fn connect_fault(error: &RedisError) -> Fault {
     } else {
         unusable_fault(&cause).unwrap_or_else(|| Fault::unreachable(cause))
     }
+}
+
+/// The system's error. The redis crate keeps it in an `Arc`.
+fn io_error(error: &RedisError) -> Option<&io::Error> {
+    let source = error.source()?;
+    let shared = source.downcast_ref::<Arc<dyn Error + Send + Sync>>()?;
+    shared.downcast_ref()
 }
 
 /// Why this program can't make the TLS connection, whatever the server does.

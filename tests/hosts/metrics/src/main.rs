@@ -52,6 +52,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     guard.extend(Duration::from_secs(10)).await?;
     let rival = redlock.lock("job").wait(Duration::from_millis(200)).await;
     assert!(rival.is_err());
+    redlock.settled().await;
 
     for page in pages {
         println!("{}", page());

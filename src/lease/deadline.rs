@@ -1,0 +1,145 @@
+//! Wakes a holder at its deadline, by a timer that does not depend on the library's thread (S11).
+//! The monitor only brings the news of a loss earlier.
+
+use std::future::{Future, poll_fn};
+use std::ops::ControlFlow;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::time::sleep;
+
+use super::{LeaseState, LossReason};
+use crate::runtime::clock::Clock;
+use crate::runtime::{background, ending, log};
+use crate::settings::timing::SUSPENSION_POLL;
+
+/// Waits until one of the leases is over, or has no more than `margin` left.
+pub(crate) async fn expiring(leases: Vec<Arc<LeaseState>>, margin: Duration) {
+    let look = || match time_to_spare(&leases, margin) {
+        // After a suspension, the lease clock has advanced but timers have not.
+        Some(spare) => ControlFlow::Continue(spare.min(SUSPENSION_POLL)),
+        None => ControlFlow::Break(()),
+    };
+    let changed = || {
+        let changes = leases.iter().map(|lease| lease.changed.notified());
+        let changes = FuturesUnordered::from_iter(changes);
+        changes.into_future()
+    };
+    if look().is_continue() {
+        leases.iter().for_each(LeaseState::start_monitor);
+        leases[0].wait_with_own_timer(look, changed).await;
+    }
+}
+
+/// The time until the shortest lease has only `margin` left. `None` if that point is reached, or
+/// any lease is over.
+fn time_to_spare(leases: &[Arc<LeaseState>], margin: Duration) -> Option<Duration> {
+    leases.iter().try_fold(Duration::MAX, |least, lease| {
+        let spare = lease.remaining().saturating_sub(margin);
+        (!spare.is_zero() && lease.loss().is_none()).then(|| least.min(spare))
+    })
+}
+
+impl LeaseState {
+    /// Waits until the lease is over. It does not matter how often this is polled.
+    pub(crate) async fn lost(self: Arc<Self>) -> LossReason {
+        let loss = match self.loss() {
+            Some(loss) => loss,
+            None => {
+                self.start_monitor();
+                let look = || match self.expire_if_due() {
+                    Ok(left) => ControlFlow::Continue(left),
+                    Err(loss) => ControlFlow::Break(loss),
+                };
+                let changed = || self.changed.notified();
+                self.wait_with_own_timer(look, changed).await
+            }
+        };
+        // The program may exit on the loss, while another thread has yet to log it.
+        log::flush_at_thread_exit();
+        loss
+    }
+
+    /// Waits until `look` breaks. It is called at each poll, when `changed` completes, and after the
+    /// time that it has returned.
+    pub(super) async fn wait_with_own_timer<T, C: Future>(
+        &self,
+        look: impl Fn() -> ControlFlow<T, Duration>,
+        changed: impl Fn() -> C,
+    ) -> T {
+        let mut is_first = true;
+        loop {
+            // This comes before the look, so that no change is missed.
+            let mut changed = pin!(changed());
+            let pause = match look() {
+                ControlFlow::Continue(pause) => pause,
+                ControlFlow::Break(found) => return found,
+            };
+            let is_own = self.is_in_own_runtime() && (is_first || self.has_usable_timer());
+            is_first = false;
+            let mut timer = pin!(if is_own {
+                sleep(pause)
+            } else {
+                let runtime = self.spare_runtime();
+                let _entered = runtime.enter();
+                sleep(pause)
+            });
+            poll_fn(|context| {
+                // A timer panics if it is polled after its runtime has ended. So it is replaced
+                // when this future has moved, or the ending runtime has fired it.
+                let must_look = look().is_break()
+                    || (is_own && !self.is_in_own_runtime())
+                    || timer.is_elapsed()
+                    || changed.as_mut().poll(context).is_ready()
+                    || timer.as_mut().poll(context).is_ready();
+                if must_look {
+                    Poll::Ready(())
+                } else {
+                    Poll::Pending
+                }
+            })
+            .await;
+        }
+    }
+
+    /// Whether the current runtime is the one that has requested the lock. Another may have no
+    /// timer, and tokio can't be asked.
+    fn is_in_own_runtime(&self) -> bool {
+        Handle::try_current().is_ok_and(|current| Some(current.id()) == self.requested_in)
+    }
+
+    /// Whether the current runtime's timer still runs, and at the rate of the lease clock.
+    fn has_usable_timer(&self) -> bool {
+        match self.masters().clock {
+            clock @ Clock::System => !clock.is_tokio_paused() && !ending::is_runtime_ending(),
+            #[cfg(feature = "testing")]
+            Clock::Tokio { .. } => true,
+        }
+    }
+
+    /// A runtime for a holder that has none to rely on.
+    fn spare_runtime(&self) -> Handle {
+        let spare = match self.masters().clock {
+            Clock::System => background::second_runtime(),
+            // A test's clock may be unknown to other threads.
+            #[cfg(feature = "testing")]
+            Clock::Tokio { .. } => self.is_in_own_runtime().then(Handle::current),
+        };
+        spare.unwrap_or_else(|| self.claim.background_runtime())
+    }
+
+    /// The runtime for a task that waits for the deadline in place of a holder that has only a
+    /// token. A current-thread runtime may be idle while its program watches the token.
+    pub(crate) fn deadline_runtime(&self) -> Handle {
+        let masters = self.masters();
+        match masters.runtime.runtime_flavor() {
+            RuntimeFlavor::MultiThread if !masters.have_ended() => masters.runtime.clone(),
+            _ => self.spare_runtime(),
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! One call of the subscriber, with the context of the code that has asked for it.
+
+use tracing::dispatcher::{self, Dispatch};
+use tracing::subscriber::NoSubscriber;
+use tracing::{Level, Span};
+
+use super::span::SpanSlot;
+use super::{Statement, writer};
+use crate::runtime::ending;
+use crate::runtime::outbox::survives;
+
+/// How many lines may wait for the subscriber. They take up to about 15 MB.
+const CAPACITY: usize = 1 << 15;
+
+/// Lines at `DEBUG` and `TRACE` leave a quarter of the queue to the warning of a lost lock.
+const CAPACITY_FOR_DETAILS: usize = CAPACITY / 4 * 3;
+
+type Write = Box<dyn FnOnce() + Send>;
+
+/// An event, or the start or end of a span.
+pub(crate) struct Line {
+    statement: &'static Statement,
+    write: Write,
+    /// The subscriber of the thread that has logged, which may be a scoped one. `None` stands for
+    /// the global subscriber.
+    subscriber: Option<Dispatch>,
+    callers_span: Span,
+    /// The library's own span, inside the caller's.
+    own_span: Option<SpanSlot>,
+}
+
+impl Line {
+    /// Queues a line in the current context. Returns `false` if the queue is full.
+    pub(crate) fn queue(statement: &'static Statement, write: Write) -> bool {
+        let mut line = Self::without_context(statement, write, None);
+        // An ending thread may have lost the thread-locals that a subscriber needs.
+        if !ending::is_thread_ending() {
+            line.subscriber = Some(dispatcher::get_default(Dispatch::clone));
+            line.own_span = SpanSlot::current();
+            // Only this thread can ask for its current span. That reaches no layer and no writer.
+            survives(|| line.callers_span = Span::current());
+        }
+        let capacity = match statement.level() {
+            Level::DEBUG | Level::TRACE => CAPACITY_FOR_DETAILS,
+            _ => CAPACITY,
+        };
+        writer::queue(line, capacity)
+    }
+
+    pub(super) fn without_context(
+        statement: &'static Statement,
+        write: Write,
+        subscriber: Option<Dispatch>,
+    ) -> Self {
+        Self {
+            statement,
+            write,
+            subscriber,
+            callers_span: Span::none(),
+            own_span: None,
+        }
+    }
+
+    pub(super) fn subscriber(&self) -> Option<Dispatch> {
+        self.subscriber.clone()
+    }
+
+    /// Calls the subscriber, and returns whether it did not panic.
+    pub(super) fn write(mut self) -> bool {
+        let subscriber = self.subscriber.take();
+        let mut is_written = false;
+        survives(|| match subscriber {
+            Some(subscriber) if is_worth_setting(&subscriber) => {
+                is_written = dispatcher::with_default(&subscriber, || self.write_in_spans());
+            }
+            _ => is_written = self.write_in_spans(),
+        });
+        is_written
+    }
+
+    /// Each step has its own `catch_unwind`. A guard that left a span during a panic could panic
+    /// again, which aborts the process.
+    fn write_in_spans(self) -> bool {
+        let own_span = self.own_span.and_then(|slot| slot.span());
+        let spans = [self.callers_span, own_span.unwrap_or_else(Span::none)];
+        for span in &spans {
+            survives(|| _ = span.with_subscriber(|(id, subscriber)| subscriber.enter(id)));
+        }
+        survives(|| self.statement.ask_filters());
+        let is_written = survives(self.write);
+        for span in spans.into_iter().rev() {
+            survives(|| _ = span.with_subscriber(|(id, subscriber)| subscriber.exit(id)));
+            survives(|| drop(span));
+        }
+        is_written
+    }
+}
+
+/// Once any subscriber was set, even for a moment, `tracing` stops passing events to the `log`
+/// crate. So none is set in a program that has none.
+fn is_worth_setting(subscriber: &Dispatch) -> bool {
+    !subscriber.is::<NoSubscriber>() || !dispatcher::get_default(Dispatch::is::<NoSubscriber>)
+}

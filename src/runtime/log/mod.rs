@@ -1,0 +1,48 @@
+//! The library's log. The program's subscriber may block or panic, so only the thread
+//! `redquorum-log` calls it (S28). All other code uses [`log!`] and [`in_span!`], which queue a
+//! [`Line`] for that thread. `make lint` rejects the macros of `tracing` elsewhere.
+
+mod line;
+mod span;
+mod statement;
+mod writer;
+
+use std::fmt::Display;
+
+use tracing::field::DisplayValue;
+
+pub(crate) use self::line::Line;
+pub(crate) use self::span::{QueuedSpan, in_span};
+pub(crate) use self::statement::{Statement, statement};
+#[cfg(feature = "testing")]
+pub use self::writer::wait_for_log;
+pub(crate) use self::writer::{announce, flush, flush_at_thread_exit, write_if_without_thread};
+
+/// Queues an event, if a subscriber or logger may want it. Only then are the arguments evaluated.
+///
+/// `log!(WARN, master = text(address), "it has failed {count} times")` has the syntax of
+/// `tracing::event!`, but each field needs a value that is owned.
+macro_rules! queue_event {
+    ($level:ident, target: $target:expr, $($field:ident = $value:expr,)* $format:literal $($argument:tt)*) => {{
+        let statement = $crate::runtime::log::statement!(
+            EVENT, "event", $level, $target, "message" $(, stringify!($field))*
+        );
+        if statement.may_be_wanted() {
+            let message = format!($format $($argument)*);
+            let ($($field,)*) = ($($value,)*);
+            let write = move || {
+                tracing::event!(target: $target, tracing::Level::$level, $($field,)* "{message}");
+            };
+            $crate::runtime::log::Line::queue(statement, Box::new(write));
+        }
+    }};
+    ($level:ident, $($rest:tt)*) => {
+        $crate::runtime::log::log!($level, target: module_path!(), $($rest)*)
+    };
+}
+pub(crate) use queue_event as log;
+
+/// A field's value as its text, like `%value` in `tracing`.
+pub(crate) fn text(value: impl Display) -> DisplayValue<String> {
+    tracing::field::display(value.to_string())
+}

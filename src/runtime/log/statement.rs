@@ -1,0 +1,106 @@
+//! Decides whether a line is worth queuing, without asking the program's filter, which may block.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use tracing::Level;
+use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
+use tracing_core::callsite::{Callsite, DefaultCallsite};
+
+use crate::core::Moment;
+use crate::runtime::clock::Clock;
+use crate::settings::timing::LOG_FILTER_CACHED_FOR;
+
+/// Defines the [`Statement`] of the place where it is used.
+macro_rules! statement {
+    ($kind:ident, $name:expr, $level:ident, $target:expr $(, $field:expr)*) => {{
+        use tracing_core::callsite::DefaultCallsite;
+        use $crate::runtime::log::Statement;
+
+        static METADATA: tracing::Metadata<'static> = tracing_core::metadata! {
+            name: $name,
+            target: $target,
+            level: tracing::Level::$level,
+            fields: &[$($field),*],
+            callsite: &CALLSITE,
+            kind: tracing::metadata::Kind::$kind,
+        };
+        static CALLSITE: DefaultCallsite = DefaultCallsite::new(&METADATA);
+        static STATEMENT: Statement = Statement::new(tracing::Level::$level, &CALLSITE);
+        &STATEMENT
+    }};
+}
+pub(crate) use statement;
+
+/// One place in the code that logs, and what the program's filters have said about it.
+pub(crate) struct Statement {
+    level: Level,
+    /// `tracing` stores here whether any subscriber is interested, and updates that when a filter
+    /// changes.
+    callsite: &'static DefaultCallsite,
+    /// Registering the callsite calls the subscribers, so it is left to the log's thread.
+    is_registered: AtomicBool,
+    /// Until when a refusal by a logger of the `log` crate counts, in milliseconds of the system's
+    /// clock. Such loggers don't say when their filter changes.
+    refused_until: AtomicU64,
+}
+
+impl Statement {
+    pub(crate) const fn new(level: Level, callsite: &'static DefaultCallsite) -> Self {
+        Self {
+            level,
+            callsite,
+            is_registered: AtomicBool::new(false),
+            refused_until: AtomicU64::new(0),
+        }
+    }
+
+    pub(super) fn level(&self) -> Level {
+        self.level
+    }
+
+    pub(crate) fn may_be_wanted(&self) -> bool {
+        self.may_subscriber_want_it() || self.may_logger_want_it()
+    }
+
+    fn may_subscriber_want_it(&self) -> bool {
+        if self.level > STATIC_MAX_LEVEL || self.level > LevelFilter::current() {
+            return false;
+        }
+        !self.is_registered.load(Ordering::Acquire) || !self.callsite.interest().is_never()
+    }
+
+    /// With its feature `log`, `tracing` passes events on to the `log` crate.
+    fn may_logger_want_it(&self) -> bool {
+        self.logger_level() <= log::max_level()
+            && self.refused_until.load(Ordering::Relaxed) <= millis(Clock::System.now())
+    }
+
+    /// Asks the program's filters about this statement. Only the log's thread may call it.
+    pub(super) fn ask_filters(&self) {
+        self.callsite.register();
+        self.is_registered.store(true, Ordering::Release);
+
+        let question = log::Metadata::builder()
+            .level(self.logger_level())
+            .target(self.callsite.metadata().target())
+            .build();
+        if self.may_logger_want_it() && !log::logger().enabled(&question) {
+            let until = Clock::System.now().after(LOG_FILTER_CACHED_FOR);
+            self.refused_until.store(millis(until), Ordering::Relaxed);
+        }
+    }
+
+    fn logger_level(&self) -> log::Level {
+        match self.level {
+            Level::ERROR => log::Level::Error,
+            Level::WARN => log::Level::Warn,
+            Level::INFO => log::Level::Info,
+            Level::DEBUG => log::Level::Debug,
+            Level::TRACE => log::Level::Trace,
+        }
+    }
+}
+
+fn millis(moment: Moment) -> u64 {
+    moment.since(Moment::default()).as_millis() as u64
+}

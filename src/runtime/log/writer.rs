@@ -1,0 +1,167 @@
+//! The thread that passes the queued lines to the subscriber, and says how many were lost.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use tracing::Dispatch;
+
+use super::{Line, statement};
+use crate::runtime::flush;
+use crate::runtime::outbox::Outbox;
+use crate::runtime::per_process::PerProcess;
+use crate::settings::timing::{FIRST_LOST_LINES_PAUSE, LONGEST_LOST_LINES_PAUSE};
+
+const THREAD_NAME: &str = "redquorum-log";
+
+/// The target of the line about lost lines.
+const TARGET: &str = "redquorum::log";
+
+/// A forked child leaves its parent's lines to the parent.
+static LINES: PerProcess<Outbox<Line>> = PerProcess::new();
+
+/// The thread could not be started at some time. Every request reads this.
+static MAY_LACK_THREAD: AtomicBool = AtomicBool::new(false);
+
+/// Queues a line, unless `capacity` lines are waiting. The first line starts the thread.
+pub(super) fn queue(line: Line, capacity: usize) -> bool {
+    flush_at_thread_exit();
+    let lines = &*LINES;
+    let is_queued = lines.add(line, capacity);
+    let started = lines.start_thread(THREAD_NAME, || write_lines(LostLines::new()));
+    if started.is_err() {
+        MAY_LACK_THREAD.store(true, Ordering::Relaxed);
+    }
+    is_queued
+}
+
+/// Makes each [`flush`] include the lines that are queued before the result is dropped.
+pub(crate) fn announce() -> impl Drop {
+    LINES.announce()
+}
+
+/// Returns a function that says when to stop waiting for the lines so far; see [`Outbox::flush`].
+pub(crate) fn flush() -> impl FnMut() -> bool {
+    write_if_without_thread();
+    LINES.flush()
+}
+
+/// Writes the queued lines here if the system has no thread to spare. The warning that says so
+/// would otherwise never be seen. Only a call of the program may call this.
+pub(crate) fn write_if_without_thread() {
+    while MAY_LACK_THREAD.load(Ordering::Relaxed)
+        && let Some(line) = LINES.take_without_thread()
+    {
+        line.write();
+    }
+}
+
+/// Makes this thread wait for the queued lines when it ends. For the thread that returns from
+/// `main` or calls `exit`, that is the last chance to see them.
+pub(crate) fn flush_at_thread_exit() {
+    struct FlushOnDrop;
+
+    impl Drop for FlushOnDrop {
+        fn drop(&mut self) {
+            flush::block_until(LINES.flush());
+        }
+    }
+
+    thread_local!(static FLUSH: FlushOnDrop = const { FlushOnDrop });
+    // An error means that the thread has flushed already.
+    let _ = FLUSH.try_with(|_| ());
+}
+
+/// Blocks until the subscriber has all lines so far, however long that takes.
+#[cfg(feature = "testing")]
+pub fn wait_for_log() {
+    flush::block_until(LINES.flush());
+    let (written, is_written) = std::sync::mpsc::channel::<()>();
+    let statement = statement!(EVENT, "event", TRACE, TARGET);
+    let last = Line::without_context(statement, Box::new(|| drop(written)), None);
+    queue(last, usize::MAX);
+    is_written.recv().expect_err("nothing is sent");
+}
+
+fn write_lines(mut lost: LostLines) {
+    let lines = &*LINES;
+    loop {
+        let mut has_panicked = false;
+        let mut has_caught_up = false;
+        if let Some(line) = lines.next(lost.due_in()) {
+            lost.subscriber = line.subscriber();
+            has_panicked = !line.write();
+            has_caught_up = !has_panicked && lines.is_empty();
+        }
+        lost.count += u64::from(has_panicked) + lines.take_dropped();
+        if lost.count > 0 && (has_caught_up || lost.due_in().is_zero()) {
+            has_panicked |= !lost.report();
+        }
+        if lost.count == 0 {
+            lost.subscriber = None;
+        }
+        // A panic can leave the subscriber's thread-locals in any state. The buffer of
+        // `tracing_subscriber::fmt` would grow with each line. So go on with a new thread.
+        if has_panicked && hand_over(lost.clone()) {
+            return;
+        }
+    }
+}
+
+fn hand_over(lost: LostLines) -> bool {
+    let successor = thread::Builder::new().name(THREAD_NAME.into());
+    successor.spawn(|| write_lines(lost)).is_ok()
+}
+
+/// The lines that were dropped or have panicked, and that the log has not been told of.
+#[derive(Clone)]
+struct LostLines {
+    count: u64,
+    /// The subscriber of the latest line.
+    subscriber: Option<Dispatch>,
+    last_try: Instant,
+    /// The pause after the last try. It doubles while the subscriber panics.
+    pause: Duration,
+}
+
+impl LostLines {
+    fn new() -> Self {
+        Self {
+            count: 0,
+            subscriber: None,
+            last_try: Instant::now(),
+            pause: FIRST_LOST_LINES_PAUSE,
+        }
+    }
+
+    fn due_in(&self) -> Duration {
+        match self.count {
+            0 => Duration::MAX,
+            _ => self.pause.saturating_sub(self.last_try.elapsed()),
+        }
+    }
+
+    /// Logs the count, and returns whether the subscriber did not panic.
+    fn report(&mut self) -> bool {
+        let count = self.count;
+        let write = move || {
+            tracing::event!(
+                target: TARGET,
+                tracing::Level::WARN,
+                count,
+                "log lines were lost, because the subscriber was blocked, too slow or panicked"
+            );
+        };
+        let statement = statement!(EVENT, "event", WARN, TARGET, "message", "count");
+        let line = Line::without_context(statement, Box::new(write), self.subscriber.clone());
+        let is_written = line.write();
+        self.last_try = Instant::now();
+        if is_written {
+            self.count = 0;
+            self.pause = FIRST_LOST_LINES_PAUSE;
+        } else {
+            self.pause = LONGEST_LOST_LINES_PAUSE.min(2 * self.pause);
+        }
+        is_written
+    }
+}

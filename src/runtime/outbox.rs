@@ -1,0 +1,210 @@
+//! A bounded queue of reports for the program's subscriber or recorder, and the thread that empties
+//! it (S28). Adding a report never waits for that thread.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Condvar, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use std::{io, mem, thread};
+
+use crate::runtime::mutex::lock;
+use crate::settings::timing::{REPORT_TIMEOUT, THREAD_RETRY_INTERVAL};
+
+/// Runs code of the program, and returns whether it did so without a panic.
+pub(crate) fn survives(code: impl FnOnce()) -> bool {
+    catch_unwind(AssertUnwindSafe(code)).is_ok()
+}
+
+pub(crate) struct Outbox<T> {
+    state: Mutex<OutboxState<T>>,
+    filled: Condvar,
+}
+
+struct OutboxState<T> {
+    reports: VecDeque<T>,
+    /// How many reports have been added so far.
+    added: u64,
+    /// How many reports found the queue full, since the thread last asked.
+    dropped: u64,
+    /// How many [`Announcement`]s exist.
+    announced: usize,
+    /// When the thread took the report that it is delivering.
+    busy_since: Option<Instant>,
+    /// The thread waits for `filled`. Only then is a notification worth its system call.
+    is_asleep: bool,
+    thread: ThreadState,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum ThreadState {
+    NotStarted,
+    Started,
+    FailedAt(Instant),
+}
+
+impl<T> Default for Outbox<T> {
+    fn default() -> Self {
+        Self {
+            state: Mutex::new(OutboxState {
+                reports: VecDeque::new(),
+                added: 0,
+                dropped: 0,
+                announced: 0,
+                busy_since: None,
+                is_asleep: false,
+                thread: ThreadState::NotStarted,
+            }),
+            filled: Condvar::new(),
+        }
+    }
+}
+
+impl<T> Outbox<T> {
+    /// Adds a report, or drops and counts it if `capacity` reports are waiting. Returns whether it
+    /// was added.
+    pub(crate) fn add(&self, report: T, capacity: usize) -> bool {
+        let mut state = lock(&self.state);
+        if state.reports.len() >= capacity {
+            state.dropped += 1;
+            return false;
+        }
+        state.reports.push_back(report);
+        state.added += 1;
+        let is_asleep = mem::take(&mut state.is_asleep);
+        drop(state);
+        if is_asleep {
+            self.filled.notify_one();
+        }
+        true
+    }
+
+    /// Starts the thread unless it runs. After a failure, calls do nothing for a second.
+    pub(crate) fn start_thread(&self, name: &str, deliver: fn()) -> io::Result<()> {
+        let mut state = lock(&self.state);
+        match state.thread {
+            ThreadState::Started => return Ok(()),
+            ThreadState::FailedAt(at) if at.elapsed() < THREAD_RETRY_INTERVAL => return Ok(()),
+            ThreadState::FailedAt(_) | ThreadState::NotStarted => {}
+        }
+        let spawned = thread::Builder::new().name(name.into()).spawn(deliver);
+        state.thread = match spawned {
+            Ok(_) => ThreadState::Started,
+            Err(_) => ThreadState::FailedAt(Instant::now()),
+        };
+        spawned.map(drop)
+    }
+
+    /// For the thread: counts its previous report as delivered, and waits up to `limit` for the
+    /// next.
+    pub(crate) fn next(&self, limit: Duration) -> Option<T> {
+        let mut state = lock(&self.state);
+        state.busy_since = None;
+        if state.reports.is_empty() && !limit.is_zero() {
+            state.is_asleep = true;
+            let woken = self.filled.wait_timeout(state, limit);
+            state = woken.unwrap_or_else(PoisonError::into_inner).0;
+            state.is_asleep = false;
+        }
+        let report = state.reports.pop_front()?;
+        state.busy_since = Some(Instant::now());
+        Some(report)
+    }
+
+    /// Takes a report that waits in vain, because the thread could not be started.
+    pub(crate) fn take_without_thread(&self) -> Option<T> {
+        let mut state = lock(&self.state);
+        let has_failed = matches!(state.thread, ThreadState::FailedAt(_));
+        has_failed.then(|| state.reports.pop_front())?
+    }
+
+    #[cfg(feature = "metrics")]
+    pub(crate) fn has_thread(&self) -> bool {
+        lock(&self.state).thread == ThreadState::Started
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        lock(&self.state).reports.is_empty()
+    }
+
+    /// How many reports were dropped since the last call.
+    pub(crate) fn take_dropped(&self) -> u64 {
+        mem::take(&mut lock(&self.state).dropped)
+    }
+
+    /// Makes each [`flush`](Self::flush) include the reports that are added before the result is
+    /// dropped.
+    pub(crate) fn announce(&self) -> Announcement<'_, T> {
+        lock(&self.state).announced += 1;
+        Announcement(self)
+    }
+
+    /// Returns a function that says whether the reports that were added or announced so far are
+    /// delivered, or are not worth more waiting. That is so after [`REPORT_TIMEOUT`], and at once
+    /// if the thread has been stuck for that long.
+    pub(crate) fn flush(&self) -> impl FnMut() -> bool {
+        let began = Instant::now();
+        let mut last_awaited = None;
+        move || {
+            let state = lock(&self.state);
+            let since = state.busy_since.map_or(began, |busy| busy.min(began));
+            if since.elapsed() >= REPORT_TIMEOUT {
+                return true;
+            }
+            if state.announced == 0 {
+                last_awaited.get_or_insert(state.added);
+            }
+            let undelivered = state.reports.len() as u64 + u64::from(state.busy_since.is_some());
+            let has_failed = matches!(state.thread, ThreadState::FailedAt(_));
+            last_awaited.is_some_and(|last| has_failed || state.added - undelivered >= last)
+        }
+    }
+}
+
+/// A promise that a report is about to be added.
+pub(crate) struct Announcement<'a, T>(&'a Outbox<T>);
+
+impl<T> Drop for Announcement<'_, T> {
+    fn drop(&mut self) {
+        lock(&self.0.state).announced -= 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn s28_a_full_queue_drops_and_counts() {
+        let outbox = Outbox::default();
+        let added = Vec::from_iter((0..5).map(|number| outbox.add(number, 2)));
+        assert_eq!(added, [true, true, false, false, false]);
+        assert_eq!([outbox.take_dropped(), outbox.take_dropped()], [3, 0]);
+        assert_eq!(outbox.next(Duration::ZERO), Some(0));
+        assert!(outbox.add(5, 2));
+    }
+
+    #[test]
+    fn a_flush_covers_announced_reports_but_no_later_ones() {
+        let outbox = Outbox::default();
+        let announcement = outbox.announce();
+        let mut is_flushed = outbox.flush();
+        assert!(!is_flushed());
+        outbox.add("announced", 2);
+        drop(announcement);
+        assert!(!is_flushed());
+        outbox.add("later", 2);
+        outbox.next(Duration::ZERO);
+        assert!(!is_flushed(), "the report is still being delivered");
+        outbox.next(Duration::ZERO);
+        assert!(is_flushed());
+    }
+
+    #[test]
+    fn s28_a_flush_does_not_wait_for_a_thread_that_is_known_to_be_stuck() {
+        let outbox = Outbox::default();
+        outbox.add((), 1);
+        outbox.next(Duration::ZERO);
+        lock(&outbox.state).busy_since = Some(Instant::now() - REPORT_TIMEOUT);
+        assert!(outbox.flush()());
+    }
+}

@@ -1,0 +1,57 @@
+//! Another thread writes the lines, but they keep the spans and the subscriber of their caller.
+
+use redquorum::MemoryMaster;
+use tracing::Instrument;
+use tracing_subscriber::filter::LevelFilter;
+
+use crate::log::Log;
+use crate::setup::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_line_is_inside_its_callers_span_and_that_of_its_request() {
+    for (level, spans) in [
+        (LevelFilter::INFO, "order{id=7}: "),
+        (
+            LevelFilter::DEBUG,
+            "order{id=7}:lock{resource=\"a\" kind=Plain}: ",
+        ),
+    ] {
+        let (log, _logging) = Log::of_thread_at(level);
+        let masters = masters::<1>();
+        masters.iter().for_each(MemoryMaster::kill);
+        let request = redlock(&masters).lock("a").wait(ms(500)).into_future();
+        let span = tracing::info_span!("order", id = 7);
+        request.instrument(span).await.unwrap_err();
+        let lines = log.lines_with("WARN");
+        let start = format!("WARN {spans}redquorum::incident: waiting for a quorum");
+        assert!(lines[0].contains(&start), "{lines:#?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_span_of_a_request_is_closed_when_it_ends_or_is_cancelled() {
+    let (log, _logging) = Log::of_thread_with_span_ends();
+    let redlock = redlock(&masters::<1>());
+    let callers = async {
+        let _held = redlock.lock("a").await.unwrap();
+        let waiting = tokio::time::timeout(ms(100), redlock.lock("a"));
+        waiting.await.unwrap_err();
+    };
+    callers.instrument(tracing::info_span!("order")).await;
+    let ends = log.lines_with(": close");
+    let is_request = |line: &&String| line.contains("order:lock{");
+    assert_eq!(ends.iter().filter(is_request).count(), 2, "{ends:#?}");
+    assert_eq!(ends.len(), 3, "the caller's span is closed too: {ends:#?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scoped_subscriber_gets_its_lines_after_its_scope_has_ended() {
+    let (log, logging) = Log::of_thread();
+    let masters = masters::<1>();
+    masters[0].kill();
+    let name = "only for the scoped subscriber";
+    redlock(&masters).lock(name).try_once().await.unwrap_err();
+    drop(logging);
+    assert_eq!(log.lines_with(name).len(), 1);
+    assert_eq!(Log::of_process().lines_with(name), [""; 0]);
+}
