@@ -25,6 +25,7 @@
 //!   connection is then left in its process (`leaks.rs`).
 //!
 //! `planted.rs` shows that the checks find bugs, and `rare.rs` scripts cases that few seeds reach.
+//! `sick_host.rs` blocks the log, and the library's thread.
 //!
 //! # What is not covered
 //!
@@ -69,6 +70,7 @@ mod scene;
 mod script;
 mod server;
 mod setting;
+mod sick_host;
 mod sightings;
 mod sim;
 mod socket;

@@ -44,6 +44,8 @@ pub(crate) struct Process {
     handover: Arc<Handover>,
     /// Its clock moves only when the process is scheduled.
     library: Runtime,
+    /// Never runs. If it is set, the library spawns its background tasks there.
+    stuck_thread: Option<Executor>,
     clock: Duration,
 }
 
@@ -89,12 +91,19 @@ impl Process {
             caller: Vec::new(),
             handover,
             library: builder.build().expect("a runtime without I/O starts"),
+            stuck_thread: None,
             clock: now(),
         };
         if world.setting.has_two_sets {
             process.add(Executor::new());
         }
         process
+    }
+
+    /// From now on no monitor starts to run, as if the library's thread were blocked.
+    pub(crate) fn block_library_thread(&mut self) {
+        assert!(self.world.setting.has_two_sets);
+        self.stuck_thread = Some(Executor::new());
     }
 
     pub(crate) fn has_exited(&self) -> bool {
@@ -213,9 +222,10 @@ impl Process {
     /// Makes this the process that the library runs in.
     fn install(&self) {
         simulation::set_wall_time(Some(clock::wall_time(self.client, now())));
+        let stuck = self.stuck_thread.as_ref().map(Executor::handle);
         simulation::set_runtimes(self.caller.first().map(|caller| Runtimes {
             caller: caller.handle().clone(),
-            library: self.library.handle().clone(),
+            library: stuck.unwrap_or(self.library.handle()).clone(),
         }));
     }
 }

@@ -73,6 +73,10 @@ impl Scene {
         }
     }
 
+    pub(crate) fn block_library_thread(&mut self, client: usize) {
+        self.sim.block_library_thread(client);
+    }
+
     /// Slows a path down by this time each way.
     pub(crate) fn delay(&self, client: usize, master: usize, delay: Duration) {
         let flaw = Flaw {

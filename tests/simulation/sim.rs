@@ -56,6 +56,11 @@ impl Sim {
             .map_or(0, Process::live_tasks)
     }
 
+    pub(crate) fn block_library_thread(&mut self, client: usize) {
+        let process = self.processes[client].as_mut().expect("it is running");
+        process.block_library_thread();
+    }
+
     pub(crate) fn is_running(&self, client: usize) -> bool {
         self.processes[client].is_some()
     }

@@ -1,0 +1,134 @@
+//! The system has no thread or file to spare. A warning or an error names the limit, and nothing
+//! panics.
+
+use std::fs::File;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::{Duration, Instant};
+use std::{iter, panic, thread};
+
+use redquorum::{HoldError, LockError, Redlock, blocking};
+use rustix::process::{Resource, Rlimit, Uid, getrlimit, getuid, setrlimit};
+use tokio::runtime::{Builder, Runtime};
+
+use crate::support::server::Server;
+use crate::support::wait::{LIMIT, eventually, finished};
+use crate::support::{self, client, process};
+use crate::test_name;
+
+const THREADS: &str = "ulimit -u";
+const FILES: &str = "ulimit -n";
+
+/// Runs `test` in a process of its own, with a client of one server. Returns that process's log, or
+/// `None` in that process.
+fn in_own_process(variant: usize, test: impl FnOnce(usize, Redlock)) -> Option<String> {
+    static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
+
+    if let Some((url, variant)) = process::argument::<(String, usize)>() {
+        let usual = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| {
+            HAS_PANICKED.store(true, SeqCst);
+            usual(panic);
+        }));
+        tracing_subscriber::fmt()
+            .with_writer(std::io::stderr)
+            .init();
+        test(variant, client::cold(support::builder().masters([url])));
+        assert!(!HAS_PANICKED.load(SeqCst));
+        return None;
+    }
+    runtime(Builder::new_current_thread()).block_on(async {
+        let server = Server::start().await;
+        let mut test = process::test(&test_name(), &(server.url(), variant));
+        let output = finished(test.kill_on_drop(true).output()).await.unwrap();
+        assert!(output.status.success(), "{variant}: {output:?}");
+        Some(String::from_utf8(output.stderr).unwrap())
+    })
+}
+
+fn runtime(mut builder: Builder) -> Runtime {
+    builder.enable_all().build().unwrap()
+}
+
+fn set_limit(resource: Resource, current: Option<u64>) {
+    let maximum = getrlimit(resource).maximum;
+    let current = current.or(maximum);
+    setrlimit(resource, Rlimit { current, maximum }).unwrap();
+}
+
+/// Keeps this thread from starting others. The limit does not apply to root.
+fn forbid_threads() {
+    if getuid().is_root() {
+        rustix::thread::set_thread_uid(Uid::from_raw(65_534)).unwrap();
+    }
+    set_limit(Resource::Nproc, Some(0));
+    thread::Builder::new().spawn(|| ()).unwrap_err();
+}
+
+/// Leaves this process so many files to open, until the result is dropped.
+fn leave_files(spare: usize) -> Vec<File> {
+    set_limit(Resource::Nofile, Some(64));
+    let mut files = Vec::from_iter(iter::from_fn(|| File::open("/dev/null").ok()));
+    files.truncate(files.len() - spare);
+    files
+}
+
+#[test]
+fn without_a_thread_locks_are_extended_on_the_callers_runtime_and_the_log_says_so() {
+    let log = in_own_process(0, |_, redlock| {
+        let runtime = runtime(Builder::new_current_thread());
+        forbid_threads();
+        let section = redlock.lock("a").hold(async |lease| {
+            let began = Instant::now();
+            let is_extended =
+                async || began.elapsed() + lease.remaining() > Duration::from_secs(10);
+            eventually("the lock is extended", is_extended).await;
+        });
+        runtime.block_on(section).unwrap();
+    });
+    if let Some(log) = log {
+        assert_eq!(log.matches(THREADS).count(), 1, "{log}");
+        assert!(log.contains("extended on the caller's runtime"), "{log}");
+    }
+}
+
+#[test]
+fn without_a_thread_a_blocking_request_fails_until_there_is_one() {
+    in_own_process(0, |_, redlock| {
+        forbid_threads();
+        let error = blocking::hold(redlock.lock("a"), |_| ()).unwrap_err();
+        assert!(matches!(error, HoldError::Lock(LockError::NoThread { .. })));
+        assert!(error.to_string().contains(THREADS), "{error}");
+        let other = client::cold(support::builder().masters(["redis://127.0.0.1:1"]));
+        blocking::block_on(other.drain(LIMIT)).unwrap();
+
+        set_limit(Resource::Nproc, None);
+        blocking::hold(redlock.lock("a"), |_| ()).unwrap();
+    });
+}
+
+#[test]
+fn with_few_files_a_request_works_or_names_the_limit() {
+    for spare in 0..16 {
+        let log = in_own_process(spare, |spare, redlock| {
+            let files = leave_files(spare);
+            match blocking::block_on(redlock.lock("a").try_once()) {
+                Ok(_) => assert!(spare > 0),
+                Err(error) => assert!(error.to_string().contains(FILES), "{error}"),
+            }
+            drop(files);
+            blocking::hold(redlock.lock("b"), |_| ()).unwrap();
+        });
+        let Some(log) = log else { return };
+        assert!(spare > 8 || log.contains(FILES), "{spare}: {log}");
+    }
+}
+
+#[test]
+fn without_a_file_for_a_connection_the_error_names_the_limit() {
+    in_own_process(0, |_, redlock| {
+        let runtime = runtime(Builder::new_multi_thread());
+        let _files = leave_files(0);
+        let error = runtime.block_on(redlock.lock("a").try_once()).unwrap_err();
+        assert!(error.to_string().contains(FILES), "{error}");
+    });
+}

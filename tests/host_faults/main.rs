@@ -1,0 +1,37 @@
+//! The process around the library fails: its log, its recorder, its name server, or its supply of
+//! threads and files (S11, S28).
+//!
+//! `table.rs` runs each fault of `fault.rs` against every way to hold a lock. Subscribers, recorders
+//! and limits belong to a whole process, so each test starts one of its own.
+#![cfg(target_os = "linux")]
+#![allow(unreachable_pub)]
+
+mod exit;
+mod fault;
+mod holder;
+mod limits;
+mod names;
+mod recorder;
+mod stderr;
+mod table;
+
+use redquorum_test_support as support;
+use support::process;
+
+/// Runs the current test again in a process of its own, unless this is that process. Returns
+/// whether the caller is to go on with the test.
+async fn is_own_process() -> bool {
+    if process::argument::<()>().is_some() {
+        return true;
+    }
+    let mut test = process::test(&test_name(), &());
+    // Subscribers panic thousands of times here, and a backtrace takes long.
+    process::assert_passes(test.env("RUST_BACKTRACE", "0")).await;
+    false
+}
+
+/// The test harness names each test's thread after the test.
+fn test_name() -> String {
+    let thread = std::thread::current();
+    thread.name().expect("the thread of a test").to_owned()
+}
