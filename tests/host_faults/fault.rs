@@ -65,7 +65,8 @@ impl HostFault {
         let subscriber = tracing_subscriber::registry().with(lines).with(layer);
         subscriber.with(LevelFilter::DEBUG).init();
         let recorder = SickRecorder::default();
-        if matches!(self, BlockedRecorder | PanickingRecorder) {
+        // The thread for metrics also ends leases that have expired, so `StuckThread` blocks it too.
+        if matches!(self, BlockedRecorder | PanickingRecorder | StuckThread) {
             metrics::set_global_recorder(recorder.clone()).unwrap();
         }
 

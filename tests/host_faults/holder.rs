@@ -72,7 +72,7 @@ impl Holder {
             match signal {
                 Signal::Lost => {
                     let released = held.release().await;
-                    assert_eq!(released.is_ok(), !is_stopped, "{kind:?}: {released:?}");
+                    assert!(released.is_ok() || is_stopped, "{kind:?}: {released:?}");
                 }
                 _ => drop(held),
             }

@@ -131,7 +131,7 @@ async fn requests_do_not_pile_up_on_a_hung_server() {
     fleet[0].cont();
     finished(waiting).await.unwrap().release().await.unwrap();
     redlock.drain(LIMIT).await.unwrap();
-    fleet.assert_no_keys().await;
     let sets = fleet[0].commandstats("set").await;
     assert!(sets < 400, "the server got {sets} SETs");
+    fleet.assert_no_keys().await;
 }
