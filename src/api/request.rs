@@ -17,11 +17,12 @@ use crate::coordinator::Coordinator;
 use crate::core::{Refusal, Terms, Ttl, is_helper_key};
 use crate::error::{InvalidRequest, LockError, as_text};
 use crate::lease::target::Target;
+use crate::runtime::activity::Activity;
 use crate::runtime::log::{self, in_span, text};
 use crate::settings::timing::SHORTEST_HEARTBEAT;
 use crate::settings::{InvalidTime, Retry, SurviveFailover, Wait};
 use crate::waiting::limits::{Failure, WaitLimits};
-use crate::waiting::{self, Contender, explain_refusal};
+use crate::waiting::{self, Contender, explain_refusal, hang};
 
 /// The maximum length of a key in bytes. All commands to a master share one connection, so a name
 /// of 16 MiB makes nine of ten other locks fail for seconds.
@@ -306,18 +307,22 @@ impl<K: Kind> Request<K> {
 
     /// Acquires the lock within the request's limits.
     pub(super) async fn get(&self) -> Result<K::Guard, LockError> {
-        self.run_tracked(|| async {
+        self.run_tracked(|activity| async {
             let limits = self.limits()?;
-            K::acquire(self, &limits).await
+            if activity.users.len() > hang::CROWD {
+                hang::wait_out(&self.coordinator, &limits).await;
+            }
+            // Boxed, so that a request is small while it waits for the end of a hang.
+            Box::pin(K::acquire(self, &limits)).await
         })
         .await
     }
 
     /// Runs one request under one tracing span, cancels it at a shutdown, and records its outcome
     /// in the metrics.
-    pub(crate) async fn run_tracked<T, F>(
-        &self,
-        acquire: impl FnOnce() -> F,
+    pub(crate) async fn run_tracked<'a, T, F>(
+        &'a self,
+        acquire: impl FnOnce(&'a Activity) -> F,
     ) -> Result<T, LockError>
     where
         F: Future<Output = Result<T, LockError>>,
@@ -340,7 +345,7 @@ impl<K: Kind> Request<K> {
                 "lock",
                 resource = as_text(&self.resource),
                 kind = text(format_args!("{:?}", self.kind));
-                acquire()
+                acquire(activity)
             ) => result,
         };
         self.coordinator
@@ -350,7 +355,6 @@ impl<K: Kind> Request<K> {
             outcome: LockError::label(&result),
             waited: began.elapsed(),
         });
-        log::flush_at_thread_exit();
         log::write_if_without_thread();
         result
     }

@@ -98,6 +98,8 @@ pub(crate) struct Masters {
     pub(crate) scheduler: Arc<Scheduler>,
     /// Where new requests wait under overload.
     pub(crate) gate: Arc<Gate>,
+    /// Where a crowd of new requests waits while the masters hang.
+    pub(crate) hang_gate: Arc<Gate>,
     /// The keys that were recently found to hold locks and not other data, with the holder's label.
     pub(crate) known_locks: RecentCache<Option<Arc<str>>>,
     /// [`Activity::users`] of the process that opened these connections. It is here because
@@ -239,6 +241,7 @@ impl Coordinator {
             background: process.background.clone(),
             scheduler: Arc::new(Scheduler::new(self.clock)),
             gate: Arc::default(),
+            hang_gate: Arc::default(),
             known_locks: RecentCache::default(),
             users: self.activity().users.clone(),
             pid: process::id(),

@@ -113,11 +113,11 @@ impl Action {
         }
     }
 
-    /// Whether this action asks for a new lock.
-    pub(crate) fn is_take(self) -> bool {
+    /// Whether a request may send this action again and again while it waits.
+    pub(crate) fn is_part_of_attempt(self) -> bool {
         matches!(
             self,
-            Action::Take(_) | Action::TakeFenced(_) | Action::TakeShared(..)
+            Action::Take(_) | Action::TakeFenced(_) | Action::TakeShared(..) | Action::ReadMarker
         )
     }
 

@@ -25,7 +25,7 @@ const UPKEEP_ROUNDS_LIMIT: usize = 16_384;
 
 /// At most this many requests of one runtime wait for admission. Further requests fail with
 /// `Overloaded`.
-const MOST_WAITING: usize = 65_536;
+pub(super) const MOST_WAITING: usize = 65_536;
 
 /// Admits the request if it may be sent at once.
 pub(crate) fn try_enter(masters: &Masters, limits: &WaitLimits) -> bool {

@@ -8,6 +8,7 @@
 //! | file | what it has |
 //! |---|---|
 //! | `admission.rs` | delays new requests while the masters or the client are overloaded |
+//! | `hang.rs` | delays a crowd of new requests while the masters hang |
 //! | `steps.rs` | pure functions that choose a waiting request's next step |
 //! | `waiter.rs` | carries those steps out, between two attempts |
 //! | `join.rs` | joins the queue of processes on a master |
@@ -19,6 +20,7 @@
 //! | `limits.rs` | how long and how often a request may try |
 
 pub(crate) mod admission;
+pub(crate) mod hang;
 mod join;
 pub(crate) mod limits;
 pub(crate) mod marker;

@@ -56,7 +56,7 @@ impl OutageLimit {
         }
     }
 
-    fn is_limited(self) -> bool {
+    pub(super) fn is_limited(self) -> bool {
         self.longest.is_some()
     }
 

@@ -41,6 +41,7 @@ mod clock;
 mod drain;
 mod failover;
 mod frame;
+mod hang;
 mod job;
 mod journal;
 mod late_writes;

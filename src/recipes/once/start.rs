@@ -48,7 +48,7 @@ impl<G: Held> PreparedRun<G> {
 impl<K: Kind> Once<K> {
     /// Acquires the job's lock, and checks the marker. Returns `None` if the job has already run.
     pub(super) async fn prepare_run(&self) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
-        self.request.run_tracked(|| self.lock_and_decide()).await
+        self.request.run_tracked(|_| self.lock_and_decide()).await
     }
 
     async fn lock_and_decide(&self) -> Result<Option<PreparedRun<K::Guard>>, LockError> {

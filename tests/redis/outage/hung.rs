@@ -126,12 +126,29 @@ async fn requests_do_not_pile_up_on_a_hung_server() {
         assert!(!matches!(result, Ok(Ok(_))));
     }
 
+    // These may wait, and a job also reads its marker. A request that follows one which has given up
+    // takes the lock for contended, and would wake other processes when it gives up too.
+    let kinds = Vec::from_iter(Kind::all_but(&[Kind::Blocking, Kind::Election]));
+    let requests = kinds.iter().cycle().zip(0..REQUESTS).map(|(kind, number)| {
+        let name = format!("last {number}");
+        let call = kind.call(&redlock, &name);
+        async move {
+            for _ in 0..2 {
+                call.clone().acquire(TIMEOUT / 3).await.unwrap_err();
+            }
+        }
+    });
+    join_all(requests).await;
+
     let mut waiting = redlock.lock("waiting").into_future();
     assert!((&mut waiting).now_or_never().is_none());
     fleet[0].cont();
     finished(waiting).await.unwrap().release().await.unwrap();
     redlock.drain(LIMIT).await.unwrap();
-    let sets = fleet[0].commandstats("set").await;
-    assert!(sets < 400, "the server got {sets} SETs");
+    // Each of the first requests has one SET, and a release that is sent twice.
+    for (command, most) in [("set", 350), ("get", 700)] {
+        let calls = fleet[0].commandstats(command).await;
+        assert!(calls < most, "the server got {calls} of {command}");
+    }
     fleet.assert_no_keys().await;
 }

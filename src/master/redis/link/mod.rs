@@ -270,10 +270,7 @@ impl Link {
         if let Some(fault) = refusal.or_else(|| self.backlog.refusal(command.action)) {
             return reply.refuse(fault);
         }
-        let must_park = matches!(queue.state, LinkState::Silent { .. })
-            && command.action.is_take()
-            && self.backlog.len() >= MAX_UNANSWERED;
-        if must_park {
+        if command.action.is_part_of_attempt() && self.is_congested(&queue) {
             let fault = queue.state.fault();
             let command = command.clone();
             queue.parked.park(QueuedCommand { command, reply }, fault);
@@ -282,11 +279,18 @@ impl Link {
         }
     }
 
-    /// Queues a release without awaiting its reply. A stopped server executes it when it resumes,
-    /// even if this process has exited.
+    /// Whether the master is silent, and has so many commands to answer that it gets only those
+    /// that holders need.
+    fn is_congested(&self, queue: &SendQueue) -> bool {
+        matches!(queue.state, LinkState::Silent { .. }) && self.backlog.len() >= MAX_UNANSWERED
+    }
+
+    /// Queues a wake-up or a departure from a queue, without awaiting its reply. Both are hints
+    /// (S19), and are dropped if the master is down or far behind.
     pub(crate) fn send_unawaited(&self, release: &Arc<Command>) {
         let queue = lock(&self.queue);
         if !matches!(queue.state, LinkState::Down { .. })
+            && !self.is_congested(&queue)
             && self.backlog.refusal(release.action).is_none()
         {
             enqueue(&self.backlog, queue, release, ReplyTo::nobody());

@@ -1,8 +1,8 @@
 //! Keeps requests for locks from piling up on a connection that has stopped answering.
 //!
 //! A command that is written can't be taken back. It stays in memory until its reply comes, and it
-//! needs a release. So once enough commands are unanswered, further acquisitions are *parked*: they
-//! are sent when the master answers again, unless their rounds have withdrawn them by then.
+//! needs a release. So once enough commands are unanswered, those of further attempts are *parked*:
+//! they are sent when the master answers again, unless their rounds have withdrawn them by then.
 
 use std::collections::{BTreeMap, HashSet};
 use std::mem;
@@ -11,12 +11,12 @@ use std::sync::Arc;
 use crate::master::redis::session::QueuedCommand;
 use crate::master::{Command, Fault};
 
-/// How many commands a silent connection is sent before acquisitions are parked.
+/// How many commands a silent connection is sent before attempts are parked.
 pub(super) const MAX_UNANSWERED: usize = 256;
 
 #[derive(Default)]
 pub(super) struct ParkedCommands {
-    /// The acquisitions of each key, oldest first.
+    /// The commands for each key, oldest first.
     by_key: BTreeMap<Arc<[u8]>, Vec<QueuedCommand>>,
     /// How many more commands may be parked before the withdrawn ones are removed.
     until_cleanup: usize,

@@ -1,0 +1,59 @@
+//! Keeps a crowd of new requests small and idle while the masters hang.
+//!
+//! Each attempt would only time out, and a request takes three times the memory once it has begun
+//! to make attempts. So further requests wait here, in order of arrival, until a quorum answers
+//! again. In the last second of its wait a request goes on anyway, to get a true error.
+
+use std::sync::Arc;
+
+use tokio::runtime::Handle;
+use tokio::time::{Instant, timeout};
+
+use super::admission::MOST_WAITING;
+use super::limits::WaitLimits;
+use crate::coordinator::{Coordinator, Masters};
+use crate::master::Fault;
+use crate::settings::timing::{ADMISSION_SILENCE, LONG_TIMEOUT};
+
+/// With fewer requests and guards than this in a process, none waits here.
+pub(crate) const CROWD: usize = 1_024;
+
+/// How many requests go on at each tick of the gate, once the hang is over.
+const BATCH: usize = 256;
+
+/// Returns when the request should make its first attempt. Nothing has been sent, so dropping the
+/// future leaves nothing behind.
+pub(crate) async fn wait_out(coordinator: &Coordinator, limits: &WaitLimits) {
+    let Ok(runtime) = Handle::try_current() else {
+        return;
+    };
+    let masters = coordinator.masters(&runtime);
+    let patience = limits.left().saturating_sub(LONG_TIMEOUT);
+    // These limits are measured by attempts.
+    let needs_attempts = limits.counts_attempts() || limits.outage().is_limited();
+    let must_wait = masters.hang_gate.waiting() > 0 || is_quorum_hung(&masters);
+    if patience.is_zero() || needs_attempts || !must_wait {
+        return;
+    }
+    #[cfg(feature = "metrics")]
+    let _waiting_gauge = crate::metrics::GaugeGuard::waiting();
+    let watched = Arc::downgrade(&masters);
+    let room = move |_| match watched.upgrade() {
+        Some(masters) if is_quorum_hung(&masters) => 0,
+        _ => BATCH,
+    };
+    let gate = &masters.hang_gate;
+    if let Some(woken) = gate.join(Instant::now(), MOST_WAITING, &masters.runtime, room) {
+        let _ = Box::pin(timeout(patience, woken)).await;
+    }
+}
+
+/// Whether silent masters leave no quorum. A master that is down may be so for a permanent reason,
+/// which a request must report at once.
+fn is_quorum_hung(masters: &Masters) -> bool {
+    let hung = masters.all.iter().filter(|master| {
+        !master.is_catching_up(ADMISSION_SILENCE)
+            && matches!(master.outage(), Some(Fault::Silent { .. }))
+    });
+    masters.settings.quorum.is_blocked_by(hung.count())
+}
