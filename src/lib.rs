@@ -48,7 +48,8 @@
 //! a warning or an error names the limit. The library installs no signal handler, panic hook, logger
 //! or recorder, and sets no environment variable.
 //!
-//! A process may fork after `build()`. The child opens its own connections. Its copies of the
+//! A process may fork after `build()`. Once it has made requests, call [`settled`](Redlock::settled)
+//! first, so that the log's thread holds no mutex of your subscriber. The child opens its own connections. Its copies of the
 //! parent's guards are never valid, and dropping them releases nothing. Pass a future that was
 //! pending at the fork to [`std::mem::forget`]: to drop its tokio timers can hang the child.
 //!
@@ -58,12 +59,14 @@
 //! subscriber and recorder. If those block or panic, locks are kept, released and reported lost as
 //! usual. Once 32 768 lines or 65 536 measurements are waiting, further ones are dropped, and a
 //! warning later says how many. A line keeps its caller's span and scoped subscriber, but gets its
-//! time and thread name when it is written.
+//! time and thread name when it is written. Only the innermost span is entered for it, so an
+//! `EnvFilter` directive for an outer span does not apply. `cargo test` shows the lines only with
+//! `--nocapture`.
 //!
 //! So that a program which exits leaves its last warnings, these wait for the queue:
 //! [`settled`](Redlock::settled), a shutdown or drain, a release or section whose lock was lost,
-//! and the end of a thread that has used the library. On Linux with glibc, that includes the return
-//! from `main` and [`exit`](std::process::exit). Each waits for at most 1 s, and not at all for a
+//! and an `atexit` handler, which runs when `main` returns or, except on Windows, the program calls
+//! [`exit`](std::process::exit). Each waits for at most 1 s, and not at all for a
 //! subscriber or recorder that has been stuck for that long.
 //!
 //! ## What your own threads can still do

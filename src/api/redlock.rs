@@ -18,7 +18,6 @@ use crate::format::permits;
 use crate::health::{ForecastSettings, MasterStates};
 use crate::master::Opener;
 use crate::runtime::clock::Clock;
-use crate::runtime::log;
 use crate::settings::Settings;
 
 /// A coordinator of locks over N independent masters. Make one with the [`builder`](Self::builder)
@@ -57,7 +56,6 @@ impl Redlock {
     ) -> Self {
         #[cfg(feature = "metrics")]
         crate::metrics::start();
-        log::flush_at_thread_exit();
         let coordinator = Arc::new(Coordinator::new(sources, settings, observer, clock));
         #[cfg(feature = "testing")]
         crate::coordinator::leak_detector::LeakDetector::watch(&coordinator);
@@ -183,11 +181,8 @@ impl Redlock {
     /// ends.
     ///
     /// It then waits up to 1 s until the subscriber and the recorder have the
-    /// [log lines and metrics](crate#logs-and-metrics) so far. So call it before a test reads them.
-    ///
-    /// # Panics
-    ///
-    /// If it has to wait for those in a tokio runtime without its timer.
+    /// [log lines and metrics](crate#logs-and-metrics) so far. So call it before a test reads them,
+    /// and before a fork.
     ///
     /// # Cancel safety
     ///

@@ -61,10 +61,10 @@ impl Coordinator {
         // Both waits count from now, so their limits don't add up.
         #[cfg(feature = "metrics")]
         let is_recorded = crate::metrics::flush();
-        self.wait_until_logged().await;
+        flush::until_without_timer(self.clock, log::flush()).await;
         #[cfg(feature = "metrics")]
         if !self.clock.is_simulated() {
-            flush::until(self.clock, is_recorded).await;
+            flush::until_without_timer(self.clock, is_recorded).await;
         }
     }
 }

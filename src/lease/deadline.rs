@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::{LeaseState, LossReason};
 use crate::runtime::clock::Clock;
-use crate::runtime::{background, ending, log};
+use crate::runtime::{background, ending};
 use crate::settings::timing::SUSPENSION_POLL;
 
 /// Waits until one of the leases is over, or has no more than `margin` left.
@@ -48,21 +48,16 @@ fn time_to_spare(leases: &[Arc<LeaseState>], margin: Duration) -> Option<Duratio
 impl LeaseState {
     /// Waits until the lease is over. It does not matter how often this is polled.
     pub(crate) async fn lost(self: Arc<Self>) -> LossReason {
-        let loss = match self.loss() {
-            Some(loss) => loss,
-            None => {
-                self.start_monitor();
-                let look = || match self.expire_if_due() {
-                    Ok(left) => ControlFlow::Continue(left),
-                    Err(loss) => ControlFlow::Break(loss),
-                };
-                let changed = || self.changed.notified();
-                self.wait_with_own_timer(look, changed).await
-            }
+        if let Some(loss) = self.loss() {
+            return loss;
+        }
+        self.start_monitor();
+        let look = || match self.expire_if_due() {
+            Ok(left) => ControlFlow::Continue(left),
+            Err(loss) => ControlFlow::Break(loss),
         };
-        // The program may exit on the loss, while another thread has yet to log it.
-        log::flush_at_thread_exit();
-        loss
+        let changed = || self.changed.notified();
+        self.wait_with_own_timer(look, changed).await
     }
 
     /// Waits until `look` breaks. It is called at each poll, when `changed` completes, and after the
@@ -72,7 +67,6 @@ impl LeaseState {
         look: impl Fn() -> ControlFlow<T, Duration>,
         changed: impl Fn() -> C,
     ) -> T {
-        let mut is_first = true;
         loop {
             // This comes before the look, so that no change is missed.
             let mut changed = pin!(changed());
@@ -80,8 +74,7 @@ impl LeaseState {
                 ControlFlow::Continue(pause) => pause,
                 ControlFlow::Break(found) => return found,
             };
-            let is_own = self.is_in_own_runtime() && (is_first || self.has_usable_timer());
-            is_first = false;
+            let is_own = self.is_in_own_runtime() && self.has_usable_timer();
             let mut timer = pin!(if is_own {
                 sleep(pause)
             } else {
@@ -115,11 +108,17 @@ impl LeaseState {
 
     /// Whether the current runtime's timer still runs, and at the rate of the lease clock.
     fn has_usable_timer(&self) -> bool {
-        match self.masters().clock {
-            clock @ Clock::System => !clock.is_tokio_paused() && !ending::is_runtime_ending(),
-            #[cfg(feature = "testing")]
-            Clock::Tokio { .. } => true,
+        let masters = self.masters();
+        if !matches!(masters.clock, Clock::System) {
+            return true;
         }
+        // A runtime's connections end before its timer. Asking them saves the task of a probe.
+        let is_ending = if Some(masters.runtime.id()) == self.requested_in {
+            masters.have_ended()
+        } else {
+            ending::is_runtime_ending()
+        };
+        !is_ending && !masters.clock.is_tokio_paused()
     }
 
     /// A runtime for a holder that has none to rely on.

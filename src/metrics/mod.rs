@@ -37,7 +37,7 @@ pub(crate) fn start() {
 
 /// Returns a function that says when to stop waiting for the measurements so far; see
 /// [`Outbox::flush`](crate::runtime::outbox::Outbox::flush).
-pub(crate) fn flush() -> impl FnMut() -> bool {
+pub(crate) fn flush() -> impl FnMut() -> bool + Send {
     Publisher::of_process().reports.flush()
 }
 

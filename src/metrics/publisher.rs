@@ -134,7 +134,10 @@ fn publish() {
         let has_survived = match report {
             Report::Measurement(measurement) => survives(|| measurement.record()),
             Report::Counts => survives(|| published.update_counts(publisher)),
-            Report::Sample => survives(|| published.update_all(publisher)),
+            Report::Sample => {
+                publisher.reports.note_busy();
+                survives(|| published.update_all(publisher))
+            }
         };
         if !has_survived {
             // The next sample then shows whether the recorder works again.

@@ -4,6 +4,7 @@
 use std::thread;
 
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::runtime::clock::Clock;
@@ -16,13 +17,35 @@ pub(crate) fn block_until(mut is_flushed: impl FnMut() -> bool) {
     }
 }
 
-/// Waits until `is_flushed`. In a tokio runtime, this needs its timer.
+/// Waits until `is_flushed`, with the timer of the caller's runtime.
 pub(crate) async fn until(clock: Clock, mut is_flushed: impl FnMut() -> bool) {
-    // A test's clock may be paused, and must not move for a thread that works in real time.
-    if !matches!(clock, Clock::System) || Handle::try_current().is_err() {
+    if may_be_paused(clock) || Handle::try_current().is_err() {
         return block_until(is_flushed);
     }
     while !is_flushed() {
         sleep(FLUSH_POLL).await;
     }
+}
+
+/// Like [`until`] for a caller whose runtime may have no timer. A wait costs a thread.
+pub(crate) async fn until_without_timer(
+    clock: Clock,
+    mut is_flushed: impl FnMut() -> bool + Send + 'static,
+) {
+    if may_be_paused(clock) || is_flushed() {
+        return block_until(is_flushed);
+    }
+    let (tell, told) = oneshot::channel::<()>();
+    let wait = move || {
+        block_until(is_flushed);
+        drop(tell);
+    };
+    // Without a thread, the sender is dropped at once, and nothing is waited for.
+    let _ = thread::Builder::new().spawn(wait);
+    let _ = told.await;
+}
+
+/// A paused clock must not move for a thread that works in real time, so its tests block instead.
+fn may_be_paused(clock: Clock) -> bool {
+    !matches!(clock, Clock::System) || clock.is_tokio_paused()
 }

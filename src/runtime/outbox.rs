@@ -28,7 +28,9 @@ struct OutboxState<T> {
     dropped: u64,
     /// How many [`Announcement`]s exist.
     announced: usize,
-    /// When the thread took the report that it is delivering.
+    /// The thread has taken a report, and is not done with it.
+    is_delivering: bool,
+    /// Since when the thread has been in code of the program.
     busy_since: Option<Instant>,
     /// The thread waits for `filled`. Only then is a notification worth its system call.
     is_asleep: bool,
@@ -50,6 +52,7 @@ impl<T> Default for Outbox<T> {
                 added: 0,
                 dropped: 0,
                 announced: 0,
+                is_delivering: false,
                 busy_since: None,
                 is_asleep: false,
                 thread: ThreadState::NotStarted,
@@ -98,6 +101,7 @@ impl<T> Outbox<T> {
     /// next.
     pub(crate) fn next(&self, limit: Duration) -> Option<T> {
         let mut state = lock(&self.state);
+        state.is_delivering = false;
         state.busy_since = None;
         if state.reports.is_empty() && !limit.is_zero() {
             state.is_asleep = true;
@@ -106,8 +110,15 @@ impl<T> Outbox<T> {
             state.is_asleep = false;
         }
         let report = state.reports.pop_front()?;
+        state.is_delivering = true;
         state.busy_since = Some(Instant::now());
         Some(report)
+    }
+
+    /// For the thread: it calls the program's code for another reason than a queued report.
+    pub(crate) fn note_busy(&self) {
+        let mut state = lock(&self.state);
+        state.busy_since.get_or_insert_with(Instant::now);
     }
 
     /// Takes a report that waits in vain, because the thread could not be started.
@@ -153,7 +164,7 @@ impl<T> Outbox<T> {
             if state.announced == 0 {
                 last_awaited.get_or_insert(state.added);
             }
-            let undelivered = state.reports.len() as u64 + u64::from(state.busy_since.is_some());
+            let undelivered = state.reports.len() as u64 + u64::from(state.is_delivering);
             let has_failed = matches!(state.thread, ThreadState::FailedAt(_));
             last_awaited.is_some_and(|last| has_failed || state.added - undelivered >= last)
         }
@@ -203,8 +214,9 @@ mod tests {
     fn s28_a_flush_does_not_wait_for_a_thread_that_is_known_to_be_stuck() {
         let outbox = Outbox::default();
         outbox.add((), 1);
-        outbox.next(Duration::ZERO);
-        lock(&outbox.state).busy_since = Some(Instant::now() - REPORT_TIMEOUT);
+        outbox.note_busy();
+        assert!(!outbox.flush()());
+        *lock(&outbox.state).busy_since.as_mut().unwrap() -= REPORT_TIMEOUT;
         assert!(outbox.flush()());
     }
 }

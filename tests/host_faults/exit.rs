@@ -19,6 +19,8 @@ const STATUS: i32 = 42;
 enum News {
     Lost,
     Token,
+    /// The token, on a thread that has never called the library.
+    TokenElsewhere,
     Section,
     Release,
     NoQuorum,
@@ -44,7 +46,7 @@ async fn the_last_warning_is_logged_unless_the_log_is_blocked() {
     if let Some((url, news, is_blocked)) = process::argument() {
         exit_on(url, news, is_blocked).await;
     }
-    for news in [Lost, Token, Section, Release, NoQuorum] {
+    for news in [Lost, Token, TokenElsewhere, Section, Release, NoQuorum] {
         for is_blocked in [false, true] {
             let mut server = Server::start().await;
             let mut program = process::test(&test_name(), &(server.url(), news, is_blocked));
@@ -80,12 +82,20 @@ async fn exit_on(url: String, news: News, is_blocked: bool) -> ! {
             });
             section.await.unwrap_err();
         }
-        News::Lost | News::Token | News::Release => {
+        _ => {
             let guard = redlock.lock("a").await.unwrap();
             delete().await;
             match news {
                 News::Lost => drop(guard.lost().await),
                 News::Token => guard.lost_token().cancelled().await,
+                News::TokenElsewhere => {
+                    let cancelled = guard.lost_token().cancelled_owned();
+                    thread::spawn(|| {
+                        futures::executor::block_on(cancelled);
+                        std::process::exit(STATUS);
+                    });
+                    std::future::pending().await
+                }
                 _ => drop(guard.release().await),
             }
         }

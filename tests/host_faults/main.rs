@@ -17,6 +17,8 @@ mod table;
 
 use redquorum_test_support as support;
 use support::process;
+use support::wait::LIMIT;
+use tokio::time::timeout;
 
 /// Runs the current test again in a process of its own, unless this is that process. Returns
 /// whether the caller is to go on with the test.
@@ -26,7 +28,10 @@ async fn is_own_process() -> bool {
     }
     let mut test = process::test(&test_name(), &());
     // Subscribers panic thousands of times here, and a backtrace takes long.
-    process::assert_passes(test.env("RUST_BACKTRACE", "0")).await;
+    test.env("RUST_BACKTRACE", "0").kill_on_drop(true);
+    // A blocked runtime can't enforce the limits inside the test.
+    let ended = timeout(5 * LIMIT, process::assert_passes(&mut test)).await;
+    ended.expect("the test does not hang");
     false
 }
 

@@ -16,7 +16,7 @@ pub(crate) use self::span::{QueuedSpan, in_span};
 pub(crate) use self::statement::{Statement, statement};
 #[cfg(feature = "testing")]
 pub use self::writer::wait_for_log;
-pub(crate) use self::writer::{announce, flush, flush_at_thread_exit, write_if_without_thread};
+pub(crate) use self::writer::{announce, flush, write_if_without_thread};
 
 /// Queues an event, if a subscriber or logger may want it. Only then are the arguments evaluated.
 ///

@@ -25,7 +25,7 @@ static MAY_LACK_THREAD: AtomicBool = AtomicBool::new(false);
 
 /// Queues a line, unless `capacity` lines are waiting. The first line starts the thread.
 pub(super) fn queue(line: Line, capacity: usize) -> bool {
-    flush_at_thread_exit();
+    flush_at_exit();
     let lines = &*LINES;
     let is_queued = lines.add(line, capacity);
     let started = lines.start_thread(THREAD_NAME, || write_lines(LostLines::new()));
@@ -37,11 +37,12 @@ pub(super) fn queue(line: Line, capacity: usize) -> bool {
 
 /// Makes each [`flush`] include the lines that are queued before the result is dropped.
 pub(crate) fn announce() -> impl Drop {
+    flush_at_exit();
     LINES.announce()
 }
 
 /// Returns a function that says when to stop waiting for the lines so far; see [`Outbox::flush`].
-pub(crate) fn flush() -> impl FnMut() -> bool {
+pub(crate) fn flush() -> impl FnMut() -> bool + Send {
     write_if_without_thread();
     LINES.flush()
 }
@@ -56,20 +57,18 @@ pub(crate) fn write_if_without_thread() {
     }
 }
 
-/// Makes this thread wait for the queued lines when it ends. For the thread that returns from
-/// `main` or calls `exit`, that is the last chance to see them.
-pub(crate) fn flush_at_thread_exit() {
-    struct FlushOnDrop;
+/// Makes the process wait for the queued lines when it returns from `main` or calls `exit`.
+fn flush_at_exit() {
+    static IS_REGISTERED: AtomicBool = AtomicBool::new(false);
 
-    impl Drop for FlushOnDrop {
-        fn drop(&mut self) {
-            flush::block_until(LINES.flush());
-        }
+    extern "C" fn wait_for_lines() {
+        flush::block_until(LINES.flush());
     }
 
-    thread_local!(static FLUSH: FlushOnDrop = const { FlushOnDrop });
-    // An error means that the thread has flushed already.
-    let _ = FLUSH.try_with(|_| ());
+    if !IS_REGISTERED.load(Ordering::Relaxed) && !IS_REGISTERED.swap(true, Ordering::Relaxed) {
+        // This fails only if memory is exhausted.
+        shutdown_hooks::add_shutdown_hook(wait_for_lines);
+    }
 }
 
 /// Blocks until the subscriber has all lines so far, however long that takes.
@@ -95,6 +94,7 @@ fn write_lines(mut lost: LostLines) {
         }
         lost.count += u64::from(has_panicked) + lines.take_dropped();
         if lost.count > 0 && (has_caught_up || lost.due_in().is_zero()) {
+            lines.note_busy();
             has_panicked |= !lost.report();
         }
         if lost.count == 0 {

@@ -1,6 +1,7 @@
 //! The caller's runtimes and threads.
 
 mod blocked;
+mod ending;
 mod paused;
 mod several;
 

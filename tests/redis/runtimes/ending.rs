@@ -1,0 +1,68 @@
+//! A holder's own timer belongs to a runtime, which may end, be paused, or have no timer.
+
+use std::time::Duration;
+
+use futures::FutureExt;
+use redquorum::{LossReason, blocking};
+use tokio::runtime::Builder;
+use tokio::time::{Instant, pause};
+
+use super::{current_thread, multi_thread};
+use crate::support::fleet::Fleet;
+use crate::support::wait::LIMIT;
+
+#[test]
+fn s11_a_loss_is_reported_to_a_future_that_outlives_its_runtime() {
+    let main = current_thread();
+    let fleet = main.block_on(Fleet::start(1));
+    for runtime in [current_thread, multi_thread] {
+        for is_polled_before in [false, true] {
+            let runtime = runtime();
+            let request = fleet.cold_client().lock("a").into_future();
+            let guard = runtime.block_on(request).unwrap();
+            let mut lost = Box::pin(guard.lost());
+            if is_polled_before {
+                assert_eq!(runtime.block_on(async { (&mut lost).now_or_never() }), None);
+            }
+            let handle = runtime.handle().clone();
+            drop(runtime);
+
+            // As in `spawn_blocking` with `Handle::block_on`, while the runtime shuts down.
+            assert_eq!(handle.block_on(async { (&mut lost).now_or_never() }), None);
+            main.block_on(fleet[0].wipe());
+            let loss = blocking::block_on(async { tokio::time::timeout(LIMIT, lost).await });
+            assert!(matches!(loss, Ok(LossReason::Gone { .. })), "{loss:?}");
+        }
+    }
+}
+
+#[test]
+fn a_runtime_without_a_timer_can_wait_for_a_loss_and_for_releases() {
+    let main = current_thread();
+    let fleet = main.block_on(Fleet::start(1));
+    let redlock = fleet.cold_client();
+    let guard = main.block_on(redlock.lock("a").into_future()).unwrap();
+    main.block_on(fleet[0].wipe());
+    Builder::new_current_thread()
+        .build()
+        .unwrap()
+        .block_on(async {
+            assert!(matches!(guard.lost().await, LossReason::Gone { .. }));
+            drop(guard);
+            redlock.settled().await;
+        });
+}
+
+#[tokio::test]
+async fn waiting_for_a_loss_does_not_move_a_paused_clock() {
+    let fleet = Fleet::start(1).await;
+    let guard = fleet.client().await.lock("a").await.unwrap();
+    pause();
+    let began = Instant::now();
+    let mut connection = fleet[0].client().get_connection().unwrap();
+    let mut lost = Box::pin(guard.lost());
+    assert_eq!((&mut lost).now_or_never(), None);
+    redis::cmd("DEL").arg("a").exec(&mut connection).unwrap();
+    lost.await;
+    assert_eq!(began.elapsed(), Duration::ZERO);
+}
