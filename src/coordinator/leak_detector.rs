@@ -46,6 +46,12 @@ impl LeakDetector {
         all.iter().any(|each| each.local_queues.strong_count() > 0)
     }
 
+    /// Whether this thread has a detector.
+    #[cfg(feature = "metrics")]
+    pub(crate) fn is_active() -> bool {
+        CURRENT.try_with(|current| current.borrow().strong_count() > 0) == Ok(true)
+    }
+
     /// Adds a new coordinator to this thread's detector, if there is one.
     pub(crate) fn watch(coordinator: &Arc<Coordinator>) {
         if let Ok(Some(all)) = CURRENT.try_with(|current| current.borrow().upgrade()) {

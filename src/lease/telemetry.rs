@@ -55,11 +55,23 @@ impl HoldTelemetry {
 }
 
 impl LeaseState {
+    /// A sample keeps the lease alive for a moment of real time, which is long on a test's clock.
+    /// A leak detector would take that for a leak.
+    #[cfg(feature = "metrics")]
+    fn may_be_sampled(&self) -> bool {
+        let clock = self.masters().clock;
+        #[cfg(feature = "testing")]
+        if !matches!(clock, Clock::System) && crate::LeakDetector::is_active() {
+            return false;
+        }
+        !clock.is_simulated()
+    }
+
     /// Starts measuring how long the lock is held, for the metrics and the warning about a long
     /// hold.
     pub(crate) fn start_hold_timer(self: &Arc<Self>) {
         #[cfg(feature = "metrics")]
-        if !self.masters().clock.is_simulated() {
+        if self.may_be_sampled() {
             metrics::sample(self);
         }
         let mut state = self.state();
