@@ -7,7 +7,8 @@ use std::alloc::System;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use redquorum::Redlock;
+use futures::FutureExt;
+use redquorum::{HoldError, Redlock};
 use redquorum_benches::Counts::{Less, Worst};
 use redquorum_benches::support::server::Server;
 use redquorum_benches::{Bar, Reading, Subject, program, take_turns};
@@ -23,16 +24,17 @@ async fn main() -> ExitCode {
     let rows = [
         ("20", "the server hangs, at 20 requests a second"),
         ("500", "the server hangs, at 500 requests a second"),
+        ("500-once", "the same with `once`"),
     ];
     program::run("outage", &rows, ["1", "180"], async |row, options| {
-        let rate = row.parse().expect("a number");
-        let measure = async |_| hang(rate, options.length()).await;
+        let rate = row.trim_end_matches("-once").parse().expect("a number");
+        let measure = async |_| hang(rate, row.ends_with("-once"), options.length()).await;
         take_turns(&[Subject::Redquorum], options, measure).await
     })
     .await
 }
 
-async fn hang(rate: u32, length: Duration) -> Vec<Reading> {
+async fn hang(rate: u32, is_once: bool, length: Duration) -> Vec<Reading> {
     let mut server = Server::start().await;
     let redlock = Redlock::builder().masters([server.url()]).build();
     let redlock = redlock.expect("one master");
@@ -48,7 +50,14 @@ async fn hang(rate: u32, length: Duration) -> Vec<Reading> {
     for number in 0..(f64::from(rate) * length.as_secs_f64()) as u64 {
         ticks.tick().await;
         let request = redlock.lock(format!("order:{number}"));
-        requests.spawn(async { request.await.is_ok() });
+        if is_once {
+            let job = request
+                .once("confirm", length)
+                .run(async |_| Ok::<_, HoldError>(()));
+            requests.spawn(job.map(|result| result.is_ok()));
+        } else {
+            requests.spawn(async { request.await.is_ok() });
+        }
         while requests.try_join_next().is_some() {}
         peak = peak.max(heap());
     }

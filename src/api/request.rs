@@ -309,9 +309,7 @@ impl<K: Kind> Request<K> {
     pub(super) async fn get(&self) -> Result<K::Guard, LockError> {
         self.run_tracked(|activity| async {
             let limits = self.limits()?;
-            if activity.users.len() > hang::CROWD {
-                hang::wait_out(&self.coordinator, &limits).await;
-            }
+            hang::wait_out(&self.coordinator, activity, &limits).await;
             // Boxed, so that a request is small while it waits for the end of a hang.
             Box::pin(K::acquire(self, &limits)).await
         })

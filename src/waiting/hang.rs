@@ -13,17 +13,21 @@ use super::admission::MOST_WAITING;
 use super::limits::WaitLimits;
 use crate::coordinator::{Coordinator, Masters};
 use crate::master::Fault;
+use crate::runtime::activity::Activity;
 use crate::settings::timing::{ADMISSION_SILENCE, LONG_TIMEOUT};
 
 /// With fewer requests and guards than this in a process, none waits here.
-pub(crate) const CROWD: usize = 1_024;
+const CROWD: usize = 1_024;
 
 /// How many requests go on at each tick of the gate, once the hang is over.
 const BATCH: usize = 256;
 
 /// Returns when the request should make its first attempt. Nothing has been sent, so dropping the
 /// future leaves nothing behind.
-pub(crate) async fn wait_out(coordinator: &Coordinator, limits: &WaitLimits) {
+pub(crate) async fn wait_out(coordinator: &Coordinator, activity: &Activity, limits: &WaitLimits) {
+    if activity.users.len() <= CROWD {
+        return;
+    }
     let Ok(runtime) = Handle::try_current() else {
         return;
     };

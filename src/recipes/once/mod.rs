@@ -155,7 +155,8 @@ impl<K: Kind> Once<K> {
         E: From<HoldError>,
     {
         match self.prepare_run().await.map_err(HoldError::Lock)? {
-            Some(prepared) => self.run_prepared(prepared, section).await,
+            // Boxed, so that a request is small while it waits.
+            Some(prepared) => Box::pin(self.run_prepared(prepared, section)).await,
             None => Ok(Outcome::AlreadyRan),
         }
     }
@@ -171,11 +172,8 @@ impl<K: Kind> Once<K> {
     {
         match self.prepare_run().await.map_err(HoldError::Lock)? {
             Some(prepared) => {
-                spawn(
-                    prepared.lease().clone(),
-                    self.run_prepared(prepared, section),
-                )
-                .await
+                let lease = prepared.lease().clone();
+                spawn(lease, Box::pin(self.run_prepared(prepared, section))).await
             }
             None => Ok(Outcome::AlreadyRan),
         }

@@ -61,14 +61,18 @@ impl Schedule {
         }
     }
 
-    /// Returns a function that computes which marker a request that begins now competes for. For a
-    /// periodic job, the answer changes if the request waits beyond the end of the next period.
-    pub(super) fn due_marker_fn(&self, lock: &Target<'_>) -> impl Fn() -> Marker + Clone + use<> {
+    /// Returns a function that computes which marker a request that began at `requested` competes
+    /// for. For a periodic job, the answer changes if the request waits beyond the end of the next
+    /// period.
+    pub(super) fn due_marker_fn(
+        &self,
+        lock: &Target<'_>,
+        requested: Duration,
+    ) -> impl Fn() -> Marker + Clone + use<> {
         let schedule = self.clone();
         let coordinator = lock.coordinator.clone();
         let job = lock.resource.clone();
         let terms = lock.terms;
-        let requested = coordinator.wall_time();
         move || {
             let (name, start, life) = match schedule {
                 Self::Named {

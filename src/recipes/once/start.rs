@@ -9,6 +9,7 @@ use crate::kinds::marker::{self, Decision, Pending};
 use crate::lease::LeaseState;
 use crate::lease::target::Target;
 use crate::round::marker::Marker;
+use crate::waiting::hang;
 use crate::waiting::limits::{Failure, WaitLimits};
 use crate::waiting::marker::until_job_has_run;
 use crate::{Kind, LockError};
@@ -48,16 +49,28 @@ impl<G: Held> PreparedRun<G> {
 impl<K: Kind> Once<K> {
     /// Acquires the job's lock, and checks the marker. Returns `None` if the job has already run.
     pub(super) async fn prepare_run(&self) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
-        self.request.run_tracked(|_| self.lock_and_decide()).await
+        let request = &self.request;
+        let prepared = request.run_tracked(|activity| async {
+            self.schedule.check()?;
+            let requested = request.coordinator.wall_time();
+            let limits = request.limits()?;
+            hang::wait_out(&request.coordinator, activity, &limits).await;
+            // Boxed, so that a request is small while it waits for the end of a hang.
+            Box::pin(self.lock_and_decide(requested, &limits)).await
+        });
+        prepared.await
     }
 
-    async fn lock_and_decide(&self) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
+    /// `requested` is when the request began, as time since the Unix epoch.
+    async fn lock_and_decide(
+        &self,
+        requested: Duration,
+        limits: &WaitLimits,
+    ) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
         let request = &self.request;
         let schedule = &self.schedule;
-        schedule.check()?;
         let lock = &request.target(&request.resource)?;
-        let limits = &request.limits()?;
-        let due_marker = &schedule.due_marker_fn(lock);
+        let due_marker = &schedule.due_marker_fn(lock, requested);
         request.check(&due_marker().name)?;
         let attempt = || async move {
             let interval = schedule.min_repeat_interval();
