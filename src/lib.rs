@@ -66,8 +66,9 @@
 //! So that a program which exits leaves its last warnings, these wait for the queue:
 //! [`settled`](Redlock::settled), a shutdown or drain, a release or section whose lock was lost,
 //! and an `atexit` handler, which runs when `main` returns or, except on Windows, the program calls
-//! [`exit`](std::process::exit). Each waits for at most 1 s, and not at all for a
-//! subscriber or recorder that has been stuck for that long.
+//! [`exit`](std::process::exit). Each waits for at most 1 s, and not at all for a subscriber or
+//! recorder that has been stuck for that long. Your other threads run on during the exit, so that
+//! wait ends as soon as one line has taken 100 ms.
 //!
 //! ## What your own threads can still do
 //!
@@ -80,7 +81,8 @@
 //!   subscriber logs such entries. The library also asks the subscriber for the current span, which
 //!   never blocks with `tracing-subscriber`.
 //! - A thread-local recorder of `metrics` is called in place, because no other thread can reach it.
-//!   So is the log, at the end of a request or a wait for the queue, if it can't get a thread.
+//!   If the log can't get a thread, it is written in place too: at the end of a request, and in
+//!   the waits above except the exit.
 //! - The library's thread still calls your wakers and allocator, and rustls and mio if you enable
 //!   their logs. If one blocks, locks are not extended, and their holders stop at the deadline.
 //! - With `panic = "abort"`, any panic ends the process. `tracing_subscriber::fmt` panics if both its

@@ -18,6 +18,7 @@ pub(crate) use self::sampler::{Sample, Sampled};
 use crate::runtime::flush;
 use crate::runtime::mutex::lock;
 use crate::runtime::outbox::survives;
+use crate::settings::timing::REPORT_TIMEOUT;
 
 /// Has all series registered with the current recorders, and with any that is installed later.
 ///
@@ -31,14 +32,14 @@ pub(crate) fn start() {
     let is_first = !publisher.reports.has_thread();
     publisher.queue(Report::Sample);
     if is_first {
-        flush::block_until(publisher.reports.flush());
+        flush::block_until(publisher.reports.flush(REPORT_TIMEOUT));
     }
 }
 
 /// Returns a function that says when to stop waiting for the measurements so far; see
 /// [`Outbox::flush`](crate::runtime::outbox::Outbox::flush).
 pub(crate) fn flush() -> impl FnMut() -> bool + Send {
-    Publisher::of_process().reports.flush()
+    Publisher::of_process().reports.flush(REPORT_TIMEOUT)
 }
 
 /// Samples `source` until it is dropped.

@@ -151,14 +151,14 @@ impl<T> Outbox<T> {
 
     /// Returns a function that says whether the reports that were added or announced so far are
     /// delivered, or are not worth more waiting. That is so after [`REPORT_TIMEOUT`], and at once
-    /// if the thread has been stuck for that long.
-    pub(crate) fn flush(&self) -> impl FnMut() -> bool {
+    /// if one call of the program's code has taken `stuck_after`.
+    pub(crate) fn flush(&self, stuck_after: Duration) -> impl FnMut() -> bool {
         let began = Instant::now();
         let mut last_awaited = None;
         move || {
             let state = lock(&self.state);
-            let since = state.busy_since.map_or(began, |busy| busy.min(began));
-            if since.elapsed() >= REPORT_TIMEOUT {
+            let busy_for = state.busy_since.map(|since| since.elapsed());
+            if began.elapsed() >= REPORT_TIMEOUT || busy_for >= Some(stuck_after) {
                 return true;
             }
             if state.announced == 0 {
@@ -198,7 +198,7 @@ mod tests {
     fn a_flush_covers_announced_reports_but_no_later_ones() {
         let outbox = Outbox::default();
         let announcement = outbox.announce();
-        let mut is_flushed = outbox.flush();
+        let mut is_flushed = outbox.flush(REPORT_TIMEOUT);
         assert!(!is_flushed());
         outbox.add("announced", 2);
         drop(announcement);
@@ -215,8 +215,9 @@ mod tests {
         let outbox = Outbox::default();
         outbox.add((), 1);
         outbox.note_busy();
-        assert!(!outbox.flush()());
-        *lock(&outbox.state).busy_since.as_mut().unwrap() -= REPORT_TIMEOUT;
-        assert!(outbox.flush()());
+        let minute = Duration::from_secs(60);
+        *lock(&outbox.state).busy_since.as_mut().unwrap() -= minute;
+        assert!(!outbox.flush(2 * minute)());
+        assert!(outbox.flush(minute)());
     }
 }

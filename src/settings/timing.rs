@@ -153,6 +153,10 @@ pub(crate) fn drain_reserve(limit: Duration) -> Duration {
 /// The longest wait for the subscriber or the recorder, where the program may be about to exit.
 pub(crate) const REPORT_TIMEOUT: Duration = secs(1);
 
+/// The exit of the process does not wait for a subscriber that has needed this long for one line.
+/// Other threads still run meanwhile, and the program may exit in order to stop them.
+pub(crate) const STUCK_AT_EXIT: Duration = ms(100);
+
 /// How often such a wait looks at the queue.
 pub(crate) const FLUSH_POLL: Duration = ms(1);
 

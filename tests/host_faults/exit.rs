@@ -30,7 +30,7 @@ struct SlowLog;
 
 impl io::Write for SlowLog {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        thread::sleep(Duration::from_millis(50));
+        thread::sleep(Duration::from_millis(5));
         io::stderr().write(line)
     }
 

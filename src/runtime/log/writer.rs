@@ -10,7 +10,9 @@ use super::{Line, statement};
 use crate::runtime::flush;
 use crate::runtime::outbox::Outbox;
 use crate::runtime::per_process::PerProcess;
-use crate::settings::timing::{FIRST_LOST_LINES_PAUSE, LONGEST_LOST_LINES_PAUSE};
+use crate::settings::timing::{
+    FIRST_LOST_LINES_PAUSE, LONGEST_LOST_LINES_PAUSE, REPORT_TIMEOUT, STUCK_AT_EXIT,
+};
 
 const THREAD_NAME: &str = "redquorum-log";
 
@@ -44,7 +46,7 @@ pub(crate) fn announce() -> impl Drop {
 /// Returns a function that says when to stop waiting for the lines so far; see [`Outbox::flush`].
 pub(crate) fn flush() -> impl FnMut() -> bool + Send {
     write_if_without_thread();
-    LINES.flush()
+    LINES.flush(REPORT_TIMEOUT)
 }
 
 /// Writes the queued lines here if the system has no thread to spare. The warning that says so
@@ -62,7 +64,7 @@ fn flush_at_exit() {
     static IS_REGISTERED: AtomicBool = AtomicBool::new(false);
 
     extern "C" fn wait_for_lines() {
-        flush::block_until(LINES.flush());
+        flush::block_until(LINES.flush(STUCK_AT_EXIT));
     }
 
     if !IS_REGISTERED.load(Ordering::Relaxed) && !IS_REGISTERED.swap(true, Ordering::Relaxed) {
@@ -74,7 +76,7 @@ fn flush_at_exit() {
 /// Blocks until the subscriber has all lines so far, however long that takes.
 #[cfg(feature = "testing")]
 pub fn wait_for_log() {
-    flush::block_until(LINES.flush());
+    flush::block_until(LINES.flush(REPORT_TIMEOUT));
     let (written, is_written) = std::sync::mpsc::channel::<()>();
     let statement = statement!(EVENT, "event", TRACE, TARGET);
     let last = Line::without_context(statement, Box::new(|| drop(written)), None);
