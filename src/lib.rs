@@ -44,9 +44,10 @@
 //!
 //! Further threads start on first use: one each for the log, the feature `metrics` and the tasks of
 //! a provider of credentials, and one with the timers of callers that have no runtime to rely on.
-//! DNS, files, credentials and TLS handshakes use temporary threads. If the system refuses a thread,
-//! a warning or an error names the limit. The library installs no signal handler, panic hook, logger
-//! or recorder, and sets no environment variable.
+//! DNS, files, credentials and TLS handshakes use temporary threads. Under a tight limit on threads,
+//! the masters take turns, each waiting up to half the [connect timeout](Builder::connect_timeout).
+//! If the system still refuses a thread, a warning or an error names the limit. The library installs
+//! no signal handler, panic hook, logger or recorder, and sets no environment variable.
 //!
 //! A process may fork after `build()`. Once it has made requests, call [`settled`](Redlock::settled)
 //! first, so that the log's thread holds no mutex of your subscriber. The child opens its own connections. Its copies of the

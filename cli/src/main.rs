@@ -153,8 +153,9 @@ impl Arguments {
     }
 
     fn client(&self) -> Result<Redlock, Exit> {
-        let redlock = self.settings.config(self.output)?.builder().build()?;
-        resources::check_for_client(&redlock)?;
+        let config = self.settings.config(self.output)?;
+        let redlock = config.builder().build()?;
+        resources::check_for_client(&redlock, &config)?;
         Ok(redlock)
     }
 }

@@ -2,14 +2,13 @@
 //! doesn't.
 //!
 //! The checks come first, because a later shortage is hard to report. Tokio panics without a
-//! descriptor for its signals or a thread for a DNS lookup, and a master without a connection
-//! looks like one that is down.
+//! descriptor for its signals, and a master without a connection looks like one that is down.
 
 use std::os::fd::AsFd;
 use std::sync::Mutex;
 use std::{fmt, io, thread};
 
-use redquorum::Redlock;
+use redquorum::{Config, Redlock};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
@@ -22,7 +21,8 @@ const SIGNAL_FILES: usize = 2;
 /// The terminal, and the pipes to the processes that start a job.
 const JOB_FILES: usize = 6;
 
-/// One each for the library's runtime, its log, and DNS lookups or file reads.
+/// One each for the library's runtime and its log, and one on which DNS lookups and TLS handshakes
+/// take turns.
 const LIBRARY_THREADS: usize = 3;
 
 /// The watchdog, the leader of the job's process group, and the program.
@@ -70,21 +70,23 @@ pub fn check_for_runtime() -> Result<(), Shortage> {
 }
 
 /// Call it before the client's first request.
-pub fn check_for_client(redlock: &Redlock) -> Result<(), Shortage> {
-    check_files(client_files(redlock))?;
+pub fn check_for_client(redlock: &Redlock, config: &Config) -> Result<(), Shortage> {
+    check_files(client_files(redlock, config))?;
     check_threads(LIBRARY_THREADS)
 }
 
 /// Like [`check_for_client`], with room for a job. A host that can't start the job should not take
 /// the lock, because other hosts may skip the job meanwhile.
-pub fn check_for_job(redlock: &Redlock) -> Result<(), Shortage> {
-    check_files(client_files(redlock) + JOB_FILES)?;
+pub fn check_for_job(redlock: &Redlock, config: &Config) -> Result<(), Shortage> {
+    check_files(client_files(redlock, config) + JOB_FILES)?;
     check_threads(LIBRARY_THREADS + JOB_PROCESSES)
 }
 
-/// The library's runtime, and a connection to each master.
-fn client_files(redlock: &Redlock) -> usize {
-    RUNTIME_FILES + redlock.addresses().count()
+/// The library's runtime, and a connection to each master, sentinel and listed cluster node.
+fn client_files(redlock: &Redlock, config: &Config) -> usize {
+    let sentinels = config.sentinel.iter().flat_map(|group| &group.sentinels);
+    let nodes = config.cluster.iter().flat_map(|cluster| &cluster.nodes);
+    RUNTIME_FILES + redlock.addresses().count() + sentinels.chain(nodes).count()
 }
 
 /// Opens the descriptors, because the limit does not say how many were inherited.

@@ -92,7 +92,7 @@ impl Run {
         let once = OnceJob::new(&self.name, &self.once, settings);
         let once = once.as_ref();
         let redlock = self.redlock(config, once)?;
-        resources::check_for_job(&redlock)?;
+        resources::check_for_job(&redlock, config)?;
         let leaves_key = once.is_some() || !self.min_hold.is_zero();
         if leaves_key {
             // Check the program before locking: the marker or minimum hold would make other hosts

@@ -4,10 +4,12 @@
 //! runtime from shutting down.
 
 use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 use std::{io, thread};
 
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::runtime::limit;
@@ -18,9 +20,16 @@ use crate::runtime::per_process::PerProcess;
 /// one shared limit, the retries for one server could starve the others.
 const MAX_BLOCKED_THREADS: usize = 16;
 
+/// The pause between two tries to start a thread.
+const SPAWN_RETRY_INTERVAL: Duration = Duration::from_millis(2);
+
+type Job = Box<dyn FnOnce() + Send>;
+
 pub(crate) struct Offload {
     /// Names the work in errors.
     subject: &'static str,
+    /// How long to wait for a thread that the system refuses.
+    thread_wait: Duration,
     threads: PerProcess<Mutex<Vec<OffloadedThread>>>,
 }
 
@@ -29,9 +38,10 @@ pub(crate) struct Offload {
 type OffloadedThread = (String, Weak<CancellationToken>);
 
 impl Offload {
-    pub(crate) fn new(subject: &'static str) -> Self {
+    pub(crate) fn new(subject: &'static str, thread_wait: Duration) -> Self {
         Self {
             subject,
+            thread_wait,
             threads: PerProcess::new(),
         }
     }
@@ -45,20 +55,39 @@ impl Offload {
         work: impl Future<Output = T> + Send + 'static,
     ) -> io::Result<T> {
         let given_up = self.register_thread(server)?;
+        let idle_thread = self.start_thread().await?;
         let cancel_on_drop = CancellationToken::clone(&given_up).drop_guard();
         let (send, output) = oneshot::channel();
-        thread::Builder::new()
-            .name("redquorum-dial".into())
-            .spawn(move || {
-                if let Some(output) = runtime.block_on(given_up.run_until_cancelled(work)) {
-                    // The caller may have given up just now.
-                    let _ = send.send(output);
-                }
-            })
-            .map_err(|error| self.error(&format!("failed, as {}", limit::no_thread(&error))))?;
+        let job = move || {
+            if let Some(output) = runtime.block_on(given_up.run_until_cancelled(work)) {
+                // The caller may have given up just now.
+                let _ = send.send(output);
+            }
+        };
+        // If the thread has ended, the job is dropped, and `output` fails.
+        let _ = idle_thread.send(Box::new(job));
         let output = output.await;
         cancel_on_drop.disarm();
         output.map_err(|_| self.error("panicked"))
+    }
+
+    /// Starts a thread that waits for its job. Under a tight limit on threads, the work for other
+    /// servers may have all that are left, so the servers take turns.
+    async fn start_thread(&self) -> io::Result<oneshot::Sender<Job>> {
+        let began = Instant::now();
+        loop {
+            let (idle_thread, job) = oneshot::channel::<Job>();
+            let spawned = thread::Builder::new()
+                .name("redquorum-dial".into())
+                .spawn(|| job.blocking_recv().map(|job| job()));
+            match spawned {
+                Ok(_) => return Ok(idle_thread),
+                Err(_) if began.elapsed() < self.thread_wait => sleep(SPAWN_RETRY_INTERVAL).await,
+                Err(error) => {
+                    return Err(self.error(&format!("failed, as {}", limit::no_thread(&error))));
+                }
+            }
+        }
     }
 
     fn register_thread(&self, server: &str) -> io::Result<Arc<CancellationToken>> {
@@ -102,7 +131,7 @@ mod tests {
 
     #[tokio::test]
     async fn blocked_threads_are_limited_for_each_server_until_they_end() {
-        let offload = Offload::new("the work");
+        let offload = Offload::new("the work", Duration::ZERO);
         let mut blockers = Vec::new();
         for _ in 0..MAX_BLOCKED_THREADS {
             let (blocker, blocked) = mpsc::channel::<()>();
@@ -122,14 +151,14 @@ mod tests {
     #[tokio::test]
     async fn work_is_dropped_when_its_caller_gives_up() {
         let (mut sender, work) = oneshot::channel::<()>();
-        abandon(&Offload::new("the work"), work).await;
-        let dropped = tokio::time::timeout(std::time::Duration::from_secs(60), sender.closed());
+        abandon(&Offload::new("the work", Duration::ZERO), work).await;
+        let dropped = tokio::time::timeout(Duration::from_secs(60), sender.closed());
         assert_eq!(dropped.await, Ok(()));
     }
 
     #[tokio::test]
     async fn a_panic_is_an_error() {
-        let offload = Offload::new("the work");
+        let offload = Offload::new("the work", Duration::ZERO);
         let result: io::Result<()> = offload
             .run("a", Handle::current(), async { panic!() })
             .await;

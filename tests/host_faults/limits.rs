@@ -107,6 +107,24 @@ fn without_a_thread_a_blocking_request_fails_until_there_is_one() {
 }
 
 #[test]
+fn without_a_thread_for_a_look_up_the_master_names_the_limit_until_there_is_one() {
+    in_own_process(0, |_, redlock| {
+        let address = redlock.addresses().next().unwrap();
+        let url = format!("redis://{}", address.replace("127.0.0.1", "localhost"));
+        let redlock = client::cold(support::builder().masters([url]));
+        let runtime = runtime(Builder::new_current_thread());
+        forbid_threads();
+        let is_named = async || redlock.masters().await.to_string().contains(THREADS);
+        runtime.block_on(eventually("the limit is named", is_named));
+
+        set_limit(Resource::Nproc, None);
+        runtime
+            .block_on(redlock.lock("a").hold(async |_| ()))
+            .unwrap();
+    });
+}
+
+#[test]
 fn with_few_files_a_request_works_or_names_the_limit() {
     for spare in 0..16 {
         let log = in_own_process(spare, |spare, redlock| {

@@ -1,6 +1,5 @@
 //! The look-up of one master's name hangs. That costs the other masters nothing.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
@@ -8,7 +7,7 @@ use futures::future::join_all;
 
 use crate::support::fleet::Fleet;
 use crate::support::wait::{eventually, finished};
-use crate::support::{self, client, process};
+use crate::support::{self, client, preload, process};
 use crate::test_name;
 
 /// Each client leaves a look-up hanging every second or two.
@@ -48,20 +47,9 @@ async fn a_hung_name_keeps_no_other_master_from_reconnecting() {
 
 async fn run_with_hung_names() {
     let folder = tempfile::tempdir().unwrap();
-    let library = folder.path().join("hung_names.so");
+    let library = preload::name_server();
     let look_ups = folder.path().join("look-ups");
     fs::write(&look_ups, "").unwrap();
-    let compiled = Command::new("cc")
-        .args(["-shared", "-fPIC", "-o"])
-        .arg(&library)
-        .arg(concat!(
-            env!("CARGO_MANIFEST_DIR"),
-            "/tests/host_faults/hung_names.c"
-        ))
-        .arg("-ldl")
-        .output()
-        .expect("cc starts (scripts/need cc installs it)");
-    assert!(compiled.status.success(), "{compiled:?}");
     let mut test = process::test(&test_name(), &());
-    process::assert_passes(test.env("LD_PRELOAD", library).env("LOOK_UPS", look_ups)).await;
+    process::assert_passes(test.env("LD_PRELOAD", &library).env("LOOK_UPS", look_ups)).await;
 }

@@ -14,6 +14,7 @@ pub mod kind;
 pub mod machine;
 pub mod masters;
 pub mod port;
+pub mod preload;
 pub mod process;
 pub mod program;
 pub mod proxy;

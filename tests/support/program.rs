@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
-use tempfile::{NamedTempFile, TempPath};
+use tempfile::TempPath;
+
+use crate::preload;
 
 const HERE: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -38,16 +40,8 @@ impl Program {
 
     /// Sets its time of day ahead, with a preloaded library. This works only on Linux.
     pub fn with_clock_ahead(self, seconds: u32) -> Self {
-        let library = NamedTempFile::new().expect("a file").into_temp_path();
-        let compiled = Command::new("cc")
-            .args(["-shared", "-fPIC", &format!("-DAHEAD={seconds}"), "-o"])
-            .arg(&library)
-            .arg(Path::new(HERE).join("clock_ahead.c"))
-            .output()
-            .expect("cc starts (scripts/need cc installs it)");
-        assert!(compiled.status.success(), "{compiled:?}");
         Self {
-            preload: Some(Arc::new(library)),
+            preload: Some(Arc::new(preload::clock_ahead(seconds))),
             ..self
         }
     }

@@ -62,7 +62,7 @@ impl Top {
 
         let config = settings.config(output)?;
         let redlock = config.builder().build()?;
-        resources::check_for_client(&redlock)?;
+        resources::check_for_client(&redlock, &config)?;
         let prefix = self.prefix.as_deref().unwrap_or_default();
         let rules = StatusRules {
             stuck_after: self.stuck_after,

@@ -1,12 +1,19 @@
 //! Under a low limit on open files or on processes, each subcommand either works, or names the
 //! limit and exits with 71.
 
-use futures::future::join_all;
+use std::fs;
+use std::path::Path;
+
+use futures::{StreamExt, stream};
 use rustix::process::{Signal, geteuid};
 
 use crate::shell::{Host, Ran};
+use crate::support::authority::Authority;
 use crate::support::fleet::Fleet;
+use crate::support::preload;
 use crate::support::process::is_running;
+use crate::support::sentinels::{GROUP, Group};
+use crate::support::shards::Shards;
 use crate::support::wait::eventually;
 
 const FILES_REMEDY: &str = "open files is too low: raise it with `ulimit -n`";
@@ -17,16 +24,31 @@ const SUBCOMMANDS: [&str; 5] = ["status", "who a", "list", "unlock a --yes", "to
 /// A program that survives the death of `run`, unless a watchdog kills it. It never forks.
 const ORPHAN: &str = "setpriv --pdeathsig clear sh -c 'echo $$ >pid; exec sleep 100'";
 
-/// A host with a copy of the command that every user can run. It finds the masters by name, because
+/// The setting for these masters.
+fn masters(urls: &[String]) -> String {
+    format!("masters = {urls:?}")
+}
+
+/// A host with a copy of the command that every user can run. It finds the servers by name, because
 /// a DNS lookup needs a thread and files too.
-async fn open_host(fleet: &Fleet) -> Host {
-    let by_name = |url: &String| url.replace("127.0.0.1", "localhost");
-    let host = Host::new(&Vec::from_iter(fleet.urls().iter().map(by_name)));
+async fn open_host(settings: &str) -> Host {
+    let host = Host::new(&[]);
+    let settings = settings.replace("127.0.0.1", "localhost");
+    host.write(
+        "config.toml",
+        format!("restart-quarantine = false\n{settings}"),
+    );
     let copy = "rq=$(command -v redquorum); ln \"$rq\" rq || cp \"$rq\" rq";
     host.run(&format!("chmod -R a+rwX . && {{ {copy}; }}"))
         .await
         .gave(0, "");
     host
+}
+
+/// Copies a file to where every user can read it, and returns the path of the copy.
+fn publish(host: &Host, name: &str, file: &Path) -> String {
+    host.write(name, fs::read(file).unwrap());
+    host.path(name).display().to_string()
 }
 
 /// Root is exempt from the limit on processes, which counts all processes of a user. So root
@@ -47,8 +69,8 @@ fn assert_names_limit(ran: Ran, remedy: &str) {
 }
 
 /// Runs each subcommand behind `limiter`, and returns how many have worked.
-async fn count_working(fleet: &Fleet, limiter: &str, remedy: &str) -> usize {
-    let host = open_host(fleet).await;
+async fn count_working(settings: &str, limiter: &str, remedy: &str) -> usize {
+    let host = open_host(settings).await;
     let mut working = 0;
     for subcommand in SUBCOMMANDS {
         let ran = host.run(&format!("{limiter} ./rq {subcommand}")).await;
@@ -64,7 +86,8 @@ async fn count_working(fleet: &Fleet, limiter: &str, remedy: &str) -> usize {
 
 /// Checks that a job either has a watchdog, or has not used up its run.
 async fn job_starts(host: &Host, limiter: &str, remedy: &str) -> bool {
-    let job = format!("run '{limiter}' --once a --ttl 1h --accept-risk persistence");
+    let name = host.path("lock");
+    let job = format!("run {name:?} --once a --ttl 1h --accept-risk persistence");
     let mut run = host.start(&format!("{limiter} ./rq {job} -- {ORPHAN} 2>err"));
     let mut status = None;
     eventually("the job starts, or `run` exits", async || {
@@ -90,37 +113,74 @@ async fn job_starts(host: &Host, limiter: &str, remedy: &str) -> bool {
 }
 
 /// Checks each limit, of which the first must be too low for all subcommands, and the last enough.
-async fn sweep(limiters: Vec<String>, remedy: &str) {
-    let fleet = Fleet::start(3).await;
+async fn sweep(settings: &str, limiters: &[String], remedy: &str) {
     let counts = limiters
         .iter()
-        .map(|limiter| count_working(&fleet, limiter, remedy));
-    let counts = join_all(counts).await;
+        .map(|limiter| count_working(settings, limiter, remedy));
+    let counts: Vec<_> = stream::iter(counts).buffered(4).collect().await;
     assert_eq!(counts.first(), Some(&0), "{counts:?}");
     assert_eq!(counts.last(), Some(&(SUBCOMMANDS.len() + 1)), "{counts:?}");
+}
+
+/// Sweeps each kind of deployment in turn, because they differ in their threads and connections.
+async fn sweep_deployments(limiters: &[String], remedy: &str) {
+    let shared = open_host("").await;
+    let name_server = publish(&shared, "names.so", &preload::name_server());
+    let with_names = |limiter| format!("env LD_PRELOAD={name_server} {limiter}");
+    let limiters = Vec::from_iter(limiters.iter().map(with_names));
+
+    let fleet = Fleet::start(5).await;
+    for count in [1, 2, 5] {
+        sweep(&masters(&fleet.urls()[..count]), &limiters, remedy).await;
+    }
+
+    if cfg!(feature = "tls") {
+        let authority = Authority::new();
+        let mut urls = Vec::new();
+        for server in fleet.iter().take(3) {
+            let options = ["tls-auth-clients", "no"];
+            urls.push(authority.serve(server, "localhost", &options).await);
+        }
+        let roots = publish(&shared, "roots.pem", &authority.certificate("authority"));
+        let settings = format!("tls-ca-file = {roots:?}\n{}", masters(&urls));
+        sweep(&settings, &limiters, remedy).await;
+    }
+
+    let group = Group::start_with(&[]).await;
+    let sentinels = group.sentinel_urls();
+    let settings = format!("[[sentinel]]\nmaster = 'redis://{GROUP}'\nsentinels = {sentinels:?}");
+    sweep(&settings, &limiters, remedy).await;
+
+    let shards = Shards::start(3, 0).await;
+    let settings = format!("[cluster]\nmasters = 3\nnodes = {:?}", shards.urls());
+    sweep(&settings, &limiters, remedy).await;
 }
 
 #[tokio::test]
 async fn each_limit_on_open_files_is_enough_or_is_named() {
     // The last limit leaves room for the descriptors that the test runner passes on.
-    let limits = (4..=26).chain([64]);
+    let limits = (4..=32).chain([64]);
     let limiters = limits.map(|limit| format!("prlimit --nofile={limit}"));
-    sweep(limiters.collect(), FILES_REMEDY).await;
+    sweep_deployments(&Vec::from_iter(limiters), FILES_REMEDY).await;
 }
 
 #[tokio::test]
 #[ignore = "needs root on Linux"]
 async fn as_root_each_limit_on_processes_is_enough_or_is_named() {
+    let limits = (1..=16).chain([30]);
     let limiters =
-        (1..=16).map(|limit| format!("{} prlimit --nproc={limit}", as_limited_user(limit)));
-    sweep(limiters.collect(), PROCESSES_REMEDY).await;
+        limits.map(|limit| format!("{} prlimit --nproc={limit}", as_limited_user(limit)));
+    sweep_deployments(&Vec::from_iter(limiters), PROCESSES_REMEDY).await;
 }
 
 #[tokio::test]
 async fn without_a_second_thread_each_subcommand_names_the_limit() {
     let fleet = Fleet::start(1).await;
     let limiter = format!("{} prlimit --nproc=1", as_limited_user(0));
-    assert_eq!(count_working(&fleet, &limiter, PROCESSES_REMEDY).await, 0);
+    assert_eq!(
+        count_working(&masters(&fleet.urls()), &limiter, PROCESSES_REMEDY).await,
+        0
+    );
     let help = Host::new(&[]).run("redquorum --help").await;
     help.gave(0, "\n  71   a limit on open files");
 }
@@ -133,7 +193,7 @@ async fn a_job_that_meets_a_limit_only_under_the_lock_gives_its_run_back() {
         ("files", "--nofile=12", FILES_REMEDY),
         ("processes", "--nproc=1", PROCESSES_REMEDY),
     ] {
-        let host = open_host(&fleet).await;
+        let host = open_host(&masters(&fleet.urls())).await;
         let holder = host.start(&format!("redquorum run {lock} -- sh idle"));
         host.pid("pid").await;
         let job = format!("run {lock} --once a --ttl 1h");

@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use tokio::time::{Instant, timeout};
 
 use super::files::{self, FileError, Reloadable};
+use super::timeouts::ConnectionTimeouts;
 use crate::master::Fault;
 use crate::master::redis::wire::sanitize::sanitize;
 use crate::runtime::background;
@@ -188,15 +189,15 @@ pub(super) struct Logins {
 impl Logins {
     pub(super) fn new(
         sources: CredentialSources,
-        fetch_timeout: Duration,
+        timeouts: ConnectionTimeouts,
     ) -> Result<Self, FileError> {
         let open = |path: PathBuf| Reloadable::new(move || read_password(&path));
         Ok(Self {
             provider: sources.provider,
-            provider_threads: Offload::new("the provider"),
+            provider_threads: Offload::new("the provider", timeouts.thread_wait()),
             file: sources.password_file.map(open).transpose()?,
             sentinel_file: sources.sentinel_password_file.map(open).transpose()?,
-            fetch_timeout,
+            fetch_timeout: timeouts.provider(),
             fetched: Inherited::default(),
             accepted: Inherited::default(),
         })

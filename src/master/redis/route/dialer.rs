@@ -54,11 +54,14 @@ impl Dialer {
     ) -> Result<Self, FileError> {
         Ok(Self {
             timeouts,
-            logins: Logins::new(credentials, timeouts.provider())?,
-            resolver: Resolver::new(),
+            logins: Logins::new(credentials, timeouts)?,
+            resolver: Resolver::new(timeouts.thread_wait()),
             tls: Tls::new(tls)?,
             crypto: CryptoSetup::default(),
-            tls_threads: Offload::new("the TLS set-up, which reads the system's trust store,"),
+            tls_threads: Offload::new(
+                "the TLS set-up, which reads the system's trust store,",
+                timeouts.thread_wait(),
+            ),
         })
     }
 
@@ -213,7 +216,6 @@ impl Dialer {
         let mut config = AsyncConnectionConfig::new()
             .set_connection_timeout(None)
             .set_response_timeout(None)
-            .set_dns_resolver(self.resolver.with_fixed(ip))
             .set_pipeline_buffer_size(SEND_QUEUE_CAPACITY);
         if protocol == ProtocolVersion::RESP3 {
             config = config.set_push_sender(sender);
@@ -232,7 +234,9 @@ impl Dialer {
             ));
         }
         let is_tls = matches!(info.addr(), ConnectionAddr::TcpTls { .. });
-        let opening = Connection::open(info, config);
+        // The look-up ends before the TLS thread starts, so a dial needs one thread at a time.
+        let resolved = self.resolver.resolve(info.addr(), ip).await?;
+        let opening = Connection::open(info, config.set_dns_resolver(resolved));
         let connection = if is_tls {
             let opening = self.crypto.clone().dial(opening);
             self.tls_threads

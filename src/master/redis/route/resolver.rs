@@ -3,57 +3,57 @@
 //! A look-up can block its thread for a long time, and can't be cancelled. In a runtime's blocking
 //! pool, the abandoned look-ups of one name would leave no thread for the others.
 
+use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
-use std::sync::Arc;
+use std::time::Duration;
 
-use ::redis::RedisFuture;
 use ::redis::io::AsyncDNSResolver;
+use ::redis::{ConnectionAddr, RedisFuture};
 use tokio::runtime::Handle;
 
 use crate::runtime::offload::Offload;
 
-#[derive(Clone)]
 pub(super) struct Resolver {
-    threads: Arc<Offload>,
-    /// The answer for any name.
-    fixed: Option<IpAddr>,
+    threads: Offload,
 }
+
+/// The result of a look-up, which the redis crate takes in place of a look-up of its own.
+pub(super) struct Resolved(Vec<SocketAddr>);
 
 impl Resolver {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(thread_wait: Duration) -> Self {
         Self {
-            threads: Arc::new(Offload::new("the look-up of its name")),
-            fixed: None,
+            threads: Offload::new("the look-up of its name", thread_wait),
         }
     }
 
-    /// A copy that resolves any name to `fixed`, if that is set.
-    pub(super) fn with_fixed(&self, fixed: Option<IpAddr>) -> Self {
-        Self {
-            fixed,
-            ..self.clone()
+    /// Finds the addresses of `server`. If `ip` is set, it is the answer for any name.
+    pub(super) async fn resolve(
+        &self,
+        server: &ConnectionAddr,
+        ip: Option<IpAddr>,
+    ) -> io::Result<Resolved> {
+        let (ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. }) = server
+        else {
+            return Ok(Resolved(Vec::new()));
+        };
+        if let Some(ip) = ip.or_else(|| host.parse().ok()) {
+            return Ok(Resolved(vec![SocketAddr::new(ip, *port)]));
         }
+        let name = (host.clone(), *port);
+        let look_up = async move { name.to_socket_addrs() };
+        let server = server.to_string();
+        let found = self.threads.run(&server, Handle::current(), look_up);
+        Ok(Resolved(found.await??.collect()))
     }
 }
 
-impl AsyncDNSResolver for Resolver {
+impl AsyncDNSResolver for Resolved {
     fn resolve<'a, 'b: 'a>(
         &'a self,
-        host: &'b str,
-        port: u16,
+        _host: &'b str,
+        _port: u16,
     ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
-        Box::pin(async move {
-            let addresses = match self.fixed.or_else(|| host.parse().ok()) {
-                Some(ip) => vec![SocketAddr::new(ip, port)].into_iter(),
-                None => {
-                    let name = (host.to_owned(), port);
-                    let look_up = async move { name.to_socket_addrs() };
-                    let server = format!("{host}:{port}");
-                    let found = self.threads.run(&server, Handle::current(), look_up);
-                    found.await??
-                }
-            };
-            Ok(Box::new(addresses) as Box<_>)
-        })
+        Box::pin(async { Ok(Box::new(self.0.iter().copied()) as Box<_>) })
     }
 }

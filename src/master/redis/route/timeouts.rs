@@ -17,4 +17,10 @@ impl ConnectionTimeouts {
     pub(crate) fn provider(self) -> Duration {
         self.connect.saturating_mul(5)
     }
+
+    /// How long a step waits for a thread that the system refuses. The wait ends before the step's
+    /// timeout, so that the error can name the limit.
+    pub(crate) fn thread_wait(self) -> Duration {
+        self.connect / 2
+    }
 }

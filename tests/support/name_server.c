@@ -1,5 +1,6 @@
 /* Preloaded into a client, this replaces the name server. A look-up of a name that starts with
- * "hung" never returns, and appends a byte to the file $LOOK_UPS. Any other name is 127.0.0.1. */
+ * "hung" never returns, and appends a byte to the file $LOOK_UPS. Any other name is 127.0.0.1,
+ * after 20 ms, so that the look-ups for several masters always overlap. */
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -16,6 +17,7 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
         close(file);
         for (;;) pause();
     }
+    usleep(20000);
     __typeof__(getaddrinfo) *real = dlsym(RTLD_NEXT, "getaddrinfo");
     return real("127.0.0.1", service, hints, found);
 }
