@@ -59,7 +59,19 @@ impl Shards {
             }
         }
         shards.until_up().await;
+        shards.until_replicas_known(masters * replicas).await;
         shards
+    }
+
+    /// A primary denies its vote in a failover to a node that it does not yet know as a replica.
+    async fn until_replicas_known(&self, count: usize) {
+        for node in &self.nodes {
+            eventually("the node knows all replicas", async || {
+                let known: String = node.ask("CLUSTER NODES").await;
+                known.matches("slave").count() == count
+            })
+            .await;
+        }
     }
 
     async fn until_up(&self) {
