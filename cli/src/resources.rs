@@ -21,6 +21,9 @@ const SIGNAL_FILES: usize = 2;
 /// The terminal, and the pipes to the processes that start a job.
 const JOB_FILES: usize = 6;
 
+/// The most sentinels or cluster nodes that the library asks besides the listed ones.
+const LEARNED_NODES: usize = 16;
+
 /// One each for the library's runtime and its log, and one on which DNS lookups and TLS handshakes
 /// take turns.
 const LIBRARY_THREADS: usize = 3;
@@ -76,9 +79,10 @@ pub fn check_for_client(redlock: &Redlock, config: &Config) -> Result<(), Shorta
 }
 
 /// Like [`check_for_client`], with room for a job. A host that can't start the job should not take
-/// the lock, because other hosts may skip the job meanwhile.
+/// the lock, because other hosts may skip the job meanwhile. It also leaves room for a failover,
+/// which would otherwise end the job halfway.
 pub fn check_for_job(redlock: &Redlock, config: &Config) -> Result<(), Shortage> {
-    check_files(client_files(redlock, config) + JOB_FILES)?;
+    check_files(client_files(redlock, config) + failover_files(redlock, config) + JOB_FILES)?;
     check_threads(LIBRARY_THREADS + JOB_PROCESSES)
 }
 
@@ -87,6 +91,12 @@ fn client_files(redlock: &Redlock, config: &Config) -> usize {
     let sentinels = config.sentinel.iter().flat_map(|group| &group.sentinels);
     let nodes = config.cluster.iter().flat_map(|cluster| &cluster.nodes);
     RUNTIME_FILES + redlock.addresses().count() + sentinels.chain(nodes).count()
+}
+
+/// A second connection to each master, and those to the nodes that are asked where it has moved.
+fn failover_files(redlock: &Redlock, config: &Config) -> usize {
+    let groups = config.sentinel.len() + usize::from(config.cluster.is_some());
+    redlock.addresses().count() + groups * LEARNED_NODES
 }
 
 /// Opens the descriptors, because the limit does not say how many were inherited.

@@ -1,9 +1,11 @@
 //! Names the limit of the system behind an I/O error.
 
+use std::fmt::Display;
 use std::io;
 
-/// `EMFILE` and `ENFILE`, which have no `ErrorKind`.
-const TOO_MANY_FILES: [i32; 2] = [24, 23];
+/// `EMFILE` and `ENFILE` in an error's text. They have no `ErrorKind`, and the reader of TLS
+/// certificates passes them on only as text.
+const TOO_MANY_FILES: [&str; 2] = ["(os error 24)", "(os error 23)"];
 
 /// Why a thread could not be spawned, and the remedy.
 pub(crate) fn no_thread(error: &io::Error) -> String {
@@ -14,9 +16,8 @@ pub(crate) fn no_thread(error: &io::Error) -> String {
 }
 
 /// The remedy, if this error is due to the limit on open files.
-pub(crate) fn file_remedy(error: &io::Error) -> Option<&'static str> {
-    let code = error.raw_os_error().filter(|_| cfg!(unix))?;
-    TOO_MANY_FILES
-        .contains(&code)
-        .then_some("raise this process's limit on open files with `ulimit -n`")
+pub(crate) fn file_remedy(error: &impl Display) -> Option<&'static str> {
+    let text = error.to_string();
+    let is_limit = cfg!(unix) && TOO_MANY_FILES.iter().any(|sign| text.contains(sign));
+    is_limit.then_some("raise this process's limit on open files with `ulimit -n`")
 }

@@ -83,9 +83,7 @@ impl Offload {
             match spawned {
                 Ok(_) => return Ok(idle_thread),
                 Err(_) if began.elapsed() < self.thread_wait => sleep(SPAWN_RETRY_INTERVAL).await,
-                Err(error) => {
-                    return Err(self.error(&format!("failed, as {}", limit::no_thread(&error))));
-                }
+                Err(error) => return Err(io::Error::other(limit::no_thread(&error))),
             }
         }
     }

@@ -3,8 +3,9 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-use futures::{StreamExt, stream};
+use futures::future::join_all;
 use rustix::process::{Signal, geteuid};
 
 use crate::shell::{Host, Ran};
@@ -51,14 +52,20 @@ fn publish(host: &Host, name: &str, file: &Path) -> String {
     host.path(name).display().to_string()
 }
 
-/// Root is exempt from the limit on processes, which counts all processes of a user. So root
-/// becomes a user that has none. Each concurrent case needs another `number`, below 32.
-fn as_limited_user(number: u32) -> String {
+/// Root is exempt from the limit on processes, which counts all processes of a user, zombies too.
+/// So root becomes a user that has none: another one at each call.
+fn as_limited_user() -> String {
+    static CALLS: AtomicU32 = AtomicU32::new(0);
+
     if !geteuid().is_root() {
         return String::new();
     }
-    let user = 20_000 + std::process::id() % 1000 * 32 + number;
+    let user = 20_000 + std::process::id() % 150 * 256 + CALLS.fetch_add(1, Relaxed);
     format!("setpriv --reuid {user} --regid {user} --clear-groups")
+}
+
+fn limit_processes(limit: u32) -> String {
+    format!("{} prlimit --nproc={limit}", as_limited_user())
 }
 
 #[track_caller]
@@ -112,26 +119,28 @@ async fn job_starts(host: &Host, limiter: &str, remedy: &str) -> bool {
     true
 }
 
-/// Checks each limit, of which the first must be too low for all subcommands, and the last enough.
-async fn sweep(settings: &str, limiters: &[String], remedy: &str) {
-    let counts = limiters
-        .iter()
-        .map(|limiter| count_working(settings, limiter, remedy));
-    let counts: Vec<_> = stream::iter(counts).buffered(4).collect().await;
-    assert_eq!(counts.first(), Some(&0), "{counts:?}");
-    assert_eq!(counts.last(), Some(&(SUBCOMMANDS.len() + 1)), "{counts:?}");
+/// Checks each limit from `lowest`, which must be too low for all subcommands, until eight in a row
+/// are enough for all.
+async fn sweep(settings: &str, lowest: u32, limiter: impl Fn(u32) -> String, remedy: &str) {
+    let mut counts = Vec::new();
+    while !counts.ends_with(&[SUBCOMMANDS.len() + 1; 8]) {
+        assert!(counts.len() < 80, "{settings}: {counts:?}");
+        let next = lowest + counts.len() as u32;
+        let count = async |limit| count_working(settings, &limiter(limit), remedy).await;
+        counts.extend(join_all((next..next + 4).map(count)).await);
+    }
+    assert_eq!(counts[0], 0, "{settings}: {counts:?}");
 }
 
 /// Sweeps each kind of deployment in turn, because they differ in their threads and connections.
-async fn sweep_deployments(limiters: &[String], remedy: &str) {
+async fn sweep_deployments(lowest: u32, limiter: impl Fn(u32) -> String, remedy: &str) {
     let shared = open_host("").await;
     let name_server = publish(&shared, "names.so", &preload::name_server());
-    let with_names = |limiter| format!("env LD_PRELOAD={name_server} {limiter}");
-    let limiters = Vec::from_iter(limiters.iter().map(with_names));
+    let limiter = |limit| format!("env LD_PRELOAD={name_server} {}", limiter(limit));
 
     let fleet = Fleet::start(5).await;
     for count in [1, 2, 5] {
-        sweep(&masters(&fleet.urls()[..count]), &limiters, remedy).await;
+        sweep(&masters(&fleet.urls()[..count]), lowest, limiter, remedy).await;
     }
 
     if cfg!(feature = "tls") {
@@ -143,40 +152,86 @@ async fn sweep_deployments(limiters: &[String], remedy: &str) {
         }
         let roots = publish(&shared, "roots.pem", &authority.certificate("authority"));
         let settings = format!("tls-ca-file = {roots:?}\n{}", masters(&urls));
-        sweep(&settings, &limiters, remedy).await;
+        sweep(&settings, lowest, limiter, remedy).await;
     }
 
     let group = Group::start_with(&[]).await;
     let sentinels = group.sentinel_urls();
     let settings = format!("[[sentinel]]\nmaster = 'redis://{GROUP}'\nsentinels = {sentinels:?}");
-    sweep(&settings, &limiters, remedy).await;
+    sweep(&settings, lowest, limiter, remedy).await;
 
     let shards = Shards::start(3, 0).await;
     let settings = format!("[cluster]\nmasters = 3\nnodes = {:?}", shards.urls());
-    sweep(&settings, &limiters, remedy).await;
+    sweep(&settings, lowest, limiter, remedy).await;
 }
 
 #[tokio::test]
 async fn each_limit_on_open_files_is_enough_or_is_named() {
-    // The last limit leaves room for the descriptors that the test runner passes on.
-    let limits = (4..=32).chain([64]);
-    let limiters = limits.map(|limit| format!("prlimit --nofile={limit}"));
-    sweep_deployments(&Vec::from_iter(limiters), FILES_REMEDY).await;
+    sweep_deployments(4, |limit| format!("prlimit --nofile={limit}"), FILES_REMEDY).await;
 }
 
 #[tokio::test]
 #[ignore = "needs root on Linux"]
 async fn as_root_each_limit_on_processes_is_enough_or_is_named() {
-    let limits = (1..=16).chain([30]);
-    let limiters =
-        limits.map(|limit| format!("{} prlimit --nproc={limit}", as_limited_user(limit)));
-    sweep_deployments(&Vec::from_iter(limiters), PROCESSES_REMEDY).await;
+    sweep_deployments(1, limit_processes, PROCESSES_REMEDY).await;
+}
+
+#[tokio::test]
+#[ignore = "needs root on Linux"]
+async fn as_root_hung_names_that_take_the_last_threads_are_not_blamed_on_the_masters() {
+    let fleet = Fleet::start(3).await;
+    let hung = [1, 2].map(|number| format!("redis://hung-{number}.invalid"));
+    let urls = [hung.to_vec(), fleet.urls()].concat();
+    let host = open_host(&masters(&urls)).await;
+    let name_server = publish(&host, "names.so", &preload::name_server());
+    let status_under = async |limit: u32, subcommand: &str| {
+        let limiter = limit_processes(limit);
+        let names = format!("LD_PRELOAD={name_server} LOOK_UPS=/dev/null");
+        let ran = host
+            .run(&format!("{names} {limiter} ./rq {subcommand}"))
+            .await;
+        let status = ran.status;
+        if status != Some(0) {
+            ran.gave(71, "`ulimit -u`");
+        }
+        status
+    };
+    for subcommand in SUBCOMMANDS {
+        for limit in 4..=6 {
+            status_under(limit, subcommand).await;
+        }
+        assert_eq!(status_under(30, subcommand).await, Some(0));
+    }
+}
+
+#[tokio::test]
+async fn a_job_does_not_start_without_the_files_for_a_failover() {
+    let shards = Shards::start(3, 1).await;
+    let seed = shards.nodes[0].url();
+    let host = open_host(&format!("[cluster]\nmasters = 3\nnodes = [{seed:?}]")).await;
+    let run = host.start("redquorum run a -- sh idle");
+    host.pid("pid").await;
+    for primary in &shards.nodes[..3] {
+        let replica = shards.replica_of(primary).await;
+        replica.run("CLUSTER FAILOVER").await;
+        eventually("`run` follows the failover", async || {
+            let clients: String = replica.ask("CLIENT LIST TYPE pubsub").await;
+            !clients.is_empty()
+        })
+        .await;
+    }
+    let open = fs::read_dir(format!("/proc/{}/fd", run.pid())).unwrap();
+    let too_low = format!("prlimit --nofile={}", open.count() - 1);
+    let refused = host.run(&format!("{too_low} ./rq run b -- true")).await;
+    assert_names_limit(refused, FILES_REMEDY);
+    host.write("stop", "");
+    assert_eq!(run.status().await, Some(0));
 }
 
 #[tokio::test]
 async fn without_a_second_thread_each_subcommand_names_the_limit() {
     let fleet = Fleet::start(1).await;
-    let limiter = format!("{} prlimit --nproc=1", as_limited_user(0));
+    let limiter = limit_processes(1);
     assert_eq!(
         count_working(&masters(&fleet.urls()), &limiter, PROCESSES_REMEDY).await,
         0
@@ -188,7 +243,7 @@ async fn without_a_second_thread_each_subcommand_names_the_limit() {
 #[tokio::test]
 async fn a_job_that_meets_a_limit_only_under_the_lock_gives_its_run_back() {
     let fleet = Fleet::start(1).await;
-    let user = as_limited_user(31);
+    let user = as_limited_user();
     for (lock, limit, remedy) in [
         ("files", "--nofile=12", FILES_REMEDY),
         ("processes", "--nproc=1", PROCESSES_REMEDY),

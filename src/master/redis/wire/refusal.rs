@@ -1,10 +1,6 @@
 //! Turns the errors of a server or a connection into faults, with what the operator can do about
 //! them.
 
-use std::error::Error;
-use std::io;
-use std::sync::Arc;
-
 use ::redis::{ErrorKind, RedisError};
 
 use super::protocol::describe;
@@ -150,7 +146,7 @@ pub(crate) fn connect_fault(error: &RedisError) -> Fault {
     if let Some(cause) = common {
         return Fault::unreachable(cause);
     }
-    if let Some(remedy) = io_error(error).and_then(limit::file_remedy) {
+    if let Some(remedy) = limit::file_remedy(error) {
         return Fault::unreachable(format!("{} ({remedy})", describe(error)));
     }
     let cause = match tls_remedy(error).map(adapt_to_tls_features) {
@@ -164,13 +160,6 @@ pub(crate) fn connect_fault(error: &RedisError) -> Fault {
     } else {
         unusable_fault(&cause).unwrap_or_else(|| Fault::unreachable(cause))
     }
-}
-
-/// The system's error. The redis crate keeps it in an `Arc`.
-fn io_error(error: &RedisError) -> Option<&io::Error> {
-    let source = error.source()?;
-    let shared = source.downcast_ref::<Arc<dyn Error + Send + Sync>>()?;
-    shared.downcast_ref()
 }
 
 /// Why this program can't make the TLS connection, whatever the server does.
@@ -241,4 +230,18 @@ pub(crate) fn is_login_error(error: &RedisError) -> bool {
 /// The address in a `MOVED` error.
 pub(crate) fn moved_to(cause: &str) -> Option<&str> {
     Some(cause.strip_prefix("MOVED ")?.split_once(' ')?.1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[cfg(unix)]
+    fn a_trust_store_that_meets_the_limit_on_files_is_not_blamed() {
+        let text = "failed to read PEM from file: Too many open files (os error 24) at '/ca.pem'";
+        let fault = connect_fault(&std::io::Error::other(text).into()).to_string();
+        assert!(fault.contains("`ulimit -n`"), "{fault}");
+        assert!(!fault.contains("SSL_CERT_FILE"), "{fault}");
+    }
 }
