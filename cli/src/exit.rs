@@ -26,8 +26,7 @@ Exit status:
   126  the program can't be executed
   127  the program was not found";
 
-const UNAVAILABLE: u8 = 69;
-const SHORTAGE: u8 = 71;
+pub const UNAVAILABLE: u8 = 69;
 pub const TAKEN: u8 = 75;
 
 /// The `reason` in JSON of a job that has no committed marker, and that no other host has just
@@ -101,27 +100,17 @@ impl Exit {
             Exit::Lock(error) => match error.cause() {
                 LockError::Taken { .. } | LockError::HalfWritten { .. } => TAKEN,
                 LockError::Invalid(_) | LockError::NotALock { .. } => 65,
-                _ => no_quorum_status(&error.to_string()),
+                _ => UNAVAILABLE,
             },
-            Exit::Admin(error) => no_quorum_status(&error.to_string()),
+            Exit::Admin(_) => UNAVAILABLE,
             Exit::Nested(_) | Exit::AlreadyRan(..) | Exit::Running(..) | Exit::Blocked(_) => TAKEN,
-            Exit::Shortage(_) => SHORTAGE,
+            Exit::Shortage(_) => 71,
             Exit::Lost { .. } => 74,
             Exit::TimeLimit(_) => 124,
             Exit::Program { error, .. } if error.kind() == io::ErrorKind::NotFound => 127,
             Exit::Program { .. } => 126,
             Exit::Signal(signal) => 128 + *signal as u8,
         }
-    }
-}
-
-/// The exit status for too few masters, given the library's message. The masters may be healthy if
-/// it names a limit of this host, as when hung dials occupy the last threads.
-pub fn no_quorum_status(message: &str) -> u8 {
-    if message.contains("`ulimit -") {
-        SHORTAGE
-    } else {
-        UNAVAILABLE
     }
 }
 

@@ -59,7 +59,7 @@ enum Command {
     /// forbid INFO there is no fencing token.
     #[command(after_long_help = exit::HELP)]
     Run(Run),
-    /// Check the masters. Exits with 0 if a lock can be acquired, or 69 if too few masters vote.
+    /// Check the masters. Exits with 0 if a lock can be acquired, otherwise 69.
     ///
     /// The times that it gives are for the library's locks. `run` stops its job when a quarter of
     /// the TTL is left, so it tolerates that much less: 2.5 s by default.

@@ -4,6 +4,7 @@
 //! The checks come first, because a later shortage is hard to report. Tokio panics without a
 //! descriptor for its signals, and a master without a connection looks like one that is down.
 
+use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::Mutex;
 use std::{fmt, io, thread};
@@ -24,9 +25,10 @@ const JOB_FILES: usize = 6;
 /// The most sentinels or cluster nodes that the library asks besides the listed ones.
 const LEARNED_NODES: usize = 16;
 
-/// One each for the library's runtime and its log, and one on which DNS lookups and TLS handshakes
-/// take turns.
-const LIBRARY_THREADS: usize = 3;
+/// One each for the library's runtime and its log.
+const LIBRARY_THREADS: usize = 2;
+
+const TLS_SCHEMES: [&str; 2] = ["rediss://", "valkeys://"];
 
 /// The watchdog, the leader of the job's process group, and the program.
 const JOB_PROCESSES: usize = 3;
@@ -75,28 +77,43 @@ pub fn check_for_runtime() -> Result<(), Shortage> {
 /// Call it before the client's first request.
 pub fn check_for_client(redlock: &Redlock, config: &Config) -> Result<(), Shortage> {
     check_files(client_files(redlock, config))?;
-    check_threads(LIBRARY_THREADS)
+    check_threads(client_threads(redlock, config))
 }
 
 /// Like [`check_for_client`], with room for a job. A host that can't start the job should not take
-/// the lock, because other hosts may skip the job meanwhile. It also leaves room for a failover,
-/// which would otherwise end the job halfway.
+/// the lock, because other hosts may skip the job meanwhile.
 pub fn check_for_job(redlock: &Redlock, config: &Config) -> Result<(), Shortage> {
-    check_files(client_files(redlock, config) + failover_files(redlock, config) + JOB_FILES)?;
-    check_threads(LIBRARY_THREADS + JOB_PROCESSES)
+    check_files(client_files(redlock, config) + JOB_FILES)?;
+    check_threads(client_threads(redlock, config) + JOB_PROCESSES)
 }
 
-/// The library's runtime, and a connection to each master, sentinel and listed cluster node.
+/// The library's runtime, and a connection to each server. A failover adds a second connection to
+/// each master, and one to each learned node.
 fn client_files(redlock: &Redlock, config: &Config) -> usize {
+    let groups = config.sentinel.len() + usize::from(config.cluster.is_some());
+    let for_failover = redlock.addresses().count() + groups * LEARNED_NODES;
+    RUNTIME_FILES + count_servers(redlock, config) + for_failover
+}
+
+/// A DNS lookup or a TLS handshake needs a thread, and keeps it while its server hangs. So each
+/// server needs its own. Without either, one thread reads the password file.
+fn client_threads(redlock: &Redlock, config: &Config) -> usize {
+    let urls = config.masters.concat().to_lowercase();
+    let has_tls = TLS_SCHEMES.iter().any(|scheme| urls.contains(scheme));
+    let mut addresses = redlock.addresses();
+    let may_have_names = addresses.any(|address| address.parse::<SocketAddr>().is_err());
+    if has_tls || may_have_names {
+        LIBRARY_THREADS + count_servers(redlock, config)
+    } else {
+        LIBRARY_THREADS + 1
+    }
+}
+
+/// The masters, and the listed sentinels and cluster nodes.
+fn count_servers(redlock: &Redlock, config: &Config) -> usize {
     let sentinels = config.sentinel.iter().flat_map(|group| &group.sentinels);
     let nodes = config.cluster.iter().flat_map(|cluster| &cluster.nodes);
-    RUNTIME_FILES + redlock.addresses().count() + sentinels.chain(nodes).count()
-}
-
-/// A second connection to each master, and those to the nodes that are asked where it has moved.
-fn failover_files(redlock: &Redlock, config: &Config) -> usize {
-    let groups = config.sentinel.len() + usize::from(config.cluster.is_some());
-    redlock.addresses().count() + groups * LEARNED_NODES
+    redlock.addresses().count() + sentinels.chain(nodes).count()
 }
 
 /// Opens the descriptors, because the limit does not say how many were inherited.

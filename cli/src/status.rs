@@ -5,7 +5,7 @@ use std::fmt::Display;
 use redquorum::{Forecast, Incident, MarkerIncident, MasterState, Redlock};
 use serde_json::{Value, json};
 
-use crate::exit::{Exit, no_quorum_status};
+use crate::exit::{Exit, UNAVAILABLE};
 use crate::output::Output;
 
 pub async fn show(redlock: &Redlock, output: Output) -> Result<u8, Exit> {
@@ -20,13 +20,8 @@ pub async fn show(redlock: &Redlock, output: Output) -> Result<u8, Exit> {
         "tolerance": states.tolerance(),
         "warnings": states.warnings(),
     });
-    let text = states.to_string();
-    output.result(json, text.lines())?;
-    Ok(if states.has_quorum() {
-        0
-    } else {
-        no_quorum_status(&text)
-    })
+    output.result(json, states.to_string().lines())?;
+    Ok(if states.has_quorum() { 0 } else { UNAVAILABLE })
 }
 
 fn forecasts_json<I: Copy + Display>(incidents: &[I], forecast: impl Fn(I) -> Forecast) -> Value {

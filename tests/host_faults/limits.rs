@@ -6,9 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 use std::{iter, panic, thread};
 
+use futures::future::join;
 use redquorum::{HoldError, LockError, Redlock, blocking};
 use rustix::process::{Resource, Rlimit, Uid, getrlimit, getuid, setrlimit};
 use tokio::runtime::{Builder, Runtime};
+use tokio::time::sleep;
 
 use crate::support::server::Server;
 use crate::support::wait::{LIMIT, eventually, finished};
@@ -47,6 +49,13 @@ fn in_own_process(variant: usize, test: impl FnOnce(usize, Redlock)) -> Option<S
 
 fn runtime(mut builder: Builder) -> Runtime {
     builder.enable_all().build().unwrap()
+}
+
+/// A builder for the same master, which needs a look-up.
+fn by_name(redlock: &Redlock) -> redquorum::Builder {
+    let address = redlock.addresses().next().unwrap();
+    let port = address.rsplit(':').next().unwrap();
+    support::builder().masters([format!("redis://localhost:{port}")])
 }
 
 fn set_limit(resource: Resource, current: Option<u64>) {
@@ -109,15 +118,31 @@ fn without_a_thread_a_blocking_request_fails_until_there_is_one() {
 #[test]
 fn without_a_thread_for_a_look_up_the_master_names_the_limit_until_there_is_one() {
     in_own_process(0, |_, redlock| {
-        let address = redlock.addresses().next().unwrap();
-        let url = format!("redis://{}", address.replace("127.0.0.1", "localhost"));
-        let redlock = client::cold(support::builder().masters([url]));
+        let redlock = client::cold(by_name(&redlock));
         let runtime = runtime(Builder::new_current_thread());
         forbid_threads();
         let is_named = async || redlock.masters().await.to_string().contains(THREADS);
         runtime.block_on(eventually("the limit is named", is_named));
 
         set_limit(Resource::Nproc, None);
+        runtime
+            .block_on(redlock.lock("a").hold(async |_| ()))
+            .unwrap();
+    });
+}
+
+#[test]
+fn a_look_up_waits_for_a_thread_within_the_connect_timeout() {
+    in_own_process(0, |_, redlock| {
+        let redlock = client::cold(by_name(&redlock).connect_timeout(LIMIT));
+        let runtime = runtime(Builder::new_current_thread());
+        forbid_threads();
+        let free_a_thread = async {
+            sleep(Duration::from_millis(100)).await;
+            set_limit(Resource::Nproc, None);
+        };
+        let (states, ()) = runtime.block_on(join(redlock.masters(), free_a_thread));
+        assert!(!states.to_string().contains(THREADS), "{states}");
         runtime
             .block_on(redlock.lock("a").hold(async |_| ()))
             .unwrap();

@@ -52,6 +52,18 @@ fn publish(host: &Host, name: &str, file: &Path) -> String {
     host.path(name).display().to_string()
 }
 
+/// Has the servers listen with TLS too, and returns the settings for that.
+async fn serve_tls(fleet: &Fleet, shared: &Host) -> String {
+    let authority = Authority::new();
+    let mut urls = Vec::new();
+    for server in fleet.iter() {
+        let options = ["tls-auth-clients", "no"];
+        urls.push(authority.serve(server, "localhost", &options).await);
+    }
+    let roots = publish(shared, "roots.pem", &authority.certificate("authority"));
+    format!("tls-ca-file = {roots:?}\n{}", masters(&urls))
+}
+
 /// Root is exempt from the limit on processes, which counts all processes of a user, zombies too.
 /// So root becomes a user that has none: another one at each call.
 fn as_limited_user() -> String {
@@ -144,15 +156,7 @@ async fn sweep_deployments(lowest: u32, limiter: impl Fn(u32) -> String, remedy:
     }
 
     if cfg!(feature = "tls") {
-        let authority = Authority::new();
-        let mut urls = Vec::new();
-        for server in fleet.iter().take(3) {
-            let options = ["tls-auth-clients", "no"];
-            urls.push(authority.serve(server, "localhost", &options).await);
-        }
-        let roots = publish(&shared, "roots.pem", &authority.certificate("authority"));
-        let settings = format!("tls-ca-file = {roots:?}\n{}", masters(&urls));
-        sweep(&settings, lowest, limiter, remedy).await;
+        sweep(&serve_tls(&fleet, &shared).await, lowest, limiter, remedy).await;
     }
 
     let group = Group::start_with(&[]).await;
@@ -176,31 +180,29 @@ async fn as_root_each_limit_on_processes_is_enough_or_is_named() {
     sweep_deployments(1, limit_processes, PROCESSES_REMEDY).await;
 }
 
+/// The TLS dial of a hung master keeps its thread for the whole connect timeout.
 #[tokio::test]
+#[cfg(feature = "tls")]
 #[ignore = "needs root on Linux"]
-async fn as_root_hung_names_that_take_the_last_threads_are_not_blamed_on_the_masters() {
-    let fleet = Fleet::start(3).await;
-    let hung = [1, 2].map(|number| format!("redis://hung-{number}.invalid"));
-    let urls = [hung.to_vec(), fleet.urls()].concat();
-    let host = open_host(&masters(&urls)).await;
-    let name_server = publish(&host, "names.so", &preload::name_server());
-    let status_under = async |limit: u32, subcommand: &str| {
-        let limiter = limit_processes(limit);
-        let names = format!("LD_PRELOAD={name_server} LOOK_UPS=/dev/null");
-        let ran = host
-            .run(&format!("{names} {limiter} ./rq {subcommand}"))
-            .await;
-        let status = ran.status;
-        if status != Some(0) {
-            ran.gave(71, "`ulimit -u`");
+async fn as_root_a_hung_minority_takes_no_thread_from_the_quorum_or_the_job() {
+    let mut fleet = Fleet::start(9).await;
+    let shared = open_host("").await;
+    let host = open_host(&serve_tls(&fleet, &shared).await).await;
+    fleet.iter_mut().take(4).for_each(|server| server.stop());
+    for (subcommand, limits) in [("status", 5..=14), ("run a -- true", 10..=19)] {
+        let mut status = None;
+        for limit in limits {
+            fleet[8].wipe().await;
+            let limiter = limit_processes(limit);
+            let ran = host.run(&format!("{limiter} ./rq {subcommand}")).await;
+            status = ran.status;
+            if status != Some(0) {
+                assert_names_limit(ran, PROCESSES_REMEDY);
+                // A lock would have left its fencing counter.
+                assert!(fleet[8].keys().await.is_empty(), "locked at {limit}");
+            }
         }
-        status
-    };
-    for subcommand in SUBCOMMANDS {
-        for limit in 4..=6 {
-            status_under(limit, subcommand).await;
-        }
-        assert_eq!(status_under(30, subcommand).await, Some(0));
+        assert_eq!(status, Some(0), "{subcommand}");
     }
 }
 
