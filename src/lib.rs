@@ -45,7 +45,7 @@
 //! Further threads start on first use: one each for the log, the feature `metrics` and the tasks of
 //! a provider of credentials, and one with the timers of callers that have no runtime to rely on.
 //! DNS, files, credentials and TLS handshakes use temporary threads. Under a tight limit on threads,
-//! the masters take turns, each waiting up to half the [connect timeout](Builder::connect_timeout).
+//! all but the file reads wait up to half the [connect timeout](Builder::connect_timeout) for one.
 //! If the system still refuses a thread, a warning or an error names the limit. The library installs
 //! no signal handler, panic hook, logger or recorder, and sets no environment variable.
 //!
