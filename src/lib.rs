@@ -196,6 +196,7 @@ pub use crate::{
         admin::{AdminError, HolderInfo, HolderState, LockInfo, LockKind},
         blocking,
         builder::{Builder, ConfigError},
+        connect::ConnectError,
         guard::{Guard, Released},
         handle::LeaseHandle,
         inspection::{Holder, Inspection},

@@ -4,7 +4,7 @@ use crate::api::guard::Guard;
 use crate::api::handle::LeaseHandle;
 use crate::api::kind::Kind;
 use crate::api::request::Request;
-use crate::api::section::{HoldError, flatten, hold, spawn};
+use crate::api::section::{HoldError, flatten, hold, run_as_task, spawn};
 use crate::error::LockError;
 use crate::settings::Wait;
 
@@ -14,8 +14,9 @@ impl<K: Kind> Request<K> {
     /// block its thread.
     ///
     /// The section's error type must convert from [`HoldError`]: `anyhow::Error`, `Box<dyn Error>`,
-    /// or your own with `#[from] HoldError`. For a section that can't fail, there is
-    /// [`hold`](Self::hold).
+    /// or your own with `#[from] HoldError`. For any other type, and for a section that can't fail,
+    /// there is [`hold`](Self::hold). If a section does not compile, see
+    /// [Troubleshooting](crate::guide::troubleshooting#a-section-does-not-compile).
     ///
     /// ```no_run
     /// # use std::error::Error;
@@ -131,6 +132,38 @@ impl<K: Kind> Request<K> {
         let (guards, finish_on_loss) = self.acquire_for_section().await?;
         let section = |lease: LeaseHandle| section(lease.with_first_fencing_token());
         hold(guards, section, finish_on_loss).await
+    }
+
+    /// Like [`run_spawned`](Self::run_spawned), also for panics and cancel safety, for a section
+    /// that returns any value. Use it in a handler whose error can't convert from [`HoldError`],
+    /// such as `tonic::Status` or axum's `StatusCode`:
+    ///
+    /// ```no_run
+    /// # use axum::http::StatusCode;
+    /// # async fn charge() -> Result<String, StatusCode> { Ok(String::new()) }
+    /// async fn pay(redlock: redquorum::Redlock) -> Result<String, StatusCode> {
+    ///     match redlock.lock("order:7").hold_spawned(async |_lease| charge().await).await {
+    ///         Ok(charged) => charged,
+    ///         Err(error) if error.is_busy() => Err(StatusCode::CONFLICT),
+    ///         Err(_) => Err(StatusCode::SERVICE_UNAVAILABLE),
+    ///     }
+    /// }
+    /// ```
+    ///
+    /// If the caller is gone, the value is dropped and nothing is logged of it.
+    ///
+    /// # Errors
+    ///
+    /// As for [`hold`](Self::hold).
+    pub async fn hold_spawned<F, S>(self, section: F) -> Result<S::Output, HoldError<S::Output>>
+    where
+        F: FnOnce(LeaseHandle) -> S + Send + 'static,
+        S: Future + Send + 'static,
+        S::Output: Send + 'static,
+    {
+        let (guards, finish_on_loss) = self.acquire_for_section().await?;
+        let held = run_as_task(hold(guards, section, finish_on_loss)).await;
+        held.unwrap_or(Err(HoldError::Shutdown))
     }
 
     /// Acquires the locks for a section. Also returns the request's `finish_on_loss`.

@@ -14,6 +14,7 @@ use crate::core::record::ReleaseOutcome;
 use crate::error::report::{LeaseEnd, RoundReport};
 use crate::error::{ExtendError, LeaseTooShort, ReleaseError};
 use crate::lease::{ExtensionFaults, LeaseState, LossReason, expiring, reserve};
+use crate::runtime::log::HoldersSpan;
 
 /// A lock that is held, until it is released or its lease ends.
 ///
@@ -31,6 +32,7 @@ pub struct Guard {
     _active: TaskTrackerToken,
     /// `release` has sent the release, so the drop need not check for a fork and send one.
     is_released: bool,
+    _span: Option<Arc<HoldersSpan>>,
 }
 
 /// A lock that was held until it was released.
@@ -49,6 +51,7 @@ impl Guard {
     pub(crate) fn new(lease: Arc<LeaseState>) -> Self {
         Self {
             _active: lease.masters().users.token(),
+            _span: lease.capture_span(),
             lease,
             is_released: false,
         }

@@ -4,6 +4,7 @@
 // come first and those for operators last. The blank lines keep rustfmt from sorting the groups
 // together.
 mod acquire;
+pub(crate) mod connect;
 pub(crate) mod redlock;
 
 pub mod blocking;

@@ -11,12 +11,13 @@ use crate::api::inspection::Inspection;
 use crate::api::permit::check_permit_count;
 use crate::api::request::Request;
 use crate::api::several::AllOf;
-use crate::coordinator::Coordinator;
 use crate::coordinator::events::Observer;
+use crate::coordinator::{Coordinator, Masters};
+use crate::core::Terms;
 use crate::error::InvalidRequest;
 use crate::format::permits;
 use crate::health::{ForecastSettings, MasterStates};
-use crate::master::Opener;
+use crate::master::{MasterState, Opener};
 use crate::runtime::clock::Clock;
 use crate::settings::Settings;
 
@@ -36,14 +37,16 @@ pub struct Redlock {
 }
 
 impl Redlock {
-    /// Begins a configuration.
+    /// Begins a configuration, which [`connect`](Builder::connect) or [`build`](Builder::build)
+    /// ends.
     ///
-    /// ```
+    /// ```no_run
+    /// # async fn doc() -> Result<(), redquorum::ConnectError> {
     /// let masters = ["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"];
-    /// let redlock = redquorum::Redlock::builder().masters(masters).build()?;
-    /// # Ok::<_, redquorum::ConfigError>(())
+    /// let redlock = redquorum::Redlock::builder().masters(masters).connect().await?;
+    /// # Ok(())
+    /// # }
     /// ```
-    #[doc(alias = "connect")]
     pub fn builder() -> Builder {
         Builder::new()
     }
@@ -65,6 +68,9 @@ impl Redlock {
     /// Asks for the lock of a resource. Its bytes become the key on the masters as
     /// they are, after the configured prefix.
     ///
+    /// **Pass an id as text**, as in `lock(format!("order:{id}"))`. A `Uuid` is accepted too, but as
+    /// its 16 raw bytes, so `lock(id)` and `lock(id.to_string())` don't exclude each other.
+    ///
     /// The resource must not be empty, and the key must not be longer than 8 KiB. Keys
     /// with a hash tag that end with `:fence`, `:queue` or `:since`
     /// (`{orders:42}:fence`) are reserved for what the library keeps beside the locks.
@@ -77,7 +83,7 @@ impl Redlock {
     }
 
     /// Asks for the locks of several resources: for all of them or none. A resource that is named
-    /// twice counts once.
+    /// twice counts once. As for [`lock`](Self::lock), pass ids as text.
     ///
     /// There may be 1 to 10 000 resources; otherwise the request is
     /// [invalid](InvalidRequest::TooManyResources).
@@ -215,26 +221,11 @@ impl Redlock {
     /// Dropping the future changes nothing.
     pub async fn masters(&self) -> MasterStates {
         let settings = &self.coordinator.settings;
-        let terms = settings
-            .terms(settings.ttl)
-            .expect("it was checked when this was built");
-        let ttl = terms.ttl();
         let masters = self.coordinator.masters(&Handle::current());
-        let background = self.coordinator.background_masters(&masters);
-        let states = (0..masters.all.len()).map(|master| {
-            let own = &masters.all[master];
-            let background = &background.all[master];
-            async move {
-                if Arc::ptr_eq(own, background) {
-                    return own.state(ttl).await;
-                }
-                let (own, background) = tokio::join!(own.state(ttl), background.state(ttl));
-                own.worse(background)
-            }
-        });
+        let states = (0..masters.all.len()).map(|master| self.master_state(&masters, master));
         let states = join_all(states).await;
         let forecast_settings = ForecastSettings {
-            terms,
+            terms: self.default_terms(),
             drift: settings.drift,
             quarantine: settings.quarantine(),
             has_margin: settings.survive_failover.is_on(),
@@ -243,6 +234,25 @@ impl Redlock {
                 .unwrap_or_else(|| settings.longest_overlap.default_wait().into()),
         };
         MasterStates::new(states, settings.quorum.needed(), forecast_settings)
+    }
+
+    /// Checks one master over the connection of `masters`, and over the one that extends locks.
+    pub(super) async fn master_state(&self, masters: &Masters, master: usize) -> MasterState {
+        let ttl = self.default_terms().ttl();
+        let own = &masters.all[master];
+        let background = &self.coordinator.background_masters(masters).all[master];
+        if Arc::ptr_eq(own, background) {
+            return own.state(ttl).await;
+        }
+        let (own, background) = tokio::join!(own.state(ttl), background.state(ttl));
+        own.worse(background)
+    }
+
+    fn default_terms(&self) -> Terms {
+        let settings = &self.coordinator.settings;
+        settings
+            .terms(settings.ttl)
+            .expect("it was checked when this was built")
     }
 
     /// The masters' addresses, without credentials, in the order of the

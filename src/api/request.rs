@@ -169,7 +169,8 @@ impl<K: Kind> Request<K> {
     ///
     /// **For "my work may take this long", use [`auto_extend`](Self::auto_extend) with
     /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks
-    /// others for an hour, and so does a server that has just started.
+    /// others for an hour, and so does a server that has just started. For work that can't be
+    /// stopped, [set the long TTL on the builder](crate::guide::one_server#work-that-cant-be-stopped).
     ///
     /// If it is longer than the TTL of any client's builder, [set
     /// `max_ttl`](crate::guide::operations#different-ttls). A lock with a TTL above 10 s is watched
@@ -236,7 +237,7 @@ impl<K: Kind> Request<K> {
 
     /// Extends the lock to its [TTL](Self::ttl) again and again, in the
     /// background, until it is released, dropped, lost, or held for
-    /// [`max_hold`](Self::max_hold).
+    /// [`max_hold`](Self::max_hold), **which is one hour by default**.
     ///
     /// The lock is extended after each third of the TTL, but at most nine times a
     /// second. With a TTL under 200 ms or so, it is extended when four sevenths of the
@@ -253,12 +254,16 @@ impl<K: Kind> Request<K> {
     }
 
     /// For how long the lock is extended [automatically](Self::auto_extend); the
-    /// default is the builder's, an hour. [`Duration::MAX`] is for ever.
+    /// default is the builder's, an hour. **A lease for the life of a process needs
+    /// [`Duration::MAX`]**, which is for ever.
     ///
     /// After this time no extension is sent. The lock ends up to one TTL later, with
     /// the reason [`MaxHold`](crate::LossReason::MaxHold). So a section that hangs does
     /// not keep the others waiting for ever. Without automatic extension this has no
     /// effect.
+    ///
+    /// **It is no time limit: with `max_hold` of 1 s, the lock still lasts for its TTL of 10 s.** For
+    /// a lock that ends sooner, set a short [`ttl`](Self::ttl) too.
     pub fn max_hold(mut self, longest: Duration) -> Self {
         self.options.max_hold = longest;
         self

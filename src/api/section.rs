@@ -28,14 +28,24 @@ where
     E: From<HoldError> + Send + 'static,
 {
     let section = section.map(|result| UnreadResult::new(lease, result));
+    match run_as_task(section).await {
+        Some(result) => result.read(),
+        None => Err(HoldError::Shutdown.into()),
+    }
+}
+
+/// Spawns a section, and returns its output. `None` means that the runtime is shutting down, because
+/// nobody else can abort the task.
+pub(crate) async fn run_as_task<T: Send + 'static>(
+    section: impl Future<Output = T> + Send + 'static,
+) -> Option<T> {
     // The task is the program's own code, and enters its caller's span as the caller would.
     #[allow(clippy::disallowed_methods)]
     let section = section.in_current_span();
     match tokio::spawn(section).await {
-        Ok(result) => result.read(),
+        Ok(output) => Some(output),
         Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-        // Nobody can abort the task, so its runtime is shutting down.
-        Err(_) => Err(HoldError::Shutdown.into()),
+        Err(_) => None,
     }
 }
 
@@ -97,17 +107,14 @@ where
 pub(crate) fn flatten<T, E: From<HoldError>>(
     held: Result<Result<T, E>, HoldError<Result<T, E>>>,
 ) -> Result<T, E> {
-    let error = match held {
-        Ok(result) => return result,
-        Err(HoldError::Lost { reason, value }) => HoldError::Lost {
-            reason,
-            value: value.transpose()?.map(drop),
-        },
-        Err(HoldError::Lock(error)) => HoldError::Lock(error),
-        Err(HoldError::Shutdown) => HoldError::Shutdown,
-        Err(HoldError::Unrecorded { report }) => HoldError::Unrecorded { report },
-    };
-    Err(error.into())
+    match held {
+        Ok(result) => result,
+        Err(HoldError::Lost {
+            value: Some(Err(error)),
+            ..
+        }) => Err(error),
+        Err(error) => Err(error.without_value().into()),
+    }
 }
 
 /// Releases the locks of a section that has ended. Returns `HoldError::Lost` if the replies show
@@ -189,6 +196,28 @@ impl<T> HoldError<T> {
     /// Whether the section did not start, and waiting can't help; see [`LockError::is_permanent`].
     pub fn is_permanent(&self) -> bool {
         matches!(self, HoldError::Lock(error) if error.is_permanent())
+    }
+
+    /// Drops the section's value, so that the error is a plain `HoldError`. Your own error type can
+    /// then convert from it, whatever the section of [`hold`](crate::Request::hold) returns:
+    ///
+    /// ```no_run
+    /// # use redquorum::{HoldError, Redlock};
+    /// async fn count(redlock: &Redlock) -> Result<u64, HoldError> {
+    ///     let counting = redlock.lock("stock").hold(async |_lease| 42);
+    ///     counting.await.map_err(HoldError::without_value)
+    /// }
+    /// ```
+    pub fn without_value(self) -> HoldError {
+        match self {
+            HoldError::Lost { reason, value } => HoldError::Lost {
+                reason,
+                value: value.map(drop),
+            },
+            HoldError::Lock(error) => HoldError::Lock(error),
+            HoldError::Shutdown => HoldError::Shutdown,
+            HoldError::Unrecorded { report } => HoldError::Unrecorded { report },
+        }
     }
 
     /// What the section returned, if it ended.

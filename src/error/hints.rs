@@ -57,7 +57,7 @@ pub(super) fn describe_holder(holder: Option<&str>, report: &RoundReport) -> Str
     }
 }
 
-pub(super) fn describe_no_quorum(report: &RoundReport, needed: usize) -> String {
+pub(crate) fn describe_no_quorum(report: &RoundReport, needed: usize) -> String {
     let rest = report.min_time_until_quorum(needed);
     if !rest.is_zero() && !report.is_clock_paused {
         return describe_quarantine(report, Rounded(rest));

@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+pub(crate) use self::hints::describe_no_quorum;
 use self::hints::{
-    describe_holder, describe_no_quorum, describe_not_held, describe_short_lease,
-    long_quarantine_suffix, loss_suffix,
+    describe_holder, describe_not_held, describe_short_lease, long_quarantine_suffix, loss_suffix,
 };
 use crate::error::report::RoundReport;
 use crate::master::Fault;

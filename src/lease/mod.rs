@@ -19,7 +19,7 @@ mod upkeep;
 use std::future::{Future, poll_fn};
 use std::mem;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ use crate::error::{LeaseTooShort, as_text};
 use crate::round::claim::Claim;
 use crate::round::release::Release;
 use crate::runtime::incident::{IncidentKind, Occurrence};
-use crate::runtime::log;
+use crate::runtime::log::{self, HoldersSpan};
 use crate::runtime::mutex::lock;
 use crate::settings::timing::LOSS_MARGIN;
 
@@ -62,6 +62,8 @@ pub(crate) struct LeaseState {
     /// The permit's number, if the lock is a semaphore permit.
     permit: OnceLock<usize>,
     repair_hook: OnceLock<RepairHook>,
+    /// The guard owns the span, so that the span can close as soon as the guard is gone.
+    holders_span: OnceLock<Weak<HoldersSpan>>,
 }
 
 /// Called for each master on which the lock was repaired.
@@ -109,6 +111,7 @@ impl LeaseState {
             suspect_added: Notify::new(),
             permit: OnceLock::new(),
             repair_hook: OnceLock::new(),
+            holders_span: OnceLock::new(),
         });
         // Some masters refused the lock, as in a tie, so it may be on a bare quorum. One master
         // that forgets it would then allow a second holder. The monitor sets the missing keys.
@@ -394,12 +397,24 @@ impl LeaseState {
 
     /// Logs a warning about this lock, or counts it if there are many of its kind.
     pub(crate) fn warn(&self, kind: IncidentKind, message: &'static str, reason: Option<String>) {
-        self.claim.coordinator.warn(Occurrence {
+        let occurrence = Occurrence {
             kind,
             message,
             resource: as_text(self.resource()),
             reason,
-        });
+        };
+        let coordinator = &self.claim.coordinator;
+        match self.holders_span.get().and_then(Weak::upgrade) {
+            Some(span) => span.around(|| coordinator.warn(occurrence)),
+            None => coordinator.warn(occurrence),
+        }
+    }
+
+    /// Puts later warnings about this lock into the current span, until the result is dropped.
+    pub(crate) fn capture_span(&self) -> Option<Arc<HoldersSpan>> {
+        let span = HoldersSpan::capture()?;
+        self.holders_span.get_or_init(|| Arc::downgrade(&span));
+        Some(span)
     }
 
     /// Moves the deadline to where a quorum confirmed it. Returns `false` if the lease is over.

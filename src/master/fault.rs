@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use super::redis::ServerError;
+use super::redis::{ServerError, is_login_refusal};
 use crate::runtime::rounded::Rounded;
 
 /// Why a master has no vote in a round.
@@ -137,6 +137,18 @@ impl Fault {
             Fault::Rejected { cause } => ServerError::of_text(cause).is_permanent(),
             Fault::Counter { .. } | Fault::NoGeneration | Fault::Untrusted { .. } => true,
             _ => false,
+        }
+    }
+
+    /// Whether this fault, at a client's start, needs a change of the client's or the server's
+    /// configuration. Here a refused login counts, because no credentials are known to have worked.
+    pub(crate) fn is_misconfiguration(&self) -> bool {
+        match self {
+            Fault::Unreachable { cause } => is_login_refusal(cause),
+            // A server's own error is about its present state, such as a lack of memory.
+            Fault::Unusable { cause, .. } => ServerError::of_text(cause) == ServerError::Other,
+            Fault::SameServer { .. } => true,
+            other => other.is_permanent(),
         }
     }
 

@@ -256,6 +256,9 @@ pub(crate) const WAIT_AFTER_QUARANTINE: Duration = secs(5);
 /// masters can fail over, their longest overlap is added.
 pub(crate) const DEFAULT_WAIT: Duration = DEFAULT_TTL.saturating_add(WAIT_AFTER_QUARANTINE);
 
+/// How often `Builder::connect` checks a master.
+pub(crate) const CONNECT_POLL: Duration = ms(250);
+
 /// A process that waits and is not woken polls this often: a holder may have died, an operator may
 /// have deleted the lock, the task at the head of the queue may not be polled.
 pub(crate) const POLL_INTERVAL: Duration = secs(1);

@@ -1,11 +1,13 @@
 //! Another thread writes the lines, but they keep the spans and the subscriber of their caller.
 
-use redquorum::MemoryMaster;
+use redquorum::{MemoryMaster, Wait};
 use tracing::Instrument;
 use tracing_subscriber::filter::LevelFilter;
 
 use crate::log::Log;
 use crate::setup::*;
+use crate::support::fleet::Fleet;
+use crate::support::kind::Kind;
 
 #[tokio::test(start_paused = true)]
 async fn a_line_is_inside_its_callers_span_and_that_of_its_request() {
@@ -54,4 +56,43 @@ async fn a_scoped_subscriber_gets_its_lines_after_its_scope_has_ended() {
     drop(logging);
     assert_eq!(log.lines_with(name).len(), 1);
     assert_eq!(Log::of_process().lines_with(name), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_warning_of_a_loss_is_inside_the_span_that_acquired_the_lock() {
+    for kind in Kind::all_but(&[Kind::Blocking]).filter(|kind| kind.has_guard()) {
+        let (log, _logging) = Log::of_thread_with_span_ends();
+        let masters = masters::<1>();
+        let call = kind.call(&redlock(&masters), KEY).auto_extend();
+        let span = tracing::info_span!("order", id = 7);
+        let held = call.acquire(Wait::No).instrument(span).await.unwrap();
+        masters[0].kill();
+        held.lease().lost().await;
+        let warning = "WARN order{id=7}: redquorum::incident: a lock was lost";
+        assert_eq!(log.lines_with(warning).len(), 1, "{:#?}", log.lines());
+        let ends = || log.lines_with("order{id=7}: logging::context: close").len();
+        assert_eq!(ends(), 0, "{kind:?}");
+        drop(held);
+        assert_eq!(ends(), 1, "{kind:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_librarys_thread_warns_inside_the_span_of_a_section() {
+    let (log, _logging) = Log::of_thread_at(LevelFilter::INFO);
+    let fleet = Fleet::start(1).await;
+    let redlock = fleet.client().await;
+    let section = async |_| {
+        fleet[0].wipe().await;
+        std::future::pending::<()>().await;
+    };
+    let span = tracing::info_span!("order", id = 7);
+    redlock
+        .lock(KEY)
+        .hold(section)
+        .instrument(span)
+        .await
+        .unwrap_err();
+    let warning = "WARN order{id=7}: redquorum::incident: a lock was lost";
+    assert_eq!(log.lines_with(warning).len(), 1, "{:#?}", log.lines());
 }

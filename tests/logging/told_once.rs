@@ -152,3 +152,17 @@ async fn an_outage_during_a_quarantine_is_logged() {
     server.kill();
     eventually("the outage is logged", async || count("no vote") > before).await;
 }
+
+#[tokio::test]
+async fn a_command_that_extensions_lack_is_named_before_the_first_lock() {
+    let log = Log::of_process();
+    let renamed = ["PEXPIRE", "PEXPIREAT"].map(|name| ["--rename-command", name, ""]);
+    let hardened = Server::start_with(renamed.as_flattened()).await;
+    let restricted = Server::start().await;
+    restricted.run("ACL SETUSER default -pexpire").await;
+    for (server, words) in [(hardened, "no command PEXPIRE"), (restricted, "+pexpire")] {
+        let redlock = client::cold(client::patient(support::builder().masters([server.url()])));
+        let _guard = redlock.lock("a").ttl(LONG_TTL).await.unwrap();
+        assert_eq!(log.count(server.addr(), words), 1, "{:#?}", log.lines());
+    }
+}

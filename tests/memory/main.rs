@@ -8,6 +8,7 @@ mod acquire;
 mod api;
 mod cancellation;
 mod config;
+mod connect;
 mod election;
 mod extension;
 mod fencing;

@@ -127,12 +127,15 @@ async fn a_refusal_while_connecting_ends_the_wait_with_its_remedy() {
 async fn status_notices_renamed_commands_and_keys_that_scripts_may_not_use() {
     for (rented, complaint) in [
         (
-            Rented::Arguments(&["--rename-command", "PEXPIRE", ""]),
-            "renaming",
-        ),
-        (
-            Rented::Arguments(&["--rename-command", "EVALSHA", ""]),
-            "renaming",
+            Rented::Arguments(&[
+                "--rename-command",
+                "PEXPIRE",
+                "",
+                "--rename-command",
+                "PEXPIREAT",
+                "",
+            ]),
+            "no command PEXPIRE (undo the renaming",
         ),
         (
             Rented::Arguments(&["--rename-command", "HINCRBY", ""]),

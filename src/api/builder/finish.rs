@@ -16,9 +16,11 @@ use crate::settings::timing::{DEFAULT_TTL, FOR_EVER, SHORTEST_ALLOWED_TIMEOUT};
 const LONGEST_OWNER: usize = 64;
 
 impl Builder {
-    /// Checks the configuration and the files that it names. It opens no connection, so it succeeds
-    /// even if all masters are down; the first request finds that out. Needs no runtime. With the
-    /// feature `metrics`, the first call starts the thread that updates the
+    /// Like [`connect`](Self::connect), for a service that must start while Redis is down. It only
+    /// checks the configuration and the files that it names, and needs no runtime. The first request
+    /// connects, so only that finds a wrong password, or a server in quarantine.
+    ///
+    /// With the feature `metrics`, the first call starts the thread that updates the
     /// [gauges](crate::guide::monitoring#metrics-and-traces).
     ///
     /// # Errors

@@ -67,7 +67,9 @@ impl Builder {
     ///
     /// **For "my work may take this long", use [`auto_extend`](crate::Request::auto_extend) with
     /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks
-    /// others for an hour, and so does a server that has just started.
+    /// others for an hour, and so does a server that has just started. For [work that can't be
+    /// stopped](crate::guide::one_server#work-that-cant-be-stopped), keep the long TTL, and set
+    /// [`max_pause`](Self::max_pause).
     ///
     /// Setting a TTL turns the default of [`survive_failover`](Self::survive_failover) off.
     ///
@@ -96,7 +98,8 @@ impl Builder {
         self
     }
 
-    /// The default limit on automatic extension; see
+    /// The default limit on automatic extension, an hour unless you set it. A lock ends up to one
+    /// TTL later, so even with 1 s it lasts for 10 s. See
     /// [`Request::max_hold`](crate::Request::max_hold).
     pub fn max_hold(mut self, longest: Duration) -> Self {
         self.settings.max_hold = longest;

@@ -25,7 +25,7 @@ use crate::settings::Settings;
 use crate::settings::timing::CONNECT_TIMEOUT;
 
 /// Builds a [`Redlock`](crate::Redlock). Add the [`masters`](Self::masters), and call
-/// [`build`](Self::build); all else is optional.
+/// [`connect`](Self::connect); all else is optional.
 ///
 /// | option | default | bounds |
 /// |---|---|---|
@@ -48,7 +48,7 @@ use crate::settings::timing::CONNECT_TIMEOUT;
 /// | [`owner`](Self::owner) | none | 1 to 64 bytes |
 /// | [`key_prefix`](Self::key_prefix) | none | with the resource at most 8 KiB |
 #[derive(Clone)]
-#[must_use = "a builder does nothing until `build` is called"]
+#[must_use = "a builder does nothing until `connect` or `build` is called"]
 pub struct Builder {
     sources: Vec<Result<MasterSource, ConfigError>>,
     quorum: Option<usize>,

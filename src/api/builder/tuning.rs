@@ -53,7 +53,9 @@ impl Builder {
     /// the proxy leads to both primaries for 10 s or more, and a healthy holder's lock gets a
     /// second holder. Use [`sentinel`](Self::sentinel) instead.
     ///
-    /// Use it for locks that only save work, or whose writes are [fenced](crate::Request::fenced).
+    /// Use it for locks that only save work, whose writes are [fenced](crate::Request::fenced), or
+    /// that [replace a `SET NX`](crate::guide::one_server#work-that-cant-be-stopped), which has no
+    /// pause at all.
     /// Allow a few seconds: a holder needs up to 0.5 s to reconnect, 1 to 2 s to notice a failover,
     /// and over 5 s if its connection died without a reset.
     ///

@@ -38,6 +38,7 @@ pub use self::route::url::InvalidUrl;
 pub(crate) use self::route::{CredentialSources, Route, TlsFiles};
 pub use self::route::{Credentials, CredentialsRequest};
 pub(super) use self::session::encoding::Encoded;
+pub(crate) use self::wire::refusal::is_login_refusal;
 pub(super) use self::wire::server_error::ServerError;
 use super::{Command, Fault, Master, MasterState, Need, ReplyTo, UnconfirmedRelease};
 use crate::core::{Moment, Takeover, Ttl};

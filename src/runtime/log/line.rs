@@ -5,7 +5,7 @@ use tracing::subscriber::NoSubscriber;
 use tracing::{Level, Span};
 
 use super::span::SpanSlot;
-use super::{Statement, writer};
+use super::{HoldersSpan, Statement, writer};
 use crate::runtime::ending;
 use crate::runtime::outbox::survives;
 
@@ -35,10 +35,10 @@ impl Line {
         let mut line = Self::without_context(statement, write, None);
         // An ending thread may have lost the thread-locals that a subscriber needs.
         if !ending::is_thread_ending() {
-            line.subscriber = Some(dispatcher::get_default(Dispatch::clone));
+            line.callers_span = HoldersSpan::or_current();
+            line.subscriber = subscriber_of(&line.callers_span)
+                .or_else(|| Some(dispatcher::get_default(Dispatch::clone)));
             line.own_span = SpanSlot::current();
-            // Only this thread can ask for its current span. That reaches no layer and no writer.
-            survives(|| line.callers_span = Span::current());
         }
         let capacity = match statement.level() {
             Level::DEBUG | Level::TRACE => CAPACITY_FOR_DETAILS,
@@ -59,6 +59,22 @@ impl Line {
             callers_span: Span::none(),
             own_span: None,
         }
+    }
+
+    /// A line that drops the span that `take` returns, and so may close it.
+    pub(super) fn closing(
+        statement: &'static Statement,
+        take: impl FnOnce() -> Option<Span> + Send + 'static,
+    ) -> Self {
+        let close = move || {
+            let span = take();
+            // A subscriber closes the span's parents through the thread's current subscriber.
+            match span.as_ref().and_then(subscriber_of) {
+                Some(subscriber) => dispatcher::with_default(&subscriber, || drop(span)),
+                None => drop(span),
+            }
+        };
+        Self::without_context(statement, Box::new(close), None)
     }
 
     pub(super) fn subscriber(&self) -> Option<Dispatch> {
@@ -94,6 +110,10 @@ impl Line {
         }
         is_written
     }
+}
+
+fn subscriber_of(span: &Span) -> Option<Dispatch> {
+    span.with_subscriber(|(_, subscriber)| subscriber.clone())
 }
 
 /// Once any subscriber was set, even for a moment, `tracing` stops passing events to the `log`

@@ -2,6 +2,7 @@
 //! `redquorum-log` calls it (S28). All other code uses [`log!`] and [`in_span!`], which queue a
 //! [`Line`] for that thread. `make lint` rejects the macros of `tracing` elsewhere.
 
+mod holder;
 mod line;
 mod span;
 mod statement;
@@ -11,6 +12,7 @@ use std::fmt::Display;
 
 use tracing::field::DisplayValue;
 
+pub(crate) use self::holder::HoldersSpan;
 pub(crate) use self::line::Line;
 pub(crate) use self::span::{QueuedSpan, in_span};
 pub(crate) use self::statement::{Statement, statement};

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use tracing::{Span, dispatcher};
+use tracing::Span;
 
 use super::{Line, Statement, writer};
 use crate::runtime::mutex::lock;
@@ -79,20 +79,9 @@ impl QueuedSpan {
 impl Drop for QueuedSpan {
     fn drop(&mut self) {
         let slot = self.slot.clone();
-        let close = move || {
-            let span = lock(&slot.0).take();
-            // A subscriber closes the span's parents through the thread's current subscriber.
-            let subscriber = span
-                .as_ref()
-                .and_then(|span| span.with_subscriber(|(_, subscriber)| subscriber.clone()));
-            match subscriber {
-                Some(subscriber) => dispatcher::with_default(&subscriber, || drop(span)),
-                None => drop(span),
-            }
-        };
         // A full queue must take this line too, or the span would close on this thread. There is
         // only one such line for each start that the queue has taken.
-        let line = Line::without_context(self.statement, Box::new(close), None);
+        let line = Line::closing(self.statement, move || lock(&slot.0).take());
         writer::queue(line, usize::MAX);
     }
 }

@@ -6,9 +6,9 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use redquorum::{
-    Builder, ConfigError, ExtendError, Fault, Guard, HoldError, InvalidRequest, InvalidRetry,
-    InvalidTime, LeaseHandle, LeaseTooShort, LockError, LossReason, MasterReport, MemoryMaster,
-    Redlock, ReleaseError, Released, Request, Retry, RoundReport, Wait,
+    Builder, ConfigError, ConnectError, ExtendError, Fault, Guard, HoldError, InvalidRequest,
+    InvalidRetry, InvalidTime, LeaseHandle, LeaseTooShort, LockError, LossReason, MasterReport,
+    MemoryMaster, Redlock, ReleaseError, Released, Request, Retry, RoundReport, Wait,
 };
 
 fn is_shared<T: Send + Sync + Debug + 'static>() {}
@@ -50,6 +50,7 @@ fn what_is_shared_or_kept_is_cloned() {
 #[test]
 fn errors_are_errors_that_travel() {
     is_error::<ConfigError>();
+    is_error::<ConnectError>();
     is_error::<LockError>();
     is_error::<ExtendError>();
     is_error::<ReleaseError>();

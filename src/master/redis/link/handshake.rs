@@ -3,6 +3,9 @@
 //! 1. `HELLO`, with the login.
 //! 2. What the server is and what it can do.
 //! 3. What depends on those replies: the server's stamp, and killing the lost connection (S7).
+//!
+//! If the server has renamed a command, step 2 is followed by a search for substitutes, and is then
+//! repeated with them.
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
@@ -21,7 +24,9 @@ use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::probe;
 use crate::master::redis::wire::protocol::{describe, none_if_refused};
 use crate::master::redis::wire::refusal;
+use crate::master::redis::wire::refused::RefusedCommands;
 use crate::master::redis::wire::server_error::ServerError;
+use crate::master::redis::wire::substitutes::Substitutes;
 use crate::master::{ConnectionId, Fault, Topic};
 
 pub(crate) struct OpenedSession {
@@ -96,7 +101,7 @@ async fn open_at(
 
 async fn start_session(
     link: &Link,
-    connection: Connection,
+    mut connection: Connection,
     endpoint: &Endpoint,
     confirmed_at: Option<Moment>,
 ) -> RedisResult<Session> {
@@ -107,13 +112,25 @@ async fn start_session(
         tokio::try_join!(
             connection.ask_optional(cmd("CLIENT").arg("ID").take()),
             Info::ask(&connection),
-            Capabilities::negotiate(&connection, prefix, link.caller.client_name),
-            first_write(link, &connection),
+            explore(link, &connection),
         )
     };
-    let (client_id, info, capabilities, probed) =
-        link.dialer.with_connect_timeout(introduction).await?;
+    let (client_id, info, mut found) = link.dialer.with_connect_timeout(introduction).await?;
     let first_trip = began.elapsed();
+    let has_native_compare = found.capabilities.native_compare.is_some();
+    let substitutes = Substitutes::find(&connection, prefix, &found.refused, has_native_compare);
+    connection.substitutes = link.dialer.with_connect_timeout(substitutes).await?;
+    if !connection.substitutes.is_empty() {
+        found = link
+            .dialer
+            .with_connect_timeout(explore(link, &connection))
+            .await?;
+    }
+    let Findings {
+        capabilities,
+        first_write: probed,
+        refused,
+    } = found;
 
     let run_id = info.run_id.clone();
     let lost = link.last_connection();
@@ -133,6 +150,14 @@ async fn start_session(
     status.disqualified = status.disqualified.or_else(|| capabilities.fault());
     if !capabilities.can_wake && status.disqualified.is_none() {
         link.master_info.log.log_no_wake_ups();
+    }
+    // Short sections work on such a server, so it keeps its vote.
+    if let Some(fault) = capabilities.upkeep_fault(&refused)
+        && status.disqualified.is_none()
+    {
+        link.master_info
+            .log
+            .warn(Topic::Permissions, &fault.to_string());
     }
     Ok(Session {
         master_info: link.master_info.clone(),
@@ -162,6 +187,27 @@ async fn start_session(
         is_broken: AtomicBool::new(false),
         broken: Notify::new(),
         silence: Default::default(),
+    })
+}
+
+/// What a server can do for this connection.
+struct Findings {
+    capabilities: Capabilities,
+    first_write: FirstWrite,
+    refused: RefusedCommands,
+}
+
+async fn explore(link: &Link, connection: &Connection) -> RedisResult<Findings> {
+    let prefix = &link.master_info.eligibility.key_prefix;
+    let (capabilities, first_write, refused) = tokio::try_join!(
+        Capabilities::negotiate(connection, prefix, link.caller.client_name),
+        first_write(link, connection),
+        RefusedCommands::find(connection, prefix),
+    )?;
+    Ok(Findings {
+        capabilities,
+        first_write,
+        refused,
     })
 }
 

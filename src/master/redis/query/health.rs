@@ -6,11 +6,10 @@ use super::{features, setup};
 use crate::core::Ttl;
 use crate::master::redis::link::Link;
 use crate::master::redis::session::Session;
-use crate::master::redis::session::capabilities::eval_refusal;
 use crate::master::redis::session::write_probe::probe_writes;
-use crate::master::redis::wire::permissions;
 use crate::master::redis::wire::probe;
 use crate::master::redis::wire::refusal;
+use crate::master::redis::wire::refused::{NO_UPKEEP, RefusedCommands};
 use crate::master::redis::wire::server_error::ServerError;
 use crate::master::{Fault, MasterState};
 use crate::runtime::mutex::lock;
@@ -147,30 +146,23 @@ async fn probe_extend_and_release(session: &Session) -> Result<(), Fault> {
     }
     let connection = &session.connection;
     let prefix = &session.master_info.eligibility.key_prefix;
-    let by_hash = async {
-        if session.capabilities.has_loaded_scripts {
-            ServerError::of_answer(&connection.ask(probe::release_by_hash(prefix)).await)
-        } else {
-            None
-        }
-    };
-    let (eval, script, by_hash) = tokio::join!(
-        eval_refusal(connection),
+    let (refused, script) = tokio::join!(
+        RefusedCommands::find(connection, prefix),
         connection.ask(probe::extend_and_release(prefix)),
-        by_hash
     );
-    let remedy = match (eval, ServerError::of_answer(&script), by_hash) {
-        (Ok(Some(error)), ..) => permissions::remedy_for_scripts(error).unwrap_or("allow +eval"),
-        (_, Some(ServerError::DeniedCommand), _) => "allow +get, +pexpire and +del",
-        (_, Some(ServerError::DeniedKey), _) => WRITE_ONLY_ACL_REMEDY,
-        (.., Some(ServerError::DeniedCommand)) => "allow +evalsha",
-        (_, Some(ServerError::UnknownCommand), _) | (.., Some(ServerError::UnknownCommand)) => {
-            "undo the renaming of GET, PEXPIRE, DEL or EVALSHA"
-        }
+    // If the connection has failed, the other probes say so.
+    let refused = refused.ok();
+    if let Some(fault) = refused.and_then(|refused| session.capabilities.upkeep_fault(&refused)) {
+        return Err(fault);
+    }
+    // Selectors can allow each command alone, and yet forbid the script.
+    let remedy = match ServerError::of_answer(&script) {
+        Some(ServerError::DeniedCommand) => "allow +get, +pexpire and +del",
+        Some(ServerError::DeniedKey) => WRITE_ONLY_ACL_REMEDY,
         _ => return Ok(()),
     };
     Err(Fault::Unusable {
-        cause: "locks can't be extended or released".into(),
+        cause: NO_UPKEEP.into(),
         remedy,
     })
 }

@@ -15,6 +15,7 @@ use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::protocol::{describe, is_server_reply};
 use crate::master::redis::wire::refusal;
 use crate::master::redis::wire::server_error::ServerError;
+use crate::master::redis::wire::substitutes::Substitutes;
 use crate::runtime::background;
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
@@ -199,7 +200,12 @@ impl DiscoveryQuery {
             }
             DiscoveryQuery::Slots { probe } => {
                 let slots = connection.ask(cmd("CLUSTER").arg("SLOTS").take());
-                let (slots, probed) = tokio::join!(slots, connection.ask(probe.clone()));
+                let (slots, mut probed) = tokio::join!(slots, connection.ask(probe.clone()));
+                if ServerError::of_answer(&probed) == Some(ServerError::UnknownCommand) {
+                    let mut hardened = connection.clone();
+                    hardened.substitutes = Substitutes::UNLINK;
+                    probed = hardened.ask(probe.clone()).await;
+                }
                 let cluster_down = probed
                     .err()
                     .filter(|error| ServerError::of(error) == Some(ServerError::ClusterDown));

@@ -9,6 +9,7 @@ use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::native_compare::NativeCompare;
 use crate::master::redis::wire::permissions::remedy_for_scripts;
 use crate::master::redis::wire::protocol;
+use crate::master::redis::wire::refused::RefusedCommands;
 use crate::master::redis::wire::server_error::ServerError;
 use crate::runtime::log::log;
 
@@ -18,8 +19,8 @@ pub(crate) struct Capabilities {
     pub(crate) native_compare: Option<NativeCompare>,
     /// The error with which the server refuses `EVAL`, if it does.
     pub(crate) script_refusal: Option<ServerError>,
-    /// `SCRIPT LOAD` worked, so scripts can be called with `EVALSHA`. Otherwise every call sends
-    /// the source.
+    /// `SCRIPT LOAD` worked and no command has a substitute, so scripts can be called with
+    /// `EVALSHA`. Otherwise every call sends the source.
     pub(crate) has_loaded_scripts: bool,
     /// `CLIENT TRACKING` works, so the server reports changes to the keys of held locks.
     pub(crate) tracks_keys: bool,
@@ -39,7 +40,7 @@ impl Capabilities {
         let tracking = cmd("CLIENT")
             .arg(&["TRACKING", "ON", "OPTIN", "NOLOOP"])
             .take();
-        let (tracking, caching, subscribed, has_loaded_scripts, native_compare) = tokio::try_join!(
+        let (tracking, caching, subscribed, loads_scripts, native_compare) = tokio::try_join!(
             biased;
             connection.ask_optional(tracking),
             connection.ask_optional(protocol::track_next_read()),
@@ -47,6 +48,7 @@ impl Capabilities {
             protocol::load_scripts(connection),
             NativeCompare::find(connection, prefix),
         )?;
+        let has_loaded_scripts = loads_scripts && connection.substitutes.is_empty();
         let script_refusal = if has_loaded_scripts {
             None
         } else {
@@ -65,6 +67,13 @@ impl Capabilities {
         self.script_refusal.is_none()
     }
 
+    /// The fault of a server that grants locks, but refuses a command that their scripts need.
+    pub(crate) fn upkeep_fault(self, refused: &RefusedCommands) -> Option<Fault> {
+        refused
+            .fault(self.has_loaded_scripts)
+            .filter(|_| self.runs_scripts())
+    }
+
     /// The fault of a server that has no way to release a lock.
     pub(crate) fn fault(self) -> Option<Fault> {
         let error = self
@@ -79,7 +88,7 @@ impl Capabilities {
 }
 
 /// Why the server refuses `EVAL`, if it does.
-pub(crate) async fn eval_refusal(connection: &Connection) -> RedisResult<Option<ServerError>> {
+async fn eval_refusal(connection: &Connection) -> RedisResult<Option<ServerError>> {
     let script = cmd("EVAL").arg("return 1").arg(0).take();
     let answer = connection.ask(script).await;
     match ServerError::of_answer(&answer) {

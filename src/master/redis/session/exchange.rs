@@ -82,7 +82,7 @@ impl Session {
         {
             // A single command is cheaper for the redis crate than a pipeline.
             let cmd = options.cmd(&only.command);
-            let answer = connection.send_packed_command(&cmd).await;
+            let answer = connection.send(&cmd).await;
             drop(cmd);
             let is_delivered = self.deliver(only, answer, (asked, clock.now()), options);
             if is_delivered {
@@ -91,8 +91,7 @@ impl Session {
             return commands;
         }
         let encoded = options.encode_pipeline(&commands, &self.master_info.eligibility.key_prefix);
-        let answers = connection.send_packed_commands(&encoded.pipeline, 0, encoded.pipeline.len());
-        let answers = answers.await;
+        let answers = connection.send_all(&encoded.pipeline).await;
         let times = (asked, clock.now());
         let refused = self.deliver_all(&mut commands, encoded.calls(), answers, times, options);
         // Return the same vector, so that the link can reuse its allocation for the next queue.

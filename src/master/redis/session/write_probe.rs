@@ -53,9 +53,10 @@ pub(crate) async fn probe_writes(session: &Session) -> Result<Option<Arc<str>>, 
             if session.status.disqualified.is_none() {
                 session.handle_server_error(error, &cause);
             }
-            let remedy = error
-                .is_permanent()
-                .then(|| refusal::remedy(error).unwrap_or("allow +set").to_owned());
+            let remedy = error.is_permanent().then(|| match error {
+                ServerError::UnknownCommand => "undo the renaming of SET".to_owned(),
+                _ => refusal::remedy(error).unwrap_or("allow +set").to_owned(),
+            });
             Err(refusal::unusable_fault(&cause).unwrap_or_else(|| Fault::rejected(&cause, remedy)))
         }
     }

@@ -3,15 +3,19 @@
 use std::ops::{Deref, DerefMut};
 
 use ::redis::aio::MultiplexedConnection;
-use ::redis::{AsyncConnectionConfig, Client, Cmd, ConnectionInfo, RedisResult, Value};
+use ::redis::{AsyncConnectionConfig, Client, Cmd, ConnectionInfo, Pipeline, RedisResult, Value};
+use futures::future::BoxFuture;
 
 use crate::master::redis::wire::protocol::{ask, none_if_refused};
 use crate::master::redis::wire::server_error::ServerError;
+use crate::master::redis::wire::substitutes::Substitutes;
 
 /// Clones share the connection; it is closed when the last is dropped.
 #[derive(Clone)]
 pub(crate) struct Connection {
     inner: MultiplexedConnection,
+    /// What this handle sends in place of renamed commands. Later clones inherit it.
+    pub(crate) substitutes: Substitutes,
     /// Over TCP, the redis crate owns the task that drives the connection.
     #[cfg(feature = "testing")]
     _driver: Option<std::sync::Arc<tokio_util::task::AbortOnDropHandle<()>>>,
@@ -27,6 +31,7 @@ impl Connection {
             inner: client
                 .get_multiplexed_async_connection_with_config(&config)
                 .await?,
+            substitutes: Substitutes::default(),
             #[cfg(feature = "testing")]
             _driver: None,
         })
@@ -44,7 +49,44 @@ impl Connection {
         let driver = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(driver));
         Ok(Self {
             inner,
+            substitutes: Substitutes::default(),
             _driver: Some(driver.into()),
+        })
+    }
+
+    /// Sends a command, in order with all others. An error reply is a value.
+    pub(crate) async fn send(&mut self, command: &Cmd) -> RedisResult<Value> {
+        if self.substitutes.is_empty() {
+            return self.inner.send_packed_command(command).await;
+        }
+        let mut replies = self
+            .send_rewritten(self.substitutes.rewrite([command]), 1)
+            .await?;
+        Ok(replies.pop().unwrap_or(Value::Nil))
+    }
+
+    /// Like [`send`](Self::send), for several commands.
+    pub(crate) async fn send_all(&mut self, pipeline: &Pipeline) -> RedisResult<Vec<Value>> {
+        let count = pipeline.len();
+        if self.substitutes.is_empty() {
+            return self.inner.send_packed_commands(pipeline, 0, count).await;
+        }
+        self.send_rewritten(self.substitutes.rewrite(pipeline.cmd_iter()), count)
+            .await
+    }
+
+    /// Returns the replies to the last `count` commands. Boxed, to keep the usual futures small.
+    fn send_rewritten(
+        &mut self,
+        pipeline: Pipeline,
+        count: usize,
+    ) -> BoxFuture<'_, RedisResult<Vec<Value>>> {
+        Box::pin(async move {
+            let mut replies = self
+                .inner
+                .send_packed_commands(&pipeline, 0, pipeline.len())
+                .await?;
+            Ok(replies.split_off(replies.len().saturating_sub(count)))
         })
     }
 
@@ -62,6 +104,18 @@ impl Connection {
                 Err(error)
             }
             answer => none_if_refused(answer),
+        }
+    }
+
+    /// Sends a command, and returns the error if the server does not know or allow that command,
+    /// whatever its keys.
+    pub(crate) async fn refusal(&self, command: Cmd) -> RedisResult<Option<ServerError>> {
+        use ServerError::{DeniedCommand, NoLua, UnknownCommand};
+        let answer = self.ask(command).await;
+        match ServerError::of_answer(&answer) {
+            Some(error @ (DeniedCommand | NoLua | UnknownCommand)) => Ok(Some(error)),
+            Some(error) if !error.affects_all_commands() => Ok(None),
+            _ => answer.map(|_| None),
         }
     }
 }

@@ -113,6 +113,9 @@ pub(crate) fn remedy(error: ServerError, command: &Command, prefix: &[u8]) -> Op
         ServerError::NoLua => NO_LUA.into(),
         ServerError::CrossSlot => "on a sharded server, use no stray } in this lock's name".into(),
         _ if !error.is_permanent() || error == ServerError::Database => return None,
+        ServerError::UnknownCommand => {
+            "undo the renaming of the command, which the log or `redquorum status` names".into()
+        }
         _ if is_fenced => format!("fenced locks need {} {LOCKS}", rules(FENCED_LOCKS)),
         _ if is_shared => format!("read locks need {} {LOCKS}", rules(READ_LOCKS)),
         _ => format!("locks need {LOCKS}"),

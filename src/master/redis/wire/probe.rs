@@ -3,7 +3,6 @@
 use ::redis::{Cmd, cmd};
 
 use super::permissions::COUNTERS;
-use super::script::RELEASE;
 use crate::format::key;
 
 /// A probe that is refused by a replica, and by a cluster node that does not serve the prefix's
@@ -32,11 +31,9 @@ pub(crate) fn extend_and_release(prefix: &[u8]) -> Cmd {
         .take()
 }
 
-/// A probe that is refused if the ACL forbids `EVALSHA`.
-pub(crate) fn release_by_hash(prefix: &[u8]) -> Cmd {
-    Cmd::new()
-        .arg((RELEASE.call(false), 1, key::probe(prefix, 0), "none"))
-        .take()
+/// A probe that gets `NOSCRIPT` from a server that knows and allows `EVALSHA`.
+pub(crate) fn unknown_hash() -> Cmd {
+    cmd("EVALSHA").arg("0".repeat(40)).arg(0).take()
 }
 
 /// A probe of the ACL for fenced locks. It is refused if a script may not name both keys, or read

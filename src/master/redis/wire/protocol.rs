@@ -81,7 +81,7 @@ pub(crate) fn track_next_read() -> Cmd {
 
 /// Sends a command, in order with all others, and turns an error reply into `Err`.
 pub(crate) async fn ask(mut connection: Connection, cmd: &Cmd) -> RedisResult<Value> {
-    connection.send_packed_command(cmd).await?.extract_error()
+    connection.send(cmd).await?.extract_error()
 }
 
 /// Turns an error reply into `None`, for commands that a server may not know or allow. Only a

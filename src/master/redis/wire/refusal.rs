@@ -9,6 +9,11 @@ use super::tls_features::rustls_trusts_system;
 use crate::master::Fault;
 use crate::runtime::limit;
 
+const NO_PASSWORD: &str = "the server needs a password (write the URL as redis://:password@host)";
+const WRONG_PASSWORD: &str =
+    "the user name or password is wrong, or the user is disabled (WRONGPASS)";
+const LOGIN_FAILED: &str = "authentication failed (check the user name and the password)";
+
 const REISSUE_CERTIFICATE: &str = "reissue the server's certificate with the extensions basicConstraints=critical,CA:FALSE and \
     subjectAltName=DNS:<host> or IP:<address>, as in the URL; `openssl req` takes each with -addext. \
     If the server is not yours, skip the verification with #insecure";
@@ -129,15 +134,9 @@ pub(crate) fn connect_fault(error: &RedisError) -> Fault {
         };
     }
     let common = match ServerError::of(error) {
-        Some(ServerError::NoAuth) => {
-            Some("the server needs a password (write the URL as redis://:password@host)")
-        }
-        Some(ServerError::WrongPassword) => {
-            Some("the user name or password is wrong, or the user is disabled (WRONGPASS)")
-        }
-        _ if is_login_error(error) => {
-            Some("authentication failed (check the user name and the password)")
-        }
+        Some(ServerError::NoAuth) => Some(NO_PASSWORD),
+        Some(ServerError::WrongPassword) => Some(WRONG_PASSWORD),
+        _ if is_login_error(error) => Some(LOGIN_FAILED),
         _ if error.is_connection_refusal() => {
             Some("the connection was refused (check that the server runs at this address)")
         }
@@ -225,6 +224,14 @@ pub(crate) fn is_login_error(error: &RedisError) -> bool {
             ServerError::of(error),
             Some(ServerError::WrongPassword | ServerError::NoAuth)
         )
+}
+
+/// Whether the cause of an unreachable master is a refused login: there, or at a sentinel or
+/// cluster node that the cause quotes.
+pub(crate) fn is_login_refusal(cause: &str) -> bool {
+    [NO_PASSWORD, WRONG_PASSWORD, LOGIN_FAILED]
+        .iter()
+        .any(|refusal| cause.contains(refusal))
 }
 
 /// The address in a `MOVED` error.

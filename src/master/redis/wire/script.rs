@@ -43,6 +43,7 @@ scripts! {
     READ: "format/base", "format/lock", "format/queue", "read";
     SWAP: "swap";
     CHECK_PERMISSIONS: "allowed";
+    SUBSTITUTES: "substitutes";
 }
 
 /// The scripts that are called by their hashes.

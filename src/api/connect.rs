@@ -1,0 +1,203 @@
+//! Builds a `Redlock`, and waits until its masters can grant locks.
+
+use std::time::Duration;
+
+use futures::{Stream, StreamExt, stream};
+use thiserror::Error;
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::api::builder::{Builder, ConfigError};
+use crate::api::redlock::Redlock;
+use crate::coordinator::Masters;
+use crate::core::Vote;
+use crate::error::report::{MasterReport, QuarantineNote, RoundReport};
+use crate::error::{LockError, describe_no_quorum};
+use crate::master::{Fault, MasterState};
+use crate::runtime::rounded::Rounded;
+use crate::settings::timing::{CONNECT_POLL, FOR_EVER};
+use crate::settings::{Settings, Wait};
+
+/// Why [`Builder::connect`] has failed.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum ConnectError {
+    /// A setting can't be used; nothing was sent.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// Too few masters can grant, extend and release a lock.
+    #[error("can't get locks: {}{}", describe_no_quorum(report, *needed), describe_wait(*waited))]
+    #[non_exhaustive]
+    NoQuorum {
+        /// How many masters must grant a lock.
+        needed: usize,
+        /// How long it has waited. `None` if it has failed early, because the rest of the wait could
+        /// not help.
+        waited: Option<Duration>,
+        /// The last state of each master.
+        report: RoundReport,
+    },
+    /// It was polled outside of a tokio runtime ([`LockError::NoRuntime`]), or
+    /// [`blocking`](crate::blocking) got no thread ([`LockError::NoThread`]); nothing was sent.
+    #[error(transparent)]
+    Runtime(LockError),
+}
+
+impl ConnectError {
+    /// Whether calling `connect` again can't help until a setting, a password or a server's
+    /// configuration is corrected. An outage or a quarantine is not permanent.
+    pub fn is_permanent(&self) -> bool {
+        match self {
+            Self::Config(_) => true,
+            Self::NoQuorum { report, needed, .. } => is_misconfigured(report, *needed),
+            Self::Runtime(error) => error.is_permanent(),
+        }
+    }
+}
+
+impl Builder {
+    /// Builds the [`Redlock`], connects, and returns as soon as a quorum of masters can grant,
+    /// extend and release locks. It takes no lock. A service that must start while Redis is down
+    /// calls [`build`](Self::build) instead.
+    ///
+    /// ```no_run
+    /// # async fn doc() -> Result<(), redquorum::ConnectError> {
+    /// let redlock = redquorum::Redlock::builder().masters(["redis://127.0.0.1"]).connect().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// **On servers that have just started, this takes about 11 s**, because of their
+    /// [quarantine](Self::restart_quarantine). It waits for as long as a request does by default,
+    /// which is 15 s unless a master can fail over, or for the builder's [`wait`](Self::wait) if that
+    /// is longer. If only a quarantine is left, it waits up to twice as long.
+    ///
+    /// The check is for plain locks with the builder's [`ttl`](Self::ttl). A request with a longer
+    /// TTL can still meet a quarantine. [`Redlock::masters`] also reports what other kinds of lock
+    /// lack, and an ACL that does not allow all keys under the prefix.
+    ///
+    /// # Errors
+    ///
+    /// [`ConnectError`] names the cause. It fails at once if waiting can't help: after an invalid
+    /// setting, a refused password or certificate, a missing permission or command, or a quarantine
+    /// that would outlast the wait.
+    ///
+    /// # Panics
+    ///
+    /// In a tokio runtime without its timer and I/O.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future closes the connections. Use `tokio::time::timeout` for a shorter wait.
+    pub async fn connect(self) -> Result<Redlock, ConnectError> {
+        let redlock = self.build()?;
+        let runtime = Handle::try_current()
+            .map_err(|_| ConnectError::Runtime(LockError::outside_runtime()))?;
+        let masters = redlock.coordinator.masters(&runtime);
+        wait_for_quorum(&redlock, &masters).await?;
+        Ok(redlock)
+    }
+}
+
+async fn wait_for_quorum(redlock: &Redlock, masters: &Masters) -> Result<(), ConnectError> {
+    let began = Instant::now();
+    let settings = &redlock.coordinator.settings;
+    let needed = settings.quorum.needed();
+    let mut states = vec![None; masters.all.len()];
+    // Each master is checked at its own pace, so that one that hangs delays no other.
+    let checks = (0..states.len()).map(|master| Box::pin(check_often(redlock, masters, master)));
+    let mut checks = stream::select_all(checks);
+    loop {
+        if let Ok(Some((master, state))) = timeout(CONNECT_POLL, checks.next()).await {
+            states[master] = Some(state);
+        }
+        let waited = began.elapsed();
+        let report = report(masters, &states, waited);
+        if report.count(Vote::Yes) >= needed {
+            return Ok(());
+        }
+        let limit = wait_limit(settings, &report);
+        let is_over = waited >= limit;
+        if is_over
+            || is_misconfigured(&report, needed)
+            || report.min_time_until_quorum(needed) > limit - waited
+        {
+            return Err(ConnectError::NoQuorum {
+                needed,
+                waited: is_over.then_some(waited),
+                report,
+            });
+        }
+    }
+}
+
+/// Yields the master's number and state at once, then at intervals, and when its quarantine ends.
+fn check_often<'a>(
+    redlock: &'a Redlock,
+    masters: &'a Masters,
+    master: usize,
+) -> impl Stream<Item = (usize, MasterState)> + Send {
+    stream::unfold(Duration::ZERO, move |pause| async move {
+        sleep(pause).await;
+        let state = redlock.master_state(masters, master).await;
+        let pause = match state.fault {
+            Some(Fault::Quarantined { remaining }) => remaining.min(CONNECT_POLL),
+            _ => CONNECT_POLL,
+        };
+        Some(((master, state), pause))
+    })
+}
+
+/// The latest states as votes. `None` stands for a master whose first check has not ended.
+fn report(masters: &Masters, states: &[Option<MasterState>], waited: Duration) -> RoundReport {
+    let entries = masters.all.iter().zip(states).map(|(master, state)| {
+        let (fault, latency) = match state {
+            Some(state) => (state.fault.clone(), state.latency),
+            None => (Some(Fault::TimedOut { after: waited }), None),
+        };
+        MasterReport {
+            address: master.address().clone(),
+            vote: Some(fault.as_ref().map_or(Vote::Yes, |_| Vote::Absent)),
+            latency,
+            fault,
+        }
+    });
+    let mut report = RoundReport::new(entries.collect());
+    report.is_clock_paused =
+        report.has_fault(Fault::may_only_need_time) && masters.clock.is_tokio_paused();
+    if report.has_fault(is_quarantine) {
+        let setting = masters.settings.long_ttl(masters.settings.ttl);
+        report.quarantine_note = setting.map(|setting| QuarantineNote::LongTtl(setting).into());
+    }
+    report
+}
+
+/// A short `wait` is meant for requests, so it does not shorten this limit. A server that has
+/// started late has used up some of the wait before its quarantine, so that gets more time.
+fn wait_limit(settings: &Settings, report: &RoundReport) -> Duration {
+    let default = settings.longest_overlap.default_wait();
+    let wait = match settings.wait {
+        Some(Wait::Forever) => FOR_EVER,
+        Some(Wait::For(wait)) => wait.clamp(default, FOR_EVER),
+        Some(Wait::No) | None => default,
+    };
+    if report.has_quorum_despite(settings.quorum.needed(), is_quarantine) {
+        2 * wait
+    } else {
+        wait
+    }
+}
+
+fn is_quarantine(fault: &Fault) -> bool {
+    matches!(fault, Fault::Quarantined { .. })
+}
+
+fn is_misconfigured(report: &RoundReport, needed: usize) -> bool {
+    !report.has_quorum_despite(needed, |fault| !fault.is_misconfiguration())
+}
+
+fn describe_wait(waited: Option<Duration>) -> String {
+    waited.map_or_else(String::new, |waited| {
+        format!("; gave up after {}", Rounded(waited))
+    })
+}

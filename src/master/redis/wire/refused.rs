@@ -1,0 +1,75 @@
+//! Finds out which of the commands that extend and release locks a server refuses. Inside a script,
+//! the server's error does not name the command.
+
+use ::redis::{RedisResult, cmd};
+use futures::future::try_join_all;
+
+use super::connection::Connection;
+use super::permissions::{self, remedy_for_scripts};
+use super::probe;
+use super::server_error::ServerError;
+use crate::format::key;
+use crate::master::Fault;
+
+/// The cause of the fault of a server that would grant a lock, but not keep it.
+pub(crate) const NO_UPKEEP: &str = "locks can't be extended or released";
+
+/// The commands that the server does not know or allow, and that have no substitute.
+pub(crate) struct RefusedCommands(Vec<(&'static str, ServerError)>);
+
+impl RefusedCommands {
+    /// Takes one round trip, and changes nothing.
+    pub(crate) async fn find(connection: &Connection, prefix: &[u8]) -> RedisResult<Self> {
+        let key = key::probe(prefix, 0);
+        let probes = [
+            ("EVAL", cmd("EVAL").arg("return 1").arg(0).take()),
+            ("EVALSHA", probe::unknown_hash()),
+            ("GET", cmd("GET").arg(&key).take()),
+            ("PEXPIRE", cmd("PEXPIRE").arg(&key).arg(1).take()),
+            ("DEL", probe::ownership(prefix)),
+        ];
+        let refusals = probes
+            .into_iter()
+            .filter(|(name, _)| !connection.substitutes.replaces(name))
+            .map(async |(name, probe)| {
+                let refusal = connection.refusal(probe).await;
+                refusal.map(|error| Some((name, error?)))
+            });
+        let refusals = try_join_all(refusals).await?;
+        Ok(Self(refusals.into_iter().flatten().collect()))
+    }
+
+    pub(crate) fn contains(&self, command: &str) -> bool {
+        self.0.iter().any(|(name, _)| *name == command)
+    }
+
+    pub(crate) fn is_renamed(&self, command: &str) -> bool {
+        self.0.contains(&(command, ServerError::UnknownCommand))
+    }
+
+    /// Names the commands that keep locks from being extended or released. `EVALSHA` matters only
+    /// to a client that `calls_by_hash`.
+    pub(crate) fn fault(&self, calls_by_hash: bool) -> Option<Fault> {
+        let needed = self.0.iter();
+        let needed = needed.filter(|(name, _)| calls_by_hash || *name != "EVALSHA");
+        let &(_, first) = needed.clone().next()?;
+        let names = needed.filter_map(|(name, error)| (*error == first).then_some(name));
+        let (cause, remedy) = match first {
+            ServerError::DeniedCommand => (
+                format!(
+                    "{NO_UPKEEP}, because the ACL lacks {}",
+                    permissions::rules(names)
+                ),
+                "allow that",
+            ),
+            ServerError::UnknownCommand => {
+                let names = Vec::from_iter(names.copied()).join(" or ");
+                let cause = format!("{NO_UPKEEP}, because the server has no command {names}");
+                (cause, "undo the renaming in its configuration")
+            }
+            other => (NO_UPKEEP.to_owned(), remedy_for_scripts(other)?),
+        };
+        let cause = cause.into();
+        Some(Fault::Unusable { cause, remedy })
+    }
+}

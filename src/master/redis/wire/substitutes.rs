@@ -1,0 +1,131 @@
+//! Hardening guides disable commands with `rename-command`. A connection to such a server rewrites
+//! what it sends, so no other code has to know:
+//!
+//! | renamed | sent instead |
+//! |---|---|
+//! | `DEL` | `UNLINK`, also inside scripts |
+//! | `PEXPIRE`, which only scripts call | `TIME` and `PEXPIREAT` |
+//! | `EVAL` | `SCRIPT LOAD` and `EVALSHA`, in one pipeline |
+//! | `EVALSHA` | `EVAL` |
+
+use std::collections::BTreeSet;
+
+use ::redis::{Arg, Cmd, Pipeline, RedisResult, Script, cmd};
+
+use super::connection::Connection;
+use super::refused::RefusedCommands;
+use super::script::SUBSTITUTES;
+use crate::format::key;
+
+/// The renamed commands whose job another command can do on this server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Substitutes {
+    del: bool,
+    pexpire: bool,
+    eval: bool,
+    evalsha: bool,
+}
+
+impl Substitutes {
+    /// For a connection that runs no scripts.
+    pub(crate) const UNLINK: Self = Self {
+        del: true,
+        pexpire: false,
+        eval: false,
+        evalsha: false,
+    };
+
+    /// Tries the substitutes of the renamed commands, in one round trip. Sends nothing if no command
+    /// is renamed.
+    pub(crate) async fn find(
+        connection: &Connection,
+        prefix: &[u8],
+        refused: &RefusedCommands,
+        has_native_compare: bool,
+    ) -> RedisResult<Self> {
+        let key = key::probe(prefix, 0);
+        let replaces = async |renamed: &str, substitute: Cmd| -> RedisResult<bool> {
+            Ok(refused.is_renamed(renamed) && connection.refusal(substitute).await?.is_none())
+        };
+        let (del, has_pexpireat, has_time, loads_scripts) = tokio::try_join!(
+            replaces("DEL", cmd("UNLINK").arg(&key).take()),
+            replaces("PEXPIRE", cmd("PEXPIREAT").arg(&key).arg(1).take()),
+            replaces("PEXPIRE", cmd("TIME")),
+            replaces("EVAL", cmd("SCRIPT").arg("LOAD").arg("return 1").take()),
+        )?;
+        let eval = loads_scripts && !refused.contains("EVALSHA");
+        if refused.contains("EVAL") && !eval && !has_native_compare {
+            // Every substitute would need `EVAL`.
+            return Ok(Self::default());
+        }
+        Ok(Self {
+            del,
+            pexpire: has_pexpireat && has_time,
+            eval,
+            evalsha: refused.is_renamed("EVALSHA"),
+        })
+    }
+
+    /// Whether commands are sent as they are. Otherwise callers must send each script with its
+    /// source, because only that can be rewritten.
+    pub(crate) fn is_empty(self) -> bool {
+        self == Self::default()
+    }
+
+    pub(crate) fn replaces(self, command: &str) -> bool {
+        match command {
+            "DEL" => self.del,
+            "PEXPIRE" => self.pexpire,
+            "EVAL" => self.eval,
+            "EVALSHA" => self.evalsha,
+            _ => false,
+        }
+    }
+
+    /// A pipeline that ends with one command for each of these, in the same order. Scripts are
+    /// loaded before them all, because `CLIENT CACHING` applies only to the next command.
+    pub(super) fn rewrite<'a>(self, commands: impl IntoIterator<Item = &'a Cmd>) -> Pipeline {
+        let mut scripts = BTreeSet::new();
+        let commands: Vec<Cmd> = commands
+            .into_iter()
+            .map(|command| self.rewrite_one(command, &mut scripts))
+            .collect();
+        let mut pipeline = Pipeline::new();
+        for script in scripts {
+            pipeline.cmd("SCRIPT").arg("LOAD").arg(script);
+        }
+        for command in commands {
+            pipeline.add_command(command);
+        }
+        pipeline
+    }
+
+    fn rewrite_one(self, command: &Cmd, scripts_to_load: &mut BTreeSet<String>) -> Cmd {
+        let words = command.args_iter().filter_map(|word| match word {
+            Arg::Simple(word) => Some(word),
+            _ => None,
+        });
+        match &*words.collect::<Vec<&[u8]>>() {
+            [b"DEL", keys @ ..] if self.del => cmd("UNLINK").arg(keys).take(),
+            [b"EVAL", source, arguments @ ..] => {
+                let source = self.rewrite_script(&String::from_utf8_lossy(source));
+                if !self.eval {
+                    return cmd("EVAL").arg(source).arg(arguments).take();
+                }
+                let script = Script::new(&source);
+                scripts_to_load.insert(source);
+                cmd("EVALSHA").arg(script.get_hash()).arg(arguments).take()
+            }
+            _ => command.clone(),
+        }
+    }
+
+    fn rewrite_script(self, source: &str) -> String {
+        let Self { del, pexpire, .. } = self;
+        if !del && !pexpire {
+            return source.to_owned();
+        }
+        let prelude = &SUBSTITUTES.text;
+        format!("local lacks_del, lacks_pexpire = {del}, {pexpire}\n{prelude}\n{source}")
+    }
+}

@@ -1,0 +1,162 @@
+//! Servers on which `rename-command` has disabled commands, as hardening guides advise.
+
+use futures::future::join_all;
+use redquorum::{Redlock, Wait};
+
+use crate::support;
+use crate::support::client::{cold, patient};
+use crate::support::fleet::Fleet;
+use crate::support::kind::Kind;
+use crate::support::server::Server;
+use crate::support::shards::{DEFAULTS, Shards};
+use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
+
+/// A list that many guides repeat.
+const GUIDE: &str = "FLUSHDB FLUSHALL KEYS PEXPIRE DEL CONFIG SHUTDOWN BGREWRITEAOF BGSAVE SAVE SPOP SREM RENAME DEBUG";
+
+/// Other commands can do the job of each of these sets.
+const REPLACEABLE: [&str; 8] = [
+    "PEXPIRE",
+    "DEL",
+    "EVAL",
+    "EVALSHA",
+    "SCRIPT",
+    "EVALSHA SCRIPT DEL",
+    "EVAL PEXPIRE DEL",
+    GUIDE,
+];
+
+fn without(commands: &str) -> Vec<&str> {
+    let renames = commands.split(' ');
+    renames
+        .flat_map(|command| ["--rename-command", command, ""])
+        .collect()
+}
+
+/// Holds a lock of each kind until it was extended, and passes it to a waiter.
+async fn use_each_kind(holder: &Redlock, waiter: &Redlock, renamed: &str) {
+    let uses = Kind::ALL.map(async |kind| {
+        let name = format!("{kind:?}");
+        let call = kind.call(holder, &name).auto_extend();
+        let held = call.acquire(LIMIT).await.unwrap();
+        let lease = held.lease();
+        let mut least = lease.remaining();
+        eventually("the lock is extended", async || {
+            assert_eq!(lease.loss(), None, "{kind:?} without {renamed}");
+            least = least.min(lease.remaining());
+            lease.remaining() > least
+        })
+        .await;
+        let key = lease.each().next().unwrap().resource().to_vec();
+        let waiting = waiter.lock(&key).wait(LIMIT).into_future();
+        if kind == Kind::MinHold {
+            return held.release().await.unwrap();
+        }
+        let (next, released) = tokio::join!(biased; waiting, held.release());
+        released.unwrap_or_else(|error| panic!("{kind:?} without {renamed}: {error}"));
+        next.unwrap().release().await.unwrap();
+    });
+    join_all(uses).await;
+}
+
+#[tokio::test]
+async fn each_kind_works_if_other_commands_can_do_the_job() {
+    let cases = REPLACEABLE.map(async |renamed| {
+        let fleet = Fleet::start_with(1, &without(renamed)).await;
+        let holder = patient(fleet.builder()).connect().await.unwrap();
+        let waiter = patient(fleet.builder()).connect().await.unwrap();
+        assert_eq!(holder.masters().await.warnings(), [""; 0], "{renamed}");
+        use_each_kind(&holder, &waiter, renamed).await;
+    });
+    join_all(cases).await;
+}
+
+#[tokio::test]
+async fn each_kind_works_on_a_hardened_cluster() {
+    let renamed = "EVAL PEXPIRE DEL";
+    let shards = Shards::start_with(3, 0, &[DEFAULTS, &without(renamed)].concat()).await;
+    let builder = patient(support::builder().cluster(shards.urls(), 3));
+    let holder = builder.clone().connect().await.unwrap();
+    use_each_kind(&holder, &builder.connect().await.unwrap(), renamed).await;
+}
+
+#[tokio::test]
+async fn s10_keys_get_their_expiry_and_a_deleted_one_is_noticed() {
+    for renamed in REPLACEABLE {
+        let server = Server::start_with(&without(renamed)).await;
+        let builder = support::builder().masters([server.url()]).ttl(LONG_TTL);
+        let redlock = patient(builder).connect().await.unwrap();
+        let hours = async |key: &str| {
+            let left: f64 = server.ask(&format!("TTL {key}")).await;
+            (left / 3600.0).round()
+        };
+        // So many at once are extended and released in batches.
+        for count in [1, 2, 64] {
+            let requests = (0..count).map(|name| redlock.lock(name.to_string()).fenced());
+            let guards = join_all(requests.map(async |request| request.await.unwrap())).await;
+            for ttl in [3 * LONG_TTL, 2 * LONG_TTL] {
+                join_all(guards.iter().map(async |it| it.extend(ttl).await.unwrap())).await;
+                assert_eq!(hours("0").await, 3.0, "{renamed}");
+            }
+            assert_eq!(hours("{0}:fence").await, 24.0, "{renamed}");
+            join_all(
+                guards
+                    .into_iter()
+                    .map(async |it| it.release().await.unwrap()),
+            )
+            .await;
+            assert_eq!(server.get("0").await, None, "{renamed}");
+        }
+
+        let guard = redlock.lock("watched").await.unwrap();
+        let lost = guard.lost_token();
+        eventually("it is watched", async || server.tracked_keys().await > 0).await;
+        guard.extend(2 * LONG_TTL).await.unwrap();
+        server.run("UNLINK watched").await;
+        finished(lost.cancelled()).await;
+    }
+}
+
+#[tokio::test]
+async fn connect_names_a_command_that_nothing_replaces() {
+    for (renamed, named) in [
+        ("PEXPIRE PEXPIREAT", "PEXPIRE"),
+        ("PEXPIRE TIME", "PEXPIRE"),
+        ("DEL UNLINK", "DEL"),
+        ("GET", "GET"),
+        ("SET", "SET"),
+        ("EVAL EVALSHA", "EVAL"),
+        ("EVAL SCRIPT", "EVAL"),
+    ] {
+        let server = Server::start_with(&without(renamed)).await;
+        let compares = server.ask::<Vec<Option<redis::Value>>>("COMMAND INFO delifeq delex");
+        if named == "EVAL" && compares.await.iter().any(Option::is_some) {
+            // Such a server needs no scripts; see `acl/scriptless.rs`.
+            continue;
+        }
+        let builder = Redlock::builder().masters([server.url()]);
+        let connecting = patient(builder).wait(Wait::Forever).connect();
+        let error = finished(connecting).await.unwrap_err();
+        let text = error.to_string();
+        assert!(error.is_permanent(), "{text}");
+        assert!(text.contains("renaming") && !text.contains('+'), "{text}");
+        for command in ["PEXPIRE", "DEL", "GET", "SET", "EVAL"] {
+            let mut words = text.split(|letter: char| !letter.is_alphabetic());
+            assert_eq!(
+                words.any(|word| word == command),
+                command == named,
+                "{text}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn without_connect_a_short_section_still_runs() {
+    for renamed in ["PEXPIRE PEXPIREAT", "DEL UNLINK", "EVAL EVALSHA"] {
+        let server = Server::start_with(&without(renamed)).await;
+        let builder = support::builder().masters([server.url()]).ttl(LONG_TTL);
+        let section = cold(patient(builder)).lock("a").hold(async |_| 7);
+        assert_eq!(section.await.unwrap(), 7, "{renamed}");
+    }
+}
