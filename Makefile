@@ -83,6 +83,7 @@ lint: ## Check the format, and run clippy on everything
 	@# S28: only the log's thread calls the subscriber. clippy.toml forbids the other macros.
 	! grep -rnE '\b(event|span)! *[({]' src --include='*.rs' --exclude-dir=log
 	cargo clippy --locked --workspace --all-targets --all-features -- -D warnings
+	scripts/check-mistakes
 
 docs: ## Build the documentation; a warning is an error
 	@scripts/need cc libssl

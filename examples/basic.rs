@@ -1,19 +1,16 @@
 //! The program of the README: runs a section under a lock.
 //!
-//!     redis-server --port 7001 --dir "$(mktemp -d)" &
-//!     REDQUORUM_MASTERS=redis://127.0.0.1:7001 cargo run --example basic
+//!     redis-server --bind 127.0.0.1 --save '' &
+//!     cargo run --example basic
 //!
-//! On a server that has just started, the lock is granted after 11 s.
+//! `REDQUORUM_MASTERS` names other servers.
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    tracing_subscriber::fmt::init(); // logs why a request waits for the masters
-    let masters = std::env::var("REDQUORUM_MASTERS").expect("set REDQUORUM_MASTERS");
-    let redlock = redquorum::Redlock::builder()
-        .masters(masters.split(','))
-        .key_prefix("lock:")
-        .owner("web-1") // this host or pod, which others see as the holder
-        .build()?;
+    tracing_subscriber::fmt::init();
+    let masters = std::env::var("REDQUORUM_MASTERS").unwrap_or("redis://127.0.0.1".into());
+    let builder = redquorum::Redlock::builder().masters([masters]);
+    let redlock = builder.key_prefix("lock:").connect().await?; // 11 s on a new server
 
     // Waits for the lock, keeps it while the closure runs, and releases it.
     let updating = redlock.lock("stock:42").run(async |_lease| {

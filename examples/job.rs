@@ -20,10 +20,9 @@ use redquorum::{Outcome, Redlock, RunHandle};
 fn main() -> anyhow::Result<()> {
     let path = PathBuf::from(std::env::args_os().nth(1).context("usage: job FILE")?);
     let masters = std::env::var("REDQUORUM_MASTERS").context("set REDQUORUM_MASTERS")?;
-    let redlock = Redlock::builder()
-        .masters(masters.split(','))
-        .key_prefix("lock:")
-        .build()?;
+    // Cron won't start it again today, so it outwaits an outage too.
+    let builder = Redlock::builder().wait(Duration::from_secs(3600));
+    let redlock = block_on(builder.masters([masters]).key_prefix("lock:").connect())?;
     let result = daily(&redlock, &path);
     // A release that is not confirmed changes nothing about the job's result.
     if let Err(error) = block_on(redlock.drain(Duration::from_secs(5))) {

@@ -18,10 +18,11 @@ async fn main() -> anyhow::Result<()> {
     let name = std::env::args().nth(1).context("usage: leader NAME")?;
     let masters = std::env::var("REDQUORUM_MASTERS").context("set REDQUORUM_MASTERS")?;
     let redlock = Redlock::builder()
-        .masters(masters.split(','))
+        .masters([masters])
         .key_prefix("lock:")
         .owner(&name) // `redquorum who worker --key-prefix lock:` shows it
-        .build()?;
+        .connect()
+        .await?;
     println!("{name} is a candidate");
     // `select!` would drop the worker in the middle of its batch.
     tokio::try_join!(work(&redlock, &name), drain_on_signal(&redlock))?;

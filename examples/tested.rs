@@ -22,7 +22,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let redlock = Redlock::builder()
         .key_prefix("lock:")
         .memory_masters(&masters)
-        .build()?;
+        .connect()
+        .await?;
     let mut counter = 0;
 
     assert_eq!(count(&redlock, &mut counter).await?, 1);

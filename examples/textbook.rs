@@ -23,7 +23,7 @@ async fn main() -> anyhow::Result<()> {
         .base(Duration::from_millis(50))
         .cap(Duration::from_millis(200));
     let redlock = Redlock::builder()
-        .masters(masters.split(','))
+        .masters([masters])
         .key_prefix("lock:")
         .quorum(3)
         // The clocks may drift apart by 1 % of the TTL, plus 2 ms.
@@ -32,7 +32,8 @@ async fn main() -> anyhow::Result<()> {
         // For longer work, keep this TTL, and add `.auto_extend().max_hold(..)` to the request.
         .ttl(Duration::from_secs(10))
         .retry(retry)
-        .build()?;
+        .connect()
+        .await?;
 
     let guard = match redlock.lock("stock:42").await {
         Ok(guard) => guard,

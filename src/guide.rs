@@ -1,6 +1,6 @@
 //! The manual: the pages of `docs/`, and the changelog.
 //!
-//! Start with the [short tutorial](crate::guide::tutorial), then copy one of the
+//! Start with the [README](crate::guide::readme) and the [tutorial](crate::guide::tutorial), then copy one of the
 //! [recipes](crate::guide::jobs), and go through the [production
 //! checklist](crate::guide::production). The other pages are for looking things up.
 
@@ -33,11 +33,12 @@ pages! {
     jobs, "docs/jobs.md", "Recipes: a checkout, a scheduled job, and a worker with a leader.";
     migrating, "docs/migrating.md", "Moving from rslock or a hand-written `SET NX`, while old and new clients run side by side.";
     monitoring, "docs/monitoring.md", "Alerts, metrics and logs.";
-    one_server, "docs/one-server.md", "Porting a service that has one Redis, `SET NX` and a long TTL.";
+    one_server, "docs/one-server.md", "Porting a service that has one Redis and `SET NX`, with what it gains and pays.";
     operations, "docs/operations.md", "Deploying the masters.";
     permissions, "docs/permissions.md", "The ACL rules that each feature needs.";
     production, "docs/production.md", "A checklist for servers, clients and monitoring.";
     protocol, "docs/protocol.md", "Keys, values and channels on the masters, and what another client must do.";
+    readme, "README.md", "The first lock, the features and limits, and the table of pages.";
     runbook, "docs/runbook.md", "Procedures for maintenance and incidents.";
     safety, "docs/safety.md", "The guarantees, their assumptions, and what happens when one fails.";
     servers, "docs/servers.md", "Hosted services and Redis-compatible servers, and their limits.";
@@ -48,6 +49,14 @@ pages! {
 }
 
 /// The samples of the guides, which the tests run.
+///
+/// # `by_name.rs`
+///
+/// Acquire, renew and release by name:
+///
+/// ```ignore
+#[doc = include_str!("../docs/samples/ports/by_name.rs")]
+/// ```
 ///
 /// # `guarded_get.lua`
 ///

@@ -1,16 +1,26 @@
-// These definitions come before the README's own, so that here its links lead to modules.
-#![cfg_attr(feature = "redis", doc = include_str!("guide/links.md"))]
-#![doc = ""]
-#![cfg_attr(feature = "redis", doc = include_str!("../README.md"))]
+//! Distributed locks on Redis or Valkey, by the Redlock algorithm. A lock is held on a majority of
+//! independent servers, the *masters*. One server, Sentinel and Cluster work too.
+//!
+//! ```no_run
+//! # async fn doc() -> anyhow::Result<()> {
+//! // This takes 11 s if the server has just started.
+//! let redlock = redquorum::Redlock::builder().masters(["redis://127.0.0.1"]).connect().await?;
+//!
+//! // Waits for the lock, keeps it while the closure runs, and releases it.
+//! redlock.lock("stock:42").hold(async |_lease| println!("the stock is updated")).await?;
+//! # Ok(())
+//! # }
+//! ```
 //!
 //! # API
 //!
 //! | to | see |
 //! |---|---|
-//! | read how it is used, what it promises, and how to run it | [`guide`] |
-//! | configure it | [`Builder`] |
+//! | read how it is used, what it promises, and how to run it | [`guide::readme`], [`guide`] |
+//! | replace `SET NX` or rslock | [`guide::one_server`], [`guide::migrating`] |
+//! | configure it, and connect | [`Builder`], [`Builder::connect`] |
 //! | request a lock | [`Redlock::lock`], [`Request`] |
-//! | run a section under it | [`Request::run`], [`Request::run_spawned`], [`LeaseHandle`] |
+//! | run a section under it | [`Request::run`], [`Request::hold`], [`Request::run_spawned`], [`LeaseHandle`] |
 //! | hold it with a guard | [`Guard`] |
 //! | keep it, and learn of its loss | [`Request::auto_extend`], [`Guard::lost`], [`LossReason`] |
 //! | let a resource reject the late write of a former holder | [`Request::fenced`], [`FencedGuard`] |
@@ -20,7 +30,7 @@
 //! | handle a message or run a job once, though many hosts try | [`Request::once`], [`Request::once_every`], [`Request::min_hold`] |
 //! | elect a leader | [`Redlock::election`], [`Election::repeat`] |
 //! | hand a lock to another process | [`Guard::detach`], [`Redlock::resume`] |
-//! | end the program | [`Redlock::shutdown`] |
+//! | end the program | [`Redlock::drain`], [`Redlock::shutdown`] |
 //! | see who holds a lock | [`Redlock::inspect`], [`Redlock::list`], [`Builder::owner`] |
 //! | check the masters' health, and what locks survive there | [`Redlock::masters`], [`MasterStates`] |
 //! | find out why a lock was not acquired, extended or released | [`LockError`], [`ExtendError`], [`ReleaseError`], [`HoldError`], each with a [`RoundReport`] |
@@ -63,6 +73,9 @@
 //! time and thread name when it is written. Only the innermost span is entered for it, so an
 //! `EnvFilter` directive for an outer span does not apply. `cargo test` shows the lines only with
 //! `--nocapture`.
+//!
+//! A warning about a held lock, such as its loss, is inside the span in which the lock was acquired.
+//! So that span stays open for as long as the guard lives.
 //!
 //! So that a program which exits leaves its last warnings, these wait for the queue:
 //! [`settled`](Redlock::settled), a shutdown or drain, a release or section whose lock was lost,

@@ -33,11 +33,12 @@ impl Shop {
         let instance =
             setting("HOSTNAME").unwrap_or_else(|_| format!("shop-{}", std::process::id()));
         let redlock = Redlock::builder()
-            .masters(setting("REDQUORUM_MASTERS")?.split(','))
+            .masters([setting("REDQUORUM_MASTERS")?])
             .key_prefix("lock:")
             .owner(instance)
             .wait(LOCK_WAIT)
-            .build()?;
+            .connect()
+            .await?;
         let store = redis::Client::open(setting("STORE")?)?;
         // While the store is down, each request tries to connect once, and then fails.
         let config = ConnectionManagerConfig::new().set_number_of_retries(0);

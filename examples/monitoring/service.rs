@@ -32,7 +32,8 @@ fn set_up(masters: &str, owner: &str, address: SocketAddr) -> Result<Redlock, Bo
         .with_http_listener(address)
         .install()?;
 
-    let builder = Redlock::builder().masters(masters.split(','));
+    // With `build`, the service starts and reports even while the masters are down.
+    let builder = Redlock::builder().masters([masters]);
     Ok(builder.key_prefix("lock:").owner(owner).build()?)
 }
 

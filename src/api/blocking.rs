@@ -5,7 +5,8 @@
 //! use redquorum::{Redlock, blocking};
 //!
 //! # fn main() -> Result<(), Box<dyn Error>> {
-//! let redlock = Redlock::builder().masters(["redis://10.0.0.1"]).key_prefix("lock:").build()?;
+//! let builder = Redlock::builder().masters(["redis://10.0.0.1"]).key_prefix("lock:");
+//! let redlock = blocking::block_on(builder.connect())?;
 //!
 //! // The lock is extended on the library's own thread, however long the work takes.
 //! let report = blocking::run(redlock.lock("report"), |_lease| -> Result<_, Box<dyn Error>> {

@@ -141,7 +141,7 @@ impl ForecastSettings {
         let pause = self.quarantine.max_pause()?;
         Some(format!(
             "`max_pause` is {pause:?}: after a restart or failover, a lock can get a second holder if its holder needs longer to \
-             reach the new server, or the old primary grants locks for longer; use it only for locks that save work, or whose writes are fenced"
+             reach the new server, or the old primary grants locks for longer; use it only for locks that save work, whose writes are fenced, or that replace a plain SET NX"
         ))
     }
 }

@@ -21,13 +21,13 @@ use program::{Log, Program, example};
 use redquorum_test_support as support;
 
 #[tokio::test]
-async fn basic() {
-    let masters = Masters::start(&[]).await;
+async fn basic_with_a_comma_in_the_password() {
+    let masters = Masters::start(&["--requirepass", "se,cret"]).await;
     let log = Log::new();
     let mut basic = Program::start(&mut masters.example("basic"), &log);
     assert!(basic.exit().await.success());
     assert_eq!(log.count("the stock is updated"), 1);
-    assert_eq!(log.count("waiting for a quorum of masters"), 1);
+    assert_eq!(log.count("in quarantine"), 3);
 }
 
 #[tokio::test]

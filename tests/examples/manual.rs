@@ -7,6 +7,7 @@ const ACTIX: &str = include_str!("../../examples/checkout/actix.rs");
 const JOB: &str = include_str!("../../examples/job.rs");
 const LEADER: &str = include_str!("../../examples/leader.rs");
 const MONITORED: &str = include_str!("../../examples/monitoring/service.rs");
+const TEXTBOOK: &str = include_str!("../../examples/textbook.rs");
 
 /// The samples of the page that rustdoc does not run are whole items of these examples, in this
 /// order.
@@ -32,14 +33,13 @@ fn it_shows_the_code_of_the_examples() {
 }
 
 #[test]
-fn the_page_for_one_server_shows_the_code_of_its_host() {
+fn the_page_for_one_server_shows_the_code_that_is_tested() {
     let page = include_str!("../../docs/one-server.md");
-    let ported = include_str!("../hosts/pool/src/ported.rs");
-    let handler = include_str!("../memory/api/one_server/handler.rs");
-    let tested = [ported, handler].map(|file| {
-        let (_comment, code) = file.split_once("\n\n").unwrap();
-        code.replace("pub(crate) ", "")
-    });
+    let tested = [
+        include_str!("../../docs/samples/ports/stoppable.rs"),
+        include_str!("../../docs/samples/ports/unstoppable.rs"),
+        include_str!("../../docs/samples/ports/lease.rs"),
+    ];
     let samples: Vec<_> = page
         .split("```")
         .filter_map(|block| block.strip_prefix("rust\n"))
@@ -52,6 +52,24 @@ fn the_page_for_one_server_shows_the_code_of_its_host() {
         ".restart_quarantine(false)",
     ] {
         assert!(page.contains(call) && host.contains(call), "{call}");
+    }
+}
+
+/// The host has no upper bound on the version, so that `LATEST=1` tries the next one.
+#[test]
+fn the_exporter_is_tested_with_the_manuals_line_and_brings_no_crypto_provider() {
+    let mut lines = include_str!("../../docs/monitoring.md").lines();
+    let line = lines.find(|line| line.starts_with("metrics-exporter-prometheus = "));
+    let unbounded = line.unwrap().replace("version = \"", "version = \">=");
+    assert!(include_str!("../hosts/metrics/Cargo.toml").contains(&unbounded));
+    assert!(!include_str!("../hosts/metrics/Cargo.lock").contains("aws-lc"));
+}
+
+/// The library splits a list itself, and knows that a password may contain a comma.
+#[test]
+fn no_example_splits_its_list_of_masters() {
+    for example in [BASIC, CHECKOUT, JOB, LEADER, MONITORED, TEXTBOOK] {
+        assert!(!example.contains(".split("), "{example}");
     }
 }
 

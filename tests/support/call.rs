@@ -208,6 +208,10 @@ impl Call {
             let mut once = match self.kind {
                 Kind::Run => return request.run(section).await.map(|()| true),
                 Kind::RunSpawned => return request.run_spawned(section).await.map(|()| true),
+                Kind::HoldSpawned => {
+                    let held = request.hold_spawned(section).await;
+                    return held.map_err(HoldError::without_value)?.map(|()| true);
+                }
                 Kind::Blocking => return run_in_thread(request, section).await.map(|()| true),
                 Kind::Once | Kind::OnceSpawned => request.once(&self.run, remember_for),
                 Kind::OnceUntilSuccess => request.once(&self.run, remember_for).until_success(),

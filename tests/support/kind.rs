@@ -20,6 +20,7 @@ pub enum Kind {
     MinHold,
     Run,
     RunSpawned,
+    HoldSpawned,
     Once,
     OnceSpawned,
     OnceUntilSuccess,
@@ -35,7 +36,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::Plain,
         Self::Fenced,
         Self::Shared,
@@ -45,6 +46,7 @@ impl Kind {
         Self::MinHold,
         Self::Run,
         Self::RunSpawned,
+        Self::HoldSpawned,
         Self::Once,
         Self::OnceSpawned,
         Self::OnceUntilSuccess,
@@ -78,7 +80,13 @@ impl Kind {
         use Kind::*;
         !matches!(
             self,
-            Run | RunSpawned | Once | OnceSpawned | OnceUntilSuccess | OnceEvery | Blocking
+            Run | RunSpawned
+                | HoldSpawned
+                | Once
+                | OnceSpawned
+                | OnceUntilSuccess
+                | OnceEvery
+                | Blocking
         )
     }
 

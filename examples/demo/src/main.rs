@@ -143,9 +143,7 @@ async fn until_masters_vote(masters: &Fleet) -> Result<(), AnyError> {
         .key_prefix("lock:")
         .masters(masters.urls())
         .ttl(ttl);
-    let redlock = builder.build()?;
-    let first = redlock.lock("demo:first").wait(5 * ttl).await?;
-    first.release().await?;
+    builder.wait(5 * ttl).connect().await?;
     Ok(())
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tracing::Span;
 
+use super::line::CAPACITY_FOR_DETAILS;
 use super::{Line, statement, writer};
 use crate::runtime::ending;
 use crate::runtime::outbox::survives;
@@ -56,7 +57,11 @@ impl Drop for HoldersSpan {
         let span = mem::replace(&mut self.0, Span::none());
         if current_span().id() != span.id() {
             let statement = statement!(EVENT, "event", TRACE, module_path!());
-            writer::queue(Line::closing(statement, move || Some(span)), usize::MAX);
+            // A full queue drops the line, so the span then closes here, like the program's others.
+            writer::queue(
+                Line::closing(statement, move || Some(span)),
+                CAPACITY_FOR_DETAILS,
+            );
         }
     }
 }

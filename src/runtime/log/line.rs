@@ -13,7 +13,7 @@ use crate::runtime::outbox::survives;
 const CAPACITY: usize = 1 << 15;
 
 /// Lines at `DEBUG` and `TRACE` leave a quarter of the queue to the warning of a lost lock.
-const CAPACITY_FOR_DETAILS: usize = CAPACITY / 4 * 3;
+pub(super) const CAPACITY_FOR_DETAILS: usize = CAPACITY / 4 * 3;
 
 type Write = Box<dyn FnOnce() + Send>;
 

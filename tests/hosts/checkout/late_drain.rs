@@ -28,7 +28,7 @@ async fn start(redlock: Data<Redlock>, way: Path<String>) -> &'static str {
 async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt::init();
     let masters = std::env::var("REDQUORUM_MASTERS")?;
-    let redlock = Redlock::builder().masters(masters.split(',')).build()?;
+    let redlock = Redlock::builder().masters([masters]).build()?;
     let data = Data::new(redlock.clone());
     let app = move || {
         App::new()

@@ -1,20 +1,15 @@
 //! What `docs/one-server.md` and `docs/migrating.md` say of handlers, drains, long work and of
 //! `max_ttl`.
 
-mod handler;
-#[path = "../../hosts/pool/src/ported.rs"]
-#[expect(dead_code, reason = "`configure` and `connect` are for real servers")]
-mod ported;
-
 use std::future::pending;
 use std::time::Duration;
 
-use redquorum::{LockError, MemoryMaster, Redlock};
+use redquorum::{HoldError, LockError, MemoryMaster, Redlock, Wait};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::handler::spawn_or_skip;
-use self::ported::run_or_skip;
+use super::ports::stoppable::run_or_skip;
+use super::ports::unstoppable;
 use crate::setup::*;
 
 const TTL: Duration = Duration::from_secs(10);
@@ -23,6 +18,20 @@ const OLD_TTL: Duration = Duration::from_secs(15 * 60);
 fn restart(master: &MemoryMaster) {
     master.kill();
     master.restart();
+}
+
+/// `run_or_skip` with the change that the page advises for a web handler.
+async fn spawn_or_skip(
+    redlock: &Redlock,
+    key: &str,
+    work: impl Future<Output = anyhow::Result<()>> + Send + 'static,
+) -> anyhow::Result<bool> {
+    let request = redlock.lock(key).wait(Wait::No).max_hold(OLD_TTL);
+    match request.hold_spawned(|_lease| work).await {
+        Ok(result) => result.map(|()| true),
+        Err(error) if error.is_busy() => Ok(false),
+        Err(error) => Err(error.into()),
+    }
 }
 
 async fn attempt(redlock: &Redlock) -> anyhow::Result<bool> {
@@ -87,11 +96,13 @@ async fn work_that_fails_frees_the_lock() {
 #[tokio::test(start_paused = true)]
 async fn a_minimum_hold_replaces_a_key_that_was_never_deleted() {
     let redlock = redlock(&masters::<1>());
-    let request = redlock.lock(KEY).auto_extend().max_hold(OLD_TTL);
-    let guard = request.min_hold(OLD_TTL).try_once().await.unwrap();
+    let request = redlock.lock(KEY).wait(Wait::No).max_hold(OLD_TTL);
     let work = ms(60_500);
-    sleep(work).await;
-    guard.release().await.unwrap();
+    request
+        .min_hold(OLD_TTL)
+        .hold(|_| sleep(work))
+        .await
+        .unwrap();
     assert_eq!(work + time_to_run(&redlock).await, OLD_TTL + ms(500));
 }
 
@@ -114,7 +125,12 @@ async fn an_old_key_that_has_no_expiry_yet_is_an_error() {
     let redlock = redlock(&masters);
     masters[0].set(KEY, "1", None);
     let error = attempt(&redlock).await.unwrap_err();
-    assert!(matches!(error.downcast(), Ok(LockError::NotALock { .. })));
+    assert!(matches!(
+        error.downcast(),
+        Ok(HoldError::<anyhow::Result<()>>::Lock(
+            LockError::NotALock { .. }
+        ))
+    ));
     masters[0].set(KEY, "1", Some(OLD_TTL));
     assert!(!attempt(&redlock).await.unwrap());
 }
@@ -179,24 +195,32 @@ async fn a_handler_takes_neither_failed_work_nor_an_outage_for_a_skip() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_drain_that_is_too_short_fails_and_stops_only_spawned_work() {
-    let redlock = redlock(&masters::<1>());
+async fn a_drain_that_is_too_short_fails_and_stops_only_stoppable_work() {
+    let masters = masters::<1>();
+    let redlock = redlock(&masters);
     let work = || async {
         sleep(3 * TTL).await;
         Ok(())
     };
-    let guarded = run_or_skip(&redlock, "guarded", work());
+    let long_lived = unstoppable::builder()
+        .memory_masters(&masters)
+        .build()
+        .unwrap();
+    let guarded = unstoppable::run_or_skip(&long_lived, "guarded", work());
+    let held = run_or_skip(&redlock, "held", work());
     let spawned = spawn_or_skip(&redlock, "spawned", work());
     let draining = async {
         sleep(ms(100)).await;
-        redlock.drain(TTL).await.unwrap_err();
+        let drains = tokio::join!(redlock.drain(TTL), long_lived.drain(TTL));
+        assert!(matches!(drains, (Err(_), Err(_))));
     };
     let ticking = async {
         redlock.shutting_down().await;
         attempt(&redlock).await.unwrap_err();
         assert!(redlock.masters().await.has_quorum());
     };
-    let (guarded, spawned, ..) = tokio::join!(guarded, spawned, draining, ticking);
+    let (guarded, held, spawned, ..) = tokio::join!(guarded, held, spawned, draining, ticking);
+    held.unwrap_err();
     assert!(guarded.unwrap());
     spawned.unwrap_err();
 }

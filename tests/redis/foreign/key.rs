@@ -6,7 +6,12 @@ use crate::support::kind::{Kind, PERIOD};
 
 /// The kinds left out send the same commands as `Run` or `Once`, from another task or thread.
 pub fn kinds() -> impl Iterator<Item = Kind> {
-    Kind::all_but(&[Kind::RunSpawned, Kind::OnceSpawned, Kind::Blocking])
+    Kind::all_but(&[
+        Kind::RunSpawned,
+        Kind::HoldSpawned,
+        Kind::OnceSpawned,
+        Kind::Blocking,
+    ])
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -7,6 +7,7 @@
 //! `IDLE_WHILE` exists, the first import does not begin.
 
 mod old;
+#[path = "../../../../docs/samples/ports/stoppable.rs"]
 mod ported;
 
 use std::hash::{BuildHasher, RandomState};
@@ -58,16 +59,17 @@ async fn main() -> anyhow::Result<()> {
 
 /// The client of a ported service, with one of the settings that the manual offers.
 async fn redlock(mode: &str, url: &str) -> anyhow::Result<Option<Redlock>> {
-    let builder = ported::configure(url);
+    let builder = Redlock::builder().masters([url]);
     let builder = match mode {
         "old" => return Ok(None),
         "ported" => builder,
-        "max-ttl" => builder.max_ttl(Duration::from_secs(15 * 60)),
+        // `connect` would fail for 15 minutes after the server's start.
+        "max-ttl" => return Ok(Some(builder.max_ttl(Duration::from_secs(15 * 60)).build()?)),
         "max-pause" => builder.max_pause(Duration::from_secs(3)),
         "development" => builder.restart_quarantine(false),
         _ => bail!("there is no mode {mode}"),
     };
-    Ok(Some(ported::connect(builder).await?))
+    Ok(Some(builder.connect().await?))
 }
 
 /// Counts the import in a way that loses an update if two overlap.

@@ -1,0 +1,74 @@
+//! Runs a hand-written `SET NX EX` lock, rslock and each port of `docs/one-server.md` through the
+//! same situations on real servers, and compares the outcomes with that page's table.
+//!
+//! The exact times, and leases that last for a day, are checked on virtual time: in
+//! `tests/simulation/one_server.rs` and `tests/memory/api/`.
+
+mod client;
+#[path = "../../../docs/samples/ports/mod.rs"]
+#[expect(dead_code, reason = "`renew` is tested on virtual time")]
+mod ports;
+mod situations;
+
+use futures::FutureExt;
+use futures::future::join_all;
+
+use crate::client::Lock;
+use crate::situations::*;
+
+const HEAD: &str = "\
+| | `SET NX EX 900` | rslock | can be stopped | can't be stopped | by name |
+|---|---|---|---|---|---|
+";
+
+/// The table's column for one lock, with the name of each row. The situations mostly wait, so they
+/// run at the same time.
+async fn column(lock: Lock) -> Vec<(&'static str, String)> {
+    let (start, short_stall, long_stall, restart, cut_off, crash_or_hang, scriptless, mixed) = tokio::join!(
+        three_start_with_their_server(lock).boxed_local(),
+        stall(lock, 12).boxed_local(),
+        stall(lock, 60).boxed_local(),
+        restart(lock).boxed_local(),
+        restart_while_cut_off(lock).boxed_local(),
+        crash_or_hang(lock).boxed_local(),
+        without_scripts(lock).boxed_local(),
+        beside_old_clients(lock).boxed_local(),
+    );
+    assert_eq!(short_stall, long_stall, "{lock:?}");
+    let [held_in_stall, request_in_stall] = short_stall;
+    let [held_in_restart, requests_after_restart] = restart;
+    let [crash, hang] = crash_or_hang;
+    vec![
+        ("three processes start with their server", start),
+        ("a held lock in a stall of 12 or 60 s", held_in_stall),
+        ("a request in that stall", request_in_stall),
+        ("a held lock if the server restarts empty", held_in_restart),
+        ("the same, if its holder is paused or cut off", cut_off),
+        ("requests after a restart", requests_after_restart),
+        ("others wait after a holder's crash", crash),
+        ("others wait if it never releases", hang),
+        ("the server forbids scripts", scriptless),
+        ("beside old clients", mixed),
+    ]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_manuals_table_shows_what_each_lock_does() {
+    use Lock::*;
+    let mut columns =
+        join_all([ByHand, Rslock, Stoppable, Unstoppable, ByName, Lease].map(column)).await;
+    // The page says that a lease differs only in that it has no end. With the old TTL, its first
+    // extension is too late for this test.
+    assert_eq!(columns.pop().unwrap(), columns[3]);
+
+    let mut table = HEAD.to_owned();
+    for (row, (name, _)) in columns[0].iter().enumerate() {
+        let cells: Vec<&str> = columns.iter().map(|column| &*column[row].1).collect();
+        table += &format!("| {name} | {} |\n", cells.join(" | "));
+    }
+    let page = include_str!("../../../docs/one-server.md");
+    assert!(
+        page.contains(&format!("\n\n{table}\n")),
+        "the page lacks:\n{table}"
+    );
+}
