@@ -1,7 +1,7 @@
 //! The manual: the pages of `docs/`, and the changelog.
 //!
-//! Start with the [README](crate::guide::readme) and the [tutorial](crate::guide::tutorial), then copy one of the
-//! [recipes](crate::guide::jobs), and go through the [production
+//! Start with the [README](crate::guide::readme) and the [short tutorial](crate::guide::tutorial),
+//! then copy one of the [recipes](crate::guide::jobs), and go through the [production
 //! checklist](crate::guide::production). The other pages are for looking things up.
 
 /// Makes a module of each page. A page's link references lead to files. The definitions of

@@ -27,7 +27,7 @@ pub enum Lock {
 /// Each has connections of its own, as a process would.
 #[derive(Clone)]
 pub enum Client {
-    ByHand(redis::Client),
+    ByHand(Arc<redis::Client>),
     Rslock(LockManager),
     Stoppable(Redlock),
     Unstoppable(Redlock),
@@ -42,7 +42,7 @@ impl Client {
         let default = Redlock::builder().masters([url]).connect();
         let with_old_ttl = unstoppable::builder().masters([url]).connect();
         Ok(match lock {
-            Lock::ByHand => Self::ByHand(redis::Client::open(url)?),
+            Lock::ByHand => Self::ByHand(redis::Client::open(url)?.into()),
             Lock::Rslock => Self::Rslock(LockManager::new(vec![url])),
             Lock::Stoppable => Self::Stoppable(default.await?),
             Lock::Unstoppable => Self::Unstoppable(with_old_ttl.await?),
