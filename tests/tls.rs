@@ -76,6 +76,27 @@ async fn a_lock_is_taken_and_released_with_the_client_certificate_that_a_server_
 }
 
 #[tokio::test]
+async fn connect_fails_at_once_if_either_side_refuses_a_certificate() {
+    let server = Server::start().await;
+    let (authority, other) = (Authority::new(), Authority::new());
+    let url = authority
+        .serve(&server, "here", &["tls-auth-clients", "yes"])
+        .await;
+    let distrusting = support::builder().masters([&url]);
+    let anonymous = distrusting
+        .clone()
+        .tls_ca_file(authority.certificate("authority"));
+    let stranger = anonymous
+        .clone()
+        .tls_client_certificate(other.certificate("here"), other.key("here"));
+    for builder in [distrusting, anonymous, stranger] {
+        let connecting = builder.wait(redquorum::Wait::Forever).connect();
+        let error = finished(connecting).await.unwrap_err();
+        assert!(error.is_permanent(), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn a_server_may_be_too_old_for_tls_1_3() {
     let server = Server::start().await;
     let authority = Authority::new();

@@ -15,7 +15,7 @@ use crate::error::report::{MasterReport, QuarantineNote, RoundReport};
 use crate::error::{LockError, describe_no_quorum};
 use crate::master::{Fault, MasterState};
 use crate::runtime::rounded::Rounded;
-use crate::settings::timing::{CONNECT_POLL, FOR_EVER};
+use crate::settings::timing::{CONNECT_POLL, FOR_EVER, LONG_TIMEOUT};
 use crate::settings::{Settings, Wait};
 
 /// Why [`Builder::connect`] has failed.
@@ -26,7 +26,7 @@ pub enum ConnectError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// Too few masters can grant, extend and release a lock.
-    #[error("can't get locks: {}{}", describe_no_quorum(report, *needed), describe_wait(*waited))]
+    #[error("can't get locks: {}{}", describe_cause(report, *needed), describe_wait(*waited))]
     #[non_exhaustive]
     NoQuorum {
         /// How many masters must grant a lock.
@@ -73,13 +73,14 @@ impl Builder {
     /// is longer. If only a quarantine is left, it waits up to twice as long.
     ///
     /// The check is for plain locks with the builder's [`ttl`](Self::ttl). A request with a longer
-    /// TTL can still meet a quarantine. [`Redlock::masters`] also reports what other kinds of lock
-    /// lack, and an ACL that does not allow all keys under the prefix.
+    /// TTL can still meet a quarantine. An ACL that allows only some keys passes, because the names
+    /// of your locks are not known yet. [`Redlock::masters`] warns of such an ACL, and of what other
+    /// kinds of lock lack.
     ///
     /// # Errors
     ///
     /// [`ConnectError`] names the cause. It fails at once if waiting can't help: after an invalid
-    /// setting, a refused password or certificate, a missing permission or command, or a quarantine
+    /// setting, a refused password or certificate, a forbidden or renamed command, or a quarantine
     /// that would outlast the wait.
     ///
     /// # Panics
@@ -116,12 +117,13 @@ async fn wait_for_quorum(redlock: &Redlock, masters: &Masters) -> Result<(), Con
         if report.count(Vote::Yes) >= needed {
             return Ok(());
         }
-        let limit = wait_limit(settings, &report);
-        let is_over = waited >= limit;
-        if is_over
-            || is_misconfigured(&report, needed)
-            || report.min_time_until_quorum(needed) > limit - waited
-        {
+        // A server that has started late has used up some of the wait before its quarantine, so
+        // that gets as long again.
+        let wait = longest_wait(settings);
+        let has_only_quarantines = report.has_quorum_despite(needed, is_quarantine);
+        let is_over = waited >= if has_only_quarantines { 2 * wait } else { wait };
+        let ends_too_late = waited.saturating_add(report.min_time_until_quorum(needed)) > 2 * wait;
+        if is_over || ends_too_late || is_misconfigured(&report, needed) {
             return Err(ConnectError::NoQuorum {
                 needed,
                 waited: is_over.then_some(waited),
@@ -151,14 +153,16 @@ fn check_often<'a>(
 /// The latest states as votes. `None` stands for a master whose first check has not ended.
 fn report(masters: &Masters, states: &[Option<MasterState>], waited: Duration) -> RoundReport {
     let entries = masters.all.iter().zip(states).map(|(master, state)| {
-        let (fault, latency) = match state {
-            Some(state) => (state.fault.clone(), state.latency),
-            None => (Some(Fault::TimedOut { after: waited }), None),
+        let (vote, fault) = match state.as_ref().map(|state| state.fault.clone()) {
+            Some(None) => (Some(Vote::Yes), None),
+            Some(fault) => (Some(Vote::Absent), fault),
+            None if waited < LONG_TIMEOUT => (None, None),
+            None => (Some(Vote::Absent), Some(Fault::TimedOut { after: waited })),
         };
         MasterReport {
             address: master.address().clone(),
-            vote: Some(fault.as_ref().map_or(Vote::Yes, |_| Vote::Absent)),
-            latency,
+            vote,
+            latency: state.as_ref().and_then(|state| state.latency),
             fault,
         }
     });
@@ -172,19 +176,13 @@ fn report(masters: &Masters, states: &[Option<MasterState>], waited: Duration) -
     report
 }
 
-/// A short `wait` is meant for requests, so it does not shorten this limit. A server that has
-/// started late has used up some of the wait before its quarantine, so that gets more time.
-fn wait_limit(settings: &Settings, report: &RoundReport) -> Duration {
+/// A short `wait` is meant for requests, so it does not shorten this one.
+fn longest_wait(settings: &Settings) -> Duration {
     let default = settings.longest_overlap.default_wait();
-    let wait = match settings.wait {
+    match settings.wait {
         Some(Wait::Forever) => FOR_EVER,
         Some(Wait::For(wait)) => wait.clamp(default, FOR_EVER),
         Some(Wait::No) | None => default,
-    };
-    if report.has_quorum_despite(settings.quorum.needed(), is_quarantine) {
-        2 * wait
-    } else {
-        wait
     }
 }
 
@@ -194,6 +192,15 @@ fn is_quarantine(fault: &Fault) -> bool {
 
 fn is_misconfigured(report: &RoundReport, needed: usize) -> bool {
     !report.has_quorum_despite(needed, |fault| !fault.is_misconfiguration())
+}
+
+/// A quarantine would hide the fault that needs the operator.
+fn describe_cause(report: &RoundReport, needed: usize) -> String {
+    if is_misconfigured(report, needed) {
+        report.faults()
+    } else {
+        describe_no_quorum(report, needed)
+    }
 }
 
 fn describe_wait(waited: Option<Duration>) -> String {

@@ -363,7 +363,9 @@ impl LeaseState {
     /// if the lease was already over.
     pub(crate) fn lose(&self, reason: LossReason) -> LossReason {
         // The holder may exit as soon as it sees the loss, and must find the warning announced.
-        let _announced = (reason != LossReason::Released).then(log::announce);
+        // It may also drop its guard, so the guard's span is kept for the warning.
+        let _kept =
+            (reason != LossReason::Released).then(|| (log::announce(), self.holders_span()));
         let (lease, lost_token, schedule) = {
             let mut state = self.state();
             if let Some(before) = &state.loss {
@@ -404,10 +406,14 @@ impl LeaseState {
             reason,
         };
         let coordinator = &self.claim.coordinator;
-        match self.holders_span.get().and_then(Weak::upgrade) {
+        match self.holders_span() {
             Some(span) => span.around(|| coordinator.warn(occurrence)),
             None => coordinator.warn(occurrence),
         }
+    }
+
+    fn holders_span(&self) -> Option<Arc<HoldersSpan>> {
+        self.holders_span.get()?.upgrade()
     }
 
     /// Puts later warnings about this lock into the current span, until the result is dropped.

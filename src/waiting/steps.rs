@@ -332,6 +332,11 @@ impl WaiterState {
     }
 
     fn join(&mut self, context: StepContext) -> Step {
+        // A new head may have tried out of turn in an outage that is long over. A backoff would
+        // sleep out that outage's quarantine again.
+        if self.turn == Turn::MustJoin {
+            self.candidates.get_or_insert(self.all_masters);
+        }
         let Some(candidates) = self.candidates else {
             return self.back_off();
         };

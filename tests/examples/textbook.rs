@@ -44,14 +44,17 @@ async fn it_takes_a_free_lock_and_skips_a_busy_one_after_ten_attempts() {
         .hold(fleet.client().await.lock(KEY).ttl(LONG_TTL))
         .await;
     for server in fleet.iter() {
-        server.run("CONFIG RESETSTAT").await;
+        server.run("CONFIG SET slowlog-log-slower-than 0").await;
+        server.run("CONFIG SET slowlog-max-len 10000").await;
     }
     let log = run(&fleet, 0).await;
     assert_eq!(log.count("skipped: \"stock:42\" is held"), 1);
     assert_eq!(log.count(UPDATED), 0);
     let mut sets = 0;
     for server in fleet.iter() {
-        sets += server.commandstats("set").await;
+        // `connect` sends a `SET` too, but without `NX`.
+        let commands: redis::Value = server.ask("SLOWLOG GET 10000").await;
+        sets += format!("{commands:?}").matches("\"NX\"").count();
     }
     // Each attempt reaches at least a quorum.
     assert!((30..=50).contains(&sets), "{sets}");
@@ -72,7 +75,7 @@ async fn two_masters_may_be_down_or_stopped_but_not_three() {
             }
         }
         let log = run(&fleet, 1).await;
-        let error = log.line_with("Error: can't lock").await;
+        let error = log.line_with("Error: can't get locks").await;
         assert!(error.contains("3 of 5 masters are needed"), "{error}");
         assert_eq!(log.count(UPDATED), 0);
     };

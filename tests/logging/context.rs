@@ -1,6 +1,10 @@
 //! Another thread writes the lines, but they keep the spans and the subscriber of their caller.
 
-use redquorum::{MemoryMaster, Wait};
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Wake, Waker};
+
+use redquorum::{Guard, MemoryMaster, Wait};
 use tracing::Instrument;
 use tracing_subscriber::filter::LevelFilter;
 
@@ -8,6 +12,8 @@ use crate::log::Log;
 use crate::setup::*;
 use crate::support::fleet::Fleet;
 use crate::support::kind::Kind;
+
+const LOSS: &str = "WARN order{id=7}: redquorum::incident: a lock was lost";
 
 #[tokio::test(start_paused = true)]
 async fn a_line_is_inside_its_callers_span_and_that_of_its_request() {
@@ -68,8 +74,7 @@ async fn the_warning_of_a_loss_is_inside_the_span_that_acquired_the_lock() {
         let held = call.acquire(Wait::No).instrument(span).await.unwrap();
         masters[0].kill();
         held.lease().lost().await;
-        let warning = "WARN order{id=7}: redquorum::incident: a lock was lost";
-        assert_eq!(log.lines_with(warning).len(), 1, "{:#?}", log.lines());
+        assert_eq!(log.lines_with(LOSS).len(), 1, "{:#?}", log.lines());
         let ends = || log.lines_with("order{id=7}: logging::context: close").len();
         assert_eq!(ends(), 0, "{kind:?}");
         drop(held);
@@ -87,12 +92,31 @@ async fn the_librarys_thread_warns_inside_the_span_of_a_section() {
         std::future::pending::<()>().await;
     };
     let span = tracing::info_span!("order", id = 7);
-    redlock
-        .lock(KEY)
-        .hold(section)
-        .instrument(span)
-        .await
-        .unwrap_err();
-    let warning = "WARN order{id=7}: redquorum::incident: a lock was lost";
-    assert_eq!(log.lines_with(warning).len(), 1, "{:#?}", log.lines());
+    let holding = redlock.lock(KEY).hold(section);
+    holding.instrument(span).await.unwrap_err();
+    assert_eq!(log.lines_with(LOSS).len(), 1, "{:#?}", log.lines());
+}
+
+/// Stands for a holder on another thread that is faster than the warning.
+struct DropsWhenWoken(Mutex<Option<Guard>>);
+
+impl Wake for DropsWhenWoken {
+    fn wake(self: Arc<Self>) {
+        drop(self.0.lock().unwrap().take());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_span_outlasts_a_guard_that_is_dropped_as_soon_as_its_loss_is_known() {
+    let (log, _logging) = Log::of_thread_at(LevelFilter::INFO);
+    let masters = masters::<1>();
+    let request = redlock(&masters).lock(KEY).into_future();
+    let span = tracing::info_span!("order", id = 7);
+    let guard = request.instrument(span).await.unwrap();
+    let lost = pin!(guard.lost_token().cancelled_owned());
+    let waker = Waker::from(Arc::new(DropsWhenWoken(Mutex::new(Some(guard)))));
+    assert!(lost.poll(&mut Context::from_waker(&waker)).is_pending());
+    masters[0].wipe();
+    tokio::time::sleep(ms(1_000)).await;
+    assert_eq!(log.lines_with(LOSS).len(), 1, "{:#?}", log.lines());
 }

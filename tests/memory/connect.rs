@@ -34,14 +34,14 @@ async fn it_returns_with_a_quorum_whatever_the_others_do() {
 #[tokio::test(start_paused = true)]
 async fn it_outlasts_the_quarantine_of_a_server_that_starts_late() {
     for wait in [Wait::No, Wait::For(ms(200)), Wait::For(ms(15_000))] {
-        for late in [0, 3_100, 14_500] {
-            let masters = masters::<3>();
+        for (count, late) in [(3, 0), (1, 3_100), (2, 6_000), (3, 14_500), (4, 14_500)] {
+            let masters = &masters::<4>()[..count];
             masters.iter().for_each(MemoryMaster::kill);
             let starting = async {
                 sleep(ms(late)).await;
                 masters.iter().for_each(MemoryMaster::restart);
             };
-            let ((redlock, took), ()) = tokio::join!(timed(builder(&masters).wait(wait)), starting);
+            let ((redlock, took), ()) = tokio::join!(timed(builder(masters).wait(wait)), starting);
             assert_eq!(took, u128::from(late) + 10_000, "{wait:?}");
             drop(redlock.unwrap().lock(KEY).try_once().await.unwrap());
         }

@@ -63,6 +63,18 @@ async fn it_works_behind_sentinel_and_on_a_cluster_and_names_a_mix_up() {
 }
 
 #[tokio::test]
+async fn one_sentinel_that_refuses_the_login_is_not_permanent_while_others_are_down() {
+    let refusing = Server::start_with(&["--requirepass", "secret"]).await;
+    let mut down = Server::start().await;
+    down.kill();
+    let sentinels = [refusing.addr(), down.addr()].map(|address| format!("redis://{address}"));
+    let builder = support::builder().sentinel("redis://group", sentinels);
+    let error = builder.connect().await.unwrap_err();
+    let text = error.to_string();
+    assert!(!error.is_permanent() && text.contains("password"), "{text}");
+}
+
+#[tokio::test]
 async fn a_minority_may_hang_or_refuse_the_password() {
     let mut fleet = Fleet::start(5).await;
     fleet[0].stop();

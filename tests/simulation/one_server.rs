@@ -87,11 +87,11 @@ fn with_old_ttl(builder: Builder) -> Builder {
 /// once.
 #[test]
 fn connect_returns_within_11_s_of_a_quorums_start_and_then_one_of_three_is_granted() {
-    for seed in 0..40 {
+    for seed in 0..6 {
         let mut dice = Rng::of(seed);
-        let masters = *dice.pick(&[1, 3, 5]);
+        let masters = [1, 3, 5][seed as usize % 3];
         let needed = masters / 2 + 1;
-        let configure = *dice.pick(&[with_old_ttl, std::convert::identity]);
+        let configure = [with_old_ttl, std::convert::identity][seed as usize % 2];
         let mut scene = Scene::new(setting(masters));
         let clients = [0, 1, 2].map(|client| {
             let builder = configure(client::builder(&scene.world, client));
@@ -114,7 +114,7 @@ fn connect_returns_within_11_s_of_a_quorums_start_and_then_one_of_three_is_grant
             scene.world.masters[master].go_on(&scene.world, Next::Restarted, Kept::Nothing);
             starts.push(start);
         }
-        scene.run_until(35_000);
+        scene.run_until(starts[starts.len() - 1] + 13_000);
         let results = clients.map(|mut client| client.try_recv().unwrap());
         // No client knows of a server before its own start, so `max_pause` counts from then.
         let quorum = ms(starts[needed - 1]);

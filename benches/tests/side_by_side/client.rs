@@ -8,7 +8,7 @@ use redis::AsyncConnectionConfig;
 use redquorum::Redlock;
 use rslock::{LockError, LockManager};
 
-use crate::ports::by_name::{Locks, TicketLocks};
+use crate::ports::by_name::{Locks, NamedLocks};
 use crate::ports::{lease, stoppable, unstoppable};
 
 const OLD_TTL: Duration = Duration::from_secs(15 * 60);
@@ -31,7 +31,7 @@ pub enum Client {
     Rslock(LockManager),
     Stoppable(Redlock),
     Unstoppable(Redlock),
-    ByName(Arc<TicketLocks>),
+    ByName(Arc<NamedLocks>),
     Lease(Redlock),
 }
 
@@ -46,7 +46,7 @@ impl Client {
             Lock::Rslock => Self::Rslock(LockManager::new(vec![url])),
             Lock::Stoppable => Self::Stoppable(default.await?),
             Lock::Unstoppable => Self::Unstoppable(with_old_ttl.await?),
-            Lock::ByName => Self::ByName(Arc::new(TicketLocks::new(default.await?))),
+            Lock::ByName => Self::ByName(Arc::new(NamedLocks::new(with_old_ttl.await?))),
             Lock::Lease => Self::Lease(with_old_ttl.await?),
         })
     }

@@ -6,7 +6,7 @@
 
 mod client;
 #[path = "../../../docs/samples/ports/mod.rs"]
-#[expect(dead_code, reason = "`renew` is tested on virtual time")]
+#[expect(dead_code, reason = "`renew` and `close` are tested on virtual time")]
 mod ports;
 mod situations;
 
@@ -17,8 +17,8 @@ use crate::client::Lock;
 use crate::situations::*;
 
 const HEAD: &str = "\
-| | `SET NX EX 900` | rslock | can be stopped | can't be stopped | by name |
-|---|---|---|---|---|---|
+| | `SET NX EX 900` | rslock | can be stopped | can't be stopped |
+|---|---|---|---|---|
 ";
 
 /// The table's column for one lock, with the name of each row. The situations mostly wait, so they
@@ -57,9 +57,11 @@ async fn the_manuals_table_shows_what_each_lock_does() {
     use Lock::*;
     let mut columns =
         join_all([ByHand, Rslock, Stoppable, Unstoppable, ByName, Lease].map(column)).await;
-    // The page says that a lease differs only in that it has no end. With the old TTL, its first
-    // extension is too late for this test.
-    assert_eq!(columns.pop().unwrap(), columns[3]);
+    // The page has one column for these three. A lease differs only in that it has no end, but its
+    // first extension comes too late for this test.
+    for same in columns.split_off(4) {
+        assert_eq!(same, columns[3]);
+    }
 
     let mut table = HEAD.to_owned();
     for (row, (name, _)) in columns[0].iter().enumerate() {

@@ -1,18 +1,14 @@
-//! Locks that are acquired, renewed and released by name, behind a trait.
-//!
-//! Between two calls a lock is a ticket: like the key of `SET NX EX`, it stays until it expires,
-//! whatever becomes of this process. A map of guards would free its locks when it is dropped, and a
-//! caller that never releases would make `drain` fail.
+//! Locks that are acquired, renewed and released by name, behind a trait. As with `SET NX EX`, a
+//! lock that is never released stays until it expires, also after the process has ended.
 
 use std::collections::HashMap;
 use std::future::Future;
-use std::sync::{Arc, Mutex};
+use std::mem;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::Result;
-use redquorum::{Guard, LockError, Redlock, Ticket};
-use tokio::sync::OwnedMutexGuard;
-use tokio::time::Instant;
+use redquorum::{ExtendError, Guard, Redlock, ReleaseError};
 
 /// Your own trait.
 pub trait Locks {
@@ -20,94 +16,94 @@ pub trait Locks {
     fn acquire(&self, name: &str, ttl: Duration) -> impl Future<Output = Result<bool>> + Send;
     /// Returns false if this process no longer holds the lock. After an error, try again.
     fn renew(&self, name: &str, ttl: Duration) -> impl Future<Output = Result<bool>> + Send;
-    /// Does nothing unless this process holds the lock. Call it before `drain`, not after.
+    /// Does nothing unless this process holds the lock. After an error, the release goes on in the
+    /// background.
     fn release(&self, name: &str) -> impl Future<Output = Result<()>> + Send;
 }
 
-pub struct TicketLocks {
+pub struct NamedLocks {
     redlock: Redlock,
-    /// Each name has its own mutex, because a ticket can be resumed only once.
-    slots: Mutex<HashMap<String, Arc<tokio::sync::Mutex<Option<Held>>>>>,
+    guards: Mutex<HashMap<String, Arc<Guard>>>,
 }
 
-struct Held {
-    ticket: Ticket,
-    expires: Instant,
-}
-
-impl TicketLocks {
-    /// Leave the TTL of `redlock` at its default. A long one would block renewals for as long after
-    /// the server starts.
+impl NamedLocks {
+    /// Use the builder for work that can't be stopped, with the longest of your TTLs.
     pub fn new(redlock: Redlock) -> Self {
-        let slots = Mutex::default();
-        Self { redlock, slots }
+        let guards = Mutex::default();
+        Self { redlock, guards }
     }
 
-    async fn slot(&self, name: &str) -> OwnedMutexGuard<Option<Held>> {
-        let slot = {
-            let mut slots = self.slots.lock().expect("no panic under this mutex");
-            // Before the map grows, forget the locks that were released or have expired.
-            if slots.len() == slots.capacity() {
-                let is_live = |held: &Held| held.expires > Instant::now();
-                slots.retain(|_, slot| match Arc::get_mut(slot) {
-                    Some(unused) => unused.get_mut().as_ref().is_some_and(is_live),
-                    None => true,
-                });
+    /// Leaves the locks that are still held to expire. Call it after your last other call and before
+    /// `drain`, which would wait for their guards, and fail.
+    pub async fn close(&self) -> Result<()> {
+        let names: Vec<String> = self.guards().keys().cloned().collect();
+        for name in names {
+            let Some(guard) = self.take(&name) else {
+                continue;
+            };
+            let left = guard.remaining();
+            if left > Duration::from_millis(10) {
+                // Nobody resumes the ticket, so the key expires.
+                let _ticket = guard.detach(left).await?;
             }
-            slots.entry(name.to_owned()).or_default().clone()
-        };
-        slot.lock_owned().await
+        }
+        Ok(())
+    }
+
+    /// If a renewal is using the guard, this returns `None`, and the lock is released when that
+    /// renewal ends.
+    fn take(&self, name: &str) -> Option<Guard> {
+        let guard = self.guards().remove(name)?;
+        Arc::into_inner(guard)
+    }
+
+    fn guards(&self) -> MutexGuard<'_, HashMap<String, Arc<Guard>>> {
+        self.guards.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Locks for TicketLocks {
+impl Locks for NamedLocks {
     async fn acquire(&self, name: &str, ttl: Duration) -> Result<bool> {
-        let guard = match self.redlock.lock(name).try_once().await {
+        let guard = match self.redlock.lock(name).ttl(ttl).try_once().await {
             Ok(guard) => guard,
             Err(error) if error.is_busy() => return Ok(false),
             Err(error) => return Err(error.into()),
         };
-        let held = detach(guard, ttl).await?;
-        *self.slot(name).await = Some(held);
+        let mut guards = self.guards();
+        // Before the map grows, forget the locks that have expired.
+        if guards.len() == guards.capacity() {
+            guards.retain(|_, guard| guard.is_valid());
+        }
+        guards.insert(name.to_owned(), Arc::new(guard));
         Ok(true)
     }
 
     async fn renew(&self, name: &str, ttl: Duration) -> Result<bool> {
-        let mut slot = self.slot(name).await;
-        let redlock = self.redlock.clone();
-        // In a task, because a caller's timeout between the two steps would release the lock.
-        let renewing = tokio::spawn(async move {
-            if let Some(guard) = resume(&redlock, &mut slot).await? {
-                *slot = Some(detach(guard, ttl).await?);
-            }
-            Ok(slot.is_some())
-        });
-        renewing.await?
+        let Some(guard) = self.guards().get(name).cloned() else {
+            return Ok(false);
+        };
+        match guard.extend(ttl).await {
+            Ok(_) => Ok(true),
+            Err(ExtendError::Lost { .. }) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
     }
 
     async fn release(&self, name: &str) -> Result<()> {
-        let mut slot = self.slot(name).await;
-        if let Some(guard) = resume(&self.redlock, &mut slot).await? {
-            guard.release().await?;
+        let Some(guard) = self.take(name) else {
+            return Ok(());
+        };
+        match guard.release().await {
+            // The library has logged the loss.
+            Ok(_) | Err(ReleaseError::NotHeld { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
         }
-        Ok(())
     }
 }
 
-async fn detach(guard: Guard, ttl: Duration) -> Result<Held> {
-    let ticket = guard.detach(ttl).await?;
-    let expires = Instant::now() + ttl;
-    Ok(Held { ticket, expires })
-}
-
-/// Takes the lock out of its slot. After an error the ticket stays there, and is still good.
-async fn resume(redlock: &Redlock, slot: &mut Option<Held>) -> Result<Option<Guard>> {
-    let Some(held) = slot else { return Ok(None) };
-    let guard = match redlock.resume(&held.ticket).await {
-        Ok(guard) => Some(guard),
-        Err(LockError::TicketGone { .. }) => None,
-        Err(error) => return Err(error.into()),
-    };
-    *slot = None;
-    Ok(guard)
+impl Drop for NamedLocks {
+    /// Dropping the guards would release their locks.
+    fn drop(&mut self) {
+        mem::forget(mem::take(&mut *self.guards()));
+    }
 }

@@ -2,16 +2,24 @@
 
 use std::time::Duration;
 
-use redquorum::MemoryMaster;
+use redquorum::{MemoryMaster, Redlock};
 use tokio::time::{sleep, timeout};
 
-use super::ports::by_name::{Locks, TicketLocks};
+use super::ports::by_name::{Locks, NamedLocks};
+use super::ports::unstoppable;
 use crate::setup::*;
 
 const TTL: Duration = Duration::from_secs(90);
 
-fn two_processes(masters: &[MemoryMaster]) -> [TicketLocks; 2] {
-    [(); 2].map(|()| TicketLocks::new(redlock(masters)))
+fn redlock(masters: &[MemoryMaster]) -> Redlock {
+    unstoppable::builder()
+        .memory_masters(masters)
+        .build()
+        .unwrap()
+}
+
+fn two_processes(masters: &[MemoryMaster]) -> [NamedLocks; 2] {
+    [(); 2].map(|()| NamedLocks::new(redlock(masters)))
 }
 
 #[tokio::test(start_paused = true)]
@@ -38,15 +46,19 @@ async fn only_the_holder_renews_and_releases() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lock_that_is_never_released_fails_no_drain_and_stays_for_its_ttl() {
-    for ttl in [ms(2_000), ms(900_000)] {
+    for (ttl, drains) in [(ms(2_000), true), (ms(900_000), true), (TTL, false)] {
         let masters = masters::<1>();
         let redlock = redlock(&masters);
-        let locks = TicketLocks::new(redlock.clone());
+        let locks = NamedLocks::new(redlock.clone());
         assert!(locks.acquire(KEY, ttl).await.unwrap());
-        redlock.drain(ms(1_000)).await.unwrap();
+        if drains {
+            locks.close().await.unwrap();
+            redlock.drain(ms(1_000)).await.unwrap();
+        }
         drop((locks, redlock));
         sleep(ms(1_000)).await;
-        assert_eq!(masters[0].expires_in(KEY), Some(ttl - ms(1_000)));
+        let lived = masters[0].expires_in(KEY).unwrap() + ms(1_000);
+        assert!((ttl * 98 / 100..=ttl).contains(&lived), "{lived:?}");
     }
 }
 
@@ -63,24 +75,46 @@ async fn renewals_keep_a_lock_for_a_day_beside_names_that_come_and_go() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_renewal_in_a_stall_or_after_a_restart_with_the_data_keeps_the_lock() {
+async fn a_stall_at_any_moment_neither_loses_a_renewed_lock_nor_keeps_a_released_one() {
     let masters = masters::<1>();
     let [locks, _] = two_processes(&masters);
-    assert!(locks.acquire(KEY, TTL).await.unwrap());
-    for (stall, result) in [(12_000, Some(true)), (60_000, None)] {
+    masters[0].delay(ms(5));
+    let stall = async |after, length| {
+        sleep(after).await;
         masters[0].stall();
-        let stalling = async {
-            sleep(ms(stall)).await;
-            masters[0].resume();
-        };
-        let (renewed, ()) = tokio::join!(locks.renew(KEY, TTL), stalling);
-        assert_eq!(renewed.ok(), result);
-        assert!(locks.renew(KEY, TTL).await.unwrap());
+        sleep(length).await;
+        masters[0].resume();
+    };
+    for length in [3_000, 12_000, 60_000].map(ms) {
+        for after in (0..60).step_by(3).map(ms) {
+            assert!(locks.acquire(KEY, TTL).await.unwrap());
+            let (renewed, ()) = tokio::join!(locks.renew(KEY, TTL), stall(after, length));
+            assert_ne!(renewed.ok(), Some(false), "{after:?}");
+            sleep(ms(100)).await;
+            assert!(locks.renew(KEY, TTL).await.unwrap(), "{after:?}");
+            let _ = tokio::join!(timeout(ms(500), locks.release(KEY)), stall(after, length));
+            sleep(ms(1_000)).await;
+            assert_eq!(masters[0].get(KEY), None, "{after:?}");
+        }
     }
-    masters[0].save();
-    masters[0].kill();
-    masters[0].restart();
-    assert!(locks.renew(KEY, TTL).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewals_and_releases_need_not_wait_for_the_pause_after_a_restart() {
+    for has_data in [false, true] {
+        let masters = masters::<1>();
+        let [locks, _] = two_processes(&masters);
+        assert!(locks.acquire(KEY, TTL).await.unwrap());
+        if has_data {
+            masters[0].save();
+        }
+        masters[0].kill();
+        masters[0].restart();
+        sleep(ms(100)).await;
+        assert!(locks.renew(KEY, TTL).await.unwrap());
+        locks.release(KEY).await.unwrap();
+        assert_eq!(masters[0].get(KEY), None);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,6 +5,7 @@ use std::future::IntoFuture;
 use std::time::Duration;
 
 use crate::setup::*;
+use crate::support::kind::Kind;
 use crate::support::wait::finished;
 use futures::FutureExt;
 use redquorum::{LockError, Retry, Wait};
@@ -186,4 +187,28 @@ fn rounds_end_at_their_limit_in_all_runtimes_at_once() {
             scope.spawn(move || one(number));
         }
     });
+}
+
+/// Some of them try out of turn during the quarantine, and are told how long it will last.
+#[tokio::test(start_paused = true)]
+async fn tasks_that_have_waited_out_a_quarantine_follow_each_other_without_a_gap() {
+    let work = ms(25);
+    for kind in [Kind::Plain, Kind::Fenced, Kind::OneOf, Kind::Run] {
+        for tasks in [2, 20, 64] {
+            let masters = masters::<1>();
+            let redlock = redlock(&masters);
+            masters[0].kill();
+            masters[0].restart();
+            let began = Instant::now();
+            let turns = (0..tasks).map(async |task| {
+                sleep(ms(10) * task).await;
+                let held = kind.call(&redlock, KEY).acquire(Wait::Forever).await;
+                sleep(work).await;
+                held.unwrap().release().await.unwrap();
+            });
+            futures::future::join_all(turns).await;
+            let idle = began.elapsed() - ms(10_000) - work * tasks;
+            assert!(idle < ms(100), "{tasks} of {kind:?}: {idle:?}");
+        }
+    }
 }

@@ -1,9 +1,10 @@
 //! A limited number of attempts with a backoff, over a network.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use futures::future::join_all;
-use redquorum::{Redlock, Retry, Wait};
+use redquorum::{Redlock, Retry, Wait, simulation};
 use tokio::time::sleep;
 
 use super::stage::*;
@@ -20,10 +21,19 @@ async fn connect_with(world: &World, attempts: u32, bound: Duration) -> Redlock 
     redlock
 }
 
+thread_local! {
+    /// The sum of the pauses that requests have drawn.
+    static DRAWN: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
 #[test]
 fn attempts_at_a_busy_lock_take_no_longer_than_their_pauses() {
     let scenario = async |world: &World, room: Room| {
         let _held = hold(room.rival(&connect(world).await)).await;
+        simulation::set_pause_observer(|_, pause| {
+            DRAWN.set(DRAWN.get() + pause);
+            Box::new(())
+        });
         for (attempts, tasks) in [(10, 1), (3, 2), (2, 64)] {
             let redlock = connect_with(world, attempts, ms(200)).await;
             let began = now();
@@ -33,7 +43,10 @@ fn attempts_at_a_busy_lock_take_no_longer_than_their_pauses() {
             }
             let took = now() - began;
             let pauses = (attempts - 1) * ms(200);
-            let expected = pauses / 4..pauses + attempts * 4 * ROUND_TRIP;
+            // A few random pauses can all be short, so only many have a lower bound of their own.
+            let mean = DRAWN.take() / tasks;
+            assert!(tasks < 64 || mean > pauses / 4, "{mean:?}");
+            let expected = mean..pauses + attempts * 4 * ROUND_TRIP;
             assert!(expected.contains(&took), "{attempts} attempts: {took:?}");
         }
     };

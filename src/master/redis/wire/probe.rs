@@ -31,11 +31,6 @@ pub(crate) fn extend_and_release(prefix: &[u8]) -> Cmd {
         .take()
 }
 
-/// A probe that gets `NOSCRIPT` from a server that knows and allows `EVALSHA`.
-pub(crate) fn unknown_hash() -> Cmd {
-    cmd("EVALSHA").arg("0".repeat(40)).arg(0).take()
-}
-
 /// A probe of the ACL for fenced locks. It is refused if a script may not name both keys, or read
 /// the counter. The reply is 0 if a script may not update the counter.
 pub(crate) fn counter_access(keys: &[Vec<u8>; 2]) -> Cmd {

@@ -14,6 +14,23 @@ const WRONG_PASSWORD: &str =
     "the user name or password is wrong, or the user is disabled (WRONGPASS)";
 const LOGIN_FAILED: &str = "authentication failed (check the user name and the password)";
 
+/// Our own messages, and the TLS alerts about a client's certificate as rustls and OpenSSL name them.
+const LOGIN_REFUSALS: &[&str] = &[
+    NO_PASSWORD,
+    WRONG_PASSWORD,
+    LOGIN_FAILED,
+    "alert: CertificateRequired",
+    "alert: CertificateExpired",
+    "alert: BadCertificate",
+    "alert: UnknownCA",
+    "alert: DecryptError",
+    "alert certificate required",
+    "alert certificate expired",
+    "alert bad certificate",
+    "alert unknown ca",
+    "alert decrypt error",
+];
+
 const REISSUE_CERTIFICATE: &str = "reissue the server's certificate with the extensions basicConstraints=critical,CA:FALSE and \
     subjectAltName=DNS:<host> or IP:<address>, as in the URL; `openssl req` takes each with -addext. \
     If the server is not yours, skip the verification with #insecure";
@@ -226,12 +243,13 @@ pub(crate) fn is_login_error(error: &RedisError) -> bool {
         )
 }
 
-/// Whether the cause of an unreachable master is a refused login: there, or at a sentinel or
-/// cluster node that the cause quotes.
+/// Whether the cause of an unreachable master is a refused login or client certificate. The cause
+/// may list several sentinels or cluster nodes, and then all of them must have refused.
 pub(crate) fn is_login_refusal(cause: &str) -> bool {
-    [NO_PASSWORD, WRONG_PASSWORD, LOGIN_FAILED]
-        .iter()
-        .any(|refusal| cause.contains(refusal))
+    cause.split("; ").all(|one_server| {
+        let mut signs = LOGIN_REFUSALS.iter();
+        signs.any(|sign| one_server.contains(sign))
+    })
 }
 
 /// The address in a `MOVED` error.

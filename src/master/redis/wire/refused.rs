@@ -1,7 +1,7 @@
 //! Finds out which of the commands that extend and release locks a server refuses. Inside a script,
 //! the server's error does not name the command.
 
-use ::redis::{RedisResult, cmd};
+use ::redis::{RedisResult, Script, cmd};
 use futures::future::try_join_all;
 
 use super::connection::Connection;
@@ -21,9 +21,11 @@ impl RefusedCommands {
     /// Takes one round trip, and changes nothing.
     pub(crate) async fn find(connection: &Connection, prefix: &[u8]) -> RedisResult<Self> {
         let key = key::probe(prefix, 0);
+        let script = "return 1";
+        let hash = Script::new(script);
         let probes = [
-            ("EVAL", cmd("EVAL").arg("return 1").arg(0).take()),
-            ("EVALSHA", probe::unknown_hash()),
+            ("EVAL", cmd("EVAL").arg(script).arg(0).take()),
+            ("EVALSHA", cmd("EVALSHA").arg(hash.get_hash()).arg(0).take()),
             ("GET", cmd("GET").arg(&key).take()),
             ("PEXPIRE", cmd("PEXPIRE").arg(&key).arg(1).take()),
             ("DEL", probe::ownership(prefix)),
