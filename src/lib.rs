@@ -75,7 +75,8 @@
 //! `--nocapture`.
 //!
 //! A warning about a held lock, such as its loss, is inside the span in which the lock was acquired.
-//! So that span stays open for as long as the guard lives.
+//! So that span stays open for as long as the guard lives. A loss that shows only after the guard was
+//! dropped is logged outside it.
 //!
 //! So that a program which exits leaves its last warnings, these wait for the queue:
 //! [`settled`](Redlock::settled), a shutdown or drain, a release or section whose lock was lost,

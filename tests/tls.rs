@@ -79,17 +79,15 @@ async fn a_lock_is_taken_and_released_with_the_client_certificate_that_a_server_
 async fn connect_fails_at_once_if_either_side_refuses_a_certificate() {
     let server = Server::start().await;
     let (authority, other) = (Authority::new(), Authority::new());
-    let url = authority
-        .serve(&server, "here", &["tls-auth-clients", "yes"])
-        .await;
+    // With TLS 1.3, the alert about a client's certificate races with the server's reset.
+    let options = ["tls-auth-clients", "yes", "tls-protocols", "TLSv1.2"];
+    let url = authority.serve(&server, "here", &options).await;
     let distrusting = support::builder().masters([&url]);
-    let anonymous = distrusting
+    let stranger = distrusting
         .clone()
-        .tls_ca_file(authority.certificate("authority"));
-    let stranger = anonymous
-        .clone()
+        .tls_ca_file(authority.certificate("authority"))
         .tls_client_certificate(other.certificate("here"), other.key("here"));
-    for builder in [distrusting, anonymous, stranger] {
+    for builder in [distrusting, stranger] {
         let connecting = builder.wait(redquorum::Wait::Forever).connect();
         let error = finished(connecting).await.unwrap_err();
         assert!(error.is_permanent(), "{error}");

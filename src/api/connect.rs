@@ -81,7 +81,8 @@ impl Builder {
     ///
     /// [`ConnectError`] names the cause. It fails at once if waiting can't help: after an invalid
     /// setting, a refused password or certificate, a forbidden or renamed command, or a quarantine
-    /// that would outlast the wait.
+    /// that would outlast the wait. It can't always tell a refused client certificate from a broken
+    /// connection, nor a login that only some sentinels refuse from an outage. Those use up the wait.
     ///
     /// # Panics
     ///
@@ -169,10 +170,14 @@ fn report(masters: &Masters, states: &[Option<MasterState>], waited: Duration) -
     let mut report = RoundReport::new(entries.collect());
     report.is_clock_paused =
         report.has_fault(Fault::may_only_need_time) && masters.clock.is_tokio_paused();
-    if report.has_fault(is_quarantine) {
-        let setting = masters.settings.long_ttl(masters.settings.ttl);
-        report.quarantine_note = setting.map(|setting| QuarantineNote::LongTtl(setting).into());
-    }
+    let settings = &masters.settings;
+    let rest = report.min_time_until_quorum(settings.quorum.needed());
+    let note = match settings.max_pause {
+        _ if !report.has_fault(is_quarantine) => None,
+        Some(limit) if rest > limit.max(CONNECT_POLL) => Some(QuarantineNote::PauseNotLimited),
+        _ => settings.long_ttl(settings.ttl).map(QuarantineNote::LongTtl),
+    };
+    report.quarantine_note = note.map(Box::new);
     report
 }
 

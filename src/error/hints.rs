@@ -88,6 +88,10 @@ fn describe_quarantine(report: &RoundReport, rest: Rounded) -> String {
                 remedy(*setting)
             )
         }
+        Some(QuarantineNote::PauseNotLimited) => format!(
+            "{masters} {are} {state}, because the ACL forbids the keys that `max_pause` needs; \
+             allow the key prefix followed by {{*}}:since"
+        ),
         None => format!(
             "{masters} {are} {state}, because {they} may have forgotten locks; \
              try again then, or use a longer wait"

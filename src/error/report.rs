@@ -68,6 +68,8 @@ pub(crate) enum QuarantineNote {
     /// This master refuses all writes, so there will be no quorum after the quarantine either.
     WriteRefusal(Arc<str>, Fault),
     LongTtl(LongTtl),
+    /// `max_pause` is set, but the masters refuse the keys that it needs.
+    PauseNotLimited,
 }
 
 /// What ended a lease before its release.
@@ -189,7 +191,7 @@ impl RoundReport {
     pub(crate) fn long_ttl(&self) -> Option<LongTtl> {
         match self.quarantine_note.as_deref()? {
             QuarantineNote::LongTtl(setting) => Some(*setting),
-            QuarantineNote::WriteRefusal(..) => None,
+            QuarantineNote::WriteRefusal(..) | QuarantineNote::PauseNotLimited => None,
         }
     }
 

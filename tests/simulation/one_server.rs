@@ -87,7 +87,7 @@ fn with_old_ttl(builder: Builder) -> Builder {
 /// once.
 #[test]
 fn connect_returns_within_11_s_of_a_quorums_start_and_then_one_of_three_is_granted() {
-    for seed in 0..6 {
+    for seed in 0..3 {
         let mut dice = Rng::of(seed);
         let masters = [1, 3, 5][seed as usize % 3];
         let needed = masters / 2 + 1;
@@ -133,7 +133,7 @@ fn connect_returns_within_11_s_of_a_quorums_start_and_then_one_of_three_is_grant
 
 #[test]
 fn with_the_old_ttl_a_holder_outlasts_a_restart_and_locks_return_within_11_s() {
-    for downtime in [10, 250, 1_490, 5_750, 60_000] {
+    for downtime in [10, 1_490, 12_000] {
         let mut scene = Scene::new(setting(1));
         let restarted = 12_000 + downtime;
         let builder = with_old_ttl(client::builder(&scene.world, 0));

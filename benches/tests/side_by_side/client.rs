@@ -40,14 +40,14 @@ pub type Work = BoxFuture<'static, anyhow::Result<()>>;
 impl Client {
     pub async fn start(lock: Lock, url: &str) -> anyhow::Result<Self> {
         let default = Redlock::builder().masters([url]).connect();
-        let with_old_ttl = unstoppable::builder().masters([url]).connect();
+        let with_old_ttl = unstoppable::builder().masters([url]);
         Ok(match lock {
             Lock::ByHand => Self::ByHand(redis::Client::open(url)?.into()),
             Lock::Rslock => Self::Rslock(LockManager::new(vec![url])),
             Lock::Stoppable => Self::Stoppable(default.await?),
-            Lock::Unstoppable => Self::Unstoppable(with_old_ttl.await?),
-            Lock::ByName => Self::ByName(Arc::new(NamedLocks::new(with_old_ttl.await?))),
-            Lock::Lease => Self::Lease(with_old_ttl.await?),
+            Lock::Unstoppable => Self::Unstoppable(with_old_ttl.connect().await?),
+            Lock::ByName => Self::ByName(NamedLocks::connect(with_old_ttl).await?.into()),
+            Lock::Lease => Self::Lease(with_old_ttl.connect().await?),
         })
     }
 

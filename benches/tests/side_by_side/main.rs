@@ -6,7 +6,7 @@
 
 mod client;
 #[path = "../../../docs/samples/ports/mod.rs"]
-#[expect(dead_code, reason = "`renew` and `close` are tested on virtual time")]
+#[expect(dead_code, reason = "`renew` and `settled` are tested on virtual time")]
 mod ports;
 mod situations;
 

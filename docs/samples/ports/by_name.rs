@@ -8,57 +8,44 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::Result;
-use redquorum::{ExtendError, Guard, Redlock, ReleaseError};
+use redquorum::{Builder, ExtendError, Guard, Redlock, ReleaseError};
 
 /// Your own trait.
 pub trait Locks {
     /// Returns false if the lock is held, also by this process.
     fn acquire(&self, name: &str, ttl: Duration) -> impl Future<Output = Result<bool>> + Send;
-    /// Returns false if this process no longer holds the lock. After an error, try again.
+    /// Returns false if this process no longer holds the lock. After an error the lock is held until
+    /// its old deadline, so try again before then. Unlike `EXPIRE`, this never shortens the key.
     fn renew(&self, name: &str, ttl: Duration) -> impl Future<Output = Result<bool>> + Send;
     /// Does nothing unless this process holds the lock. After an error, the release goes on in the
     /// background.
     fn release(&self, name: &str) -> impl Future<Output = Result<()>> + Send;
 }
 
+/// Its mutex makes a release wait for a renewal that is under way.
+type Slot = Arc<tokio::sync::Mutex<Option<Guard>>>;
+
 pub struct NamedLocks {
+    /// Nobody else has this client, so no `drain` waits for a lock that is never released.
     redlock: Redlock,
-    guards: Mutex<HashMap<String, Arc<Guard>>>,
+    slots: Mutex<HashMap<String, Slot>>,
 }
 
 impl NamedLocks {
-    /// Use the builder for work that can't be stopped, with the longest of your TTLs.
-    pub fn new(redlock: Redlock) -> Self {
-        let guards = Mutex::default();
-        Self { redlock, guards }
+    /// Pass the builder for work that can't be stopped, with the longest of your TTLs.
+    pub async fn connect(builder: Builder) -> Result<Self> {
+        let redlock = builder.connect().await?;
+        let slots = Mutex::default();
+        Ok(Self { redlock, slots })
     }
 
-    /// Leaves the locks that are still held to expire. Call it after your last other call and before
-    /// `drain`, which would wait for their guards, and fail.
-    pub async fn close(&self) -> Result<()> {
-        let names: Vec<String> = self.guards().keys().cloned().collect();
-        for name in names {
-            let Some(guard) = self.take(&name) else {
-                continue;
-            };
-            let left = guard.remaining();
-            if left > Duration::from_millis(10) {
-                // Nobody resumes the ticket, so the key expires.
-                let _ticket = guard.detach(left).await?;
-            }
-        }
-        Ok(())
+    /// Call this instead of `drain` before the process exits. It lets releases finish.
+    pub async fn settled(&self) {
+        self.redlock.settled().await;
     }
 
-    /// If a renewal is using the guard, this returns `None`, and the lock is released when that
-    /// renewal ends.
-    fn take(&self, name: &str) -> Option<Guard> {
-        let guard = self.guards().remove(name)?;
-        Arc::into_inner(guard)
-    }
-
-    fn guards(&self) -> MutexGuard<'_, HashMap<String, Arc<Guard>>> {
-        self.guards.lock().unwrap_or_else(PoisonError::into_inner)
+    fn slots(&self) -> MutexGuard<'_, HashMap<String, Slot>> {
+        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -69,17 +56,21 @@ impl Locks for NamedLocks {
             Err(error) if error.is_busy() => return Ok(false),
             Err(error) => return Err(error.into()),
         };
-        let mut guards = self.guards();
+        let mut slots = self.slots();
         // Before the map grows, forget the locks that have expired.
-        if guards.len() == guards.capacity() {
-            guards.retain(|_, guard| guard.is_valid());
+        if slots.len() == slots.capacity() {
+            slots.retain(|_, slot| match slot.try_lock() {
+                Ok(guard) => guard.as_ref().is_some_and(Guard::is_valid),
+                Err(_in_use) => true,
+            });
         }
-        guards.insert(name.to_owned(), Arc::new(guard));
+        slots.insert(name.to_owned(), Arc::new(Some(guard).into()));
         Ok(true)
     }
 
     async fn renew(&self, name: &str, ttl: Duration) -> Result<bool> {
-        let Some(guard) = self.guards().get(name).cloned() else {
+        let slot = self.slots().get(name).cloned().unwrap_or_default();
+        let Some(guard) = &*slot.lock().await else {
             return Ok(false);
         };
         match guard.extend(ttl).await {
@@ -90,7 +81,8 @@ impl Locks for NamedLocks {
     }
 
     async fn release(&self, name: &str) -> Result<()> {
-        let Some(guard) = self.take(name) else {
+        let slot = self.slots().remove(name).unwrap_or_default();
+        let Some(guard) = slot.lock().await.take() else {
             return Ok(());
         };
         match guard.release().await {
@@ -104,6 +96,6 @@ impl Locks for NamedLocks {
 impl Drop for NamedLocks {
     /// Dropping the guards would release their locks.
     fn drop(&mut self) {
-        mem::forget(mem::take(&mut *self.guards()));
+        mem::forget(mem::take(&mut *self.slots()));
     }
 }

@@ -108,6 +108,6 @@ async fn flushdb_stops_the_holder_and_starts_no_pause() {
     let next_import = service.more(1, "importing");
     server.run("FLUSHDB").await;
     next_import.await;
-    assert_eq!(service.count("is lost"), 1);
+    assert_eq!(service.count("was lost"), 1);
     assert_eq!(service.count("quarantine"), refusals);
 }

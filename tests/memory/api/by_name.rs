@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redquorum::{MemoryMaster, Redlock};
+use redquorum::MemoryMaster;
 use tokio::time::{sleep, timeout};
 
 use super::ports::by_name::{Locks, NamedLocks};
@@ -11,22 +11,16 @@ use crate::setup::*;
 
 const TTL: Duration = Duration::from_secs(90);
 
-fn redlock(masters: &[MemoryMaster]) -> Redlock {
-    unstoppable::builder()
-        .memory_masters(masters)
-        .build()
-        .unwrap()
-}
-
-fn two_processes(masters: &[MemoryMaster]) -> [NamedLocks; 2] {
-    [(); 2].map(|()| NamedLocks::new(redlock(masters)))
+async fn two_processes(masters: &[MemoryMaster]) -> [NamedLocks; 2] {
+    let connect = || NamedLocks::connect(unstoppable::builder().memory_masters(masters));
+    [connect().await.unwrap(), connect().await.unwrap()]
 }
 
 #[tokio::test(start_paused = true)]
 async fn only_the_holder_renews_and_releases() {
     for count in [1, 2, 64] {
         let masters = &masters::<64>()[..count];
-        let [one, other] = two_processes(masters);
+        let [one, other] = two_processes(masters).await;
         assert!(one.acquire(KEY, TTL).await.unwrap());
         assert!(!other.renew(KEY, TTL).await.unwrap());
         other.release(KEY).await.unwrap();
@@ -46,25 +40,21 @@ async fn only_the_holder_renews_and_releases() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lock_that_is_never_released_fails_no_drain_and_stays_for_its_ttl() {
-    for (ttl, drains) in [(ms(2_000), true), (ms(900_000), true), (TTL, false)] {
+    for ttl in [ms(2_000), ms(900_000)] {
         let masters = masters::<1>();
-        let redlock = redlock(&masters);
-        let locks = NamedLocks::new(redlock.clone());
+        let [locks, _] = two_processes(&masters).await;
         assert!(locks.acquire(KEY, ttl).await.unwrap());
-        if drains {
-            locks.close().await.unwrap();
-            redlock.drain(ms(1_000)).await.unwrap();
-        }
-        drop((locks, redlock));
+        redlock(&masters).drain(ms(1_000)).await.unwrap();
+        locks.settled().await;
+        drop(locks);
         sleep(ms(1_000)).await;
-        let lived = masters[0].expires_in(KEY).unwrap() + ms(1_000);
-        assert!((ttl * 98 / 100..=ttl).contains(&lived), "{lived:?}");
+        assert_eq!(masters[0].expires_in(KEY), Some(ttl - ms(1_000)));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn renewals_keep_a_lock_for_a_day_beside_names_that_come_and_go() {
-    let [one, other] = two_processes(&masters::<1>());
+    let [one, other] = two_processes(&masters::<1>()).await;
     assert!(one.acquire(KEY, TTL).await.unwrap());
     for minute in 0..24 * 60 {
         sleep(ms(60_000)).await;
@@ -77,7 +67,7 @@ async fn renewals_keep_a_lock_for_a_day_beside_names_that_come_and_go() {
 #[tokio::test(start_paused = true)]
 async fn a_stall_at_any_moment_neither_loses_a_renewed_lock_nor_keeps_a_released_one() {
     let masters = masters::<1>();
-    let [locks, _] = two_processes(&masters);
+    let [locks, _] = two_processes(&masters).await;
     masters[0].delay(ms(5));
     let stall = async |after, length| {
         sleep(after).await;
@@ -103,7 +93,7 @@ async fn a_stall_at_any_moment_neither_loses_a_renewed_lock_nor_keeps_a_released
 async fn renewals_and_releases_need_not_wait_for_the_pause_after_a_restart() {
     for has_data in [false, true] {
         let masters = masters::<1>();
-        let [locks, _] = two_processes(&masters);
+        let [locks, _] = two_processes(&masters).await;
         assert!(locks.acquire(KEY, TTL).await.unwrap());
         if has_data {
             masters[0].save();
@@ -120,7 +110,7 @@ async fn renewals_and_releases_need_not_wait_for_the_pause_after_a_restart() {
 #[tokio::test(start_paused = true)]
 async fn a_renewal_that_is_cancelled_or_meets_a_release_does_no_harm() {
     let masters = masters::<1>();
-    let [locks, other] = two_processes(&masters);
+    let [locks, other] = two_processes(&masters).await;
     masters[0].delay(ms(5));
     for after in (0..120).step_by(3).map(ms) {
         assert!(locks.acquire(KEY, TTL).await.unwrap(), "{after:?}");
@@ -129,7 +119,9 @@ async fn a_renewal_that_is_cancelled_or_meets_a_release_does_no_harm() {
         assert!(!other.acquire(KEY, TTL).await.unwrap(), "{after:?}");
         let releasing = async {
             sleep(after).await;
-            locks.release(KEY).await
+            locks.release(KEY).await?;
+            assert_eq!(masters[0].get(KEY), None, "{after:?}");
+            Ok(())
         };
         tokio::try_join!(locks.renew(KEY, TTL), releasing).unwrap();
         sleep(ms(200)).await;
