@@ -204,10 +204,13 @@ fn adapt_to_tls_features(remedy: &'static str) -> &'static str {
 /// Whether the TLS library has rejected the server's certificate. The redis crate passes that on
 /// only as text.
 fn is_untrusted(error: &RedisError) -> bool {
-    // The error messages of rustls and of OpenSSL.
-    let signs = ["invalid peer certificate", "certificate verify failed"];
+    // The redis crate reports rustls's error as one of I/O, and OpenSSL's as one of the client.
     let text = error.to_string();
-    error.kind() == ErrorKind::Io && signs.iter().any(|sign| text.contains(sign))
+    match error.kind() {
+        ErrorKind::Io => text.contains("invalid peer certificate"),
+        ErrorKind::Client => text.contains("certificate verify failed"),
+        _ => false,
+    }
 }
 
 fn tls_remedy(error: &RedisError) -> Option<&'static str> {
