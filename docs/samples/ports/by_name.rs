@@ -15,7 +15,8 @@ pub trait Locks {
     /// Returns false if the lock is held, also by this process.
     fn acquire(&self, name: &str, ttl: Duration) -> impl Future<Output = Result<bool>> + Send;
     /// Returns false if this process no longer holds the lock. After an error the lock is held until
-    /// its old deadline, so try again before then. Unlike `EXPIRE`, this never shortens the key.
+    /// its old deadline, so try again before then. A TTL that is shorter than what is left ends
+    /// the lock then, but unlike with `EXPIRE`, its key can stay until the old deadline.
     fn renew(&self, name: &str, ttl: Duration) -> impl Future<Output = Result<bool>> + Send;
     /// Does nothing unless this process holds the lock. After an error, the release goes on in the
     /// background.
@@ -39,7 +40,8 @@ impl NamedLocks {
         Ok(Self { redlock, slots })
     }
 
-    /// Call this instead of `drain` before the process exits. It lets releases finish.
+    /// Call this instead of `drain` before the process exits. It lets the releases finish that were
+    /// sent, so await your calls of `release` first.
     pub async fn settled(&self) {
         self.redlock.settled().await;
     }
