@@ -80,9 +80,10 @@ impl Builder {
     /// # Errors
     ///
     /// [`ConnectError`] names the cause. It fails at once if waiting can't help: after an invalid
-    /// setting, a refused password or certificate, a forbidden or renamed command, or a quarantine
-    /// that would outlast the wait. It can't always tell a refused client certificate from a broken
-    /// connection, nor a login that only some sentinels refuse from an outage. Those use up the wait.
+    /// setting, a refused password or certificate, a forbidden command, a renamed one that has no
+    /// substitute, or a quarantine that would outlast the wait. It can't always tell a refused client
+    /// certificate from a broken connection, nor a login that only some sentinels refuse from an
+    /// outage. Those use up the wait.
     ///
     /// # Panics
     ///
