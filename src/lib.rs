@@ -192,6 +192,9 @@ pub use crate::coordinator::leak_detector::LeakDetector;
 #[cfg(feature = "redis")]
 #[doc(hidden)]
 pub use crate::format::marker;
+#[cfg(feature = "redis")]
+#[doc(hidden)]
+pub use crate::health::clients;
 #[cfg(feature = "testing")]
 pub use crate::master::MemoryMaster;
 /// The version of the redis crate whose clients [`Builder::redis_clients`] takes.

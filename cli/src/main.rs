@@ -59,7 +59,10 @@ enum Command {
     /// forbid INFO there is no fencing token.
     #[command(after_long_help = exit::HELP)]
     Run(Run),
-    /// Check the masters. Exits with 0 if a lock can be acquired, otherwise 69.
+    /// Check the masters and their clients. Exits with 0 if a lock can be acquired, otherwise 69.
+    ///
+    /// It groups the connected clients by their settings, and warns of those that have this
+    /// command's key prefix but can't exclude each other. That needs the permission +client|list.
     ///
     /// The times that it gives are for the library's locks. `run` stops its job when a quarter of
     /// the TTL is left, so it tolerates that much less: 2.5 s by default.

@@ -24,6 +24,9 @@ use crate::waiting::{self, WantedLock};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// The library's default.
+const DEFAULT_TTL: Duration = Duration::from_secs(10);
+
 /// How long the exit waits for a quorum to confirm the releases.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -213,8 +216,8 @@ impl Run {
         }
         config.max_hold.get_or_insert(Duration::MAX);
         // Without `max-ttl` the builder's TTL is the quarantine, which a short --ttl must not
-        // shorten.
-        if config.max_ttl.is_some() {
+        // shorten. A long one goes into the connection's name, so that `status` can warn of it.
+        if config.max_ttl.is_some() || self.ttl > config.ttl.or(Some(DEFAULT_TTL)) {
             config.ttl = self.ttl.or(config.ttl);
         }
         // Exclusive locks are fenced here, and their counters must live for two TTLs.

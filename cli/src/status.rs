@@ -1,7 +1,9 @@
-//! `status`: the health of the masters.
+//! `status`: the health of the masters, and whether their clients agree.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
+use redquorum::clients::{ClientGroup, Clients};
 use redquorum::{Forecast, Incident, MarkerIncident, MasterState, Redlock};
 use serde_json::{Value, json};
 
@@ -10,7 +12,15 @@ use crate::output::Output;
 
 pub async fn show(redlock: &Redlock, output: Output) -> Result<u8, Exit> {
     let states = redlock.masters().await;
+    // Afterwards, so that a long list does not count as a master's latency.
+    let clients = redlock.clients().await;
+    let faults = clients.faults.iter();
+    let faults: Vec<_> = faults
+        .map(|(master, fault)| format!("{master}: {fault}"))
+        .collect();
     let json = json!({
+        "clients": clients.groups.iter().map(group_json).collect::<Value>(),
+        "clients_faults": faults,
         "markers_survive": forecasts_json(MarkerIncident::ALL, |incident| states.marker_forecast(incident)),
         "masters": states.masters().iter().map(master_json).collect::<Value>(),
         "needed": states.needed(),
@@ -18,10 +28,85 @@ pub async fn show(redlock: &Redlock, output: Output) -> Result<u8, Exit> {
         "runbook": states.runbook(),
         "survives": forecasts_json(Incident::ALL, |incident| states.forecast(incident)),
         "tolerance": states.tolerance(),
-        "warnings": states.warnings(),
+        "unknown_connections": clients.unknown_connections,
+        "warnings": ([states.warnings(), clients.warnings.clone()].concat()),
     });
-    output.result(json, states.to_string().lines())?;
+    let mut lines: Vec<_> = states.to_string().lines().map(str::to_owned).collect();
+    // The summary stays the last line.
+    let summary = lines.pop();
+    lines.extend(describe_clients(&clients, states.masters().len()));
+    output.result(json, lines.into_iter().chain(summary))?;
     Ok(if states.has_quorum() { 0 } else { UNAVAILABLE })
+}
+
+fn describe_clients(clients: &Clients, masters: usize) -> Vec<String> {
+    let mut lines: Vec<_> = clients.groups.iter().map(describe_group).collect();
+    if clients.unknown_connections > 0 {
+        lines.push(format!(
+            "  unknown connections, of releases up to 0.1.5 or of other programs: {}",
+            clients.unknown_connections
+        ));
+    }
+    if let Some((master, fault)) = clients.faults.first() {
+        let failed = clients.faults.len();
+        lines.push(format!(
+            "  can't tell for {failed} of {masters} masters; {master}: {fault}"
+        ));
+    }
+    let heading = if lines.is_empty() {
+        "clients: none"
+    } else {
+        "clients:"
+    };
+    lines.insert(0, heading.to_owned());
+    lines.extend(
+        clients
+            .warnings
+            .iter()
+            .map(|text| format!("warning: {text}")),
+    );
+    lines
+}
+
+fn describe_group(group: &ClientGroup) -> String {
+    let settings = &group.settings;
+    let mut line = format!(
+        "  {}: key_prefix \"{}\"",
+        group.owners(),
+        settings.key_prefix
+    );
+    if !group.has_same_prefix {
+        line += " (not this command's, so its locks are separate)";
+    }
+    line += &format!(", masters {}", settings.masters);
+    if group.databases.len() != settings.masters {
+        line += &format!(" (seen on {} of these)", group.databases.len());
+    }
+    for database in databases(group) {
+        line += &format!(", database {database}");
+    }
+    for (setting, value) in settings.others() {
+        line += &format!(", {setting} {value}");
+    }
+    format!("{line}, version {}", group.version)
+}
+
+fn databases(group: &ClientGroup) -> BTreeSet<i64> {
+    group.databases.values().copied().collect()
+}
+
+fn group_json(group: &ClientGroup) -> Value {
+    let processes = group.processes.iter();
+    let processes = processes.map(|process| json!({ "owner": process.owner, "pid": process.pid }));
+    json!({
+        "databases": databases(group),
+        "key_prefix": group.settings.key_prefix,
+        "masters": group.settings.masters,
+        "processes": processes.collect::<Value>(),
+        "seen_on": group.databases.len(),
+        "settings": group.settings.others().collect::<Value>(),
+        "version": group.version,
+    })
 }
 
 fn forecasts_json<I: Copy + Display>(incidents: &[I], forecast: impl Fn(I) -> Forecast) -> Value {

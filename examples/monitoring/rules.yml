@@ -30,7 +30,8 @@ groups:
             whether its work was left half done, or was done twice.
 
       - alert: RedquorumNoQuorum
-        expr: redquorum_no_quorum == 1
+        # Without `idelta`, one sample would satisfy `for` if scrapes are a minute apart.
+        expr: redquorum_no_quorum == 1 and idelta(redquorum_no_quorum[5m]) == 0
         # With the default TTL, a restart or failover pauses new locks for up to 35 s.
         for: 45s
         labels:
@@ -55,7 +56,7 @@ groups:
             "quorum" to see what they answered.
 
       - alert: RedquorumMasterDown
-        expr: count by (job, master) (redquorum_master_down == 1)
+        expr: count by (job, master) (redquorum_master_down == 1 and idelta(redquorum_master_down[5m]) == 0)
         for: 30s
         labels:
           severity: warning
@@ -69,7 +70,8 @@ groups:
         expr: |
           (up{locks="redquorum"} unless on (job, instance) redquorum_start_time_seconds)
           or absent(up{locks="redquorum"})
-        for: 1m
+        # This is more than one failed scrape, also if scrapes are a minute apart.
+        for: 75s
         labels:
           severity: warning
         annotations:
@@ -78,3 +80,69 @@ groups:
             Check that Prometheus lists the target as up, with the label locks="redquorum". If so,
             check that the service enables redquorum's feature `metrics`, and that its exporter
             uses `metrics` 0.24 or 0.25.
+
+  # These rules compare the settings that all clients of a lock must share.
+  - name: redquorum-settings
+    rules:
+      # A scope is one key prefix of one service. If a job has several services or environments,
+      # add the label that tells them apart here.
+      - record: redquorum:setting:in_use
+        expr: label_join(redquorum_setting_info == 1, "scope", "/", "job", "namespace", "prefix")
+
+      - record: redquorum:setting:instances_by_value
+        expr: count by (scope, setting, value) (redquorum:setting:in_use)
+
+      - record: redquorum:setting:values_by_instance
+        expr: count by (scope, setting, instance) (redquorum:setting:in_use)
+
+      # The values that at most half of the instances have. An instance may have more `Redlock`s
+      # than others, so they disagree only if no instance has all values.
+      - record: redquorum:setting:disputed
+        expr: |
+          redquorum:setting:in_use{setting!="master"}
+          and on (scope, setting) (
+            count by (scope, setting) (redquorum:setting:instances_by_value)
+            > max by (scope, setting) (redquorum:setting:values_by_instance)
+          )
+          and on (scope, setting, value) (
+            redquorum:setting:instances_by_value
+            <= on (scope, setting) group_left
+            count by (scope, setting) (redquorum:setting:values_by_instance) / 2
+          )
+
+      # Lists of masters that differ by only one are safe, and normal during a rollout.
+      - record: redquorum:setting:in_rollout
+        expr: |
+          redquorum:setting:disputed{setting="masters"}
+          and on (scope) 1 == count by (scope) (
+            redquorum:setting:instances_by_value{setting="master"}
+            < on (scope, setting) group_left
+            count by (scope, setting) (redquorum:setting:values_by_instance)
+          )
+
+      - alert: RedquorumClientsDisagree
+        expr: redquorum:setting:disputed unless redquorum:setting:in_rollout
+        # This leaves time to roll out a new value, such as that of max_ttl.
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            {{ $labels.instance }} has {{ $labels.setting }} "{{ $labels.value }}", but other instances of {{ $labels.job }} have
+            "{{ range printf "topk(1, redquorum:setting:instances_by_value{scope=%q, setting=%q, value!=%q})" $labels.scope $labels.setting $labels.value | query }}{{ .Labels.value }}{{ end }}".
+          description: >-
+            A lock can get two holders. Give all instances the same value, and check for work that
+            was done twice. In `masters`, the number after a slash is the database. The `quarantine`
+            is max_ttl, or else ttl, and is off without restart_quarantine. `redquorum status` lists
+            the connected processes with their settings.
+
+      - alert: RedquorumRolloutUnfinished
+        expr: redquorum:setting:in_rollout
+        for: 6h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has had one master more or less than other instances of {{ $labels.job }} for hours."
+          description: >-
+            Its masters are {{ $labels.value }}. Locks are still safe, but give all instances the
+            same masters before you change the list again.

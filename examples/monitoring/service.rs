@@ -26,7 +26,9 @@ fn set_up(masters: &str, owner: &str, address: SocketAddr) -> Result<Redlock, Bo
     tracing_subscriber::fmt::init();
 
     // Without buckets, the exporter makes summaries, which can't be added up across instances.
-    let seconds = [0.001, 0.005, 0.025, 0.1, 0.5, 2.5, 10.0, 60.0, 600.0];
+    // These show any time from 1 ms to an hour to within a third.
+    let seconds = std::iter::successors(Some(0.001), |bound| Some(bound * 1.33));
+    let seconds: Vec<f64> = seconds.take(54).collect();
     PrometheusBuilder::new()
         .set_buckets_for_metric(Matcher::Prefix("redquorum_".into()), &seconds)?
         .with_http_listener(address)

@@ -16,10 +16,12 @@ use crate::coordinator::{Coordinator, Masters};
 use crate::core::Terms;
 use crate::error::InvalidRequest;
 use crate::format::permits;
+use crate::health::clients::Clients;
 use crate::health::{ForecastSettings, MasterStates};
 use crate::master::{MasterState, Opener};
 use crate::runtime::clock::Clock;
 use crate::settings::Settings;
+use crate::settings::shared::ConnectionName;
 
 /// A coordinator of locks over N independent masters. Make one with the [`builder`](Self::builder)
 /// at start-up, and request locks with [`lock`](Self::lock).
@@ -57,9 +59,9 @@ impl Redlock {
         observer: Observer,
         clock: Clock,
     ) -> Self {
-        #[cfg(feature = "metrics")]
-        crate::metrics::start();
         let coordinator = Arc::new(Coordinator::new(sources, settings, observer, clock));
+        #[cfg(feature = "metrics")]
+        crate::metrics::start(matches!(clock, Clock::System).then_some(&coordinator.settings));
         #[cfg(feature = "testing")]
         crate::coordinator::leak_detector::LeakDetector::watch(&coordinator);
         Self { coordinator }
@@ -234,6 +236,21 @@ impl Redlock {
                 .unwrap_or_else(|| settings.longest_overlap.default_wait().into()),
         };
         MasterStates::new(states, settings.quorum.needed(), forecast_settings)
+    }
+
+    /// For the `redquorum` command; see [`clients`](crate::health::clients).
+    #[doc(hidden)]
+    pub async fn clients(&self) -> Clients {
+        let settings = &self.coordinator.settings;
+        let masters = self.coordinator.masters(&Handle::current());
+        let lists = join_all(masters.all.iter().map(|master| master.clients())).await;
+        let addresses = masters.all.iter().map(|master| master.address().clone());
+        let own_name = ConnectionName::of_this_process(settings);
+        Clients::new(
+            &own_name,
+            addresses.zip(lists).collect(),
+            settings.can_fail_over(),
+        )
     }
 
     /// Checks one master over the connection of `masters`, and over the one that extends locks.

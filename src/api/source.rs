@@ -24,6 +24,19 @@ impl MasterSource {
         }
     }
 
+    /// A name that is the same in all clients that spell the master's address alike.
+    pub(super) fn identity(&self) -> String {
+        match self {
+            MasterSource::Redis(route) => route.identity(),
+            #[cfg(feature = "testing")]
+            MasterSource::Memory(master) => master.address().to_string(),
+        }
+    }
+
+    pub(super) fn is_voter_slot(&self) -> bool {
+        matches!(self, MasterSource::Redis(route) if route.slot().is_some())
+    }
+
     fn route_mut(&mut self) -> Option<&mut Route> {
         match self {
             MasterSource::Redis(route) => Some(route),

@@ -354,6 +354,11 @@ impl Sampled for Masters {
             .iter()
             .filter(|master| master.can_vote() && master.write_refusal().is_none());
         sample.lacks_quorum |= !self.settings.quorum.is_met_by(voters.count());
+        // A forked child samples only what it has opened itself.
+        self.settings.add_to(sample);
+        if let Some(locations) = self.all.iter().map(|master| master.location()).collect() {
+            sample.add_masters(&self.settings, locations);
+        }
     }
 }
 

@@ -34,6 +34,12 @@ impl Drift {
         })
     }
 
+    /// The share of the TTL.
+    #[cfg(feature = "redis")]
+    pub(crate) fn factor(self) -> f64 {
+        f64::from(self.billionths) / BILLION as f64
+    }
+
     /// What is subtracted from the validity of a lock with this TTL: rounded up
     /// to a nanosecond, so never too little.
     pub fn of(self, ttl: Ttl) -> Duration {

@@ -1,6 +1,7 @@
 //! Turns what each master reports about itself into a health report: whether there is a quorum,
 //! which incidents locks and markers would survive, and what to change. No lock depends on it.
 
+pub mod clients;
 mod forecast;
 mod persistence;
 

@@ -26,7 +26,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use self::read::{Content, Page, Query, ReadFuture};
+use self::read::{ClientList, Content, Page, Query, ReadFuture};
 use crate::core::{Moment, Takeover, Ttl};
 use crate::format::token::ClientName;
 
@@ -133,6 +133,18 @@ pub(crate) trait Master: Send + Sync {
     /// One page of the keys under a prefix. The first has cursor 0. Must be polled in a tokio
     /// runtime.
     fn scan<'a>(&'a self, prefix: &'a [u8], cursor: u64) -> ReadFuture<'a, Page>;
+
+    /// The connections to the server. Must be polled in a tokio runtime.
+    fn clients(&self) -> ReadFuture<'_, ClientList> {
+        Box::pin(std::future::ready(Ok(ClientList::default())))
+    }
+
+    /// Names the server and the database, for comparison with other clients. `None` while a master
+    /// that can move is not connected.
+    #[cfg(feature = "metrics")]
+    fn location(&self) -> Option<String> {
+        None
+    }
 
     /// Reports that a command got no reply within the short timeout. The master is skipped until it
     /// replies again. After `replace_after`, the connection is replaced if a new one responds.

@@ -1,4 +1,4 @@
-//! Types for reading keys from one master.
+//! Types for reading keys and connections from one master.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 
 use super::Fault;
 use crate::core::Ttl;
+use crate::settings::shared::ConnectionName;
 
 /// About how many keys a server looks at for one [`Page`].
 pub(crate) const KEYS_PER_SCAN: usize = 512;
@@ -59,6 +60,26 @@ pub(crate) struct Page {
     pub(crate) keys: Vec<Arc<[u8]>>,
     /// The cursor of the next page; 0 after the last.
     pub(crate) cursor: u64,
+}
+
+/// The connections to a master's server.
+#[derive(Default)]
+pub(crate) struct ClientList {
+    /// The database that this client uses there.
+    pub(crate) database: i64,
+    /// Without those of replicas and sentinels.
+    pub(crate) connections: Vec<ListedConnection>,
+}
+
+/// One line of `CLIENT LIST`.
+pub(crate) struct ListedConnection {
+    /// The server's number for the connection.
+    pub(crate) id: String,
+    /// Where the connection comes from: a host and a port, or the path of a Unix socket and 0.
+    pub(crate) address: String,
+    pub(crate) database: i64,
+    /// `None` unless this library has named the connection.
+    pub(crate) name: Option<ConnectionName>,
 }
 
 /// A master's answer to a read.

@@ -18,20 +18,25 @@ pub(crate) use self::sampler::{Sample, Sampled};
 use crate::runtime::flush;
 use crate::runtime::mutex::lock;
 use crate::runtime::outbox::survives;
+use crate::settings::Settings;
 use crate::settings::timing::REPORT_TIMEOUT;
 
-/// Has all series registered with the current recorders, and with any that is installed later.
+/// Has all series registered with the current recorders, and with any that is installed later. The
+/// settings of a `Redlock` with real masters are reported until they are dropped.
 ///
-/// The first call in a process waits a moment for that, because the program may fork next. If the
-/// thread held a recorder's mutex just then, that mutex would stay locked in the child.
-pub(crate) fn start() {
+/// If there may be new series, this waits a moment for them, because the program may fork next. If
+/// the thread held a recorder's mutex just then, that mutex would stay locked in the child.
+pub(crate) fn start(settings: Option<&Arc<Settings>>) {
     let publisher = Publisher::of_process();
     if local::has_recorder() {
         survives(|| recorder::register(publisher.started_at));
     }
     let is_first = !publisher.reports.has_thread();
+    if let Some(settings) = settings {
+        sample(settings);
+    }
     publisher.queue(Report::Sample);
-    if is_first {
+    if is_first || settings.is_some() {
         flush::block_until(publisher.reports.flush(REPORT_TIMEOUT));
     }
 }

@@ -6,14 +6,14 @@
 //! only when something has changed, because a mutex that it held at a fork would stay locked in the
 //! child.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use std::{mem, process, thread};
 
 use super::recorder::{self, Measurement};
-use super::sampler::{Sample, Sampler};
+use super::sampler::{Sample, Sampler, SettingLabels};
 use crate::runtime::limit;
 use crate::runtime::log::log;
 use crate::runtime::mutex::lock;
@@ -112,6 +112,8 @@ struct Published {
     sample: Option<Sample>,
     /// All masters that have had a series.
     masters: Vec<Arc<str>>,
+    /// The settings whose series may be at 1.
+    settings: BTreeSet<SettingLabels>,
 }
 
 fn publish() {
@@ -187,6 +189,10 @@ impl Published {
         }
         self.masters.extend(sample.masters_down.keys().cloned());
         if self.sample.as_ref() != Some(&sample) {
+            for unused in self.settings.difference(&sample.settings) {
+                recorder::set_setting_gauge(unused, false);
+            }
+            self.settings.clone_from(&sample.settings);
             recorder::set_sampled_gauges(&sample);
             self.sample = Some(sample);
         }

@@ -5,7 +5,7 @@
 use std::ptr;
 use std::time::Duration;
 
-use super::sampler::Sample;
+use super::sampler::{Sample, SettingLabels};
 
 const REQUESTS: &str = "redquorum_requests_total";
 const WAIT_SECONDS: &str = "redquorum_wait_seconds";
@@ -17,6 +17,7 @@ const CONNECTED: &str = "redquorum_master_connected";
 const MASTER_DOWN: &str = "redquorum_master_down";
 const OLDEST_LOCK_AGE: &str = "redquorum_oldest_lock_age_seconds";
 const NO_QUORUM: &str = "redquorum_no_quorum";
+const SETTING: &str = "redquorum_setting_info";
 const START_TIME: &str = "redquorum_start_time_seconds";
 
 const REQUEST_OUTCOMES: &[&str] = &[
@@ -115,6 +116,7 @@ fn describe() {
             "Age of the oldest held lock, without leaders"
         );
         describe_gauge!(NO_QUORUM, "1 if too few masters can grant a lock, else 0");
+        describe_gauge!(SETTING, "1 while a setting that must agree has this value");
         describe_gauge!(
             START_TIME,
             Unit::Seconds,
@@ -131,6 +133,18 @@ pub(super) fn set_sampled_gauges(sample: &Sample) {
             gauge!(MASTER_DOWN, "master" => master.to_string()).set(u8::from(is_down));
         }
     });
+    for labels in &sample.settings {
+        set_setting_gauge(labels, true);
+    }
+}
+
+pub(super) fn set_setting_gauge(labels: &SettingLabels, is_in_use: bool) {
+    let labels = [
+        ("prefix", labels.prefix.clone()),
+        ("setting", labels.setting.to_owned()),
+        ("value", labels.value.clone()),
+    ];
+    in_each_version!({ gauge!(SETTING, &labels).set(u8::from(is_in_use)) });
 }
 
 pub(super) fn set_gauge(name: &'static str, value: usize) {

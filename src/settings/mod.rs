@@ -1,5 +1,6 @@
 //! The configuration values that a builder and a request set.
 
+pub(crate) mod shared;
 pub(crate) mod timing;
 
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use thiserror::Error;
 use crate::core::{
     Backoff, Drift, InvalidBackoff, InvalidTerms, InvalidTtl, Quarantine, Quorum, Terms, Ttl,
 };
+use crate::settings::shared::SharedSettings;
 use crate::settings::timing::{DEFAULT_MAX_HOLD, DEFAULT_TTL, DEFAULT_WAIT, SHORT_TIMEOUT};
 
 /// What all requests of one coordinator have in common.
@@ -34,6 +36,8 @@ pub(crate) struct Settings {
     /// The label that precedes the random part of tokens.
     pub(crate) owner: Option<String>,
     pub(crate) counter_life: Duration,
+    /// Derived from the other settings and the masters, for comparison with other clients.
+    pub(crate) shared: SharedSettings,
 }
 
 impl Default for Settings {
@@ -56,6 +60,7 @@ impl Default for Settings {
             key_prefix: Vec::new(),
             owner: None,
             counter_life: Duration::from_secs(24 * 60 * 60),
+            shared: SharedSettings::default(),
         }
     }
 }
@@ -79,6 +84,11 @@ impl Settings {
         } else {
             Quarantine::OFF
         }
+    }
+
+    /// Whether any master is known to be able to fail over, and is quarantined when it does.
+    pub(crate) fn can_fail_over(&self) -> bool {
+        !self.longest_overlap.get().is_zero()
     }
 
     /// The setting that makes the quarantine of a lock with this TTL longer than the default.

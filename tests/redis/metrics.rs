@@ -17,6 +17,8 @@ struct Gauges {
     master: String,
     connected: Arc<AtomicU64>,
     down: Arc<AtomicU64>,
+    /// The series of the setting `masters`.
+    listed: Arc<AtomicU64>,
 }
 
 impl Recorder for Gauges {
@@ -30,9 +32,14 @@ impl Recorder for Gauges {
 
     fn register_gauge(&self, key: &Key, _: &Metadata<'_>) -> Gauge {
         let is_ours = || key.labels().any(|label| label.value() == self.master);
+        let is_our_list = || {
+            let values = key.labels().map(|label| label.value());
+            values.eq(["", "masters", &format!("{}/0", self.master)])
+        };
         match key.name() {
             "redquorum_master_connected" if is_ours() => Gauge::from_arc(self.connected.clone()),
             "redquorum_master_down" if is_ours() => Gauge::from_arc(self.down.clone()),
+            "redquorum_setting_info" if is_our_list() => Gauge::from_arc(self.listed.clone()),
             _ => Gauge::noop(),
         }
     }
@@ -48,10 +55,12 @@ async fn p4_the_gauges_of_a_master_follow_its_state_and_its_clients() {
     let proxy = fleet.proxies().await.remove(0);
     let connected = Arc::new(AtomicU64::new(0));
     let down = Arc::new(AtomicU64::new(0));
+    let listed = Arc::new(AtomicU64::new(0));
     let recorder = Gauges {
         master: proxy.addr().to_string(),
         connected: connected.clone(),
         down: down.clone(),
+        listed: listed.clone(),
     };
     // Global, because the library's own thread sets the gauge.
     metrics::set_global_recorder(recorder).unwrap();
@@ -81,6 +90,9 @@ async fn p4_the_gauges_of_a_master_follow_its_state_and_its_clients() {
     eventually("the gauge falls to 0", async || gauge(&connected) == 0.0).await;
     eventually("it is down again", async || gauge(&down) == 1.0).await;
 
+    assert_eq!(gauge(&listed), 1.0);
+
     drop(first);
+    eventually("nobody lists it", async || gauge(&listed) == 0.0).await;
     eventually("nobody misses it", async || gauge(&down) == 0.0).await;
 }

@@ -337,6 +337,7 @@ impl Server {
             .collect();
         match (sub, &*words) {
             ("ID", []) => Reply::Int(call.client),
+            ("SETNAME", [_]) => Reply::Okay,
             ("SETINFO", _) => Reply::error("ERR unknown subcommand 'SETINFO'"),
             ("TRACKING", [on, options @ ..]) if on == "ON" => {
                 if let Some(client) = self.clients.get_mut(&call.client) {

@@ -3,6 +3,7 @@
 //! Among other things, no job may outlive its lock. The forecast for markers is checked by
 //! restarting the servers.
 
+mod clients;
 mod config;
 mod credentials;
 mod foreign;

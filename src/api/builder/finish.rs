@@ -10,6 +10,7 @@ use crate::core::{Drift, Quorum, Ttl};
 use crate::error::as_text;
 use crate::master::{ConnectionTimeouts, Eligibility, Network};
 use crate::settings::LongestOverlap;
+use crate::settings::shared::{ConnectionName, SharedSettings};
 use crate::settings::timing::{DEFAULT_TTL, FOR_EVER, SHORTEST_ALLOWED_TIMEOUT};
 
 /// The maximum length of an owner label in bytes. The label is sent with each command.
@@ -20,8 +21,8 @@ impl Builder {
     /// checks the configuration and the files that it names, and needs no runtime. The first request
     /// connects, so only that finds a wrong password, or a server in quarantine.
     ///
-    /// With the feature `metrics`, the first call starts the thread that updates the
-    /// [gauges](crate::guide::monitoring#metrics-and-traces).
+    /// With the feature `metrics`, it waits until the recorder has the
+    /// [gauges](crate::guide::monitoring#metrics-and-traces) of the settings, for 1 s at most.
     ///
     /// # Errors
     ///
@@ -55,6 +56,9 @@ impl Builder {
         // Clones of this builder share the value but may have other masters, so start with a new
         // one.
         settings.longest_overlap = LongestOverlap::default();
+        let masters = sources.iter().map(MasterSource::identity).collect();
+        let voter_slots = sources.iter().filter(|source| source.is_voter_slot());
+        settings.shared = SharedSettings::new(&settings, masters, voter_slots.count());
         let eligibility = Eligibility {
             longest_overlap: settings.longest_overlap.clone(),
             clock,
@@ -70,11 +74,11 @@ impl Builder {
             long: settings.long_timeout(DEFAULT_TTL),
             connect: self.connect_timeout.min(FOR_EVER),
         };
-        let mut network = Network::new(timeouts, self.credentials, self.tls).map_err(|error| {
-            ConfigError::File {
-                path: error.path,
-                reason: error.reason,
-            }
+        let name = ConnectionName::of_this_process(&settings);
+        let network = Network::new(name, timeouts, self.credentials, self.tls);
+        let mut network = network.map_err(|error| ConfigError::File {
+            path: error.path,
+            reason: error.reason,
         })?;
         let open = |(master, source): (usize, MasterSource)| {
             let address = source.address().clone();

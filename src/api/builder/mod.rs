@@ -58,7 +58,7 @@ pub struct Builder {
     credentials: CredentialSources,
     tls: TlsFiles,
     observer: Observer,
-    /// `quorum` and `drift` in here are placeholders until `build` sets them.
+    /// `quorum`, `drift` and `shared` in here are placeholders until `build` sets them.
     settings: Settings,
 }
 

@@ -6,7 +6,7 @@
 //! | module | job |
 //! |---|---|
 //! | `mod.rs`, `network.rs` | implements `Master`, and builds the masters of one `Redlock` |
-//! | `query/` | reads locks, and checks health |
+//! | `query/` | reads locks, lists connections, and checks health |
 //! | `link/` | one master across reconnections: its command queue, and the tasks that connect, send, watch the connection and retry releases |
 //! | `session/` | one open connection: whether it may vote, and how commands are encoded and their replies delivered |
 //! | `server_info/` | what all connections to a master share: which server it is, since when it has had its data, and what was logged about it |
@@ -42,7 +42,7 @@ pub(crate) use self::wire::refusal::is_login_refusal;
 pub(super) use self::wire::server_error::ServerError;
 use super::{Command, Fault, Master, MasterState, Need, ReplyTo, UnconfirmedRelease};
 use crate::core::{Moment, Takeover, Ttl};
-use crate::master::read::{Content, Page, Query, ReadFuture};
+use crate::master::read::{ClientList, Content, Page, Query, ReadFuture};
 
 pub(crate) struct RedisMaster {
     link: Arc<Link>,
@@ -161,6 +161,20 @@ impl Master for RedisMaster {
 
     fn scan<'a>(&'a self, prefix: &'a [u8], cursor: u64) -> ReadFuture<'a, Page> {
         Box::pin(query::read::scan(&self.link, prefix, cursor))
+    }
+
+    fn clients(&self) -> ReadFuture<'_, ClientList> {
+        Box::pin(query::clients::list(&self.link))
+    }
+
+    #[cfg(feature = "metrics")]
+    fn location(&self) -> Option<String> {
+        let route = &self.link.route;
+        // Sentinel groups often have the same name, and only their servers tell them apart.
+        match route.group {
+            Some(_) => Some(route.identity_at(&self.link.session().ok()?.endpoint.name())),
+            None => Some(route.identity()),
+        }
     }
 
     fn report_silence(&self, redial_after: Duration) {

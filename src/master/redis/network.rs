@@ -10,6 +10,7 @@ use crate::master::redis::route::{
 };
 use crate::master::redis::server_info::MasterInfo;
 use crate::master::{ConnectionOwner, Eligibility, Master};
+use crate::settings::shared::ConnectionName;
 
 pub(crate) struct Network {
     dialer: Arc<Dialer>,
@@ -18,12 +19,13 @@ pub(crate) struct Network {
 
 impl Network {
     pub(crate) fn new(
+        name: ConnectionName,
         timeouts: ConnectionTimeouts,
         credentials: CredentialSources,
         tls: TlsFiles,
     ) -> Result<Self, FileError> {
         Ok(Self {
-            dialer: Arc::new(Dialer::new(timeouts, credentials, tls)?),
+            dialer: Arc::new(Dialer::new(name, timeouts, credentials, tls)?),
             discoveries: Vec::new(),
         })
     }

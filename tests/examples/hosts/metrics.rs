@@ -2,6 +2,7 @@
 
 mod alerts;
 mod prometheus;
+mod settings;
 
 use tokio::process::Command;
 
@@ -76,7 +77,7 @@ async fn an_idle_process_shows_the_manuals_series_at_zero_to_a_late_recorder() {
                 .flat_map(|cell| cell.split('`').skip(1).step_by(2))
                 .collect();
             match quoted[..] {
-                [_, "master"] => continue,
+                [_, "master"] | ["redquorum_setting_info", ..] => continue,
                 ["redquorum_start_time_seconds"] => {}
                 [name] => series.push(name.to_owned()),
                 [name, label, ref values @ ..] => {

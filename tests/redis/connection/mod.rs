@@ -2,5 +2,6 @@
 
 mod batches;
 mod first;
+mod names;
 mod order;
 mod replies;

@@ -1,5 +1,6 @@
 //! Reads and health checks: the commands that are not lock operations.
 
+pub(super) mod clients;
 mod features;
 pub(super) mod health;
 pub(super) mod read;

@@ -25,6 +25,7 @@ use crate::master::redis::wire::server_error::ServerError;
 use crate::runtime::log::log;
 use crate::runtime::offload::Offload;
 use crate::runtime::rounded::Rounded;
+use crate::settings::shared::ConnectionName;
 
 /// The capacity of the redis crate's send queue. It is far above the limit of a master's backlog,
 /// and is not preallocated. With the default of 50, a later command could overtake one that found
@@ -37,6 +38,7 @@ pub(crate) type Pushes = mpsc::UnboundedReceiver<PushInfo>;
 
 pub(crate) struct Dialer {
     pub(crate) timeouts: ConnectionTimeouts,
+    name: ConnectionName,
     logins: Logins,
     resolver: Resolver,
     tls: Tls,
@@ -48,12 +50,14 @@ pub(crate) struct Dialer {
 
 impl Dialer {
     pub(crate) fn new(
+        name: ConnectionName,
         timeouts: ConnectionTimeouts,
         credentials: CredentialSources,
         tls: TlsFiles,
     ) -> Result<Self, FileError> {
         Ok(Self {
             timeouts,
+            name,
             logins: Logins::new(credentials, timeouts)?,
             resolver: Resolver::new(timeouts.thread_wait()),
             tls: Tls::new(tls)?,
@@ -190,7 +194,12 @@ impl Dialer {
         ip: Option<IpAddr>,
     ) -> RedisResult<(Connection, Pushes)> {
         let connect = |protocol| {
-            self.with_connect_timeout(self.connect(endpoint, info.clone(), ip, protocol))
+            self.with_connect_timeout(async move {
+                let (connection, pushes) =
+                    self.connect(endpoint, info.clone(), ip, protocol).await?;
+                self.set_name(&connection, protocol).await?;
+                Ok((connection, pushes))
+            })
         };
         match connect(ProtocolVersion::RESP3).await {
             Err(error) if speaks_no_resp3(&error) => {
@@ -203,6 +212,29 @@ impl Dialer {
             }
             result => result,
         }
+    }
+
+    /// Names the connection. Nobody waits for the reply, so that this costs no round trip, and a
+    /// refusal has no effect. `HELLO` needs no permission, unlike `CLIENT SETNAME`.
+    async fn set_name(
+        &self,
+        connection: &Connection,
+        protocol: ProtocolVersion,
+    ) -> RedisResult<()> {
+        let name = ConnectionName {
+            // A forked child has its parent's dialer.
+            pid: std::process::id(),
+            ..self.name.clone()
+        };
+        let mut command = match protocol {
+            ProtocolVersion::RESP3 => cmd("HELLO").arg(3).take(),
+            _ => cmd("CLIENT"),
+        };
+        command
+            .arg("SETNAME")
+            .arg(name.text())
+            .set_no_response(true);
+        connection.ask(command).await.map(drop)
     }
 
     async fn connect(

@@ -119,6 +119,25 @@ impl Route {
         &self.address
     }
 
+    pub(crate) fn database(&self) -> i64 {
+        self.endpoint.info.redis_settings().db()
+    }
+
+    /// Names the master and its database. The listed sentinels or nodes are left out, because
+    /// clients may list different ones.
+    pub(crate) fn identity(&self) -> String {
+        match &self.group {
+            Some(group) => self.identity_at(group.name.as_deref().unwrap_or("cluster")),
+            None => self.identity_at(&self.address),
+        }
+    }
+
+    /// Like [`identity`](Self::identity), with the server at which the master was found.
+    pub(crate) fn identity_at(&self, server: &str) -> String {
+        let tag = self.tag().unwrap_or_default();
+        format!("{server}/{}{tag}", self.database())
+    }
+
     /// The addresses of the listed sentinels, if it has any.
     pub(crate) fn sentinels(&self) -> BTreeSet<String> {
         let sentinels = self.endpoints().filter(|endpoint| endpoint.is_sentinel);

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use tokio::time::sleep;
 
-use super::prometheus::{Prometheus, address, tool};
+use super::prometheus::{Prometheus, RULES, address, tool};
 use crate::hosts::host;
 use crate::program::{Log, Program};
 use crate::support::client;
@@ -143,7 +143,7 @@ impl Job {
 }
 
 /// Like `eventually`, for a condition that is costly to check, and may take over a minute.
-async fn wait_for(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+pub(super) async fn wait_for(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let paced = async || {
         sleep(Duration::from_millis(500)).await;
         condition().await
@@ -171,7 +171,7 @@ async fn each_incident_raises_its_alerts_and_no_others() {
         jobs.iter()
             .map(|(name, job)| (*name, address(&job.leader.port))),
     );
-    let prometheus = Prometheus::start(port, &targets).await;
+    let prometheus = Prometheus::start(port, RULES, &targets).await;
     wait_for("all are scraped", async || {
         prometheus.query("up == 1").len() == targets.len()
     })
@@ -206,7 +206,26 @@ async fn each_incident_raises_its_alerts_and_no_others() {
 
     assert_each_rule_fires_with_advice(&prometheus);
     assert_each_panel_has_data(&prometheus);
+    assert_buckets_show_times_within_a_third(&prometheus);
     assert_outages_end(&prometheus, &mut jobs).await;
+}
+
+/// A quantile may be anywhere in the bucket of the true time.
+fn assert_buckets_show_times_within_a_third(prometheus: &Prometheus) {
+    let buckets = prometheus.query(r#"count by (le) (redquorum_wait_seconds_bucket{le!="+Inf"})"#);
+    let bounds = buckets
+        .iter()
+        .map(|bucket| text(&bucket["metric"]["le"]).parse().unwrap());
+    let mut bounds: Vec<f64> = bounds.collect();
+    bounds.sort_by(f64::total_cmp);
+    assert!(
+        bounds[0] <= 0.001 && bounds[bounds.len() - 1] >= 3_600.0,
+        "{bounds:?}"
+    );
+    assert!(
+        bounds.windows(2).all(|pair| pair[1] / pair[0] <= 4.0 / 3.0),
+        "{bounds:?}"
+    );
 }
 
 async fn assert_outages_end(prometheus: &Prometheus, jobs: &mut BTreeMap<&str, Job>) {
@@ -272,7 +291,7 @@ fn assert_each_panel_has_data(prometheus: &Prometheus) {
 }
 
 #[track_caller]
-fn text(value: &Value) -> &str {
+pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap()
 }
 
@@ -289,6 +308,7 @@ fn alerts_begin_and_end_on_time() {
     for arguments in [
         ["check", "config", "examples/monitoring/prometheus.yml"],
         ["test", "rules", "tests/examples/hosts/metrics/times.yml"],
+        ["test", "rules", "tests/examples/hosts/metrics/settings.yml"],
     ] {
         let output = tool("promtool").args(arguments).output().unwrap();
         assert!(output.status.success(), "{output:?}");

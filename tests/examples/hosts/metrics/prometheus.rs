@@ -11,7 +11,7 @@ use crate::program::{Log, Program};
 use crate::support::port::Port;
 
 const CONFIG: &str = include_str!("../../../../examples/monitoring/prometheus.yml");
-const RULES: &str = include_str!("../../../../examples/monitoring/rules.yml");
+pub(super) const RULES: &str = include_str!("../../../../examples/monitoring/rules.yml");
 
 pub(super) fn tool(name: &str) -> Command {
     let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/tools/prometheus");
@@ -31,8 +31,8 @@ pub(super) struct Prometheus {
 }
 
 impl Prometheus {
-    /// Only the targets differ from the example's files. Each is a job and an address.
-    pub(super) async fn start(port: Port, targets: &[(&str, String)]) -> Self {
+    /// Starts with the example's configuration, and these targets. Each is a job and an address.
+    pub(super) async fn start(port: Port, rules: &str, targets: &[(&str, String)]) -> Self {
         let targets: Value = targets
             .iter()
             .map(|(job, address)| json!({ "targets": [address], "labels": { "job": job } }))
@@ -46,7 +46,7 @@ impl Prometheus {
             format!("{head}{targets}{tail}"),
         )
         .unwrap();
-        fs::write(files.path().join("rules.yml"), RULES).unwrap();
+        fs::write(files.path().join("rules.yml"), rules).unwrap();
 
         let mut command = tool("prometheus");
         command.current_dir(&files);

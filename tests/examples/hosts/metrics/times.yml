@@ -84,47 +84,66 @@ tests:
     interval: 5s
     input_series:
       - series: redquorum_no_quorum
-        values: 1x7 0x3 1x12
+        values: 1x7 0x3 1x13
     promql_expr_test:
       - expr: &NoQuorum count(ALERTS{alertname="RedquorumNoQuorum", alertstate="firing"})
         eval_time: 35s
         exp_samples: []
-      - { expr: *NoQuorum, eval_time: 1m40s, exp_samples: [] }
-      - { expr: *NoQuorum, eval_time: 1m45s, exp_samples: [{ value: 1 }] }
+      - { expr: *NoQuorum, eval_time: 1m45s, exp_samples: [] }
+      - { expr: *NoQuorum, eval_time: 1m50s, exp_samples: [{ value: 1 }] }
 
   - name: two instances miss one master
     interval: 5s
     input_series:
       - series: redquorum_master_down{instance="a", master="m"}
-        values: 1x6 0
+        values: 1x7 0
       - series: redquorum_master_down{instance="b", master="m"}
-        values: 1x6 0
+        values: 1x7 0
     promql_expr_test:
       - expr: &MasterDown count(ALERTS{alertname="RedquorumMasterDown", alertstate="firing"})
-        eval_time: 25s
+        eval_time: 30s
         exp_samples: []
-      - { expr: *MasterDown, eval_time: 30s, exp_samples: [{ value: 1 }] }
-      - { expr: *MasterDown, eval_time: 35s, exp_samples: [] }
+      - { expr: *MasterDown, eval_time: 35s, exp_samples: [{ value: 1 }] }
+      - { expr: *MasterDown, eval_time: 40s, exp_samples: [] }
 
   - name: a slow restart, and then the end of a process
     interval: 5s
     input_series:
       - series: up{instance="a", locks="redquorum"}
-        values: 0x10 1 0x12
+        values: 0x10 1 0x15
       - series: redquorum_start_time_seconds{instance="a"}
         values: _x11 52 stale
     promql_expr_test:
       - expr: &NoMetrics count(ALERTS{alertname="RedquorumNoMetrics", alertstate="firing"})
         eval_time: 50s
         exp_samples: []
-      - { expr: *NoMetrics, eval_time: 1m55s, exp_samples: [] }
-      - { expr: *NoMetrics, eval_time: 2m, exp_samples: [{ value: 1 }] }
+      - { expr: *NoMetrics, eval_time: 2m10s, exp_samples: [] }
+      - { expr: *NoMetrics, eval_time: 2m15s, exp_samples: [{ value: 1 }] }
 
   - name: no target has the label
     interval: 5s
     input_series:
       - series: up{instance="a"}
-        values: 1x12
+        values: 1x15
     promql_expr_test:
-      - { expr: *NoMetrics, eval_time: 55s, exp_samples: [] }
-      - { expr: *NoMetrics, eval_time: 1m, exp_samples: [{ value: 1 }] }
+      - { expr: *NoMetrics, eval_time: 1m10s, exp_samples: [] }
+      - { expr: *NoMetrics, eval_time: 1m15s, exp_samples: [{ value: 1 }] }
+
+  - name: at one scrape a minute, one sample shows a restart, and later ones an outage
+    interval: 1m
+    input_series:
+      - series: redquorum_no_quorum{instance="a"}
+        values: 0 1 0 0 1 1 1
+      - series: redquorum_master_down{instance="a", master="m"}
+        values: 0 1 0 0 1 1 1
+      - series: up{instance="a", locks="redquorum"}
+        values: 1 0 1 1 0 0 0
+      - series: redquorum_start_time_seconds{instance="a"}
+        values: -9000 stale 90 90 stale
+    promql_expr_test:
+      - expr: count(last_over_time(ALERTS{alertstate="firing"}[1h]))
+        eval_time: 4m55s
+        exp_samples: []
+      - { expr: *NoQuorum, eval_time: 5m45s, exp_samples: [{ value: 1 }] }
+      - { expr: *MasterDown, eval_time: 5m45s, exp_samples: [{ value: 1 }] }
+      - { expr: *NoMetrics, eval_time: 5m45s, exp_samples: [{ value: 1 }] }

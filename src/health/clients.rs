@@ -1,0 +1,197 @@
+//! Groups the clients that are connected to the masters by their settings, and finds those that
+//! can't exclude each other. It serves `redquorum status`, and is not part of the stable API.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::master::Fault;
+use crate::master::read::{ClientList, ListedConnection};
+use crate::settings::shared::ConnectionName;
+pub use crate::settings::shared::SharedSettings;
+
+/// A list of names is cut to this many.
+const NAMES_SHOWN: usize = 3;
+
+/// The clients of the masters, without the one that has asked.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Clients {
+    /// Those with the asking client's key prefix come first, and then the larger groups.
+    pub groups: Vec<ClientGroup>,
+    /// The number of connections without this library's name: of releases up to 0.1.5, and of other
+    /// programs.
+    pub unknown_connections: usize,
+    /// The masters whose connections could not be listed, by address.
+    pub faults: Vec<(Arc<str>, Fault)>,
+    /// Who can't exclude whom, and because of which setting.
+    pub warnings: Vec<String>,
+}
+
+/// The processes that have the same release and settings.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct ClientGroup {
+    /// The library's version.
+    pub version: String,
+    /// What they share.
+    pub settings: SharedSettings,
+    /// The processes, by owner.
+    pub processes: BTreeSet<Process>,
+    /// The masters to which any of the processes is connected, by index, each with the database.
+    pub databases: BTreeMap<usize, i64>,
+    /// Whether the key prefix is that of the asking client.
+    pub has_same_prefix: bool,
+}
+
+/// One connected process.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Process {
+    /// Its owner, percent-encoded, or else the address that it connects from.
+    pub owner: String,
+    /// Its id on its host.
+    pub pid: u32,
+}
+
+impl Clients {
+    /// `lists` has each master's address and connections, in the configured order.
+    pub(crate) fn new(
+        own_name: &ConnectionName,
+        lists: Vec<(Arc<str>, Result<ClientList, Fault>)>,
+        can_fail_over: bool,
+    ) -> Self {
+        let mut clients = Self::default();
+        let mut own = ClientGroup::new(own_name, true);
+        let mut groups = BTreeMap::new();
+        // A cluster node with several voter slots is listed once for each.
+        let mut unknown = BTreeSet::new();
+        for (master, (address, list)) in lists.into_iter().enumerate() {
+            let list = match list {
+                Ok(list) => list,
+                Err(fault) => {
+                    clients.faults.push((address, fault));
+                    continue;
+                }
+            };
+            own.databases.insert(master, list.database);
+            for connection in list.connections {
+                match &connection.name {
+                    None => _ = unknown.insert((connection.id, connection.address)),
+                    Some(name) if name == own_name => {}
+                    Some(name) => {
+                        let has_same_prefix = name.settings.key_prefix == own.settings.key_prefix;
+                        groups
+                            .entry((name.settings.clone(), name.version.clone()))
+                            .or_insert_with(|| ClientGroup::new(name, has_same_prefix))
+                            .add(master, name, &connection);
+                    }
+                }
+            }
+        }
+        clients.unknown_connections = unknown.len();
+        clients.groups = groups.into_values().collect();
+        clients
+            .groups
+            .sort_by_key(|group| Reverse((group.has_same_prefix, group.processes.len())));
+        clients.warnings = warnings(&own, &clients.groups, can_fail_over);
+        clients
+    }
+}
+
+/// Compares each group of the same key prefix with the asking client, and then with the larger
+/// groups, up to the first that it disagrees with. Another prefix is probably another service's.
+fn warnings(own: &ClientGroup, groups: &[ClientGroup], can_fail_over: bool) -> Vec<String> {
+    if groups.first().is_some_and(|group| !group.has_same_prefix) {
+        return vec![format!(
+            "no known client has the key prefix \"{}\", so this command excludes none of them: \
+             check its key-prefix",
+            own.settings.key_prefix
+        )];
+    }
+    let mut warnings = Vec::new();
+    let mut earlier = vec![own];
+    for group in groups.iter().filter(|group| group.has_same_prefix) {
+        warnings.extend(earlier.iter().find_map(|other| {
+            let differences = group.differences(other, can_fail_over).join("; ");
+            let (one, other) = (group.owners(), other.owners());
+            (!differences.is_empty()).then(|| {
+                format!(
+                    "a lock can get two holders, because {one} and {other} disagree: {differences}"
+                )
+            })
+        }));
+        earlier.push(group);
+    }
+    warnings
+}
+
+impl ClientGroup {
+    fn new(name: &ConnectionName, has_same_prefix: bool) -> Self {
+        Self {
+            version: name.version.clone(),
+            settings: name.settings.clone(),
+            processes: BTreeSet::new(),
+            databases: BTreeMap::new(),
+            has_same_prefix,
+        }
+    }
+
+    fn add(&mut self, master: usize, name: &ConnectionName, connection: &ListedConnection) {
+        let host = connection.address.rsplit_once(':').map(|(host, _)| host);
+        let owner = match &*name.owner {
+            "" => host.unwrap_or("unknown"),
+            owner => owner,
+        };
+        self.processes.insert(Process {
+            owner: owner.to_owned(),
+            pid: name.pid,
+        });
+        self.databases.insert(master, connection.database);
+    }
+
+    /// The first few processes, and how many more there are.
+    pub fn owners(&self) -> String {
+        let shown = self.processes.iter().take(NAMES_SHOWN);
+        let shown = shown.map(|process| format!("{} (pid {})", process.owner, process.pid));
+        let shown = shown.collect::<Vec<_>>().join(", ");
+        match self.processes.len() {
+            0 => "this command".to_owned(),
+            1..=NAMES_SHOWN => shown,
+            all => format!("{shown} +{}", all - NAMES_SHOWN),
+        }
+    }
+
+    /// Each setting that keeps the two groups from excluding each other, with both values.
+    fn differences(&self, other: &Self, can_fail_over: bool) -> Vec<String> {
+        let mut differences = Vec::new();
+        let theirs = other.settings.compared(can_fail_over);
+        for ((setting, one), (_, other)) in self.settings.compared(can_fail_over).zip(theirs) {
+            if one != other {
+                differences.push(format!("{setting} is {one} and {other}"));
+            }
+        }
+        let databases = self.databases.iter();
+        let databases: Vec<_> = databases
+            .filter_map(|(master, one)| Some((one, other.databases.get(master)?)))
+            .collect();
+        if let Some((one, other)) = databases.iter().find(|(one, other)| one != other) {
+            differences.push(format!("database is {one} and {other}"));
+        }
+        // Any masters on which both groups were not seen may be the same ones. If the lists then
+        // differ by one master, as in a rollout, their majorities still overlap.
+        let shared = databases.len() + self.unseen_masters().min(other.unseen_masters());
+        let (ours, theirs) = (self.settings.masters, other.settings.masters);
+        if self.settings.list != other.settings.list && ours + theirs > 2 * shared + 1 {
+            differences.push(format!(
+                "of their {ours} and {theirs} masters they share at most {shared}, unless one is cut off"
+            ));
+        }
+        differences
+    }
+
+    /// How many of the group's masters were not listed, or had no connection from the group.
+    fn unseen_masters(&self) -> usize {
+        self.settings.masters.saturating_sub(self.databases.len())
+    }
+}
