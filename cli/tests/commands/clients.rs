@@ -301,6 +301,8 @@ async fn without_the_permission_status_says_that_it_cannot_tell() {
         .gave(0, "can't tell for 1 of 1 masters")
         .gave(0, "allow +client|list");
     ran.without("warning").without("clients: none");
+    fleet[0].run("ACL SETUSER default +client|list").await;
+    host.run("redquorum status").await.gave(0, "clients: none");
 }
 
 #[tokio::test]

@@ -9,7 +9,9 @@ impl Builder {
     /// What is put before each resource to make its key. The default, nothing, is what other
     /// Redlock libraries do, so that a fleet can mix them. Set one, such as `lock:`, if the servers
     /// hold other data. Clients with different prefixes don't exclude each other, so read
-    /// [Migrating](crate::guide::migrating) before you add one.
+    /// [Migrating](crate::guide::migrating) before you add one. The prefix is part of the
+    /// connections' names and of the metrics, by which such clients
+    /// [are noticed](crate::guide::settings#settings-that-must-agree).
     ///
     /// On a sharded database behind one address, the commands of several locks are combined into
     /// one script only if the prefix has a hash tag.
@@ -41,7 +43,8 @@ impl Builder {
 
     /// A label for the owner of all locks that are taken with this configuration: the name of a
     /// worker, or an address such as `node-1:8080`. It is any text of 1 to 64 bytes, and must not
-    /// contain a secret. It is part of the locks' values on the masters.
+    /// contain a secret. It is part of the locks' values on the masters, and of the connections'
+    /// names in `CLIENT LIST` and `SLOWLOG`.
     /// [`inspect`](crate::Redlock::inspect) shows it, and so do the errors of other clients, if
     /// their request has waited or they have a label too.
     pub fn owner(mut self, label: impl Into<String>) -> Self {

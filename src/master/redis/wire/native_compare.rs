@@ -7,6 +7,9 @@ use crate::format::key;
 use crate::master::redis::wire::connection::Connection;
 use crate::master::{Action, Command};
 
+/// How much of its arguments the error for an unknown command quotes.
+const QUOTED_BYTES: usize = 128;
+
 /// A server's compare-and-delete command. Such a server also has `SET … IFEQ`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NativeCompare {
@@ -20,10 +23,22 @@ impl NativeCompare {
     /// Detects the command by trying both on a probe key.
     pub(crate) async fn find(connection: &Connection, prefix: &[u8]) -> RedisResult<Option<Self>> {
         let key = key::probe(prefix, 0);
-        let offers =
-            |native_compare: Self| connection.ask_optional(native_compare.delete(&key, "none"));
+        // The error for an unknown command quotes the start of the key, and the redis crate closes
+        // the connection if an error is not UTF-8. For such a key, first send the bare command.
+        let is_quotable = str::from_utf8(&key[..key.len().min(QUOTED_BYTES)]).is_ok();
+        let offers = async |native_compare: Self, name| {
+            if !is_quotable && connection.refusal(cmd(name)).await?.is_some() {
+                return Ok(None);
+            }
+            connection
+                .ask_optional(native_compare.delete(&key, "none"))
+                .await
+        };
         Ok(
-            match tokio::try_join!(offers(Self::DelIfEq), offers(Self::DelEx))? {
+            match tokio::try_join!(
+                offers(Self::DelIfEq, "DELIFEQ"),
+                offers(Self::DelEx, "DELEX")
+            )? {
                 (Some(_), _) => Some(Self::DelIfEq),
                 (_, Some(_)) => Some(Self::DelEx),
                 _ => None,
