@@ -55,15 +55,11 @@ impl Output {
         json: Value,
         lines: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<(), Exit> {
-        let text = if self.json {
-            json_line(&json)
+        if self.json {
+            print(json_line(&json).as_bytes())
         } else {
-            lines
-                .into_iter()
-                .map(|line| escape(line.as_ref()) + "\n")
-                .collect()
-        };
-        print(text.as_bytes())
+            print_lines(lines)
+        }
     }
 
     /// With `--json`, programs expect one object on stderr, the error. So notices need `--verbose`
@@ -96,6 +92,12 @@ impl Output {
             format!("redquorum: {}\n", escape(&text.to_string()))
         }
     }
+}
+
+/// Prints plain lines of a result on stdout.
+pub fn print_lines(lines: impl IntoIterator<Item = impl AsRef<str>>) -> Result<(), Exit> {
+    let lines = lines.into_iter().map(|line| escape(line.as_ref()) + "\n");
+    print(lines.collect::<String>().as_bytes())
 }
 
 /// Writes to stdout. A reader that has seen enough, like `head`, is no error.

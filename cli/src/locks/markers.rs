@@ -5,17 +5,22 @@ use redquorum::{HolderInfo, HolderState, LockInfo, Redlock};
 use serde_json::Value;
 
 use super::json::lock_json;
+use super::progress::ProgressLine;
 use crate::output::Output;
 
-/// Finds a job's markers and adds them to `json`. A failure is only a notice, because `+scan` is
-/// optional.
+/// Finds a job's markers and adds them to `json`. That scans the whole database, which can take
+/// many seconds. A failure is only a notice, because `+scan` is optional.
 pub async fn find_markers(
     redlock: &Redlock,
     job: &str,
     json: &mut Value,
     output: Output,
 ) -> Vec<LockInfo> {
-    match redlock.markers(job).await {
+    let line = ProgressLine::new(output);
+    let search = redlock.markers_with_progress(job.as_bytes(), |progress| line.show(progress));
+    let found = search.await;
+    drop(line);
+    match found {
         Ok(markers) => {
             if output.json {
                 json["markers"] = markers.iter().map(lock_json).collect();

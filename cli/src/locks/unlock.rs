@@ -12,7 +12,7 @@ use super::json::holder_json;
 use super::markers::{find_markers, runner};
 use super::text::{describe, label, master_faults, name_and_key};
 use crate::exit::Exit;
-use crate::output::Output;
+use crate::output::{Output, print_lines};
 use crate::settings::Settings;
 use crate::stderr;
 
@@ -57,13 +57,16 @@ impl Unlock {
             1 => format!("removed 1 holder of {name:?}"),
             _ => format!("removed {removed} holders of {name:?}"),
         };
+        // The line would be out of date after a long search for markers.
+        if !output.json {
+            print_lines([line])?;
+        }
         let shown: Value = holders(&locks).map(holder_json).collect();
         let key = settings.key(name);
         let mut json = json!({ "lock": name, "key": key, "holders": shown, "removed": removed });
         let markers = find_markers(redlock, &self.name, &mut json, output).await;
         let (named, others): (Vec<_>, Vec<_>) = markers.into_iter().partition(is_named_run);
-        let mut lines = vec![line];
-        lines.extend(others.iter().map(|marker| {
+        let mut lines = Vec::from_iter(others.iter().map(|marker| {
             let command = settings.unlock_command(&marker.resource);
             format!("the marker of a run stays; to allow another in its place: {command}")
         }));

@@ -14,7 +14,7 @@ use super::text::{FOREIGN, describe, master_faults, name_and_key, time};
 use super::{holders, time_left};
 use crate::exit::Exit;
 use crate::once::label::untagged;
-use crate::output::Output;
+use crate::output::{Output, json_line, print, print_lines};
 use crate::quote::quote;
 use crate::settings::Settings;
 
@@ -43,22 +43,31 @@ impl Who {
         output: Output,
     ) -> Result<u8, Exit> {
         let name = &self.name;
-        let mut answer = match redlock.find(name).await {
+        let mut json = json!({ "lock": name, "key": settings.key(name) });
+        // The search for markers can take long, so it never comes between reading the holders and
+        // printing them.
+        if output.json {
+            find_markers(redlock, name, &mut json, output).await;
+            let answer = self.read(redlock, settings, output).await;
+            json["state"] = answer.state().into();
+            json["holders"] = answer.holders.into();
+            if let Some(fault) = answer.fault {
+                json["fault"] = fault.into();
+            }
+            print(json_line(&json).as_bytes())?;
+        } else {
+            print_lines(self.read(redlock, settings, output).await.lines)?;
+            let markers = find_markers(redlock, name, &mut json, output).await;
+            print_lines(self.describe_markers(markers))?;
+        }
+        Ok(0)
+    }
+
+    async fn read(&self, redlock: &Redlock, settings: &Settings, output: Output) -> WhoReport {
+        match redlock.find(&self.name).await {
             Ok(locks) if !locks.is_empty() => WhoReport::found(&locks),
             found => self.inspect(redlock, found.err(), settings, output).await,
-        };
-        let mut json = json!({
-            "lock": name,
-            "key": settings.key(name),
-            "state": answer.state(),
-            "holders": answer.holders,
-        });
-        if let Some(fault) = answer.fault {
-            json["fault"] = fault.into();
         }
-        let markers = find_markers(redlock, name, &mut json, output).await;
-        answer.lines.extend(self.describe_markers(markers));
-        output.result(json, answer.lines).map(|()| 0)
     }
 
     /// Unlike `find`, this sees the locks of other libraries, but no permits.

@@ -23,6 +23,7 @@ mod resources;
 mod risks;
 mod session;
 mod shell;
+mod slow_scan;
 mod supervision;
 mod terminal;
 mod top;

@@ -71,7 +71,18 @@ impl Redlock {
     ///
     /// As for [`list`](Self::list), which also describes permissions, panics and cancel safety.
     pub async fn markers(&self, job: impl AsRef<[u8]>) -> Result<Vec<LockInfo>, AdminError> {
-        let name_prefix = marker::common_prefix(job.as_ref());
+        self.markers_with_progress(job.as_ref(), |_| {}).await
+    }
+
+    /// For the `redquorum` command: like `markers`, but reports its progress. `on_progress` must
+    /// not block.
+    #[doc(hidden)]
+    pub async fn markers_with_progress(
+        &self,
+        job: &[u8],
+        on_progress: impl Fn(Progress) + Sync,
+    ) -> Result<Vec<LockInfo>, AdminError> {
+        let name_prefix = marker::common_prefix(job);
         // Another job's name may start with the stem too.
         let is_own = |name: &[u8]| {
             marker::job_of(name).is_some_and(|job| marker::common_prefix(job) == name_prefix)
@@ -82,7 +93,8 @@ impl Redlock {
             filter: &is_own,
             markers: Markers::Listed,
         };
-        Ok(LockLister::new(&masters).list(search).await?.locks)
+        let mut reader = LockLister::new(&masters).with_progress(&on_progress);
+        Ok(reader.list(search).await?.locks)
     }
 
     /// Like [`list`](Self::list) for one exact name, and without `SCAN`. The result is empty if the

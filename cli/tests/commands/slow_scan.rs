@@ -1,0 +1,63 @@
+//! `who` and `unlock` while the search for markers takes long, as it does beside many keys.
+
+use crate::once::listing::store_markers;
+use crate::pty::Terminal;
+use crate::shell::Host;
+use crate::support::fleet::Fleet;
+use crate::support::proxy::Proxy;
+use crate::support::wait::eventually;
+
+/// `web-1` holds the lock `a`, which has a marker. The proxy holds back every `SCAN`.
+async fn held_lock() -> (Host, Fleet, Proxy) {
+    let (host, fleet) = Host::with_masters(1).await;
+    let kept = host.run("redquorum run a --owner web-1 --min-hold 1h -- true");
+    kept.await.gave(0, "");
+    store_markers(&fleet, "{a}:once:%d:run", 1).await;
+    let proxy = fleet.proxies().await.remove(0);
+    proxy.hold_requests_with("SCAN");
+    (Host::new(&[proxy.url()]), fleet, proxy)
+}
+
+#[tokio::test]
+async fn the_result_is_printed_before_the_search_for_markers() {
+    for (command, result, markers) in [
+        ("who a", "web-1 has \"a\"", "marker of a run"),
+        ("unlock a -y", "removed 1 holder", "--once runs stay: 1"),
+    ] {
+        let (host, _fleet, proxy) = held_lock().await;
+        let running = host.start(&format!("redquorum {command} >out 2>err"));
+        eventually("it scans", async || proxy.requests_waiting() > 0).await;
+        assert!(host.read("out").contains(result), "{command}");
+        proxy.release_held();
+        assert_eq!(running.status().await, Some(0));
+        assert!(host.read("out").contains(markers), "{command}");
+        assert_eq!(host.read("out").lines().count(), 2);
+    }
+}
+
+#[tokio::test]
+async fn json_lacks_a_holder_that_left_during_the_search() {
+    let (host, fleet, proxy) = held_lock().await;
+    let (who, ()) = tokio::join!(host.run("redquorum who a --json"), async {
+        eventually("it scans", async || proxy.requests_waiting() > 0).await;
+        fleet[0].run("DEL a").await;
+        proxy.release_held();
+    });
+    let who = who.json();
+    assert_eq!(who["state"], "free", "{who}");
+    assert_eq!(who["markers"][0]["run"], "1", "{who}");
+}
+
+#[tokio::test]
+async fn the_search_shows_its_progress_on_a_terminal_and_erases_it() {
+    let (host, fleet) = Host::with_masters(1).await;
+    store_markers(&fleet, "{a}:once:%d:run", 2000).await;
+    let mut terminal = Terminal::open(&host).await;
+    for command in ["who", "unlock"] {
+        let line = format!("redquorum {command} a\n");
+        terminal.send(&line, "nobody has").await;
+        terminal.expect("scanned about 512 keys").await;
+        terminal.expect(&format!("\r{:36}\rmarker", "")).await;
+        terminal.expect_status(0).await;
+    }
+}
