@@ -10,7 +10,7 @@ use crate::top::text::{printable, shorten, time};
 const GAP: &str = "  ";
 
 /// Columns are dropped before a name is cut to less than this.
-const MIN_NAME_WIDTH: usize = 20;
+const MIN_NAME_WIDTH: usize = 18;
 
 /// In plain lines, one long name must not widen every row.
 const WIDEST_PADDING: usize = 60;
@@ -40,8 +40,15 @@ const TITLES: [(Field, &str); 9] = [
     (Field::Kind, "kind"),
 ];
 
-/// The first columns stay on any screen. The others are dropped from the right.
-const ESSENTIAL_COLUMNS: usize = 3;
+/// The order in which a narrow screen loses columns. The last three always fit in 80 columns.
+const DROP_ORDER: [Field; 6] = [
+    Field::Kind,
+    Field::Changes,
+    Field::Waiters,
+    Field::Left,
+    Field::Extended,
+    Field::Age,
+];
 
 impl Field {
     fn is_number(self) -> bool {
@@ -130,8 +137,10 @@ pub fn lay_out(rows: &[&Row], width: Option<usize>) -> Vec<String> {
 }
 
 fn fit(columns: &mut Vec<Column>, width: usize) {
-    while columns.len() > ESSENTIAL_COLUMNS && total_width(columns, MIN_NAME_WIDTH) > width {
-        columns.pop();
+    for field in DROP_ORDER {
+        if total_width(columns, MIN_NAME_WIDTH) > width {
+            columns.retain(|column| column.field != field);
+        }
     }
     let widest = (1..=width).rfind(|widest| total_width(columns, *widest) <= width);
     for column in columns {

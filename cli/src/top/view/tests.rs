@@ -72,6 +72,22 @@ fn a_small_screen_keeps_the_holder_and_both_ends_of_the_name() {
 }
 
 #[test]
+fn long_names_leave_room_for_the_lease_in_80_columns() {
+    let name = "order:0f8fad5b-d9cb-469f-a165-70867728950e";
+    for seconds in [6, 3_599, 400 * 86_400] {
+        let mut row = row(LockStatus::Leader, name, "checkout-api-7d9f8b6c5d-x2k9q");
+        let hold = &mut row.holds[0];
+        hold.age = Duration::from_secs(seconds);
+        hold.remaining = hold.age;
+        hold.since_extension = Some(hold.age);
+        let lines = screen(&view(vec![row]), 80, 8);
+        let time = time(Duration::from_secs(seconds));
+        let cells = Vec::from_iter(lines[3].split_whitespace());
+        assert!(cells.ends_with(&[&time, "ago", &time]), "{lines:#?}");
+    }
+}
+
+#[test]
 fn the_hints_on_leaders_end_when_one_is_named_correctly() {
     let mut view = view(vec![
         row(LockStatus::Stuck, "order", "web-2"),
