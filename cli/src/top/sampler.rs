@@ -74,8 +74,7 @@ impl<'a> Sampler<'a> {
 /// When the next listing may start.
 struct ListingPacer {
     interval: Duration,
-    /// Caps the pause after the first sample, because it takes two samples to show stuck or hot
-    /// locks.
+    /// Caps the pause after the first sample, because it takes two samples to show a stuck lock.
     longest_first_pause: Duration,
     last_end: Option<Instant>,
     last_duration: Duration,

@@ -13,7 +13,7 @@ use crate::top::sample::{Holder, Lock, SampleSpan};
 /// The last ten samples decide whether a lock is hot.
 const RECENT_SAMPLES_MASK: u64 = (1 << 10) - 1;
 
-/// A lock is always hot if at least this many recent samples showed a new holder.
+/// A lock is hot if at least this many recent samples showed a new holder.
 const MIN_CHANGES_FOR_HOT: u32 = 3;
 
 /// A holder is forgotten only after this many samples showed the lock without it, because a listing
@@ -84,12 +84,10 @@ impl LockHistory {
         self.seen.trailing_zeros()
     }
 
-    /// Whether the lock changes hands often. Samples that lack the lock are ignored, because a busy
-    /// lock is often between two holders.
+    /// Whether the lock changes hands often. The last sample may lack it, because a busy lock is
+    /// often between two holders.
     pub fn is_hot(&self) -> bool {
-        let changed = (self.changed & RECENT_SAMPLES_MASK).count_ones();
-        let seen = (self.seen & RECENT_SAMPLES_MASK).count_ones();
-        changed >= MIN_CHANGES_FOR_HOT || (seen >= 2 && changed >= seen - 1)
+        (self.changed & RECENT_SAMPLES_MASK).count_ones() >= MIN_CHANGES_FOR_HOT
     }
 
     /// `None` for a free lock, unless it is hot.

@@ -109,13 +109,27 @@ fn a_hot_lock_stays_in_the_table_while_samples_miss_it() {
     let mut watch = Watch::new();
     let every_third =
         |second| Vec::from_iter((second % 3 == 0).then(|| lock("a", holder("web", second), 0)));
-    assert!(watch.at(0..3, every_third).is_empty());
-    for second in 3..30 {
+    assert!(watch.at(0..9, every_third).is_empty());
+    for second in 9..30 {
         let rows = watch.at([second], every_third);
         assert_eq!(states(&rows), [LockStatus::Hot]);
         assert_eq!(rows[0].holds.len(), usize::from(second % 3 == 0));
     }
     assert!(watch.at(30..40, |_| Vec::new()).is_empty());
+}
+
+#[test]
+fn a_lock_is_hot_only_after_three_changes() {
+    use LockStatus::{Held, Hot};
+    for step in [1, 3] {
+        let mut watch = Watch::new();
+        for (changes, state) in (0..).zip([Held, Held, Held, Hot]) {
+            let second = changes * step;
+            let rows = watch.at([second], |_| vec![lock("a", holder("web", changes), 0)]);
+            assert_eq!(states(&rows), [state], "{changes} changes");
+            watch.at(second + 1..second + step, |_| Vec::new());
+        }
+    }
 }
 
 #[test]
@@ -262,8 +276,8 @@ fn a_named_leader_comes_last_unless_it_keeps_changing() {
 #[test]
 fn ever_new_names_are_forgotten_before_a_hot_lock() {
     let mut watch = Watch::new();
-    watch.at(0..3, |second| vec![lock("z", holder("web", second), 0)]);
-    let rows = watch.at(3..8, |second| {
+    watch.at(0..4, |second| vec![lock("z", holder("web", second), 0)]);
+    let rows = watch.at(4..8, |second| {
         let order = |number| lock(&format!("{second}-{number}"), holder("web", 0), 0);
         (0..4_000).map(order).collect()
     });
