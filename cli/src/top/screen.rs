@@ -43,6 +43,31 @@ pub struct Screen {
     original_mode: Termios,
     has_colours: bool,
     is_entered: bool,
+    input: Input,
+}
+
+/// What the keyboard has sent last. Escape sequences can end in q, as that of F2 does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Input {
+    Key,
+    Escape,
+    /// Nothing followed at once: it was the key Esc, or a slow link has split a sequence.
+    LoneEscape,
+    Sequence,
+    Quit,
+}
+
+impl Input {
+    fn after(self, byte: u8) -> Self {
+        match (self, byte) {
+            (_, b'\x1b') => Self::Escape,
+            (Self::Escape | Self::LoneEscape, b'[' | b'O') => Self::Sequence,
+            // Parameters, such as the 1;2 of Shift. Any other byte ends the sequence.
+            (Self::Sequence, b' '..=b'?') => Self::Sequence,
+            (Self::Key | Self::LoneEscape, b'q' | b'Q') => Self::Quit,
+            _ => Self::Key,
+        }
+    }
 }
 
 impl Screen {
@@ -51,6 +76,7 @@ impl Screen {
             original_mode: tcgetattr(io::stdin())?,
             has_colours: env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()),
             is_entered: false,
+            input: Input::Key,
         })
     }
 
@@ -87,16 +113,20 @@ impl Screen {
     }
 
     /// Waits for the key q. It is cancel safe.
-    pub async fn until_quit(&self) -> io::Result<()> {
+    pub async fn until_quit(&mut self) -> io::Result<()> {
         loop {
             if !is_in_background() && rustix::io::ioctl_fionread(io::stdin())? > 0 {
                 // One at a time: what follows the q is for the shell.
                 let mut key = [0];
                 rustix::io::read(io::stdin(), &mut key)?;
-                if key.eq_ignore_ascii_case(b"q") {
+                self.input = self.input.after(key[0]);
+                if self.input == Input::Quit {
                     return Ok(());
                 }
             } else {
+                if self.input == Input::Escape {
+                    self.input = Input::LoneEscape;
+                }
                 sleep(KEY_POLL).await;
             }
         }
@@ -150,5 +180,17 @@ fn escape_sequence(style: Style) -> &'static str {
         Style::Warning => "\x1b[33m",
         Style::Busy => "\x1b[36m",
         Style::Faint => "\x1b[2m",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn q_quits_after_the_key_esc_but_not_in_a_split_sequence() {
+        let quits = |rest: &str| rest.bytes().fold(Input::LoneEscape, Input::after) == Input::Quit;
+        assert!(quits("q"));
+        assert!(!quits("OQ"));
     }
 }

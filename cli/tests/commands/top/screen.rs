@@ -63,6 +63,22 @@ async fn a_hung_and_a_hot_lock_among_a_thousand_are_on_the_first_screen() {
 }
 
 #[tokio::test]
+async fn q_quits_but_no_escape_sequence_does() {
+    let (host, _fleet) = Host::with_masters(1).await;
+    let mut terminal = open(&host).await;
+    // F2, with Shift in two dialects, and with Alt; then 1 on the keypad, and Alt-q.
+    let keys = "\x1bOQ \x1b[1;2Q \x1bO2Q \x1b\x1bOQ \x1bOq \x1bq";
+    for quit in ["q", "Q", "\x1bOQq"] {
+        terminal.send("redquorum top\n", "locks: none").await;
+        // After an early exit, the shell would get the rest.
+        let line = format!("{keys}\ntouch early\n{quit}");
+        terminal.send(&line, "").await;
+        terminal.expect_status(0).await;
+        assert!(!host.path("early").exists());
+    }
+}
+
+#[tokio::test]
 async fn every_exit_restores_the_terminal_without_waiting_for_a_sample() {
     let (host, mut fleet) = Host::with_masters(1).await;
     fleet[0].stop();
