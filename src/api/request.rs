@@ -76,7 +76,7 @@ pub(crate) struct Options {
     heartbeat: Duration,
     pub(crate) min_hold: Duration,
     pub(crate) finish_on_loss: bool,
-    /// A leader holds for ever on purpose, so its age is not reported.
+    /// A leader holds for ever on purpose, so its age is not reported, and its token is marked.
     pub(crate) is_leader: bool,
 }
 
@@ -384,6 +384,7 @@ impl<K> Request<K> {
             key,
             terms,
             has_margin: self.has_margin(),
+            is_leader: self.options.is_leader,
         })
     }
 

@@ -70,7 +70,10 @@ pub(crate) async fn run(
 pub(crate) fn send_to_all(target: &Target<'_>, take: Action) -> Box<Claim> {
     let masters = &target.masters;
     let is_shared = matches!(take, Action::TakeShared(..));
-    let token = Token::fresh(masters.name, masters.settings.owner.as_deref(), is_shared);
+    let mut token = Token::fresh(masters.name, masters.settings.owner.as_deref(), is_shared);
+    if target.is_leader {
+        token = token.into_leader();
+    }
     let margin_for = take.ttl().filter(|_| target.has_margin);
     let command = Command::with_failover_margin(margin_for, take, target.key.clone(), token);
     // The lease counts from before the first command is sent (S2).

@@ -5,11 +5,12 @@ use std::sync::{Arc, LazyLock};
 
 use uuid::Builder;
 
+use super::value::LEADER_DIGITS;
 use crate::runtime::random;
 
 /// Identifies the holder of a lock: `[label:]<client name><32 hexadecimal digits>`. The digits have
-/// 122 random bits from the operating system, fresh for every attempt (S4). Waiters use the client
-/// name to notify the holder (`join.lua`).
+/// 122 random bits from the operating system, or 98 in an election, fresh for every attempt (S4).
+/// Waiters use the client name to notify the holder (`join.lua`).
 ///
 /// Tokens have no order; fencing tokens do.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -35,6 +36,14 @@ impl Token {
             Some(label) => format!("{label}:{text}").into(),
         };
         Self { text, is_shared }
+    }
+
+    /// Marks a fresh token as a leader's. Its length, version and variant stay, so clients that
+    /// don't know the mark read it like any other.
+    pub(crate) fn into_leader(self) -> Self {
+        let start = &self.text[..self.text.len() - LEADER_DIGITS.len()];
+        let text = [start, LEADER_DIGITS].concat().into();
+        Self { text, ..self }
     }
 
     /// A deliberately broken token, which all attempts of this process reuse.
@@ -146,13 +155,24 @@ mod tests {
     use std::collections::HashSet;
 
     use super::*;
+    use crate::format::value::Value;
 
     #[test]
     fn s04_fresh_tokens_differ_in_122_bits() {
+        assert_eq!(varying_bits(|token| token), 122);
+    }
+
+    #[test]
+    fn s04_the_tokens_of_leaders_differ_in_98_bits() {
+        assert_eq!(varying_bits(Token::into_leader), 98);
+    }
+
+    fn varying_bits(finish: fn(Token) -> Token) -> u32 {
         let client_name = ClientName::fresh();
         let name = client_name.to_string();
         let tokens: Vec<u128> = (0..4_096)
-            .map(|_| Token::fresh(client_name, None, false))
+            .map(|_| finish(Token::fresh(client_name, None, false)))
+            .inspect(|token| assert!(!Value::is_foreign(token.as_str())))
             .map(|token| token.as_str().strip_prefix(&*name).unwrap().to_owned())
             .map(|identity| u128::from_str_radix(&identity, 16).unwrap())
             .collect();
@@ -160,6 +180,6 @@ mod tests {
 
         let ever_set = tokens.iter().fold(0, |bits, token| bits | token);
         let always_set = tokens.iter().fold(u128::MAX, |bits, token| bits & token);
-        assert_eq!((ever_set & !always_set).count_ones(), 122);
+        (ever_set & !always_set).count_ones()
     }
 }

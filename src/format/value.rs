@@ -5,6 +5,9 @@ use std::time::Duration;
 pub(super) const MIN_HOLD_SUFFIX: &str = "-kept";
 pub(super) const TICKET_SUFFIX: &str = "-ticket";
 
+/// The last digits of the UUID in an election's token.
+pub(super) const LEADER_DIGITS: &str = "1eade2";
+
 /// The longest value, in bytes, that may be a lock of any library. A longer one is application
 /// data.
 pub(crate) const MAX_VALUE_LEN: usize = 256;
@@ -74,6 +77,11 @@ impl<'a> Value<'a> {
     pub(crate) fn is_committed(bytes: &[u8]) -> bool {
         let value = str::from_utf8(bytes).ok().and_then(Value::parse);
         value.is_some_and(|value| value.state == ValueState::MinHold)
+    }
+
+    /// Whether the text is the token of an election's leader or candidate.
+    pub(crate) fn is_leader(text: &str) -> bool {
+        text.ends_with(LEADER_DIGITS) && !Value::is_foreign(text)
     }
 
     /// Whether another library or an application may have written the text. It must not be

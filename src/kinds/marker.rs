@@ -137,6 +137,7 @@ impl Pending {
             key: marker.key.clone(),
             terms: marker.terms,
             has_margin: false,
+            is_leader: false,
         };
         let mut claim = attempt::send_to_all(&target, Action::Restore(life));
         let wait = limits.attempt_timeout();

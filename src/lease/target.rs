@@ -26,6 +26,8 @@ pub(crate) struct Target<'a> {
     pub(crate) terms: Terms,
     /// Whether the key gets extra TTL beyond the lease on masters that can fail over (S22).
     pub(crate) has_margin: bool,
+    /// Whether the lock is an election's. Its tokens then say so.
+    pub(crate) is_leader: bool,
 }
 
 impl Target<'_> {
@@ -38,6 +40,7 @@ impl Target<'_> {
             resource,
             terms: self.terms,
             has_margin: self.has_margin,
+            is_leader: self.is_leader,
         }
     }
 

@@ -47,8 +47,8 @@ pub struct Top {
     /// `long`.
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = settings::duration)]
     stuck_after: Duration,
-    /// Locks whose name starts with this are held for ever on purpose, and never stuck. Can be
-    /// repeated.
+    /// Locks whose name starts with this are held for ever on purpose, and never stuck. Elections
+    /// need this only up to version 0.1.5. Can be repeated.
     #[arg(long, value_name = "PREFIX", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     leader: Vec<String>,
 }

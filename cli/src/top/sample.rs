@@ -23,6 +23,7 @@ pub struct Lock {
     pub kind: LockKind,
     pub holders: Vec<Holder>,
     pub waiters: usize,
+    pub has_leader: bool,
 }
 
 #[derive(Clone)]
@@ -41,6 +42,7 @@ impl From<LockInfo> for Lock {
             kind: lock.kind,
             holders: lock.holders.iter().map(Holder::from).collect(),
             waiters: lock.waiters,
+            has_leader: lock.holders.iter().any(HolderInfo::is_leader),
         }
     }
 }

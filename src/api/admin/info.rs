@@ -59,6 +59,15 @@ impl HolderInfo {
     pub fn is_foreign(&self) -> bool {
         Value::is_foreign(&self.token)
     }
+
+    /// Whether it leads an [election](crate::Redlock::election), and so holds the lock for ever on
+    /// purpose.
+    ///
+    /// Use it only for display. It is false for leaders of version 0.1.5 and older, and true by
+    /// chance for one in 16 million other holders.
+    pub fn is_leader(&self) -> bool {
+        self.state == HolderState::Held && Value::is_leader(&self.token)
+    }
 }
 
 /// Why a key is still on the masters.

@@ -26,6 +26,7 @@ const EXPIRY_SPREAD: Duration = Duration::from_millis(250);
 pub struct LockHistory {
     kind: LockKind,
     waiters: usize,
+    has_leader: bool,
     changes: usize,
     tokens: BTreeMap<String, TokenHistory>,
     /// A bit for each sample that had the lock. The lowest is the last sample.
@@ -39,6 +40,7 @@ impl LockHistory {
         Self {
             kind,
             waiters: 0,
+            has_leader: false,
             changes: 0,
             tokens: BTreeMap::new(),
             seen: 0,
@@ -56,6 +58,7 @@ impl LockHistory {
         self.seen <<= 1;
         self.changed <<= 1;
         self.waiters = 0;
+        self.has_leader = false;
     }
 
     /// A lock that is passing between readers and a writer can be in one sample twice.
@@ -64,6 +67,7 @@ impl LockHistory {
         self.seen |= 1;
         self.kind = lock.kind;
         self.waiters = self.waiters.max(lock.waiters);
+        self.has_leader |= lock.has_leader;
         for holder in lock.holders {
             if let Some(history) = self.tokens.get_mut(&holder.token) {
                 history.observe(span, holder);
@@ -120,7 +124,7 @@ impl LockHistory {
         let mut leaders = rules.leaders.iter();
         if !has_old && self.is_hot() {
             LockStatus::Hot
-        } else if leaders.any(|prefix| name.starts_with(prefix.as_bytes())) {
+        } else if self.has_leader || leaders.any(|prefix| name.starts_with(prefix.as_bytes())) {
             LockStatus::Leader
         } else if !has_old {
             LockStatus::Held

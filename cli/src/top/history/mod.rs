@@ -21,8 +21,7 @@ const MAX_ABSENT_LOCKS: usize = 10_000;
 
 pub struct StatusRules {
     pub stuck_after: Duration,
-    /// The name prefixes from `--leader`. The masters can't distinguish a leader's lock from any
-    /// other.
+    /// The name prefixes from `--leader`. They cover locks whose tokens don't show a leader.
     pub leaders: Vec<String>,
 }
 

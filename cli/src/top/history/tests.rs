@@ -66,6 +66,7 @@ fn lock(name: &str, holder: Holder, waiters: usize) -> Lock {
         kind: LockKind::Exclusive,
         holders: vec![holder],
         waiters,
+        has_leader: false,
     }
 }
 
@@ -271,6 +272,19 @@ fn a_named_leader_comes_last_unless_it_keeps_changing() {
         states(&rows),
         [LockStatus::Stuck, LockStatus::Hot, LockStatus::Leader]
     );
+}
+
+#[test]
+fn an_ordinary_holder_that_follows_a_leader_can_be_stuck() {
+    let mut watch = Watch::new();
+    let leader = Lock {
+        has_leader: true,
+        ..lock("a", holder("web", 0), 2)
+    };
+    let rows = watch.at(0..=5, |_| vec![leader.clone()]);
+    assert_eq!(states(&rows), [LockStatus::Leader]);
+    let rows = watch.at(6..=11, |_| vec![lock("a", holder("web", 1), 2)]);
+    assert_eq!(states(&rows), [LockStatus::Stuck]);
 }
 
 #[test]

@@ -244,7 +244,7 @@ impl Dashboard {
         let mut hints = vec!["", "q quits. Ages and changes are lower bounds."];
         let has_stuck = self.rows().iter().any(|row| row.state == LockStatus::Stuck);
         if has_stuck && self.leaders.is_empty() {
-            hints.push("A healthy leader looks stuck too: name its lock with --leader.");
+            hints.push("If a holder stays for ever on purpose, name its lock with --leader.");
         }
         hints.retain(|hint| hint.len() <= width);
         hints

@@ -74,36 +74,37 @@ async fn hang(fleet: &Fleet, name: &[u8]) -> Guard {
 async fn every_kind_of_lock_is_shown_with_its_holder_but_no_marker() {
     let (host, fleet) = Host::with_masters(1).await;
     let redlock = process(&fleet, "web-2").await;
-    let mut names = Vec::new();
+    let mut expected = Vec::new();
     let mut held = Vec::new();
     for kind in Kind::ALL {
         let name = format!("{kind:?}");
         let call = kind.prepare(&redlock, &name).await.auto_extend();
         if kind.has_guard() {
             held.push(call.acquire(Wait::Forever).await.unwrap());
-            names.push(name);
+            let is_leader = matches!(kind, Kind::Election);
+            expected.push((name, if is_leader { "leader" } else { "long" }));
         } else {
             assert!(call.hold(Wait::Forever, || ()).await.unwrap());
         }
     }
     let sample = Samples::start(&host, "")
         .until(|sample| {
-            names
+            expected
                 .iter()
-                .all(|name| row(sample, name)["state"] == "long")
+                .all(|(name, state)| row(sample, name)["state"] == *state)
         })
         .await;
-    for name in &names {
+    for (name, _) in &expected {
         assert_eq!(row(&sample, name)["holders"][0]["name"], "web-2");
     }
     assert!(!sample.to_string().contains(":once:"));
 }
 
 #[tokio::test]
-async fn a_leader_looks_stuck_unless_it_is_named() {
+async fn an_ordinary_lock_that_blocks_candidates_is_stuck_unless_it_is_named() {
     let (host, fleet) = Host::with_masters(1).await;
-    let election = fleet.client().await.election("scheduler");
-    let _leadership = election.campaign().await.unwrap();
+    let redlock = fleet.client().await;
+    let _guard = fleet.hold(redlock.lock("scheduler").ttl(LONG_TTL)).await;
     let candidate = fleet.client().await.election("scheduler");
     tokio::spawn(async move { candidate.campaign().await });
     let stored = String::from_utf8(fleet[0].get("scheduler").await.unwrap()).unwrap();

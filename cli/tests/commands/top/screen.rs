@@ -63,6 +63,36 @@ async fn a_hung_and_a_hot_lock_among_a_thousand_are_on_the_first_screen() {
 }
 
 #[tokio::test]
+async fn a_hung_lock_is_above_a_leader_and_shows_its_lease_in_80_columns() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let name = "order:0f8fad5b-d9cb-469f-a165-70867728950e";
+    let pod = async |id| process(&fleet, &format!("checkout-api-7d9f8b6c5d-{id}")).await;
+    let hung = pod("x2k9q").await;
+    let _hung = hung.lock(name).auto_extend().await.unwrap();
+    tokio::spawn(keep_busy(pod("b7n4w").await, name));
+    let election = pod("m5t8z").await.election("scheduler");
+    let _leadership = election.campaign().await.unwrap();
+    for id in ["c3v6h", "r9j2d"] {
+        let candidate = pod(id).await.election("scheduler");
+        tokio::spawn(async move { candidate.campaign().await });
+    }
+    let mut terminal = open(&host).await;
+    terminal.resize(80, 24);
+    terminal.send("redquorum top\n", "1 of 1 vote").await;
+    terminal
+        .until_screen(|screen| {
+            screen.contains("extended  left")
+                && matches!(&rows(screen)[..], [first, second, ..]
+                    if first.starts_with("stuck order:")
+                        && first.contains("x2k9q")
+                        && first.contains("s ago")
+                        && second.starts_with("leader scheduler"))
+        })
+        .await;
+    terminal.send("q", PROMPT).await;
+}
+
+#[tokio::test]
 async fn q_quits_but_no_escape_sequence_does() {
     let (host, _fleet) = Host::with_masters(1).await;
     let mut terminal = open(&host).await;
