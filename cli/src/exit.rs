@@ -55,6 +55,8 @@ pub enum Exit {
     Blocked(String),
     #[error(transparent)]
     Admin(#[from] AdminError),
+    #[error("can't read the locks: {0}")]
+    Unreadable(String),
     #[error("nothing was removed: not confirmed (--yes skips the question)")]
     Unconfirmed,
     #[error("the lock was lost, and {}: {reason}", describe_survivors(survivors))]
@@ -102,7 +104,7 @@ impl Exit {
                 LockError::Invalid(_) | LockError::NotALock { .. } => 65,
                 _ => UNAVAILABLE,
             },
-            Exit::Admin(_) => UNAVAILABLE,
+            Exit::Admin(_) | Exit::Unreadable(_) => UNAVAILABLE,
             Exit::Nested(_) | Exit::AlreadyRan(..) | Exit::Running(..) | Exit::Blocked(_) => TAKEN,
             Exit::Shortage(_) => 71,
             Exit::Lost { .. } => 74,

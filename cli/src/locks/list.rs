@@ -11,7 +11,7 @@ use super::json::lock_json;
 use super::markers::runner;
 use super::progress::ProgressLine;
 use super::text::{holder_names, label, time};
-use super::time_left;
+use super::{refuse_cluster_nodes, time_left};
 use crate::exit::Exit;
 use crate::output::{Output, escape};
 use crate::settings::Settings;
@@ -38,7 +38,9 @@ impl List {
         settings: &Settings,
         output: Output,
     ) -> Result<u8, Exit> {
-        let Overview { locks, jobs, .. } = self.read(redlock, output).await?;
+        let (overview, masters) = tokio::join!(self.read(redlock, output), redlock.masters());
+        refuse_cluster_nodes(&masters)?;
+        let Overview { locks, jobs, .. } = overview?;
         let is_empty = locks.is_empty() && jobs.is_empty();
         let mut json = json!({ "key_prefix": settings.prefix_in_effect() });
         let mut lines = Vec::new();

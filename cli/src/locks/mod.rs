@@ -1,5 +1,6 @@
 //! `who`, `list` and `unlock`.
 
+mod cluster;
 mod json;
 mod list;
 mod markers;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use redquorum::{HolderInfo, LockInfo};
 
+pub use self::cluster::refuse_cluster_nodes;
 pub use self::list::List;
 pub use self::text::{FOREIGN, holder_names, master_faults};
 pub use self::unlock::Unlock;

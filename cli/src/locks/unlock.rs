@@ -7,10 +7,10 @@ use redquorum::overview::is_marker;
 use redquorum::{Holder, HolderState, Inspection, LockInfo, Redlock, marker};
 use serde_json::{Value, json};
 
-use super::holders;
 use super::json::holder_json;
 use super::markers::{find_markers, runner};
 use super::text::{describe, label, master_faults, name_and_key};
+use super::{holders, refuse_cluster_nodes};
 use crate::exit::Exit;
 use crate::output::{Output, print_lines};
 use crate::settings::Settings;
@@ -140,6 +140,7 @@ async fn describe_missing(
     name: &str,
     settings: &Settings,
 ) -> Result<String, Exit> {
+    refuse_cluster_nodes(&redlock.masters().await)?;
     let key = settings.key(name);
     let sought = name_and_key(name, settings);
     match redlock.inspect(name).await {

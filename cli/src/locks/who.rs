@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::json::{foreign_json, holder_json};
 use super::markers::{find_markers, runner};
 use super::text::{FOREIGN, describe, master_faults, name_and_key, time};
-use super::{holders, time_left};
+use super::{holders, refuse_cluster_nodes, time_left};
 use crate::exit::Exit;
 use crate::once::label::untagged;
 use crate::output::{Output, json_line, print, print_lines};
@@ -64,8 +64,12 @@ impl Who {
     }
 
     async fn read(&self, redlock: &Redlock, settings: &Settings, output: Output) -> WhoReport {
-        match redlock.find(&self.name).await {
+        let (found, masters) = tokio::join!(redlock.find(&self.name), redlock.masters());
+        match found {
             Ok(locks) if !locks.is_empty() => WhoReport::found(&locks),
+            _ if refuse_cluster_nodes(&masters).is_err() => {
+                WhoReport::cannot_tell(&name_and_key(&self.name, settings), master_faults(&masters))
+            }
             found => self.inspect(redlock, found.err(), settings, output).await,
         }
     }

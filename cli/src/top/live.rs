@@ -2,7 +2,6 @@
 //! other.
 
 use std::cell::RefCell;
-use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use super::sampler::Sampler;
 use super::screen::Screen;
 use super::view::{Dashboard, Health};
 use crate::exit::Exit;
+use crate::locks::refuse_cluster_nodes;
 use crate::signals::{Signals, take_default_action};
 
 /// The screen shows the sample's age in seconds.
@@ -33,7 +33,7 @@ pub async fn show(
     };
     tokio::select! {
         error = live.sample(sampler) => Err(error.into()),
-        never = live.check_health(redlock, interval) => match never {},
+        error = live.check_health(redlock, interval) => Err(error),
         status = live.interact(signals) => status.map_err(Exit::Output),
     }
 }
@@ -55,9 +55,12 @@ impl Live {
         }
     }
 
-    async fn check_health(&self, redlock: &Redlock, interval: Duration) -> Infallible {
+    async fn check_health(&self, redlock: &Redlock, interval: Duration) -> Exit {
         loop {
             let masters = redlock.masters().await;
+            if let Err(error) = refuse_cluster_nodes(&masters) {
+                return error;
+            }
             self.view.borrow_mut().health = Some(Health::from(&masters));
             self.changed.notify_one();
             sleep(interval).await;

@@ -24,6 +24,7 @@ use self::history::StatusRules;
 use self::sampler::Sampler;
 use self::view::{Dashboard, Health};
 use crate::exit::Exit;
+use crate::locks::refuse_cluster_nodes;
 use crate::output::{Output, json_line};
 use crate::resources::{self, Shortage};
 use crate::settings::{self, Settings};
@@ -94,6 +95,7 @@ impl Top {
         for _ in 0..self.count.map_or(u64::MAX, NonZeroU64::get) {
             sampler.until_due().await;
             let (outcome, masters) = tokio::join!(sampler.sample(), redlock.masters());
+            refuse_cluster_nodes(&masters)?;
             last_error = outcome.as_ref().err().cloned();
             view.update(outcome)?;
             view.health = Some(Health::from(&masters));

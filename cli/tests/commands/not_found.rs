@@ -1,6 +1,9 @@
 //! What `who`, `list` and `unlock` say when they find no lock.
 
+use crate::pty::Terminal;
 use crate::shell::Host;
+use crate::support::fleet::Fleet;
+use crate::support::shards::Shards;
 
 #[tokio::test]
 async fn the_key_or_prefix_that_was_looked_at_is_named() {
@@ -70,4 +73,30 @@ async fn who_says_that_it_could_not_read_the_permits() {
     host.run("redquorum who a")
         .await
         .gave(0, "permits are not shown");
+}
+
+#[tokio::test]
+async fn a_cluster_node_as_a_plain_master_is_not_said_to_have_no_locks() {
+    const FAULT: &str = "one node of a cluster";
+    let (shards, fleet) = tokio::join!(Shards::start(3, 0), Fleet::start(2));
+    // Only one of the nodes has the slot of the key, and answers reads of it.
+    for node in shards.urls() {
+        let host = Host::new(&[node]);
+        for command in ["top -n 1", "top", "top --json", "list", "list --json"] {
+            let ran = host.run(&format!("redquorum {command}")).await;
+            assert_eq!(ran.gave(69, FAULT).out, "");
+        }
+        host.run("redquorum unlock a -y").await.gave(69, "");
+        let who = host.run("redquorum who a --json").await.gave(0, FAULT);
+        assert_eq!(who.json()["state"], "unclear");
+    }
+
+    let host = Host::new(&shards.urls()[..1]);
+    let mut terminal = Terminal::open(&host).await;
+    terminal.send("TERM=xterm redquorum top\n", FAULT).await;
+    terminal.expect_status(69).await;
+    assert!(terminal.is_restored());
+
+    let host = Host::new(&[&fleet.urls()[..], &shards.urls()[..1]].concat());
+    host.run("redquorum list").await.gave(0, "found no locks");
 }
