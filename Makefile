@@ -21,7 +21,7 @@ test-root: ## Run the tests that need root on Linux, with sudo unless you are ro
 
 test-long: ## Run the long tests of the library and the command line, one at a time
 	scripts/build-released
-	@scripts/need redis-server haproxy jq
+	@scripts/need redis-server haproxy jq busybox
 	scripts/install-server valkey-server=9.1
 	cargo test --locked --no-fail-fast -- long_ --ignored --nocapture --test-threads=1
 

@@ -12,6 +12,9 @@
 # second script out for 5 s. If the script stalls for 2 s after it has asked for the failover, it
 # exits with 2, and new locks pause for the full 20 s.
 #
+# If the sentinel knows a replica by another name than the replica announces, the script first sends
+# it SENTINEL RESET, and waits some seconds until it has found the group again.
+#
 # While it changes the roles, it ignores Ctrl-C and SIGTERM. After a SIGKILL, the pause ends within
 # 3 s, and the sentinels may carry out a plain failover. Then use CONFIG SET and CONFIG REWRITE to
 # restore repl-ping-replica-period on the old primary, which the script raises during the pause.
@@ -35,9 +38,11 @@ options=("${@:3}")
 
 # call USER PASSWORD HOST:PORT COMMAND...
 call() (
-    unset REDISCLI_AUTH
+    # Valkey's redis-cli prefers the second variable.
+    unset REDISCLI_AUTH VALKEYCLI_AUTH
     [[ -z $2 ]] || export REDISCLI_AUTH=$2
-    exec timeout 2 redis-cli -e --raw -h "${3%:*}" -p "${3##*:}" ${1:+--user "$1"} \
+    # Under BusyBox's timeout, redis-cli ignores SIGTERM whenever this script does.
+    exec timeout -s KILL 2 redis-cli -e --raw -h "${3%:*}" -p "${3##*:}" ${1:+--user "$1"} \
         "${options[@]}" "${@:4}" </dev/null
 )
 server() { call "${REDIS_USER-}" "${REDIS_PASSWORD-}" "$@"; }
@@ -79,16 +84,27 @@ is_healthy() (
             fail 1 "the sentinel $peer hangs, or is in TILT mode"
     done
     [[ $(info "$1" role) == master ]] || fail 1 "$1 does not answer as the primary"
-    count=0
     for replica in $(replicas); do
         [[ $(info "$replica" master_link_status) == up ]] || fail 1 "$replica does not replicate"
         [[ -z $(setting "$replica" masterauth) || -n $(setting "$1" masterauth) ]] ||
             fail 1 "$1 has no masterauth, so it could not become a replica"
-        count=$((count + 1))
     done
+    count=$(ask REPLICAS | field runid | sort -u | grep -c .)
     [[ $count != 0 && $(info "$1" connected_slaves) == "$count" ]] ||
         fail 1 "$1 has no replica, or others than the sentinel lists"
 )
+
+# Whether the sentinel knows a replica by another name than the one that the replica announces.
+has_alias() {
+    [[ $(watcher "$sentinel" SENTINEL CONFIG GET announce-hostnames) != *no ]] || return 1
+    announced=$(info "$old" 'slave[0-9]*')
+    for replica in $(replicas); do
+        [[ $announced == *"ip=${replica%:*},port=${replica##*:},"* ]] || return 0
+    done
+    return 1
+}
+
+has_found_all() { [[ $(peers | wc -l) == "$peer_count" ]] && is_healthy "$old"; }
 
 # The sentinel may promote any of the replicas, so all need the last write.
 have_caught_up() {
@@ -116,6 +132,13 @@ trap 'fail 1 "interrupted: nothing was changed"' HUP INT TERM
 old=$(primary) || fail 1 "can't ask $sentinel: check the arguments and SENTINEL_PASSWORD"
 [[ -n $old ]] || fail 1 "$sentinel knows no such group"
 is_healthy "$old" || fail 1 "nothing was changed: check the logins, and repair the group"
+# A sentinel soon lists such a replica twice, and after promoting it would make it follow itself.
+if has_alias; then
+    peer_count=$(peers | wc -l)
+    ask RESET >/dev/null || fail 1 "$sentinel has two names for a replica: run SENTINEL RESET there"
+    within 30000 has_found_all 2>/dev/null ||
+        fail 1 "$sentinel has not found the whole group again after SENTINEL RESET: see its log"
+fi
 candidates=$(replicas) || fail 1 "$sentinel does not answer"
 # A second script would end the pause of the first.
 [[ $(server "$old" SET "sentinel-switchover:$old" 1 NX PX 5000) == OK ]] ||

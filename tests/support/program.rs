@@ -46,6 +46,11 @@ impl Program {
         }
     }
 
+    /// Where its server and its `redis-cli` are. Empty for a program on the path.
+    pub fn directory(&self) -> &Path {
+        self.path.parent().expect("the path names a file")
+    }
+
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
         if let Some(library) = &self.preload {

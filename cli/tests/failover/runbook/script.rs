@@ -1,11 +1,12 @@
 //! `examples/sentinel-switchover.sh`: logins, unhealthy groups, signals, and many runs in a row.
 
-use std::fs;
+use std::os::unix::fs::symlink;
 use std::time::Instant;
+use std::{env, fs};
 
 use futures::future::join_all;
 use redis::cmd;
-use tempfile::NamedTempFile;
+use tempfile::{NamedTempFile, tempdir};
 use tokio::process::Command;
 use tokio::time::sleep;
 
@@ -154,6 +155,82 @@ async fn long_passwords_come_from_the_environment_and_are_in_no_argument() {
     for text in [run.calls, run.errors] {
         assert!(!text.contains("secret"), "{text}");
     }
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_the_password_variable_of_valkey_is_ignored() {
+    let group = healthy_group().await;
+    for server in &group.servers {
+        server.run("ACL SETUSER admin on >right ~* &* +@all").await;
+    }
+    let path = env::var("PATH").unwrap();
+    let path = format!("{}:{path}", Program::valkey().directory().display());
+    let environment = [
+        ("PATH", &*path),
+        ("VALKEYCLI_AUTH", "wrong"),
+        ("REDIS_USER", "admin"),
+        ("REDIS_PASSWORD", "right"),
+    ];
+    let run = run(&group, &environment).await;
+    run.assert_done();
+    assert!(!run.errors.contains("AUTH failed"), "{}", run.errors);
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_under_busybox_a_frozen_replica_is_given_up() {
+    let path = env::var("PATH").unwrap();
+    let mut programs = env::split_paths(&path).map(|directory| directory.join("busybox"));
+    let busybox = programs.find(|program| program.exists());
+    let busybox = busybox.expect("scripts/need busybox installs it");
+    let tools = tempdir().unwrap();
+    for tool in "awk grep paste sed sleep sort tail timeout tr wc".split(' ') {
+        symlink(&busybox, tools.path().join(tool)).unwrap();
+    }
+    let path = format!("{}:{path}", tools.path().display());
+
+    let mut group = healthy_group().await;
+    let freeze = format!("kill -s STOP {}", group.servers[1].pid());
+    let environment = [
+        ("PATH", &*path),
+        ("STEP", "CLIENT PAUSE"),
+        ("ACTION", &freeze),
+    ];
+    run(&group, &environment).await.assert_refused("lags");
+    group.servers[1].cont();
+    assert_ping_period_restored(&group.servers[0]).await;
+}
+
+#[tokio::test]
+#[ignore = "long: make test-long"]
+async fn long_a_replica_that_the_sentinel_lists_twice_can_be_promoted() {
+    let group = Group::start_as(&Program::redis(), 1, &[]).await;
+    let port = group.servers[0].addr().port();
+    for command in [
+        "CONFIG SET resolve-hostnames yes",
+        "CONFIG SET announce-hostnames yes",
+        &format!("REMOVE {GROUP}"),
+        // A second name for 127.0.0.1 that, unlike localhost, never resolves to ::1.
+        &format!("MONITOR {GROUP} 127.1 {port} 2"),
+    ] {
+        for sentinel in &group.sentinels {
+            sentinel.run(&format!("SENTINEL {command}")).await;
+        }
+    }
+    group.until_known().await;
+    until_connected(&group).await;
+    run(&group, &[]).await.assert_done();
+
+    eventually("the old primary is listed twice", async || {
+        let status: String = group.sentinels[0].ask("INFO sentinel").await;
+        status.contains("slaves=2")
+    })
+    .await;
+    until_connected(&group).await;
+    run(&group, &[]).await.assert_done();
+    assert_eq!(group.primary().await, 0);
+    until_writable(&group).await;
 }
 
 #[tokio::test]
