@@ -57,11 +57,11 @@ impl Drop for UnfinishedSection<'_> {
                  ends (under actix-web, before the server stops)"
             );
         } else if thread::panicking() {
-            let kind = IncidentKind("sections that a panic stopped");
+            let kind = IncidentKind::Loss("sections were stopped by a panic");
             lease.warn(kind, "a panic stopped a section halfway", None);
         } else {
             lease.warn(
-                IncidentKind("sections that their callers dropped"),
+                IncidentKind::Loss("sections were dropped by their callers"),
                 "a caller dropped its section halfway; to let it finish, use run_spawned",
                 None,
             );
@@ -93,7 +93,7 @@ impl<T, E> Drop for UnreadResult<T, E> {
         // The log omits the error itself, because `E` may not implement `Display`.
         if matches!(self.result, Some(Err(_))) {
             self.lease.warn(
-                IncidentKind("sections that failed without a caller"),
+                IncidentKind::Other("sections failed after their callers had gone"),
                 "a section failed after its caller had gone; to see why, log errors inside it",
                 None,
             );

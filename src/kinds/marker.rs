@@ -304,7 +304,7 @@ pub(crate) async fn record(marker: &Marker, job: &LeaseState) -> Result<(), Roun
             break;
         } else if job.remaining().is_zero() || began.elapsed() >= ttl {
             job.warn(
-                IncidentKind("unrecorded runs"),
+                IncidentKind::Other("runs succeeded, but were not recorded"),
                 "a run has succeeded, but was not recorded",
                 Some(report.faults()),
             );

@@ -10,6 +10,8 @@ use crate::runtime::incident::IncidentKind;
 use crate::runtime::rounded::Rounded;
 use crate::settings::timing::SUSPENSION_POLL;
 
+const LOST_IN_A_PAUSE: &str = "locks were lost while this process was paused or overloaded";
+
 /// Why a lock is no longer held. Once a loss is reported,
 /// [`Guard::is_valid`](crate::Guard::is_valid) is false.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -79,35 +81,35 @@ impl LeaseState {
             .map_or_else(String::new, |faults| format!("; also, {faults}"));
         let (kind, text) = match (reason, faults) {
             (LossReason::Expired, _) if was_paused => (
-                "locks lost in a pause",
+                LOST_IN_A_PAUSE,
                 format!(
                     "its lease ran out {} ago, while this process was paused or overloaded{also}",
                     Rounded(late_by)
                 ),
             ),
             (LossReason::Expired, Some(faults)) => (
-                "locks lost without a quorum",
+                "locks were lost because no quorum extended them",
                 format!("its lease ran out, because no quorum extended it: {faults}"),
             ),
             (LossReason::Expired, None) if is_auto_extended => (
-                "locks lost in a pause",
+                LOST_IN_A_PAUSE,
                 "its lease ran out, although no master has failed; check whether this process was \
                  paused or overloaded"
                     .to_owned(),
             ),
             (LossReason::Expired, None) => (
-                "locks lost without an extension",
+                "locks were lost because they were not extended in time",
                 "its lease ran out, because it was not extended in time; use `run` or `auto_extend`"
                     .to_owned(),
             ),
-            (LossReason::MaxHold, _) => ("locks lost to `max_hold`", format!("{reason}{also}")),
+            (LossReason::MaxHold, _) => ("locks were lost because they reached `max_hold`", format!("{reason}{also}")),
             (LossReason::MissedHeartbeat, _) => {
-                ("locks lost to `heartbeat`", format!("{reason}{also}"))
+                ("locks were lost because their holders missed a `heartbeat`", format!("{reason}{also}"))
             }
             (LossReason::Gone { .. } | LossReason::Released, _) => {
-                ("locks lost on the masters", reason.to_string())
+                ("locks were unlocked, deleted or evicted", reason.to_string())
             }
         };
-        self.warn(IncidentKind(kind), "a lock was lost", Some(text));
+        self.warn(IncidentKind::Loss(kind), "a lock was lost", Some(text));
     }
 }

@@ -145,7 +145,7 @@ impl LeaseState {
         if is_first_report {
             let faults = swaps.report().extension_faults();
             let reason = format!("no quorum confirmed its ticket in time: {faults}");
-            let kind = IncidentKind("locks lost in `detach`");
+            let kind = IncidentKind::Loss("locks were lost in `detach`");
             self.warn(kind, "a lock was lost", Some(reason));
         }
     }
@@ -201,7 +201,7 @@ impl Wake for LongHoldWarning {
     fn wake(self: Arc<Self>) {
         let Self(lease) = &*self;
         if !lease.remaining().is_zero() {
-            let kind = IncidentKind("locks newly held for a minute");
+            let kind = IncidentKind::Other("locks have been held for a minute");
             lease.warn(kind, "a lock has been held for a minute", None);
         }
     }

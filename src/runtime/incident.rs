@@ -22,20 +22,29 @@ use crate::runtime::mutex::lock;
 use crate::runtime::rounded::Rounded;
 use crate::settings::timing::{INCIDENT_ENDS_AFTER, INCIDENT_SUMMARY_INTERVAL, POLL_INTERVAL};
 
-/// The log target, which the manual documents. At level `debug` it shows every occurrence.
+/// The log target, which the manual documents. At level `debug` it shows every lost lock and
+/// stopped section.
 const TARGET: &str = "redquorum::incident";
+
+/// The target of all other repeats, of which an outage has thousands. Filters match by prefix, so
+/// it must not start with `TARGET`.
+const REPEAT_TARGET: &str = "redquorum::repeat";
 
 /// The most resource names in one summary line.
 const MAX_LOGGED_RESOURCES: usize = 10;
 
-/// Groups warnings into incidents. The text is a plural noun phrase for the summary line, such as
-/// "attempts without a quorum".
+/// Groups warnings into incidents. The text follows the count in a summary, as in "12 attempts
+/// found no quorum".
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct IncidentKind(pub(crate) &'static str);
+pub(crate) enum IncidentKind {
+    /// A lock was lost or a section was stopped, so an operator may need each lock's name.
+    Loss(&'static str),
+    Other(&'static str),
+}
 
 /// This incident ends only after an attempt has found a quorum. A time without failures proves
 /// nothing, because an idle process makes no attempts.
-pub(crate) const NO_QUORUM: IncidentKind = IncidentKind("attempts without a quorum");
+pub(crate) const NO_QUORUM: IncidentKind = IncidentKind::Other("attempts found no quorum");
 
 /// One warning about one lock.
 pub(crate) struct Occurrence {
@@ -90,16 +99,18 @@ impl IncidentLog {
             }
         };
         let Occurrence {
+            kind,
             message,
             resource,
             reason,
-            ..
         } = occurrence;
         let reason = reason.map(tracing::field::display);
         if is_first {
             log!(WARN, target: TARGET, resource = resource, reason = reason, "{message}");
-        } else {
+        } else if matches!(kind, IncidentKind::Loss(_)) {
             log!(DEBUG, target: TARGET, resource = resource, reason = reason, "{message}");
+        } else {
+            log!(DEBUG, target: REPEAT_TARGET, resource = resource, reason = reason, "{message}");
         }
     }
 
@@ -197,19 +208,26 @@ impl OpenIncident {
         Some(copy)
     }
 
+    /// The count in words. It must be at least 2.
+    fn total(&self) -> String {
+        let (IncidentKind::Loss(text) | IncidentKind::Other(text)) = self.kind;
+        format!("{} {text}", self.count)
+    }
+
     fn log_summary(&self) {
-        self.log(format_args!("{} so far", self.kind.0));
+        self.log(format_args!("so far, {}", self.total()));
     }
 
     fn log_end(&self) {
-        let counted = self.kind.0;
-        if self.kind == NO_QUORUM {
-            self.log(format_args!("a quorum is back; {counted} in all"));
-        } else if self.count > 1 {
-            self.log(format_args!(
-                "{counted} in all, and no new one for {}",
+        match (self.kind, self.count) {
+            (NO_QUORUM, 1) => self.log(format_args!("a quorum is back")),
+            (NO_QUORUM, _) => self.log(format_args!("a quorum is back; {}", self.total())),
+            (_, 1) => {}
+            _ => self.log(format_args!(
+                "{}; none in the last {}",
+                self.total(),
                 Rounded(INCIDENT_ENDS_AFTER)
-            ));
+            )),
         }
     }
 

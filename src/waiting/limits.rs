@@ -387,7 +387,7 @@ impl RetryState {
                 });
             }
             LockError::HalfWritten { marker, .. } => coordinator.warn(Occurrence {
-                kind: IncidentKind("attempts that a half-written marker blocked"),
+                kind: IncidentKind::Other("attempts were blocked by a half-written marker"),
                 message: "waiting for a marker to be committed or removed",
                 resource: as_text(marker),
                 reason: Some(refused.to_string()),

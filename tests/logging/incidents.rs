@@ -53,10 +53,14 @@ async fn an_outage_is_counted_each_minute_and_ends_only_with_a_quorum() {
         redlock.lock(KEY).try_once().await.unwrap_err();
         sleep(ms(25_000)).await;
     }
-    let mut lines = vec!["no quorum", "so far count=3", "so far count=5"];
+    let mut lines = vec![
+        "no quorum",
+        "so far, 3 attempts found no quorum count=3",
+        "so far, 5 attempts",
+    ];
     assert_lines(&log, &lines);
     sleep(ms(3_600_000)).await;
-    lines.push("so far count=6");
+    lines.push("so far, 6 attempts");
     assert_lines(&log, &lines);
 
     heal(&masters).await;
@@ -64,7 +68,7 @@ async fn an_outage_is_counted_each_minute_and_ends_only_with_a_quorum() {
     sleep(ms(1)).await;
     masters[0].reject(true);
     redlock.lock(KEY).try_once().await.unwrap_err();
-    lines.extend(["in all count=6", "no quorum"]);
+    lines.extend(["a quorum is back; 6 attempts found no quorum", "no quorum"]);
     assert_lines(&log, &lines);
 }
 
@@ -80,7 +84,7 @@ async fn a_quorum_that_comes_and_goes_is_one_incident() {
         redlock.lock(KEY).hold(async |_| ()).await.unwrap();
     }
     sleep(ms(11_000)).await;
-    assert_lines(&log, &["no quorum", "in all count=64"]);
+    assert_lines(&log, &["no quorum", "a quorum is back; 64 attempts"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -106,8 +110,32 @@ async fn locks_that_are_lost_together_are_counted_and_each_has_a_debug_line() {
         let warnings = log.lines_with("WARN");
         assert_eq!(warnings.len(), count.min(2), "{warnings:#?}");
         assert_eq!(warnings.concat().matches("\"r").count(), count.min(11));
-        assert!(count == 1 || warnings[1].contains(&format!("count={count} ")));
+        let end = format!(
+            "{count} locks were lost because no quorum extended them; none in the last 10 s count={count} "
+        );
+        assert!(count == 1 || warnings[1].contains(&end), "{warnings:#?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_losses_and_stopped_sections_repeat_under_the_target_of_incidents() {
+    let (log, _logging) = Log::of_thread_at(LevelFilter::DEBUG);
+    let masters = masters::<1>();
+    let redlock = redlock(&masters);
+    for _ in 0..3 {
+        let section = redlock.lock(KEY).hold(|_| pending::<()>());
+        timeout(ms(10), section).await.unwrap_err();
+    }
+    masters[0].reject(true);
+    for _ in 0..3 {
+        redlock.lock(KEY).try_once().await.unwrap_err();
+    }
+    // A filter matches each target that starts with its own.
+    assert_eq!(log.lines_with("redquorum::incident").len(), 4);
+    let stopped = log.lines_with("redquorum::incident: a caller dropped");
+    assert_eq!(stopped.len(), 3);
+    let repeats = log.lines_with("redquorum::repeat: a request found no quorum");
+    assert_eq!(repeats.len(), 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -124,6 +152,12 @@ async fn a_shutdown_or_drain_logs_what_was_only_counted() {
         } else {
             redlock.shutdown(ms(1000)).await.unwrap();
         }
-        assert_lines(&log, &["a caller dropped", "so far count=64"]);
+        assert_lines(
+            &log,
+            &[
+                "a caller dropped",
+                "so far, 64 sections were dropped by their callers",
+            ],
+        );
     }
 }

@@ -83,7 +83,7 @@ async fn run(case: &str) {
         }
     }
     let has_ended =
-        || count("a quorum is back") > 0 && count("locks lost without a quorum in all") > 0;
+        || count("a quorum is back") > 0 && count("no quorum extended them; none in") > 0;
     eventually("the end is logged", async || has_ended() && all_vote()).await;
 
     let lines = &log.lines()[before..];

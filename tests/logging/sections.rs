@@ -176,7 +176,7 @@ async fn the_error_of_a_spawned_section_is_logged_only_if_its_caller_has_gone() 
     assert_eq!(spawned(false, ms(100)).await, [""; 0]);
     let lines = spawned(true, ms(100)).await.join("\n");
     assert_eq!(lines.matches("failed after its caller had gone").count(), 1);
-    assert!(lines.contains("without a caller so far count=2"), "{lines}");
+    assert!(lines.contains("so far, 2 sections failed after"), "{lines}");
     assert!(lines.contains(KEY) && lines.contains("job"), "{lines}");
 }
 
