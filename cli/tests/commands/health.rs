@@ -109,3 +109,15 @@ async fn status_counts_how_many_more_failures_are_tolerated() {
     fleet[1].run("CONFIG SET maxmemory 1").await;
     assert_eq!(tolerance(69, "OOM").await, None);
 }
+
+#[tokio::test]
+async fn the_log_names_each_optional_command_that_is_refused() {
+    let (host, fleet) = Host::with_masters(1).await;
+    let acl = "ACL SETUSER default -client|tracking -subscribe -script";
+    fleet[0].run(acl).await;
+    let mut ran = host.run("redquorum run job --verbose -- true").await;
+    for command in ["CLIENT TRACKING", "SUBSCRIBE", "SCRIPT LOAD"] {
+        let line = format!("the server refused the optional command {command} cause=");
+        ran = ran.gave(0, &line);
+    }
+}

@@ -11,7 +11,6 @@ use crate::master::redis::wire::permissions::remedy_for_scripts;
 use crate::master::redis::wire::protocol;
 use crate::master::redis::wire::refused::RefusedCommands;
 use crate::master::redis::wire::server_error::ServerError;
-use crate::runtime::log::log;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Capabilities {
@@ -108,7 +107,7 @@ async fn subscribe(mut connection: Connection, client: ClientName) -> RedisResul
             if protocol::is_server_reply(&error)
                 || error.kind() == ErrorKind::InvalidClientConfig =>
         {
-            log!(DEBUG, cause = protocol::describe(&error), "goes on without");
+            protocol::log_refusal("SUBSCRIBE", &error);
             Ok(false)
         }
         Err(error) => Err(error),

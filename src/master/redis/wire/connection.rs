@@ -6,7 +6,7 @@ use ::redis::aio::MultiplexedConnection;
 use ::redis::{AsyncConnectionConfig, Client, Cmd, ConnectionInfo, Pipeline, RedisResult, Value};
 use futures::future::BoxFuture;
 
-use crate::master::redis::wire::protocol::{ask, none_if_refused};
+use crate::master::redis::wire::protocol::{ask, optional};
 use crate::master::redis::wire::server_error::ServerError;
 use crate::master::redis::wire::substitutes::Substitutes;
 
@@ -97,13 +97,13 @@ impl Connection {
     /// Sends a command that the client can do without: `None` if the server does not know or allow
     /// it.
     pub(crate) async fn ask_optional(&self, command: Cmd) -> RedisResult<Option<Value>> {
-        match self.ask(command).await {
+        match ask(self.clone(), &command).await {
             Err(error)
                 if ServerError::of(&error).is_some_and(ServerError::affects_all_commands) =>
             {
                 Err(error)
             }
-            answer => none_if_refused(answer),
+            answer => optional(&command, answer),
         }
     }
 

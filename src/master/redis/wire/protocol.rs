@@ -89,11 +89,40 @@ pub(crate) async fn ask(mut connection: Connection, cmd: &Cmd) -> RedisResult<Va
 pub(crate) fn none_if_refused(answer: RedisResult<Value>) -> RedisResult<Option<Value>> {
     match answer {
         Ok(value) => Ok(Some(value)),
-        Err(error) if is_server_reply(&error) => {
-            log!(DEBUG, cause = describe(&error), "goes on without");
-            Ok(None)
-        }
+        Err(error) if is_server_reply(&error) => Ok(None),
         Err(error) => Err(error),
+    }
+}
+
+/// Like [`none_if_refused`], and logs a refusal.
+pub(crate) fn optional(command: &Cmd, answer: RedisResult<Value>) -> RedisResult<Option<Value>> {
+    if let Err(error) = &answer
+        && is_server_reply(error)
+    {
+        log_refusal(&name(command), error);
+    }
+    none_if_refused(answer)
+}
+
+pub(crate) fn log_refusal(command: &str, error: &RedisError) {
+    log!(
+        DEBUG,
+        cause = describe(error),
+        "the server refused the optional command {command}"
+    );
+}
+
+/// The command's name with its subcommand, and without arguments.
+fn name(command: &Cmd) -> String {
+    let mut words = command.args_iter().filter_map(|word| match word {
+        Arg::Simple(word) => str::from_utf8(word).ok(),
+        _ => None,
+    });
+    match (words.next().unwrap_or_default(), words.next()) {
+        (name @ ("CLIENT" | "CONFIG" | "SCRIPT" | "SENTINEL"), Some(subcommand)) => {
+            format!("{name} {subcommand}")
+        }
+        (name, _) => name.to_owned(),
     }
 }
 
@@ -102,7 +131,7 @@ pub(crate) async fn load_scripts(connection: &Connection) -> RedisResult<bool> {
     let load = async |script: &LuaScript| {
         let mut command = cmd("SCRIPT");
         command.arg("LOAD").arg(&script.text);
-        none_if_refused(ask(connection.clone(), &command).await)
+        optional(&command, ask(connection.clone(), &command).await)
     };
     let loaded = try_join_all(script::CALLED_BY_HASH.map(|script| load(script))).await?;
     Ok(loaded.iter().all(Option::is_some))
