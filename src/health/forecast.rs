@@ -123,7 +123,7 @@ impl ForecastSettings {
 
     /// The warning for a fixed address with replicas, if `max_pause` shortens its pause.
     pub(super) fn proxy_warning(self, master: &MasterState) -> Option<String> {
-        let overlaps = master.setup.as_ref()?.overlaps?;
+        let overlaps = master.known_setup()?.overlaps?;
         let is_limited =
             self.quarantine.max_pause() == Some(self.quarantine_length(overlaps.planned));
         (is_limited && master.server.is_none()).then(|| {
@@ -164,13 +164,13 @@ impl MasterStates {
     /// ```
     pub fn forecast(&self, incident: Incident) -> Forecast {
         let (survives, detail) = match incident {
+            Incident::MemoryPressure => self.forecast_memory_pressure(),
             _ if self.setups().count() < self.needed() => {
                 (Survives::Unknown, "too few masters work".into())
             }
             Incident::Restart => self.forecast_restart(),
             Incident::PlannedFailover => self.forecast_planned_failover(),
             Incident::Crash => self.forecast_crash(),
-            Incident::MemoryPressure => self.forecast_memory_pressure(),
         };
         Forecast { survives, detail }
     }
@@ -249,7 +249,7 @@ impl MasterStates {
             .filter(|setup| setup.overlaps.is_none())
             .count();
         let outage = self.longest_survivable_outage(|overlaps| overlaps.planned);
-        if unaffected == self.setups().count() {
+        if self.find_master(|setup| setup.overlaps.is_some()).is_none() {
             (
                 Survives::Yes,
                 "no master shows replicas, so none fails over".into(),
@@ -374,21 +374,24 @@ impl MasterStates {
     }
 
     fn forecast_memory_pressure(&self) -> (Survives, String) {
-        let is_unknown = |master: &&MasterState| {
-            master
-                .setup
-                .as_ref()
-                .is_none_or(|setup| setup.evicts.is_none())
-        };
+        let mut masters = self.masters().iter();
         if let Some(master) = self.find_master(|setup| setup.evicts == Some(true)) {
             (
                 Survives::No,
                 format!("{master} can evict locks: set `maxmemory-policy noeviction`"),
             )
-        } else if let Some(master) = self.masters().iter().find(is_unknown) {
+        } else if let Some(master) = self.find_master(|setup| setup.evicts.is_none()) {
             (
                 Survives::Unknown,
-                format!("{} does not show its `maxmemory-policy`", master.address),
+                format!("{master} does not show its `maxmemory-policy`"),
+            )
+        } else if let Some(master) = masters.find(|master| master.known_setup().is_none()) {
+            (
+                Survives::Unknown,
+                format!(
+                    "{} does not work, so its `maxmemory-policy` is unknown",
+                    master.address
+                ),
             )
         } else {
             (Survives::Yes, "a full server grants no new locks".into())
@@ -413,7 +416,7 @@ impl MasterStates {
     }
 
     fn longest_overlap(&self, overlap: SelectOverlap) -> Duration {
-        self.setups()
+        self.known_setups()
             .filter_map(|setup| setup.overlaps.map(overlap))
             .max()
             .unwrap_or_default()
@@ -430,11 +433,16 @@ impl MasterStates {
             .filter_map(|master| master.setup.as_ref())
     }
 
+    /// Also includes the masters that answer, but refuse locks.
+    pub(super) fn known_setups(&self) -> impl Iterator<Item = &Setup> {
+        self.masters().iter().filter_map(MasterState::known_setup)
+    }
+
     fn find_master(&self, is_wanted: impl Fn(&Setup) -> bool) -> Option<&Arc<str>> {
         let found = self
             .masters()
             .iter()
-            .find(|master| master.setup.as_ref().is_some_and(&is_wanted));
+            .find(|master| master.known_setup().is_some_and(&is_wanted));
         found.map(|master| &master.address)
     }
 }

@@ -78,7 +78,7 @@ impl MasterStates {
                 "only {keeping} of {all} masters are known to keep them, so those must answer"
             ));
         }
-        let can_fail_over = self.setups().any(|setup| setup.overlaps.is_some());
+        let can_fail_over = self.known_setups().any(|setup| setup.overlaps.is_some());
         if can_fail_over && incident != MarkerIncident::MemoryPressure {
             conditions.push(
                 "replicas need the same settings, and a failover can lose the latest".to_owned(),
@@ -91,7 +91,7 @@ impl MasterStates {
 /// Why this master loses its markers, or may, with the remedy. `None` if it keeps them.
 fn marker_risk(master: &MasterState, incident: MarkerIncident) -> Option<(Survives, &'static str)> {
     use Survives::{No, Unknown};
-    let Some(setup) = &master.setup else {
+    let Some(setup) = master.known_setup() else {
         return Some((Unknown, "does not work, so its settings are unknown"));
     };
     Some(match (incident, setup.persistence) {

@@ -53,7 +53,7 @@ pub enum Fault {
         remaining: Duration,
     },
     /// It was not asked: it is a replica of another server.
-    #[error("it is a replica (configure its primary or its sentinels instead)")]
+    #[error("it is a replica, so a failover is under way or the address is wrong")]
     Replica,
     /// It was not asked: it is the same server as another of the masters, which
     /// has its vote.

@@ -35,12 +35,19 @@ pub struct MasterState {
     /// How the master's servers are configured. `None` if the master has a fault other than a
     /// quarantine.
     pub(crate) setup: Option<Setup>,
+    /// The set-up of a server that shows it but has a fault, such as a lack of memory.
+    pub(crate) faulty_setup: Option<Setup>,
 }
 
 impl MasterState {
     /// Whether it would have a vote on a lock with the default TTL.
     pub fn votes(&self) -> bool {
         self.fault.is_none()
+    }
+
+    /// How the master's servers are configured, whether or not it can vote.
+    pub(crate) fn known_setup(&self) -> Option<&Setup> {
+        self.setup.as_ref().or(self.faulty_setup.as_ref())
     }
 
     /// The state of a master without a connection.
@@ -64,6 +71,7 @@ impl MasterState {
             slot: None,
             warnings: Vec::new(),
             setup: None,
+            faulty_setup: None,
         }
     }
 

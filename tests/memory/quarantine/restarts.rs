@@ -352,7 +352,7 @@ async fn the_state_of_the_masters_says_who_votes() {
             "  restart           no       keys expire too soon: raise `ttl`, and set `max_ttl` to it in all clients",
             "  planned failover  yes      no master shows replicas, so none fails over",
             "  crash             no       not until more masters vote",
-            "  memory pressure   unknown  m3 does not show its `maxmemory-policy`",
+            "  memory pressure   unknown  m3 does not work, so its `maxmemory-policy` is unknown",
             "markers of runs survive:",
             "  restart           no       m1 saves nothing at a shutdown: set `appendonly yes` on all masters",
             "  crash             no       m1 has no append-only file: set `appendonly yes` on all masters",

@@ -1,12 +1,13 @@
 //! A master is healthy only if a lock can be acquired and kept there.
 
-use redquorum::{Fault, Incident, Survives};
+use redquorum::{Fault, Incident, MarkerIncident, Survives};
 
 use super::*;
 use crate::quarantine::follow;
 use crate::support;
 use crate::support::client::{cold, connect, patient, until_all_vote};
 use crate::support::fleet::Fleet;
+use crate::support::sentinels::{GROUP, watching};
 use crate::support::server::Server;
 use crate::support::shards::Shards;
 
@@ -211,6 +212,53 @@ async fn memory_pressure_ends_a_lock_only_where_that_is_predicted() {
         let is_kept = lock.extend(20 * SECOND).await.is_ok();
         assert_eq!(is_kept, policy == "noeviction");
         assert_eq!(is_kept, forecast.survives == Survives::Yes, "{forecast:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_forecasts_use_the_settings_of_a_master_that_is_full() {
+    for masters in [1, 3] {
+        let fleet = Fleet::start_with(masters, &["--appendonly", "yes"]).await;
+        let redlock = fleet.client().await;
+        fleet[0].run("CONFIG SET maxmemory 1").await;
+        for (policy, survives) in [("noeviction", Survives::Yes), ("allkeys-lru", Survives::No)] {
+            let set = format!("CONFIG SET maxmemory-policy {policy}");
+            fleet[0].run(&set).await;
+            let states = redlock.masters().await;
+            assert!(!states.masters()[0].votes(), "{states}");
+            let locks = states.forecast(Incident::MemoryPressure);
+            assert_eq!(locks.survives, survives, "{states}");
+            let markers = states.marker_forecast(MarkerIncident::Crash);
+            assert_eq!(markers.survives, Survives::Yes, "{states}");
+            assert!(!markers.detail.contains("known to keep"), "{states}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_forecasts_know_the_replicas_of_a_master_that_refuses_writes() {
+    let fleet = Fleet::start(3).await;
+    let replica = Server::start().await;
+    follow(&replica, &fleet[0]).await;
+    let redlock = fleet.client().await;
+    fleet[0].run("CONFIG SET min-replicas-to-write 2").await;
+    let forecast = redlock.masters().await.forecast(Incident::PlannedFailover);
+    assert!(!forecast.detail.contains("no master shows"), "{forecast:?}");
+}
+
+#[tokio::test]
+async fn only_a_client_without_sentinels_is_told_to_configure_them() {
+    let fleet = Fleet::start(2).await;
+    let sentinel = watching(fleet[0].addr().port(), &[]).await;
+    let port = fleet[1].addr().port();
+    fleet[0].run(&format!("REPLICAOF 127.0.0.1 {port}")).await;
+    let direct = support::builder().masters([fleet[0].url()]);
+    let watched = support::builder().sentinel(format!("redis://{GROUP}"), [sentinel.url()]);
+    for (builder, is_told) in [(direct, true), (watched, false)] {
+        let states = cold(builder).masters().await;
+        assert_eq!(states.masters()[0].fault, Some(Fault::Replica));
+        let report = states.to_string();
+        assert_eq!(report.contains("configure"), is_told, "{report}");
     }
 }
 

@@ -21,6 +21,9 @@ const NO_FALLBACK_SENTINEL: &str = "its other sentinels don't answer at the addr
 const INSECURE_TLS_WARNING: &str = "a URL has #insecure, so anyone on the network path can pose as the server and read the password: \
     set tls-ca-file instead, if you can get the authority's certificate";
 
+const REPLICA_WARNING: &str =
+    "if this address stays with a replica, configure its primary or its sentinels instead";
+
 const WRITE_ONLY_ACL_REMEDY: &str = "allow reading and writing their keys, with ~ in place of %W~";
 
 pub(crate) async fn check(link: &Link, ttl: Ttl) -> MasterState {
@@ -48,6 +51,9 @@ pub(crate) async fn check(link: &Link, ttl: Ttl) -> MasterState {
             ..MasterState::unconnected(link.route.address().clone(), fault)
         },
     };
+    if state.fault == Some(Fault::Replica) && link.discovery.is_none() {
+        state.warnings.push(REPLICA_WARNING.into());
+    }
     if link.route.skips_verification() {
         state.warnings.push(INSECURE_TLS_WARNING.into());
     }
@@ -126,7 +132,10 @@ async fn check_session(link: &Link, session: &Session, ttl: Ttl) -> MasterState 
                     state
                         .warnings
                         .extend(features.into_iter().filter(|_| fault.is_none()));
-                    state.setup = fault.is_none().then_some(setup);
+                    match fault {
+                        None => state.setup = Some(setup),
+                        Some(_) => state.faulty_setup = Some(setup),
+                    }
                     fault.or_else(|| session.vote_fault(ttl, now))
                 }
                 Err(error) => fault.or(Some(refusal::connect_fault(&error))),
