@@ -11,6 +11,7 @@ use crate::risk::Risk;
 
 static WARNINGS: Mutex<Vec<Warning>> = Mutex::new(Vec::new());
 static NO_QUORUM: Mutex<Option<String>> = Mutex::new(None);
+static WAS_REFUSED: AtomicBool = AtomicBool::new(false);
 static MET_FOREIGN_VALUE: AtomicBool = AtomicBool::new(false);
 
 /// A warning about a master that can give a lock two holders.
@@ -22,6 +23,7 @@ pub struct Warning {
 pub fn record(event: Event<'_>) {
     match event {
         Event::Refused(error) => {
+            WAS_REFUSED.store(true, Ordering::Relaxed);
             let is_foreign = error.report().is_some_and(RoundReport::met_foreign_value);
             MET_FOREIGN_VALUE.fetch_or(is_foreign, Ordering::Relaxed);
             *lock(&NO_QUORUM) =
@@ -52,6 +54,11 @@ pub fn take_warnings() -> Vec<Warning> {
 /// The error of the waiting request's last attempt, if that lacked a quorum.
 pub fn no_quorum() -> Option<String> {
     lock(&NO_QUORUM).clone()
+}
+
+/// Whether any attempt has been refused yet.
+pub fn was_refused() -> bool {
+    WAS_REFUSED.load(Ordering::Relaxed)
 }
 
 /// Whether a value that is not this library's has refused an attempt since the last call.

@@ -107,7 +107,7 @@ impl Run {
             None | Some(Duration::MAX) => Wait::Forever,
             Some(limit) => Wait::For(limit),
         };
-        let wanted = self.wanted(&redlock);
+        let wanted = self.wanted(&redlock, once);
         let blocked = async {
             match once.filter(|_| wait == Wait::Forever) {
                 Some(once) => once.report_blocked(&redlock, output).await,
@@ -232,7 +232,7 @@ impl Run {
         Ok(config.builder().on_event(events::record).build()?)
     }
 
-    fn wanted<'a>(&'a self, redlock: &'a Redlock) -> WantedLock<'a> {
+    fn wanted<'a>(&'a self, redlock: &'a Redlock, once: Option<&'a OnceJob<'a>>) -> WantedLock<'a> {
         WantedLock {
             redlock,
             name: &self.name,
@@ -242,6 +242,7 @@ impl Run {
                 _ => LockKind::Exclusive,
             },
             capacity: self.permits.unwrap_or(1),
+            once,
         }
     }
 

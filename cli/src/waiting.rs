@@ -10,6 +10,7 @@ use tokio::time::{sleep, timeout};
 use crate::events;
 use crate::exit::blames_ttl;
 use crate::locks::{FOREIGN, holder_names, master_faults};
+use crate::once::OnceJob;
 use crate::output::Output;
 
 /// The tokens of all enclosing `run` commands, without their labels, separated by spaces.
@@ -53,6 +54,7 @@ pub struct WantedLock<'a> {
     pub kind: LockKind,
     /// How many holders it takes to block the request.
     pub capacity: usize,
+    pub once: Option<&'a OnceJob<'a>>,
 }
 
 enum Obstacle {
@@ -144,7 +146,13 @@ impl WantedLock<'_> {
         if quiet && events::no_quorum().is_none() {
             return None;
         }
-        let blockers = self.blockers().await;
+        let (mut blockers, writers) = tokio::join!(self.blockers(), self.marker_writers());
+        // The request's own attempt may have the key, as while it reads the marker of a run.
+        let mut has_key = false;
+        if let Ok(holders) = &mut blockers {
+            has_key = holders.iter().any(|holder| self.redlock.is_own(holder));
+            holders.retain(|holder| !self.redlock.is_own(holder));
+        }
         // A waiter makes no attempts while it is queued behind a holder, so its last error may be
         // outdated.
         if !blockers.as_ref().is_ok_and(|holders| !holders.is_empty())
@@ -155,9 +163,15 @@ impl WantedLock<'_> {
         if quiet {
             return None;
         }
+        // The marker comes first: the lock's holder may be just another waiter that it blocks.
+        if let Some(writers) = writers {
+            let text = format!("the run's marker from {writers} is half-written");
+            return Some(Obstacle::Holders(text));
+        }
         let text = match blockers {
             Err(error) => return Some(Obstacle::Masters(error.to_string())),
             Ok(holders) if !holders.is_empty() => format!("held by {}", holder_names(&holders)),
+            Ok(_) if has_key || !events::was_refused() => return None,
             Ok(_) => match self.redlock.inspect(self.name).await {
                 Inspection::Held(holders)
                     if self.kind != LockKind::Permits && holders.iter().any(Holder::is_foreign) =>
@@ -169,6 +183,10 @@ impl WantedLock<'_> {
             },
         };
         Some(Obstacle::Holders(text))
+    }
+
+    async fn marker_writers(&self) -> Option<String> {
+        self.once?.marker_writers(self.redlock).await
     }
 
     async fn blockers(&self) -> Result<Vec<HolderInfo>, redquorum::AdminError> {

@@ -117,10 +117,19 @@ impl OnceJob<'_> {
         }
     }
 
+    /// The other clients that have written this run's marker, but not committed it.
+    pub async fn marker_writers(&self, redlock: &Redlock) -> Option<String> {
+        match self.state(redlock).await {
+            Ok(RunState::Pending(holders)) => Some(holder_names(&holders)),
+            _ => None,
+        }
+    }
+
     async fn state(&self, redlock: &Redlock) -> Result<RunState, AdminError> {
         let holders = async |name: &[u8]| -> Result<Vec<_>, AdminError> {
             let locks = redlock.find_without_permits(name).await?.into_iter();
-            Ok(locks.flat_map(|lock| lock.holders).collect())
+            let holders = locks.flat_map(|lock| lock.holders);
+            Ok(holders.filter(|holder| !redlock.is_own(holder)).collect())
         };
         let name = self.marker();
         let (lock, marker) = tokio::try_join!(holders(self.lock.as_bytes()), holders(&name))?;

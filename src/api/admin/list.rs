@@ -5,8 +5,9 @@ use tokio::runtime::Handle;
 use super::overview::{Markers, Overview, Progress};
 use super::reader::LockLister;
 use super::scan::Search;
-use super::{AdminError, LockInfo};
+use super::{AdminError, HolderInfo, LockInfo};
 use crate::api::redlock::Redlock;
+use crate::format::value::Value;
 use crate::format::{key, marker, permits};
 
 impl Redlock {
@@ -123,5 +124,14 @@ impl Redlock {
         let masters = self.coordinator.masters(&Handle::current());
         let key = self.coordinator.key(&resource.into());
         LockLister::new(&masters).locks(&[key]).await
+    }
+
+    /// For the `redquorum` command: whether a request of this client on the current runtime wrote
+    /// the holder's token.
+    #[doc(hidden)]
+    pub fn is_own(&self, holder: &HolderInfo) -> bool {
+        let own = self.coordinator.masters(&Handle::current()).name;
+        let writer = Value::parse(&holder.token).and_then(|value| value.client_name);
+        writer == Some(&own.to_string())
     }
 }

@@ -276,6 +276,35 @@ async fn quiet_reports_a_half_written_marker_while_another_host_has_the_lock() {
 }
 
 #[tokio::test]
+async fn the_first_notice_names_a_half_written_marker() {
+    let (host, fleet) = Host::with_masters(1).await;
+    run(&host, "job --once a --owner h1 -- true")
+        .await
+        .gave(0, "");
+    let key = "{job}:once:a:run";
+    let committed: String = fleet[0].ask(&format!("GET {key}")).await;
+    let pending = committed.strip_suffix("-kept").unwrap();
+    fleet[0].run(&format!("SETEX {key} 600 {pending}")).await;
+    let _waiter = host.start("redquorum run job --once a -- true 2>err");
+    host.wait_for("err", "half-written").await;
+    let notices = host.read("err");
+    let is_true = |line: &str| line.contains("half-written") || line.contains("answer");
+    assert!(notices.lines().all(is_true), "{notices}");
+}
+
+/// While a master hangs, a run has its lock for a second before it starts.
+#[tokio::test]
+async fn a_run_does_not_take_its_own_lock_for_an_obstacle() {
+    let (host, mut fleet) = Host::with_disks(3).await;
+    fleet[2].stop();
+    in_each_mode(async |job, _| {
+        let ran = run(&host, &format!("{job} -- true")).await.gave(0, "");
+        ran.without("held by").without("half-written");
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn quiet_hosts_that_lose_a_simultaneous_start_are_silent() {
     for has_hung_master in [false, true] {
         let mut fleet = Fleet::start_with(3, APPEND_ONLY).await;
