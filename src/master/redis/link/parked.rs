@@ -16,8 +16,9 @@ pub(super) const MAX_UNANSWERED: usize = 256;
 
 #[derive(Default)]
 pub(super) struct ParkedCommands {
-    /// The commands for each key, oldest first.
-    by_key: BTreeMap<Arc<[u8]>, Vec<QueuedCommand>>,
+    /// The commands for each key, oldest first, each with its number.
+    by_key: BTreeMap<Arc<[u8]>, Vec<(u64, QueuedCommand)>>,
+    next_number: u64,
     /// How many more commands may be parked before the withdrawn ones are removed.
     until_cleanup: usize,
 }
@@ -27,7 +28,7 @@ impl ParkedCommands {
     pub(super) fn park(&mut self, mut queued: QueuedCommand, fault: Fault) {
         if self.until_cleanup == 0 {
             self.by_key.retain(|_, commands| {
-                commands.retain(|parked| parked.reply.is_awaited());
+                commands.retain(|(_, parked)| parked.reply.is_awaited());
                 !commands.is_empty()
             });
             let awaited: usize = self.by_key.values().map(Vec::len).sum();
@@ -39,35 +40,37 @@ impl ParkedCommands {
         let commands = self.by_key.entry(key);
         commands
             .or_insert_with(|| Vec::with_capacity(1))
-            .push(queued);
+            .push((self.next_number, queued));
+        self.next_number += 1;
     }
 
     /// Removes the acquisition with this command's key and token, which must be sent before it
     /// (S7).
     pub(super) fn unpark_before(&mut self, later: &Command) -> Option<QueuedCommand> {
         let commands = self.by_key.get_mut(&later.key)?;
-        let is_same =
-            |parked: &QueuedCommand| parked.command.token.as_str() == later.token.as_str();
-        let position = commands.iter().rposition(is_same)?;
+        let position = commands
+            .iter()
+            .rposition(|(_, parked)| parked.command.token.as_str() == later.token.as_str())?;
         if_still_wanted(commands.remove(position))
     }
 
     /// Fails the acquisitions with these tokens.
     pub(super) fn refuse(&mut self, tokens: &HashSet<&str>, fault: &Fault) {
-        for parked in self.by_key.values_mut().flatten() {
+        for (_, parked) in self.by_key.values_mut().flatten() {
             if tokens.contains(parked.command.token.as_str()) && parked.reply.unpark() {
                 parked.reply.refuse(fault.clone());
             }
         }
     }
 
-    /// Removes all commands that are still wanted.
+    /// Removes all commands that are still wanted, oldest first.
     pub(super) fn unpark_all(&mut self) -> impl Iterator<Item = QueuedCommand> + use<> {
-        let all = mem::take(self).by_key.into_values().flatten();
-        all.filter_map(if_still_wanted)
+        let mut all = Vec::from_iter(mem::take(self).by_key.into_values().flatten());
+        all.sort_unstable_by_key(|(number, _)| *number);
+        all.into_iter().filter_map(if_still_wanted)
     }
 }
 
-fn if_still_wanted(mut parked: QueuedCommand) -> Option<QueuedCommand> {
+fn if_still_wanted((_, mut parked): (u64, QueuedCommand)) -> Option<QueuedCommand> {
     parked.reply.unpark().then_some(parked)
 }
