@@ -61,8 +61,9 @@ enum Command {
     Run(Run),
     /// Check the masters and their clients. Exits with 0 if a lock can be acquired, otherwise 69.
     ///
-    /// It groups the connected clients by their settings, and warns of those that have this
-    /// command's key prefix but can't exclude each other. That needs the permission +client|list.
+    /// It groups the connected clients by their settings, and warns of those that have the same
+    /// key prefix but can't exclude each other. That needs the permission +client|list. A client's
+    /// quarantine is its max-ttl, or else its ttl.
     ///
     /// The times that it gives are for the library's locks. `run` stops its job when a quarter of
     /// the TTL is left, so it tolerates that much less: 2.5 s by default.

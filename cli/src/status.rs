@@ -76,10 +76,10 @@ fn describe_group(group: &ClientGroup) -> String {
         settings.key_prefix
     );
     if !group.has_same_prefix {
-        line += " (not this command's, so its locks are separate)";
+        line += " (another service's, or a mistake)";
     }
     line += &format!(", masters {}", settings.masters);
-    if group.databases.len() != settings.masters {
+    if group.unseen_masters() > 0 {
         line += &format!(" (seen on {} of these)", group.databases.len());
     }
     for database in databases(group) {

@@ -129,12 +129,13 @@ groups:
         annotations:
           summary: >-
             {{ $labels.instance }} has {{ $labels.setting }} "{{ $labels.value }}", but other instances of {{ $labels.job }} have
-            "{{ range printf "topk(1, redquorum:setting:instances_by_value{scope=%q, setting=%q, value!=%q})" $labels.scope $labels.setting $labels.value | query }}{{ .Labels.value }}{{ end }}".
+            "{{ range printf "topk(1, redquorum:setting:instances_by_value{scope=%q, setting=%q} unless on (scope, setting, value) redquorum:setting:in_use{instance=%q})" $labels.scope $labels.setting $labels.instance | query }}{{ .Labels.value }}{{ end }}".
           description: >-
             A lock can get two holders. Give all instances the same value, and check for work that
-            was done twice. In `masters`, the number after a slash is the database. The `quarantine`
-            is max_ttl, or else ttl, and is off without restart_quarantine. `redquorum status` lists
-            the connected processes with their settings.
+            was done twice. In `masters`, the number after a slash is the database. A `server` is
+            where the listed sentinels or cluster nodes lead. The `quarantine` is max_ttl, or else
+            ttl. A value with (2) is that of a second Redlock. `redquorum status` lists the processes
+            that are connected to its masters, so one that is missing there uses other servers.
 
       - alert: RedquorumRolloutUnfinished
         expr: redquorum:setting:in_rollout

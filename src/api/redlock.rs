@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use tokio::runtime::Handle;
+use tokio::time::sleep;
 
 use crate::api::builder::Builder;
 use crate::api::inspection::Inspection;
@@ -22,6 +23,7 @@ use crate::master::{MasterState, Opener};
 use crate::runtime::clock::Clock;
 use crate::settings::Settings;
 use crate::settings::shared::ConnectionName;
+use crate::settings::timing::SECOND_LOOK_AFTER;
 
 /// A coordinator of locks over N independent masters. Make one with the [`builder`](Self::builder)
 /// at start-up, and request locks with [`lock`](Self::lock).
@@ -241,6 +243,15 @@ impl Redlock {
     /// For the `redquorum` command; see [`clients`](crate::health::clients).
     #[doc(hidden)]
     pub async fn clients(&self) -> Clients {
+        let clients = self.list_clients().await;
+        if !clients.needs_second_look() {
+            return clients;
+        }
+        sleep(SECOND_LOOK_AFTER).await;
+        self.list_clients().await
+    }
+
+    async fn list_clients(&self) -> Clients {
         let settings = &self.coordinator.settings;
         let masters = self.coordinator.masters(&Handle::current());
         let lists = join_all(masters.all.iter().map(|master| master.clients())).await;

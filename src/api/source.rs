@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::api::builder::ConfigError;
 use crate::master::{Eligibility, Network, Opener, Route};
 use crate::runtime::clock::Clock;
+use crate::settings::shared::ConfiguredMaster;
 
 /// A master that is yet to be built.
 #[derive(Clone)]
@@ -24,17 +25,17 @@ impl MasterSource {
         }
     }
 
-    /// A name that is the same in all clients that spell the master's address alike.
-    pub(super) fn identity(&self) -> String {
+    /// `None` for an in-memory master, which no other process can share.
+    pub(super) fn configured(&self) -> Option<ConfiguredMaster> {
         match self {
-            MasterSource::Redis(route) => route.identity(),
+            MasterSource::Redis(route) => Some(ConfiguredMaster {
+                identity: route.identity(),
+                addresses: route.configured_addresses(),
+                is_voter_slot: route.slot().is_some(),
+            }),
             #[cfg(feature = "testing")]
-            MasterSource::Memory(master) => master.address().to_string(),
+            MasterSource::Memory(_) => None,
         }
-    }
-
-    pub(super) fn is_voter_slot(&self) -> bool {
-        matches!(self, MasterSource::Redis(route) if route.slot().is_some())
     }
 
     fn route_mut(&mut self) -> Option<&mut Route> {

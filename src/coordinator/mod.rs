@@ -354,11 +354,13 @@ impl Sampled for Masters {
             .iter()
             .filter(|master| master.can_vote() && master.write_refusal().is_none());
         sample.lacks_quorum |= !self.settings.quorum.is_met_by(voters.count());
-        // A forked child samples only what it has opened itself.
+        // A forked child has not built its `Redlock`, so it samples the settings only here.
         self.settings.add_to(sample);
-        if let Some(locations) = self.all.iter().map(|master| master.location()).collect() {
-            sample.add_masters(&self.settings, locations);
-        }
+        let servers = self
+            .all
+            .iter()
+            .filter_map(|master| master.discovered_server());
+        sample.settings.add_servers(&self.settings, servers);
     }
 }
 

@@ -17,7 +17,7 @@ const NAMES_SHOWN: usize = 3;
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Clients {
-    /// Those with the asking client's key prefix come first, and then the larger groups.
+    /// Those with the asking client's key prefix come first. Within a prefix, the larger do.
     pub groups: Vec<ClientGroup>,
     /// The number of connections without this library's name: of releases up to 0.1.5, and of other
     /// programs.
@@ -42,6 +42,8 @@ pub struct ClientGroup {
     pub databases: BTreeMap<usize, i64>,
     /// Whether the key prefix is that of the asking client.
     pub has_same_prefix: bool,
+    /// The hashes of the processes' lists of masters.
+    lists: BTreeSet<String>,
 }
 
 /// One connected process.
@@ -82,7 +84,11 @@ impl Clients {
                     Some(name) => {
                         let has_same_prefix = name.settings.key_prefix == own.settings.key_prefix;
                         groups
-                            .entry((name.settings.clone(), name.version.clone()))
+                            .entry((
+                                name.settings.clone(),
+                                name.version.clone(),
+                                name.list.clone(),
+                            ))
                             .or_insert_with(|| ClientGroup::new(name, has_same_prefix))
                             .add(master, name, &connection);
                     }
@@ -90,38 +96,72 @@ impl Clients {
             }
         }
         clients.unknown_connections = unknown.len();
-        clients.groups = groups.into_values().collect();
-        clients
-            .groups
-            .sort_by_key(|group| Reverse((group.has_same_prefix, group.processes.len())));
+        clients.groups = merged_and_sorted(groups.into_values());
         clients.warnings = warnings(&own, &clients.groups, can_fail_over);
         clients
     }
+
+    /// Whether a warning may be only about a client that is still connecting.
+    pub(crate) fn needs_second_look(&self) -> bool {
+        !self.warnings.is_empty() && self.groups.iter().any(|group| group.unseen_masters() > 0)
+    }
 }
 
-/// Compares each group of the same key prefix with the asking client, and then with the larger
-/// groups, up to the first that it disagrees with. Another prefix is probably another service's.
-fn warnings(own: &ClientGroup, groups: &[ClientGroup], can_fail_over: bool) -> Vec<String> {
-    if groups.first().is_some_and(|group| !group.has_same_prefix) {
-        return vec![format!(
-            "no known client has the key prefix \"{}\", so this command excludes none of them: \
-             check its key-prefix",
-            own.settings.key_prefix
-        )];
+fn merged_and_sorted(groups: impl Iterator<Item = ClientGroup>) -> Vec<ClientGroup> {
+    let mut merged: Vec<ClientGroup> = Vec::new();
+    for group in groups {
+        match merged.iter_mut().find(|other| other.is_same_as(&group)) {
+            Some(same) => {
+                same.processes.extend(group.processes);
+                same.lists.extend(group.lists);
+            }
+            None => merged.push(group),
+        }
     }
-    let mut warnings = Vec::new();
-    let mut earlier = vec![own];
-    for group in groups.iter().filter(|group| group.has_same_prefix) {
-        warnings.extend(earlier.iter().find_map(|other| {
+    merged.sort_by_cached_key(|group| {
+        let prefix = group.settings.key_prefix.clone();
+        (
+            !group.has_same_prefix,
+            prefix,
+            Reverse(group.processes.len()),
+        )
+    });
+    merged
+}
+
+/// Compares each group with the larger ones of its key prefix, up to the first that it disagrees
+/// with. The asking client counts as the smallest. Different prefixes may be different services'.
+fn warnings(own: &ClientGroup, groups: &[ClientGroup], can_fail_over: bool) -> Vec<String> {
+    let disagreement = |group: &ClientGroup, larger: &[ClientGroup]| {
+        larger.iter().find_map(|other| {
             let differences = group.differences(other, can_fail_over).join("; ");
             let (one, other) = (group.owners(), other.owners());
-            (!differences.is_empty()).then(|| {
-                format!(
-                    "a lock can get two holders, because {one} and {other} disagree: {differences}"
-                )
-            })
-        }));
-        earlier.push(group);
+            (!differences.is_empty()).then(|| format!("{one} and {other} disagree: {differences}"))
+        })
+    };
+    let mut warnings = Vec::new();
+    for service in groups.chunk_by(|one, next| one.settings.key_prefix == next.settings.key_prefix)
+    {
+        for (rank, group) in service.iter().enumerate() {
+            let found = disagreement(group, &service[..rank]);
+            warnings
+                .extend(found.map(|text| format!("a lock can get two holders, because {text}")));
+        }
+        if service[0].has_same_prefix {
+            let found = disagreement(own, &service[..1]);
+            warnings.extend(
+                found.map(|text| {
+                    format!("`redquorum run` needs the services' settings, but {text}")
+                }),
+            );
+        }
+    }
+    if groups.first().is_some_and(|group| !group.has_same_prefix) {
+        warnings.push(format!(
+            "no known client has the key prefix \"{}\": if this command is to exclude one of them, \
+             correct its key-prefix",
+            own.settings.key_prefix
+        ));
     }
     warnings
 }
@@ -134,6 +174,7 @@ impl ClientGroup {
             processes: BTreeSet::new(),
             databases: BTreeMap::new(),
             has_same_prefix,
+            lists: BTreeSet::from([name.list.clone()]),
         }
     }
 
@@ -182,7 +223,7 @@ impl ClientGroup {
         // differ by one master, as in a rollout, their majorities still overlap.
         let shared = databases.len() + self.unseen_masters().min(other.unseen_masters());
         let (ours, theirs) = (self.settings.masters, other.settings.masters);
-        if self.settings.list != other.settings.list && ours + theirs > 2 * shared + 1 {
+        if self.lists.is_disjoint(&other.lists) && ours + theirs > 2 * shared + 1 {
             differences.push(format!(
                 "of their {ours} and {theirs} masters they share at most {shared}, unless one is cut off"
             ));
@@ -190,8 +231,15 @@ impl ClientGroup {
         differences
     }
 
+    /// Whether the groups differ only in how they spell the same masters.
+    fn is_same_as(&self, other: &Self) -> bool {
+        self.unseen_masters() == 0
+            && (&self.settings, &self.version, &self.databases)
+                == (&other.settings, &other.version, &other.databases)
+    }
+
     /// How many of the group's masters were not listed, or had no connection from the group.
-    fn unseen_masters(&self) -> usize {
+    pub fn unseen_masters(&self) -> usize {
         self.settings.masters.saturating_sub(self.databases.len())
     }
 }

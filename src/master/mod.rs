@@ -139,10 +139,9 @@ pub(crate) trait Master: Send + Sync {
         Box::pin(std::future::ready(Ok(ClientList::default())))
     }
 
-    /// Names the server and the database, for comparison with other clients. `None` while a master
-    /// that can move is not connected.
+    /// The address at which a master behind Sentinel or in a cluster is connected just now.
     #[cfg(feature = "metrics")]
-    fn location(&self) -> Option<String> {
+    fn discovered_server(&self) -> Option<String> {
         None
     }
 

@@ -8,6 +8,7 @@ mod local;
 mod publisher;
 mod recorder;
 mod sampler;
+mod settings;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -13,7 +13,8 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use std::{mem, process, thread};
 
 use super::recorder::{self, Measurement};
-use super::sampler::{Sample, Sampler, SettingLabels};
+use super::sampler::{Sample, Sampler};
+use super::settings::SettingLabels;
 use crate::runtime::limit;
 use crate::runtime::log::log;
 use crate::runtime::mutex::lock;
@@ -189,10 +190,10 @@ impl Published {
         }
         self.masters.extend(sample.masters_down.keys().cloned());
         if self.sample.as_ref() != Some(&sample) {
-            for unused in self.settings.difference(&sample.settings) {
+            for unused in self.settings.difference(&sample.settings.series) {
                 recorder::set_setting_gauge(unused, false);
             }
-            self.settings.clone_from(&sample.settings);
+            self.settings.clone_from(&sample.settings.series);
             recorder::set_sampled_gauges(&sample);
             self.sample = Some(sample);
         }

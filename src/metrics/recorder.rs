@@ -5,7 +5,8 @@
 use std::ptr;
 use std::time::Duration;
 
-use super::sampler::{Sample, SettingLabels};
+use super::sampler::Sample;
+use super::settings::SettingLabels;
 
 const REQUESTS: &str = "redquorum_requests_total";
 const WAIT_SECONDS: &str = "redquorum_wait_seconds";
@@ -133,7 +134,7 @@ pub(super) fn set_sampled_gauges(sample: &Sample) {
             gauge!(MASTER_DOWN, "master" => master.to_string()).set(u8::from(is_down));
         }
     });
-    for labels in &sample.settings {
+    for labels in &sample.settings.series {
         set_setting_gauge(labels, true);
     }
 }

@@ -1,10 +1,11 @@
 //! Collects the values of the gauges that nothing announces: the age of locks, the state of the
 //! masters, and the settings in use.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use super::settings::SettingsInUse;
 use crate::runtime::mutex::lock;
 use crate::settings::Settings;
 
@@ -16,37 +17,7 @@ pub(crate) struct Sample {
     /// Whether each master is down, by address. A quarantine does not count, because it ends by
     /// itself.
     pub(crate) masters_down: BTreeMap<Arc<str>, bool>,
-    pub(crate) settings: BTreeSet<SettingLabels>,
-}
-
-/// One series of `redquorum_setting_info`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct SettingLabels {
-    /// The key prefix of the `Redlock` that has this setting, because only clients with the same
-    /// prefix must agree. It is empty for the setting `key_prefix`, so that all prefixes compare.
-    pub(super) prefix: String,
-    pub(super) setting: &'static str,
-    pub(super) value: String,
-}
-
-impl Sample {
-    fn add_setting(&mut self, prefix: &str, setting: &'static str, value: &str) {
-        self.settings.insert(SettingLabels {
-            prefix: prefix.to_owned(),
-            setting,
-            value: value.to_owned(),
-        });
-    }
-
-    /// Adds the list as a whole, and each master alone, by which a rule can recognise a rollout.
-    pub(crate) fn add_masters(&mut self, settings: &Settings, mut locations: Vec<String>) {
-        let prefix = &settings.shared.key_prefix;
-        locations.sort();
-        self.add_setting(prefix, "masters", &locations.join(","));
-        for location in &locations {
-            self.add_setting(prefix, "master", location);
-        }
-    }
+    pub(crate) settings: SettingsInUse,
 }
 
 /// Something that contributes to the sampled gauges: a lock, a set of connections, or the
@@ -57,11 +28,7 @@ pub(crate) trait Sampled: Send + Sync {
 
 impl Sampled for Settings {
     fn add_to(&self, sample: &mut Sample) {
-        let prefix = &self.shared.key_prefix;
-        sample.add_setting("", "key_prefix", prefix);
-        for (setting, value) in self.shared.compared(self.can_fail_over()) {
-            sample.add_setting(prefix, setting, value);
-        }
+        sample.settings.add(self);
     }
 }
 

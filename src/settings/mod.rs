@@ -12,7 +12,7 @@ use thiserror::Error;
 use crate::core::{
     Backoff, Drift, InvalidBackoff, InvalidTerms, InvalidTtl, Quarantine, Quorum, Terms, Ttl,
 };
-use crate::settings::shared::SharedSettings;
+use crate::settings::shared::ConfiguredMaster;
 use crate::settings::timing::{DEFAULT_MAX_HOLD, DEFAULT_TTL, DEFAULT_WAIT, SHORT_TIMEOUT};
 
 /// What all requests of one coordinator have in common.
@@ -36,8 +36,8 @@ pub(crate) struct Settings {
     /// The label that precedes the random part of tokens.
     pub(crate) owner: Option<String>,
     pub(crate) counter_life: Duration,
-    /// Derived from the other settings and the masters, for comparison with other clients.
-    pub(crate) shared: SharedSettings,
+    /// Sorted, for comparison with other clients.
+    pub(crate) masters: Vec<ConfiguredMaster>,
 }
 
 impl Default for Settings {
@@ -60,7 +60,7 @@ impl Default for Settings {
             key_prefix: Vec::new(),
             owner: None,
             counter_life: Duration::from_secs(24 * 60 * 60),
-            shared: SharedSettings::default(),
+            masters: Vec::new(),
         }
     }
 }

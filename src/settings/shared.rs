@@ -2,7 +2,7 @@
 //! carries them. No client can refuse to run because another differs: a rollout changes the masters
 //! on purpose, and services may share a server. So `status` and the metrics only compare them.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use super::Settings;
@@ -17,16 +17,23 @@ const LONGEST_VALUE: usize = 64;
 /// The value of a setting that is off, or at its default. Names leave it out.
 const UNSET: &str = "unset";
 
+/// One master, as a client's configuration names it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ConfiguredMaster {
+    /// Its address, Sentinel group or voter slot, with the database.
+    pub(crate) identity: String,
+    /// Where the client begins to look for it.
+    pub(crate) addresses: BTreeSet<String>,
+    pub(crate) is_voter_slot: bool,
+}
+
 /// The settings of one client that "Settings that must agree" in `docs/settings.md` lists.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SharedSettings {
     /// The key prefix, percent-encoded.
     pub key_prefix: String,
     /// The number of masters.
     pub masters: usize,
-    /// A hash of the masters as they are configured, in any order. Another spelling of an address
-    /// changes it, so only equal hashes prove anything.
-    pub(crate) list: String,
     /// The value of each setting in [`Self::OTHERS`].
     others: [String; 4],
 }
@@ -34,9 +41,9 @@ pub struct SharedSettings {
 impl SharedSettings {
     const OTHERS: [&str; 4] = ["cluster", "quarantine", "max_pause", "drift_factor"];
 
-    /// `masters` names each master, and `voter_slots` of them are in a cluster.
-    pub(crate) fn new(settings: &Settings, mut masters: Vec<String>, voter_slots: usize) -> Self {
-        masters.sort();
+    pub(crate) fn new(settings: &Settings) -> Self {
+        let masters = &settings.masters;
+        let voter_slots = masters.iter().filter(|master| master.is_voter_slot).count();
         let seconds = |time: Duration| format!("{}s", time.as_secs_f64());
         let quarantine = if settings.restart_quarantine {
             seconds(settings.max_ttl.unwrap_or(settings.ttl))
@@ -53,7 +60,6 @@ impl SharedSettings {
         Self {
             key_prefix: encode(&settings.key_prefix),
             masters: masters.len(),
-            list: short_hash(masters.join(",").as_bytes()),
             others: others.map(|value| value.unwrap_or_else(|| UNSET.to_owned())),
         }
     }
@@ -84,16 +90,25 @@ pub(crate) struct ConnectionName {
     /// Percent-encoded, and empty without an owner.
     pub(crate) owner: String,
     pub(crate) pid: u32,
+    /// A hash of the masters as they are configured. Different hashes may still mean the same
+    /// servers, as when clients list different sentinels.
+    pub(crate) list: String,
     pub(crate) settings: SharedSettings,
 }
 
 impl ConnectionName {
     pub(crate) fn of_this_process(settings: &Settings) -> Self {
+        let mut list = Vec::new();
+        for master in &settings.masters {
+            list.push(&*master.identity);
+            list.extend(master.addresses.iter().map(String::as_str));
+        }
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             owner: encode(settings.owner.as_deref().unwrap_or_default().as_bytes()),
             pid: std::process::id(),
-            settings: settings.shared.clone(),
+            list: short_hash(list.join(",").as_bytes()),
+            settings: SharedSettings::new(settings),
         }
     }
 
@@ -105,7 +120,7 @@ impl ConnectionName {
             ("pid", &pid),
             ("key_prefix", &self.settings.key_prefix),
             ("masters", &masters),
-            ("list", &self.settings.list),
+            ("list", &self.list),
         ];
         let mut text = format!("{LIBRARY}{}", self.version);
         for (field, value) in fields.into_iter().chain(self.settings.others()) {
@@ -126,10 +141,10 @@ impl ConnectionName {
             version: version.to_owned(),
             owner: field_or("owner", ""),
             pid: fields.get("pid")?.parse().ok()?,
+            list: field_or("list", ""),
             settings: SharedSettings {
                 key_prefix: field_or("key_prefix", ""),
                 masters: fields.get("masters")?.parse().ok()?,
-                list: field_or("list", ""),
                 others: SharedSettings::OTHERS.map(|setting| field_or(setting, UNSET)),
             },
         })

@@ -150,6 +150,10 @@ pub(crate) fn drain_reserve(limit: Duration) -> Duration {
 
 // Logs and metrics
 
+/// `status` lists the clients again after this time if one lacks a master. By then, they have
+/// reconnected to a server that had just restarted.
+pub(crate) const SECOND_LOOK_AFTER: Duration = ms(750);
+
 /// The longest wait for the subscriber or the recorder, where the program may be about to exit.
 pub(crate) const REPORT_TIMEOUT: Duration = secs(1);
 

@@ -61,7 +61,7 @@ fn warnings(lines: &[String]) -> Vec<&str> {
 async fn assert_warns(host: &Host, odd: Builder, difference: &str) {
     let odd = connect(odd).await;
     let lines = clients(host).await;
-    let expected = format!("{TWO_HOLDERS} web-3 and this command disagree: {difference}");
+    let expected = format!("{TWO_HOLDERS} web-3 and web-1, web-2 disagree: {difference}");
     let warnings = warnings(&lines);
     assert!(
         warnings.len() == 1 && warnings[0].starts_with(&expected),
@@ -143,7 +143,7 @@ async fn another_prefix_is_listed_and_is_a_warning_only_if_nobody_has_ours() {
             "  web-1: key_prefix \"lock:\", masters 1, database 0, quarantine 10s, version {version}"
         ),
         format!(
-            "  web-3: key_prefix \"locks:\" (not this command's, so its locks are separate), \
+            "  web-3: key_prefix \"locks:\" (another service's, or a mistake), \
              masters 1, database 0, quarantine 60s, version {version}"
         ),
     ];
@@ -175,13 +175,9 @@ async fn no_warning_is_given_for_a_rollout_another_spelling_or_a_failed_master()
         for host in [&before, &after] {
             let lines = clients(host).await;
             assert!(warnings(&lines).is_empty(), "{lines:#?}");
-            assert_eq!(
-                lines
-                    .iter()
-                    .filter(|line| line.starts_with("  web-"))
-                    .count(),
-                3
-            );
+            for owner in ["web-1", "web-2", "web-3"] {
+                assert!(lines.concat().contains(owner), "{lines:#?}");
+            }
             let limit = format!("can't tell for {failed} of");
             assert_eq!(lines.concat().contains(&limit), failed > 0, "{lines:#?}");
         }
@@ -228,6 +224,50 @@ async fn status_compares_the_clients_behind_sentinel() {
 }
 
 #[tokio::test]
+async fn sentinel_groups_with_the_same_name_are_told_apart() {
+    let (fleet, ours, another) = tokio::join!(Fleet::start(2), Group::start(), Group::start());
+    let (master, urls) = (format!("redis://{GROUP}"), fleet.urls());
+    let with = |owner, group: &Group| {
+        service(owner)
+            .masters(&urls)
+            .sentinel(&master, group.sentinel_urls())
+    };
+    let _agreeing = [
+        connect(with("web-1", &ours)).await,
+        connect(with("web-2", &ours)).await,
+    ];
+    let sentinels = ours.sentinel_urls();
+    let host = operator(&format!(
+        "masters = {urls:?}\nsentinel = [{{ master = {master:?}, sentinels = {sentinels:?} }}]"
+    ));
+    assert_warns(
+        &host,
+        with("web-3", &another),
+        "of their 3 and 3 masters they share at most 2",
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_command_with_other_settings_still_finds_the_process_that_differs() {
+    let fleet = Fleet::start(1).await;
+    let host = operator(&format!("masters = {:?}", fleet.urls()));
+    let with = |owner| service(owner).masters(fleet.urls());
+    let minute = Duration::from_secs(60);
+    let _clients = [
+        connect(with("web-1").max_ttl(minute)).await,
+        connect(with("web-2").max_ttl(minute)).await,
+        connect(with("web-3")).await,
+    ];
+    let odd = format!("{TWO_HOLDERS} web-3 and web-1, web-2 disagree: quarantine is 10s and 60s");
+    let own = "`redquorum run` needs the services' settings, but this command and web-1, web-2 disagree: \
+               quarantine is 10s and 60s";
+    assert_eq!(warnings(&clients(&host).await), [&odd, own]);
+    host.write("config.toml", format!("masters = {:?}", fleet.urls()));
+    assert_eq!(warnings(&clients(&host).await)[0], odd);
+}
+
+#[tokio::test]
 async fn status_compares_the_clients_of_a_cluster() {
     let shards = Shards::start(3, 0).await;
     let nodes = shards.urls();
@@ -251,11 +291,11 @@ async fn a_run_with_a_longer_ttl_than_the_others_quarantine_is_a_warning() {
     let status = |ttl| format!("redquorum run a --ttl {ttl} -- redquorum status");
     host.run(&status("1m"))
         .await
-        .gave(0, "quarantine is 60s and 10s");
+        .gave(0, "quarantine is 10s and 60s");
     host.run(&status("9s"))
         .await
         .gave(0, "quarantine 10s")
-        .without(TWO_HOLDERS);
+        .without("disagree");
 }
 
 #[tokio::test]

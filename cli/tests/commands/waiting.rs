@@ -183,7 +183,7 @@ async fn one_of_ten_hosts_runs_a_job_with_a_minimum_hold() {
 #[tokio::test]
 async fn a_long_ttl_is_named_as_the_cause_of_a_quarantine() {
     for (setting, flag, cause) in [
-        ("", "--ttl 1h", "a TTL of 60 min"),
+        ("", "--ttl 1h", "`ttl` of 60 min"),
         ("ttl = '1h'", "", "`ttl` of 60 min"),
         ("max-ttl = '1h'", "", "`max_ttl` of 60 min"),
     ] {

@@ -10,7 +10,7 @@ use crate::core::{Drift, Quorum, Ttl};
 use crate::error::as_text;
 use crate::master::{ConnectionTimeouts, Eligibility, Network};
 use crate::settings::LongestOverlap;
-use crate::settings::shared::{ConnectionName, SharedSettings};
+use crate::settings::shared::ConnectionName;
 use crate::settings::timing::{DEFAULT_TTL, FOR_EVER, SHORTEST_ALLOWED_TIMEOUT};
 
 /// The maximum length of an owner label in bytes. The label is sent with each command.
@@ -56,9 +56,11 @@ impl Builder {
         // Clones of this builder share the value but may have other masters, so start with a new
         // one.
         settings.longest_overlap = LongestOverlap::default();
-        let masters = sources.iter().map(MasterSource::identity).collect();
-        let voter_slots = sources.iter().filter(|source| source.is_voter_slot());
-        settings.shared = SharedSettings::new(&settings, masters, voter_slots.count());
+        settings.masters = sources
+            .iter()
+            .filter_map(MasterSource::configured)
+            .collect();
+        settings.masters.sort();
         let eligibility = Eligibility {
             longest_overlap: settings.longest_overlap.clone(),
             clock,

@@ -58,7 +58,7 @@ pub struct Builder {
     credentials: CredentialSources,
     tls: TlsFiles,
     observer: Observer,
-    /// `quorum`, `drift` and `shared` in here are placeholders until `build` sets them.
+    /// `quorum`, `drift` and `masters` in here are placeholders until `build` sets them.
     settings: Settings,
 }
 

@@ -168,13 +168,9 @@ impl Master for RedisMaster {
     }
 
     #[cfg(feature = "metrics")]
-    fn location(&self) -> Option<String> {
-        let route = &self.link.route;
-        // Sentinel groups often have the same name, and only their servers tell them apart.
-        match route.group {
-            Some(_) => Some(route.identity_at(&self.link.session().ok()?.endpoint.name())),
-            None => Some(route.identity()),
-        }
+    fn discovered_server(&self) -> Option<String> {
+        self.link.discovery.as_ref()?;
+        Some(self.link.session().ok()?.endpoint.name())
     }
 
     fn report_silence(&self, redial_after: Duration) {

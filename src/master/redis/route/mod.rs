@@ -126,16 +126,22 @@ impl Route {
     /// Names the master and its database. The listed sentinels or nodes are left out, because
     /// clients may list different ones.
     pub(crate) fn identity(&self) -> String {
-        match &self.group {
-            Some(group) => self.identity_at(group.name.as_deref().unwrap_or("cluster")),
-            None => self.identity_at(&self.address),
+        let database = self.database();
+        match (
+            self.slot(),
+            self.group.as_ref().and_then(|group| group.name.as_ref()),
+        ) {
+            (Some(slot), _) => format!("slot-{slot}/{database}"),
+            (None, Some(group)) => format!("{group}/{database}"),
+            (None, None) => format!("{}/{database}", self.address),
         }
     }
 
-    /// Like [`identity`](Self::identity), with the server at which the master was found.
-    pub(crate) fn identity_at(&self, server: &str) -> String {
-        let tag = self.tag().unwrap_or_default();
-        format!("{server}/{}{tag}", self.database())
+    /// The addresses that were configured for this master: its own, or its sentinels' or nodes'.
+    pub(crate) fn configured_addresses(&self) -> BTreeSet<String> {
+        self.endpoints()
+            .map(|endpoint| normalised(endpoint.info.addr()))
+            .collect()
     }
 
     /// The addresses of the listed sentinels, if it has any.

@@ -16,7 +16,7 @@ use crate::support::shards::Shards;
 
 /// A job's name, the usual `Redlock`s, those of the third instance, and the settings that must raise
 /// an alert. A bar separates `Redlock`s. Capital letters stand for servers: see `Servers::expand`.
-const CASES: [(&str, &str, &str, &[&str]); 24] = [
+const CASES: [(&str, &str, &str, &[&str]); 26] = [
     (
         "key_prefix",
         "ABC",
@@ -28,7 +28,7 @@ const CASES: [(&str, &str, &str, &[&str]); 24] = [
     ("one replaced", "ABC", "ABD", &["masters"]),
     ("two fewer", "ABCDE", "ABC", &["masters"]),
     ("database", "ABC", "ABC/1", &["masters"]),
-    ("sentinel", "S", "T", &["masters"]),
+    ("sentinel", "S", "T", &["server"]),
     ("cluster", "3K", "1K", &["cluster", "masters"]),
     ("ttl", "ABC", "ABC ttl=60", &["quarantine"]),
     ("max_ttl", "ABC max_ttl=60", "ABC", &["quarantine"]),
@@ -56,6 +56,18 @@ const CASES: [(&str, &str, &str, &[&str]); 24] = [
         "ABC|D key_prefix=b: ttl=60",
         "ABC|D key_prefix=b:",
         &["quarantine"],
+    ),
+    (
+        "one prefix twice",
+        "ABC|ABC key_prefix=b:",
+        "ABC|ABC",
+        &["key_prefix"],
+    ),
+    (
+        "database, without sentinels",
+        "AB sentinel=redis://X",
+        "AB/1 sentinel=redis://X",
+        &["masters"],
     ),
     (
         "another service",
@@ -111,7 +123,7 @@ impl Servers {
                 format!("masters={}", urls.collect::<Vec<_>>().join(","))
             }
         };
-        masters + rest
+        masters + &rest.replace("redis://X", &self.fleet[5].url())
     }
 
     async fn start_instance(&self, clients: &str) -> (Program, Port) {
@@ -205,6 +217,7 @@ async fn an_alert_names_the_instance_that_differs_and_its_setting() {
     let texts = prometheus.get("alerts", &[]).to_string();
     for summary in [
         r#"has key_prefix \"locks:\", but other instances of key_prefix have \"lock:\"."#,
+        r#"has key_prefix \"c:\", but other instances of second prefix have \"b:\"."#,
         r#"has quarantine \"10s\", but other instances of max_ttl have \"60s\"."#,
     ] {
         assert!(texts.contains(summary), "{summary}: {texts}");
