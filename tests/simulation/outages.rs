@@ -318,6 +318,17 @@ fn p2_the_first_request_of_a_distant_client_is_granted_over_its_first_connection
     }
 }
 
+/// TCP, the three of the handshake, and the `SET`. The connection's name must take none.
+#[test]
+fn the_first_lock_takes_five_round_trips() {
+    play(async |world| {
+        set_delays(world, [50; 3]);
+        let began = now();
+        let _guard = client::redlock(world, 0).lock("a").await.unwrap();
+        assert_eq!((now() - began).as_millis() / 100, 5);
+    });
+}
+
 #[test]
 fn near_and_far_masters_all_vote() {
     play(async |world| {

@@ -64,14 +64,16 @@ impl Who {
     }
 
     async fn read(&self, redlock: &Redlock, settings: &Settings, output: Output) -> WhoReport {
-        let (found, masters) = tokio::join!(redlock.find(&self.name), redlock.masters());
-        match found {
-            Ok(locks) if !locks.is_empty() => WhoReport::found(&locks),
-            _ if refuse_cluster_nodes(&masters).is_err() => {
-                WhoReport::cannot_tell(&name_and_key(&self.name, settings), master_faults(&masters))
-            }
-            found => self.inspect(redlock, found.err(), settings, output).await,
+        let find_error = match redlock.find(&self.name).await {
+            Ok(locks) if !locks.is_empty() => return WhoReport::found(&locks),
+            found => found.err(),
+        };
+        let masters = redlock.masters().await;
+        if refuse_cluster_nodes(&masters).is_err() {
+            let sought = name_and_key(&self.name, settings);
+            return WhoReport::cannot_tell(&sought, master_faults(&masters));
         }
+        self.inspect(redlock, find_error, settings, output).await
     }
 
     /// Unlike `find`, this sees the locks of other libraries, but no permits.

@@ -421,3 +421,22 @@ async fn see_the_runs_of_each_other(released: &str) {
         std::fs::remove_file(host.path("stop")).unwrap();
     }
 }
+
+#[tokio::test]
+#[ignore = "needs the released command: make interop"]
+async fn interop_released_commands_read_the_token_of_a_leader() {
+    let (host, fleet) = Host::with_masters(3).await;
+    let redlock = crate::support::client::connect(fleet.builder().owner("web-1")).await;
+    let _leadership = redlock.election("lead").campaign().await.unwrap();
+    for release in ["ca9a13c", "544a5b4", "2b4c90b", "5e6e89e"] {
+        let here = env!("CARGO_MANIFEST_DIR");
+        let released = format!("'{here}/../target/debug/command-{release}'");
+        host.run(&format!("{released} who lead"))
+            .await
+            .gave(0, "web-1");
+        host.run(&format!("{released} list")).await.gave(0, "web-1");
+        host.run(&format!("{released} run lead --wait 0s -- true"))
+            .await
+            .gave(75, "");
+    }
+}
