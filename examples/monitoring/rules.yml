@@ -84,8 +84,8 @@ groups:
   # These rules compare the settings that all clients of a lock must share.
   - name: redquorum-settings
     rules:
-      # A scope is one key prefix of one service. If a job has several services or environments,
-      # add the label that tells them apart here.
+      # A scope is one `Redlock` of one service. If a job has several services or environments, add
+      # the label that tells them apart here.
       - record: redquorum:setting:in_use
         expr: label_join(redquorum_setting_info == 1, "scope", "/", "job", "namespace", "prefix")
 
@@ -134,7 +134,7 @@ groups:
             A lock can get two holders. Give all instances the same value, and check for work that
             was done twice. In `masters`, the number after a slash is the database. A `server` is
             where the listed sentinels or cluster nodes lead. The `quarantine` is max_ttl, or else
-            ttl. A value with (2) is that of a second Redlock. `redquorum status` lists the processes
+            ttl. A prefix with (2) is that of a second Redlock. `redquorum status` lists the processes
             that are connected to its masters, so one that is missing there uses other servers.
 
       - alert: RedquorumRolloutUnfinished

@@ -354,13 +354,11 @@ impl Sampled for Masters {
             .iter()
             .filter(|master| master.can_vote() && master.write_refusal().is_none());
         sample.lacks_quorum |= !self.settings.quorum.is_met_by(voters.count());
-        // A forked child has not built its `Redlock`, so it samples the settings only here.
-        self.settings.add_to(sample);
         let servers = self
             .all
             .iter()
             .filter_map(|master| master.discovered_server());
-        sample.settings.add_servers(&self.settings, servers);
+        sample.settings.add(&self.settings, servers);
     }
 }
 

@@ -135,8 +135,12 @@ fn warnings(own: &ClientGroup, groups: &[ClientGroup], can_fail_over: bool) -> V
     let disagreement = |group: &ClientGroup, larger: &[ClientGroup]| {
         larger.iter().find_map(|other| {
             let differences = group.differences(other, can_fail_over).join("; ");
-            let (one, other) = (group.owners(), other.owners());
-            (!differences.is_empty()).then(|| format!("{one} and {other} disagree: {differences}"))
+            let who = if group.processes == other.processes {
+                format!("two Redlocks in {}", group.owners())
+            } else {
+                format!("{} and {}", group.owners(), other.owners())
+            };
+            (!differences.is_empty()).then(|| format!("{who} disagree: {differences}"))
         })
     };
     let mut warnings = Vec::new();

@@ -28,7 +28,7 @@ pub(crate) trait Sampled: Send + Sync {
 
 impl Sampled for Settings {
     fn add_to(&self, sample: &mut Sample) {
-        sample.settings.add(self);
+        sample.settings.add(self, []);
     }
 }
 

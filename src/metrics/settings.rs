@@ -1,7 +1,7 @@
 //! The series of `redquorum_setting_info`, by which the rules in `examples/monitoring` compare the
 //! instances of a service.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ptr;
 
 use crate::settings::Settings;
@@ -10,8 +10,9 @@ use crate::settings::shared::SharedSettings;
 /// The labels of one series.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SettingLabels {
-    /// The key prefix of the `Redlock` that has this setting, because only clients with the same
-    /// prefix must agree. It is empty for the setting `key_prefix`, so that all prefixes compare.
+    /// Says which `Redlock` of the process has this setting, so that it is compared with its
+    /// counterpart in other processes. It is the key prefix, numbered if several have the same. It
+    /// is empty for the setting `key_prefix`, so that all prefixes are compared.
     pub(super) prefix: String,
     pub(super) setting: &'static str,
     pub(super) value: String,
@@ -21,63 +22,60 @@ pub(super) struct SettingLabels {
 #[derive(Default, PartialEq)]
 pub(crate) struct SettingsInUse {
     pub(super) series: BTreeSet<SettingLabels>,
-    /// The memory addresses of the settings that were added, since each has several sources.
-    added: BTreeSet<usize>,
+    /// The label `prefix` of each `Redlock`, by the memory address of its settings.
+    prefixes: BTreeMap<usize, String>,
+    numbering: Numbering,
 }
 
 impl SettingsInUse {
-    pub(super) fn add(&mut self, settings: &Settings) {
-        if !self.added.insert(ptr::from_ref(settings).addr()) {
-            return;
-        }
+    /// Adds the settings of a `Redlock`, unless they are there already. `servers` are those that
+    /// its sentinels or cluster nodes lead to. Only they tell two groups with one name apart, or two
+    /// clusters.
+    pub(crate) fn add(&mut self, settings: &Settings, servers: impl IntoIterator<Item = String>) {
         let shared = SharedSettings::new(settings);
-        let prefix = &shared.key_prefix;
-        insert_numbered(&mut self.series, "", "key_prefix", prefix);
+        let address = ptr::from_ref(settings).addr();
+        let prefix = self.prefixes.entry(address);
+        let prefix = prefix
+            .or_insert_with(|| self.numbering.next(&shared.key_prefix))
+            .clone();
+
+        self.insert("", "key_prefix", &prefix);
         for (setting, value) in shared.compared(settings.can_fail_over()) {
-            insert_numbered(&mut self.series, prefix, setting, value);
+            self.insert(&prefix, setting, value);
         }
-        let masters = Vec::from_iter(settings.masters.iter().map(|master| &*master.identity));
-        insert_numbered(&mut self.series, prefix, "masters", &masters.join(","));
-        // By these, a rule recognises a rollout. A master that two `Redlock`s have counts once.
-        let mut each = BTreeSet::new();
+        let mut numbering = Numbering::default();
+        let masters = settings.masters.iter();
+        let masters = Vec::from_iter(masters.map(|master| numbering.next(&master.identity)));
+        self.insert(&prefix, "masters", &masters.join(","));
+        // By the single masters, a rule recognises a rollout.
         for master in masters {
-            insert_numbered(&mut each, prefix, "master", master);
+            self.insert(&prefix, "master", &master);
         }
-        self.series.extend(each);
+        for server in servers {
+            self.insert(&prefix, "server", &server);
+        }
     }
 
-    /// Sentinel groups often have the same name, and all clusters have the same slots. Only their
-    /// servers tell them apart.
-    pub(crate) fn add_servers(
-        &mut self,
-        settings: &Settings,
-        servers: impl Iterator<Item = String>,
-    ) {
-        self.series.extend(servers.map(|value| SettingLabels {
-            prefix: SharedSettings::new(settings).key_prefix,
-            setting: "server",
-            value,
-        }));
+    fn insert(&mut self, prefix: &str, setting: &'static str, value: &str) {
+        self.series.insert(SettingLabels {
+            prefix: prefix.to_owned(),
+            setting,
+            value: value.to_owned(),
+        });
     }
 }
 
-/// Numbers a value that is there already, as in `lock: (2)`. Otherwise a process that gives two
-/// `Redlock`s the same value by mistake would look like one that has only the first.
-fn insert_numbered(
-    series: &mut BTreeSet<SettingLabels>,
-    prefix: &str,
-    setting: &'static str,
-    value: &str,
-) {
-    let numbered = (2..).map(|number| format!("{value} ({number})"));
-    for value in [value.to_owned()].into_iter().chain(numbered) {
-        let prefix = prefix.to_owned();
-        if series.insert(SettingLabels {
-            prefix,
-            setting,
-            value,
-        }) {
-            return;
+/// Makes equal names differ, as in `lock:` and `lock: (2)`.
+#[derive(Default, PartialEq)]
+struct Numbering(BTreeMap<String, usize>);
+
+impl Numbering {
+    fn next(&mut self, name: &str) -> String {
+        let count = self.0.entry(name.to_owned()).or_default();
+        *count += 1;
+        match count {
+            1 => name.to_owned(),
+            _ => format!("{name} ({count})"),
         }
     }
 }

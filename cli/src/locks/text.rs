@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use redquorum::{HolderInfo, HolderState, LockInfo, MasterStates};
+use redquorum::overview::is_marker;
+use redquorum::{HolderInfo, HolderState, LockInfo, LockKind, MasterStates};
 
 use super::markers::is_committed_marker;
 use crate::once::label::untagged;
@@ -67,6 +68,8 @@ pub fn describe(locks: &[LockInfo]) -> Vec<String> {
     let line = |lock: &LockInfo, holder: &HolderInfo| {
         let (start, state) = if is_committed_marker(lock, holder) {
             ("marker of a run: ", String::new())
+        } else if is_marker(&lock.resource) && lock.kind != LockKind::Permits {
+            ("", state_suffix(holder) + " (blocks this run)")
         } else {
             ("", state_suffix(holder))
         };

@@ -268,6 +268,20 @@ async fn a_command_with_other_settings_still_finds_the_process_that_differs() {
 }
 
 #[tokio::test]
+async fn two_redlocks_of_one_process_are_compared() {
+    let fleet = Fleet::start(1).await;
+    let host = operator(&format!("masters = {:?}", fleet.urls()));
+    let builder = service("web-1").masters(fleet.urls());
+    let _clients = [
+        connect(builder.clone().restart_quarantine(false)).await,
+        connect(builder).await,
+    ];
+    let expected =
+        format!("{TWO_HOLDERS} two Redlocks in web-1 disagree: quarantine is off and 10s");
+    assert_eq!(warnings(&clients(&host).await), [expected]);
+}
+
+#[tokio::test]
 async fn status_compares_the_clients_of_a_cluster() {
     let shards = Shards::start(3, 0).await;
     let nodes = shards.urls();

@@ -56,7 +56,8 @@ async fn a_half_written_marker_is_not_buried() {
     store_markers(&fleet, "{job}:once:%d:run", 64).await;
     let stuck = "{job}:once:stuck:run";
     fleet[0].run(&format!("SETEX {stuck} 600 {TOKEN}")).await;
-    host.run("redquorum who job").await.gave(0, stuck);
+    let who = host.run("redquorum who job").await.gave(0, stuck);
+    who.gave(0, "at least (blocks this run)");
     let list = host.run("redquorum list").await.gave(0, "job  64\n");
     list.gave(0, stuck).gave(0, "h1 (blocks this run)");
 }

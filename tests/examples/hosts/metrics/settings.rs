@@ -16,7 +16,7 @@ use crate::support::shards::Shards;
 
 /// A job's name, the usual `Redlock`s, those of the third instance, and the settings that must raise
 /// an alert. A bar separates `Redlock`s. Capital letters stand for servers: see `Servers::expand`.
-const CASES: [(&str, &str, &str, &[&str]); 26] = [
+const CASES: [(&str, &str, &str, &[&str]); 30] = [
     (
         "key_prefix",
         "ABC",
@@ -69,6 +69,10 @@ const CASES: [(&str, &str, &str, &[&str]); 26] = [
         "AB/1 sentinel=redis://X",
         &["masters"],
     ),
+    ("one list twice", "D|E", "D|D", &["masters"]),
+    ("one group twice", "S|T", "S|S", &["server"]),
+    ("swapped", "ABC|D ttl=60", "ABC ttl=60|D", &["quarantine"]),
+    ("one added to the first", "D|E", "DE|E", &[]),
     (
         "another service",
         "ABC key_prefix=b:",
@@ -213,7 +217,10 @@ async fn an_alert_names_the_instance_that_differs_and_its_setting() {
         .iter()
         .map(|series| text(&series["metric"]["job"]))
         .collect();
-    assert_eq!(rollouts, ["one added", "one left to add"].into());
+    assert_eq!(
+        rollouts,
+        ["one added", "one added to the first", "one left to add"].into()
+    );
     let texts = prometheus.get("alerts", &[]).to_string();
     for summary in [
         r#"has key_prefix \"locks:\", but other instances of key_prefix have \"lock:\"."#,
