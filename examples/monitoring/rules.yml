@@ -92,33 +92,42 @@ groups:
       - record: redquorum:setting:instances_by_value
         expr: count by (scope, setting, value) (redquorum:setting:in_use)
 
-      - record: redquorum:setting:values_by_instance
-        expr: count by (scope, setting, instance) (redquorum:setting:in_use)
+      - record: redquorum:setting:instances
+        expr: count by (scope, setting) (count by (scope, setting, instance) (redquorum:setting:in_use))
 
-      # The values that at most half of the instances have. An instance may have more `Redlock`s
-      # than others, so they disagree only if no instance has all values.
+      # The usual values: those of half of the instances or more, and the most frequent ones.
+      - record: redquorum:setting:usual
+        expr: |
+          redquorum:setting:instances_by_value >= on (scope, setting) group_left redquorum:setting:instances / 2
+          or redquorum:setting:instances_by_value
+            == on (scope, setting) group_left max by (scope, setting) (redquorum:setting:instances_by_value)
+
+      # The values that at most half of the instances have. An instance that also has all usual
+      # values only has an additional `Redlock` or master.
       - record: redquorum:setting:disputed
         expr: |
           redquorum:setting:in_use{setting!="master"}
-          and on (scope, setting) (
-            count by (scope, setting) (redquorum:setting:instances_by_value)
-            > max by (scope, setting) (redquorum:setting:values_by_instance)
-          )
           and on (scope, setting, value) (
-            redquorum:setting:instances_by_value
-            <= on (scope, setting) group_left
-            count by (scope, setting) (redquorum:setting:values_by_instance) / 2
+            redquorum:setting:instances_by_value <= on (scope, setting) group_left redquorum:setting:instances / 2
+          )
+          unless on (scope, setting, instance) (
+            count by (scope, setting, instance) (redquorum:setting:in_use and on (scope, setting, value) redquorum:setting:usual)
+            == on (scope, setting) group_left count by (scope, setting) (redquorum:setting:usual)
+          )
+
+      # How many values some instance lacks.
+      - record: redquorum:setting:unshared
+        expr: |
+          count by (scope, setting) (
+            redquorum:setting:instances_by_value < on (scope, setting) group_left redquorum:setting:instances
           )
 
       # Lists of masters that differ by only one are safe, and normal during a rollout.
       - record: redquorum:setting:in_rollout
         expr: |
           redquorum:setting:disputed{setting="masters"}
-          and on (scope) 1 == count by (scope) (
-            redquorum:setting:instances_by_value{setting="master"}
-            < on (scope, setting) group_left
-            count by (scope, setting) (redquorum:setting:values_by_instance)
-          )
+          and on (scope) redquorum:setting:unshared{setting="master"} == 1
+          unless on (scope) redquorum:setting:unshared{setting="server"} > 1
 
       - alert: RedquorumClientsDisagree
         expr: redquorum:setting:disputed unless redquorum:setting:in_rollout

@@ -146,13 +146,20 @@ fn warnings(own: &ClientGroup, groups: &[ClientGroup], can_fail_over: bool) -> V
     let mut warnings = Vec::new();
     for service in groups.chunk_by(|one, next| one.settings.key_prefix == next.settings.key_prefix)
     {
+        let known_warnings = warnings.len();
         for (rank, group) in service.iter().enumerate() {
             let found = disagreement(group, &service[..rank]);
             warnings
                 .extend(found.map(|text| format!("a lock can get two holders, because {text}")));
         }
         if service[0].has_same_prefix {
-            let found = disagreement(own, &service[..1]);
+            // A group that differs from the largest has been named already.
+            let compared = if warnings.len() > known_warnings {
+                1
+            } else {
+                service.len()
+            };
+            let found = disagreement(own, &service[..compared]);
             warnings.extend(
                 found.map(|text| {
                     format!("`redquorum run` needs the services' settings, but {text}")

@@ -197,6 +197,22 @@ async fn two_rollouts_at_once_are_a_warning_although_each_fits_the_command() {
 }
 
 #[tokio::test]
+async fn a_command_that_is_two_masters_behind_any_client_is_a_warning() {
+    let fleet = Fleet::start(3).await;
+    let urls = fleet.urls();
+    let host = operator(&format!("masters = {:?}", &urls[..1]));
+    let _shorter = connect(service("web-1").masters(&urls[..2])).await;
+    let _longer = connect(service("web-2").masters(&urls)).await;
+    let lines = clients(&host).await;
+    assert!(
+        warnings(&lines)
+            .concat()
+            .contains("this command and web-2 disagree"),
+        "{lines:#?}"
+    );
+}
+
+#[tokio::test]
 async fn status_compares_the_clients_behind_sentinel() {
     let group = Group::start().await;
     let (master, sentinels) = (format!("redis://{GROUP}"), group.sentinel_urls());
