@@ -325,6 +325,12 @@ async fn a_held_lock_is_still_extended_after_the_clock_is_paused() {
     let request = redlock.lock(KEY).ttl(DEFAULT_TTL);
     let guard = request.auto_extend().await.unwrap();
     sleep(Duration::from_millis(50)).await;
+    // A paused clock does not wait for the library's thread, which may still have the monitor's
+    // first run in its queue. It has done that run once it has noticed a later loss.
+    let later = redlock.lock("later").ttl(DEFAULT_TTL).await.unwrap();
+    let found = redlock.find("later").await.unwrap();
+    redlock.unlock(&found[0]).await.unwrap();
+    finished(later.lost()).await;
     tokio::time::pause();
     sleep(Duration::from_secs(60)).await;
     assert!(guard.is_valid());
