@@ -38,6 +38,8 @@ use crate::settings::timing::FOR_EVER;
 ///
 /// - Once time has been paused, locks are extended on the test's runtime, and so not while that is
 ///   blocked. [`blocking`](crate::blocking) always runs in real time.
+/// - Pause time before you acquire a lock. A later pause can skip ahead while the library's thread
+///   is still looking after the lock, which then expires.
 /// - There is no queue on the master. A waiter finds an expired lock, or a key that is no lock, at
 ///   its next [retry](crate::Retry). [`list`](crate::Redlock::list) shows no waiters. A new request
 ///   can overtake a waiter of another `Redlock` that has been woken and has not run yet.
