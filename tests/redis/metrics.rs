@@ -11,6 +11,9 @@ use crate::support::fleet::Fleet;
 use crate::support::wait::eventually;
 use crate::support::{self, client};
 
+/// The `Redlock`s of a process are numbered within each prefix, so no other test may have this one.
+const PREFIX: &str = "gauges:";
+
 /// Records only the gauges of one master, so it costs the other tests of this process next to
 /// nothing.
 struct Gauges {
@@ -34,7 +37,7 @@ impl Recorder for Gauges {
         let is_ours = || key.labels().any(|label| label.value() == self.master);
         let is_our_list = || {
             let values = key.labels().map(|label| label.value());
-            values.eq(["", "masters", &format!("{}/0", self.master)])
+            values.eq([PREFIX, "masters", &format!("{}/0", self.master)])
         };
         match key.name() {
             "redquorum_master_connected" if is_ours() => Gauge::from_arc(self.connected.clone()),
@@ -65,7 +68,7 @@ async fn p4_the_gauges_of_a_master_follow_its_state_and_its_clients() {
     // Global, because the library's own thread sets the gauge.
     metrics::set_global_recorder(recorder).unwrap();
     let gauge = |value: &AtomicU64| f64::from_bits(value.load(Ordering::SeqCst));
-    let builder = support::builder().masters([proxy.url()]);
+    let builder = support::builder().masters([proxy.url()]).key_prefix(PREFIX);
     let first = client::connect(builder.clone()).await;
     let of_first = proxy.open_connections();
     let second = client::connect(builder.clone()).await;
