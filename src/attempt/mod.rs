@@ -92,20 +92,19 @@ pub(crate) async fn count_votes(
     let quorum = claim.masters().settings.quorum;
     let key = claim.key.clone();
     let mut tie_break = TieBreak::default();
+    let mut round = AcquireRound::new(quorum, *terms, claim.takes().started());
     loop {
         let replies = claim.takes();
-        let mut round = AcquireRound::new(quorum, *terms, replies.started());
         let limit = vote_timeout(replies, terms, wait);
         let verdict = round::run(&mut round, replies, limit, &mut AcceptSplitVote).await;
         replies.log_verdict("acquire", &key, verdict);
 
         // If several clients have split the masters among them, one of them asks again. Its lease
         // still counts from its first command.
-        let outcome = verdict.outcome();
-        if outcome != Err(Refusal::Taken) || !tie_break.is_winner(claim, terms, wait).await {
-            return outcome;
+        if !round.may_be_tied() || !tie_break.is_winner(claim, terms, wait).await {
+            return verdict.outcome();
         }
-        tie_break.ask_again(claim).await;
+        tie_break.ask_again(claim, &mut round).await;
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::timeouts::queue_master_timeout;
-use crate::core::Terms;
+use crate::core::{AcquireRound, Terms};
 use crate::round::claim::Claim;
 use crate::settings::timing::TIE_PAUSE;
 
@@ -63,9 +63,10 @@ impl TieBreak {
         has_replied && replies.agreed().contains(queue_master)
     }
 
-    /// Sends the `SET` again to the masters that refused it. The first time it does so at once,
-    /// because the losers release as soon as they have counted their votes.
-    pub(super) async fn ask_again(&mut self, claim: &mut Claim) {
+    /// Reopens the round, and sends the `SET` again to the masters that refused or were skipped. The
+    /// first time it does so at once, because the losers release as soon as they have counted their
+    /// votes.
+    pub(super) async fn ask_again(&mut self, claim: &mut Claim, round: &mut AcquireRound) {
         if self.has_asked_again {
             // The longer the tie lasts, the likelier it is that the other key belongs to a holder.
             let tied_for = self
@@ -74,6 +75,8 @@ impl TieBreak {
             sleep(TIE_PAUSE.max(tied_for / 3)).await;
         }
         self.has_asked_again = true;
-        claim.ask_again();
+        let replies = claim.takes();
+        let masters = round.reopen(|master| replies.in_tie(master));
+        claim.ask_again(masters);
     }
 }

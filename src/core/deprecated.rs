@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
-use super::{Age, ExtendRound, History, Identity, Lease, Moment, Overlaps, Sighting};
+use super::{
+    AcquireRound, Age, ExtendRound, History, Identity, Lease, Moment, Overlaps, Sighting, Tally,
+    Vote,
+};
 
 /// Which server is at one address, and since when, across all connections to it.
 #[deprecated(note = "use `History`")]
@@ -65,6 +68,24 @@ impl Lease {
     #[deprecated(note = "compare the deadlines")]
     pub fn shorter(self, other: Lease) -> Lease {
         Lease::until(self.deadline().min(other.deadline()))
+    }
+}
+
+impl AcquireRound {
+    /// A copy of this round for retrying the masters that voted no. It keeps the start time and the
+    /// other votes. Earlier grants still count, because the lease runs from the start of the first
+    /// attempt.
+    #[deprecated(note = "count each master's latest reply in a new round with the same start")]
+    #[must_use]
+    pub fn again(&self) -> Self {
+        let mut tally = Tally::new(self.tally().quorum());
+        for master in self.tally().yes().iter() {
+            tally.count(master, Vote::Yes);
+        }
+        for master in self.tally().absent().iter() {
+            tally.count(master, Vote::Absent);
+        }
+        Self::undecided(self.operation, tally)
     }
 }
 

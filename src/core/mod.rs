@@ -74,6 +74,8 @@ pub use quorum::{InvalidQuorum, Quorum};
 #[doc(inline)]
 pub use record::{ExtendReply, ExtendStep, Grant, Takeover};
 pub use renewal::Renewal;
+#[doc(hidden)]
+pub use round::TieReply;
 pub use round::{
     Acquire, AcquireRound, AcquireVerdict, Extend, ExtendRound, ExtendVerdict, Fence, FenceRound,
     LeaseLoss, Operation, Refusal, Release, ReleaseRound, ReleaseVerdict, Round,

@@ -60,11 +60,6 @@ impl Tally {
         }
     }
 
-    /// Clears the no votes, so that those masters can vote again.
-    pub(super) fn clear_no_votes(&mut self) {
-        self.no = MasterSet::EMPTY;
-    }
-
     /// Whether this master's vote was counted.
     pub const fn has_voted(&self, master: usize) -> bool {
         self.yes.contains(master) || self.no.contains(master) || self.absent.contains(master)

@@ -172,12 +172,10 @@ impl Claim {
         &mut self.sent_mut().takes
     }
 
-    /// Retries on the masters that refused or were skipped, in the same round and with the same
-    /// token.
-    pub(crate) fn ask_again(&mut self) {
+    /// Sends the request again to some of the masters, with the same token.
+    pub(crate) fn ask_again(&mut self, some: MasterSet) {
         let command = self.write(self.take, self.ttl());
-        let takes = self.takes();
-        takes.ask_again(takes.refused().union(takes.unasked()), &command);
+        self.takes().ask_again(some, &command);
     }
 
     /// Asks all masters to raise the fencing counter to `count`. Only those that have the token do.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::slot::Slot;
 use crate::coordinator::Masters;
 use crate::core::record::TakeStatus;
-use crate::core::{MasterSet, Moment, Vote};
+use crate::core::{MasterSet, Moment, TieReply, Vote};
 use crate::error::report::RoundReport;
 use crate::master::queue::Advice;
 use crate::master::{Answer, Command, Fault, Inbox, Need, ReplyTo};
@@ -140,6 +140,10 @@ impl Replies {
     /// This master's vote: `Absent` if it was not asked, or has not replied.
     pub(crate) fn vote(&self, master: usize) -> Vote {
         self.slots[master].vote()
+    }
+
+    pub(crate) fn in_tie(&self, master: usize) -> TieReply {
+        self.slots[master].in_tie()
     }
 
     /// Why this master has no vote.

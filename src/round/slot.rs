@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use crate::core::record::TakeStatus;
-use crate::core::{Moment, Vote};
+use crate::core::{Moment, TieReply, Vote};
 use crate::error::report::MasterReport;
 use crate::master::{Answer, Fault, Master, Reply};
 
@@ -84,6 +84,14 @@ impl Slot {
             Some(answer) if answer.is_no() => Vote::No,
             Some(Answer::InQuarantine(_)) | None => Vote::Absent,
             Some(_) => Vote::Yes,
+        }
+    }
+
+    pub(super) fn in_tie(&self) -> TieReply {
+        match self {
+            Slot::Awaited => TieReply::Awaited,
+            _ if self.is_outage() => TieReply::Skipped,
+            _ => TieReply::Voted(self.vote()),
         }
     }
 

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use redquorum::core::{
-    AcquireRound, AcquireVerdict, Moment, Quorum, Refusal, Tally, Vote,
+    AcquireRound, AcquireVerdict, Moment, Quorum, Refusal, Tally, TieReply, Vote,
     Vote::{Absent, No, Yes},
 };
 
@@ -243,7 +243,36 @@ fn asked_again() -> AcquireRound {
         round.vote(master, vote, at_millis(2));
     }
     assert_eq!(round.verdict(), AcquireVerdict::Lost(Refusal::Taken));
-    round.again()
+    reopened(round, at_millis(2))
+}
+
+/// Breaks a tie as the library does: the replies of masters that are not asked again are counted
+/// once more.
+fn reopened(mut round: AcquireRound, now: Moment) -> AcquireRound {
+    let tally = *round.tally();
+    let reply = |master| match master {
+        _ if tally.yes().contains(master) => TieReply::Voted(Yes),
+        _ if tally.no().contains(master) => TieReply::Voted(No),
+        _ if tally.absent().contains(master) => TieReply::Voted(Absent),
+        _ => TieReply::Awaited,
+    };
+    let asked = round.reopen(reply);
+    for master in 0..tally.quorum().masters() {
+        if let TieReply::Voted(vote) = reply(master)
+            && !asked.contains(master)
+        {
+            round.vote(master, vote, now);
+        }
+    }
+    round
+}
+
+#[test]
+fn s07_a_tie_break_asks_only_masters_that_cannot_have_set_the_key() {
+    use TieReply::{Awaited, Skipped, Voted};
+    let replies = [Voted(Yes), Voted(No), Voted(Absent), Skipped, Awaited];
+    let asked = example().reopen(|master| replies[master]);
+    assert_eq!(asked.iter().collect::<Vec<_>>(), [1, 3]);
 }
 
 #[test]
@@ -347,7 +376,8 @@ proptest! {
     }
 
     #[test]
-    fn asked_again_it_forgets_the_refusals_alone(Refused { round, .. } in refused_rounds()) {
+    #[allow(deprecated)]
+    fn the_deprecated_again_forgets_the_refusals_alone(Refused { round, .. } in refused_rounds()) {
         let before = round.tally();
         let after = *round.round.again().tally();
         prop_assert_eq!((after.yes(), after.absent()), (before.yes(), before.absent()));
@@ -356,7 +386,8 @@ proptest! {
     }
 
     #[test]
-    fn asked_again_it_goes_on_as_if_nobody_had_refused(
+    #[allow(deprecated)]
+    fn the_deprecated_again_goes_on_as_if_nobody_had_refused(
         Refused { round, replies } in refused_rounds()
     ) {
         let mut other = Acquire::new(round.tally().quorum(), round.ask, round.started);
@@ -382,7 +413,7 @@ proptest! {
     fn s02_asked_again_it_wins_what_is_left_since_the_first_start(
         Refused { round, replies } in refused_rounds()
     ) {
-        let mut again = round.round.again();
+        let mut again = reopened(round.round, round.started);
         for Reply { master, vote, now } in replies {
             let verdict = again.vote(master, vote, now);
             let has_quorum = again.tally().yes().len() >= again.tally().quorum().needed();

@@ -186,7 +186,8 @@ impl<const C: usize> Ballot<C> {
         }
     }
 
-    fn count<const N: usize>(
+    /// Gives `vote` each reply that the client has heard.
+    pub(crate) fn count<const N: usize>(
         &self,
         world: &World<N, C>,
         client: usize,

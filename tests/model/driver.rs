@@ -27,41 +27,6 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
         self.ask_all(client, Kind::Take, round, 0);
     }
 
-    /// Asks the masters again that refused: the same round, with the same token
-    /// and the same start. What was granted before is kept, and counts.
-    pub(crate) fn ask_again(&mut self, client: usize) {
-        let from_now = self.setting.is(Mutation::LeaseFromLastQuestion);
-        let me = &mut self.world.clients[client];
-        let Phase::Taking { elapsed } = &mut me.phase else {
-            return;
-        };
-        if from_now {
-            *elapsed = 0;
-        }
-        let elapsed = *elapsed;
-        me.reasks += 1;
-        let mut round = self.ballot.acquire(&self.world, client, elapsed).again();
-        let take = Request {
-            kind: Kind::Take,
-            round: self.world.clients[client].round,
-            extension: 0,
-        };
-        for master in 0..N {
-            match self.link(client, master).answer {
-                Answer::Counted(voted) if round.tally().has_voted(master) => {
-                    round.vote(master, voted.into(), NOW);
-                }
-                Answer::Counted(_) => {
-                    let link = self.link(client, master);
-                    link.answer = Answer::None;
-                    link.requests.push(take);
-                }
-                Answer::None | Answer::Sent(_) => {}
-            }
-        }
-        self.conclude_round(client, elapsed, &round);
-    }
-
     /// Asks all masters to extend the key. The old lease stands meanwhile (S10).
     /// The master that it `repairs` is first asked to set the key (S9).
     pub(crate) fn extend(&mut self, client: usize, repairs: Option<usize>) {
@@ -149,9 +114,8 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
             return false;
         }
         match (request.kind, me.phase) {
-            (Kind::Take, Phase::Taking { .. }) => true,
-            // A master that knows the fencing token already is not waited for.
-            (Kind::Raise, Phase::Fencing { .. }) => !matches!(
+            // A master that has timed out, or knows the fencing token already, is not waited for.
+            (Kind::Take, Phase::Taking { .. }) | (Kind::Raise, Phase::Fencing { .. }) => !matches!(
                 self.world.columns[master].links[client].answer,
                 Answer::Counted(_)
             ),
@@ -228,16 +192,7 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
         }
     }
 
-    /// Whether the client keeps what it was or may yet be granted, to ask again,
-    /// though its round was refused. Or it gives up, as after every refusal.
-    fn is_tied(&self, client: usize, round: &AcquireRound) -> bool {
-        let tally = round.tally();
-        self.world.clients[client].reasks < self.setting.reasks
-            && round.verdict() == AcquireVerdict::Lost(Refusal::Taken)
-            && (tally.open() > 0 || !tally.yes().is_empty())
-    }
-
-    fn conclude_round(&mut self, client: usize, elapsed: u8, round: &AcquireRound) {
+    pub(crate) fn conclude_round(&mut self, client: usize, elapsed: u8, round: &AcquireRound) {
         let is_won = matches!(round.verdict(), AcquireVerdict::Won(_));
         if is_won && self.world.clients[client].reasks > 0 {
             self.shows(Event::GrantedByAskingAgain);

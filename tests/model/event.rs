@@ -1,7 +1,7 @@
 //! What is worth seeing on the way: an exploration that never comes by shows
 //! nothing.
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 macro_rules! events {
     ($($event:ident: $name:literal,)*) => {
@@ -22,6 +22,9 @@ events! {
     GrantedC: "C is granted the lock",
     Shared: "clients share the lock",
     GrantedByAskingAgain: "a lock is won by asking again",
+    TieAfterTimeout: "a round times out, and asks again",
+    AwaitedInTie: "a round asks again while it awaits a reply",
+    SkippedAskedInTie: "a round that asks again asks a skipped master",
     RefusedEarly: "a round is refused before all have answered",
     RefusedTooLate: "a quorum grants too late",
     TimedOut: "a round times out",
@@ -55,7 +58,7 @@ impl Event {
 
 /// What one step shows.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Events(u32);
+pub(crate) struct Events(u64);
 
 impl Events {
     pub(crate) fn add(&mut self, event: Event) {
@@ -65,7 +68,7 @@ impl Events {
 
 /// What all steps of an exploration have shown.
 #[derive(Debug, Default)]
-pub(crate) struct Seen(AtomicU32);
+pub(crate) struct Seen(AtomicU64);
 
 impl Seen {
     pub(crate) fn add(&self, events: Events) {

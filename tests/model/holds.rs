@@ -51,7 +51,13 @@ fn s02_a_refused_round_that_asks_again() {
         rounds: [1, 2],
         reasks: 1,
         ttl: [1, 1],
-        expects: &[GrantedA, GrantedB, GrantedByAskingAgain, RefusedTooLate],
+        expects: &[
+            GrantedA,
+            GrantedB,
+            GrantedByAskingAgain,
+            TieAfterTimeout,
+            RefusedTooLate,
+        ],
         ..Setting::new("1+2 rounds, asked again")
     };
     explore::<3>(setting).holds();
@@ -64,10 +70,29 @@ fn s02_s19_a_tie() {
     let setting = Setting {
         reasks: 1,
         ttl: [1, 1],
-        expects: &[GrantedA, GrantedB, GrantedByAskingAgain],
+        expects: &[GrantedA, GrantedB, GrantedByAskingAgain, AwaitedInTie],
         ..Setting::new("1+1 rounds, asked again")
     };
     explore::<4>(setting).holds();
+}
+
+#[test]
+fn s02_s05_a_tie_of_a_reader_and_a_writer_with_a_skipped_master() {
+    let setting = Setting {
+        shares: [true, false],
+        reasks: 1,
+        outages: 1,
+        ttl: [1, 1],
+        expects: &[
+            GrantedA,
+            GrantedB,
+            GrantedByAskingAgain,
+            TieAfterTimeout,
+            SkippedAskedInTie,
+        ],
+        ..Setting::new("1+1 rounds, asked again, 1 master skipped")
+    };
+    explore::<3>(setting).holds();
 }
 
 #[test]

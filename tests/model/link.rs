@@ -1,6 +1,6 @@
 //! What is between one client and one master.
 
-use redquorum::core::Vote;
+use redquorum::core::{TieReply, Vote};
 
 use super::count::Count;
 use super::request::{Kind, Queue};
@@ -40,6 +40,8 @@ pub(crate) enum Voted {
     Yes,
     No,
     Absent,
+    /// Absent, and the request was not sent.
+    Skipped,
 }
 
 impl From<Vote> for Voted {
@@ -57,7 +59,7 @@ impl From<Voted> for Vote {
         match voted {
             Voted::Yes => Self::Yes,
             Voted::No => Self::No,
-            Voted::Absent => Self::Absent,
+            Voted::Absent | Voted::Skipped => Self::Absent,
         }
     }
 }
@@ -65,6 +67,14 @@ impl From<Voted> for Vote {
 impl Link {
     pub(crate) fn has_counted(&self, voted: Voted) -> bool {
         self.answer == Answer::Counted(voted)
+    }
+
+    pub(crate) fn in_tie(&self) -> TieReply {
+        match self.answer {
+            Answer::None | Answer::Sent(_) => TieReply::Awaited,
+            Answer::Counted(Voted::Skipped) => TieReply::Skipped,
+            Answer::Counted(voted) => TieReply::Voted(voted.into()),
+        }
     }
 
     /// Whether a release of this round is on its way, or of one with the same

@@ -9,7 +9,7 @@
 //! | `setting.rs` | the bounds of an exploration, and how the protocol is broken |
 //! | `world.rs`, `master.rs`, `link.rs`, `request.rs`, `client.rs`, `count.rs` | a state and its parts |
 //! | `protocol.rs`, `step.rs` | what can happen next, and one such step |
-//! | `driver.rs`, `fencing.rs`, `ballot.rs` | what clients do, and the core's rounds in it |
+//! | `driver.rs`, `tie.rs`, `fencing.rs`, `ballot.rs` | what clients do, and the core's rounds in it |
 //! | `fault.rs` | what masters and connections do |
 //! | `promise.rs`, `event.rs` | what always holds, and what sometimes happens |
 //! | `exploration.rs` | runs the checker, and says what it found |
@@ -37,10 +37,10 @@
 //!   yes in quarantine never counts. `repair/` and `reclaim/` have the exact rule.
 //! - Nothing follows a broken promise.
 //!
-//! The main model has unbounded delays, broken connections, restarts, replaced servers, clock jumps
-//! and abandoned rounds. It shows that no two holders conflict, that a granted lock is on a quorum,
-//! that no key is renewed after its release or left without one, and that a release reports the
-//! truth.
+//! The main model has unbounded delays, broken connections, restarts, replaced servers, clock jumps,
+//! ties and abandoned rounds. It shows that no two holders conflict, that a granted lock is on a
+//! quorum, that no key is renewed after its release or left without one, and that a release reports
+//! the truth.
 //!
 //! # All models
 //!
@@ -85,6 +85,7 @@ mod sound;
 mod step;
 mod switchover;
 mod ticket;
+mod tie;
 mod unlock;
 mod view;
 mod world;

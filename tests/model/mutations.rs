@@ -42,7 +42,29 @@ fn s02_a_lease_from_the_last_question() {
         mutation: Some(Mutation::LeaseFromLastQuestion),
         ..broken("S2: lease from the last question", &[Promise::OneHolder])
     };
-    explore::<3>(setting).breaks(Promise::OneHolder, 21);
+    explore::<3>(setting).breaks(Promise::OneHolder, 17);
+}
+
+#[test]
+fn s14_a_tie_break_that_counts_a_grant_twice() {
+    let setting = Setting {
+        reasks: 1,
+        ttl: [1, 1],
+        mutation: Some(Mutation::GrantCountedTwice),
+        ..broken("S14: a grant counted twice in a tie", &[Promise::OneHolder])
+    };
+    explore::<3>(setting).breaks(Promise::OneHolder, 11);
+}
+
+#[test]
+fn s06_a_tie_break_with_a_fresh_token() {
+    let setting = Setting {
+        reasks: 1,
+        ttl: [1, 1],
+        mutation: Some(Mutation::FreshTokenInTie),
+        ..broken("S6: a fresh token in a tie", &[Promise::NoOrphan])
+    };
+    explore::<3>(setting).breaks(Promise::NoOrphan, 8);
 }
 
 #[test]

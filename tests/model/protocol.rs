@@ -3,7 +3,6 @@
 use std::fmt;
 
 use redquorum::core::Lease;
-use redquorum::core::{AcquireVerdict, Refusal};
 use stateright::{Model, Property};
 
 use super::ballot::Ballot;
@@ -46,8 +45,13 @@ pub(crate) enum Action {
     TimeOut {
         client: usize,
     },
+    /// It breaks a tie. If its round has no verdict, it first waits no longer.
     AskAgain {
         client: usize,
+    },
+    Skip {
+        client: usize,
+        master: usize,
     },
     Extend {
         client: usize,
@@ -99,6 +103,7 @@ impl<const N: usize, const C: usize> Protocol<N, C> {
             Action::Hear { client, master } => step.hear(client, master),
             Action::TimeOut { client } => step.time_out(client),
             Action::AskAgain { client } => step.ask_again(client),
+            Action::Skip { client, master } => step.skip(client, master),
             Action::Extend { client, repairs } => step.extend(client, repairs),
             Action::Release { client } => step.release(client),
             Action::Crash { master } => step.crash(master),
@@ -175,17 +180,12 @@ impl<const N: usize, const C: usize> Protocol<N, C> {
         })
     }
 
-    /// Whether its round was refused, and has a grant to keep.
     fn may_ask_again(&self, world: &World<N, C>, client: usize) -> bool {
         let me = &world.clients[client];
         let Phase::Taking { elapsed } = me.phase else {
             return false;
         };
-        me.reasks < self.setting.reasks && {
-            let round = self.ballot.acquire(world, client, elapsed);
-            round.verdict() == AcquireVerdict::Lost(Refusal::Taken)
-                && !round.tally().yes().is_empty()
-        }
+        me.reasks < self.setting.reasks && self.ballot.may_break_tie(world, client, elapsed)
     }
 
     fn link_actions(
@@ -209,6 +209,12 @@ impl<const N: usize, const C: usize> Protocol<N, C> {
         }
         if link.may_stray() {
             actions.push(Action::ExecuteStray { client, master });
+        }
+        // An awaited request for the lock is the last on its connection.
+        let is_taking = matches!(world.clients[client].phase, Phase::Taking { .. });
+        let is_unsent = link.answer == Answer::None && !link.requests.is_empty();
+        if world.faults.outages > 0 && is_taking && is_unsent {
+            actions.push(Action::Skip { client, master });
         }
         let answers = matches!(link.answer, Answer::Sent(_));
         if answers {
@@ -315,9 +321,8 @@ impl fmt::Debug for Action {
             }
             Action::Hear { client, master } => write!(f, "{} hears m{master}", name(client)),
             Action::TimeOut { client } => write!(f, "{} waits no longer", name(client)),
-            Action::AskAgain { client } => {
-                write!(f, "{} asks those that refused again", name(client))
-            }
+            Action::AskAgain { client } => write!(f, "{} asks again", name(client)),
+            Action::Skip { client, master } => write!(f, "{} skips m{master}", name(client)),
             Action::Extend {
                 client,
                 repairs: None,

@@ -17,7 +17,7 @@ pub(crate) struct Setting<const C: usize = 2> {
     pub(crate) rounds: [u8; C],
     /// How many extensions each client may begin.
     pub(crate) extensions: [u8; C],
-    /// How many times a round may ask the masters that refused again.
+    /// How many times a round may break a tie by asking again.
     pub(crate) reasks: u8,
     pub(crate) ttl: [u8; C],
     /// By how much the TTL of each client's first extension is shorter.
@@ -38,6 +38,8 @@ pub(crate) struct Setting<const C: usize = 2> {
     pub(crate) reverts: u8,
     /// How many connections are lost.
     pub(crate) reconnects: u8,
+    /// How many requests for the lock are not sent, because their master is silent or down.
+    pub(crate) outages: u8,
     /// How many masters' clocks jump a tick ahead, once each.
     pub(crate) jumps: u8,
     /// Extensions have a connection of their own: they may overtake other requests, and
@@ -86,6 +88,10 @@ pub(crate) enum Mutation {
     /// The lease runs from when masters were last asked again instead of the
     /// round's start.
     LeaseFromLastQuestion,
+    /// A tie-break counts each grant that it keeps once more, for a master that it asks again.
+    GrantCountedTwice,
+    /// A tie-break asks with a new token, and keeps the grants of the old token.
+    FreshTokenInTie,
     /// A round that was lost is released only on masters that granted it.
     ReleaseToGranted,
     /// Releases on their way when the connection breaks are not sent again.
@@ -141,6 +147,7 @@ impl<const C: usize> Setting<C> {
             replacements: 0,
             reverts: 0,
             reconnects: 0,
+            outages: 0,
             jumps: 0,
             extends_apart: false,
             kills: true,

@@ -4,8 +4,8 @@
 use std::collections::HashSet;
 
 use redquorum::core::{
-    AcquireRound, AcquireVerdict, ExtendRound, ExtendVerdict, Lease, Refusal, ReleaseRound,
-    ReleaseVerdict, Vote,
+    AcquireRound, AcquireVerdict, ExtendRound, ExtendVerdict, Lease, ReleaseRound, ReleaseVerdict,
+    Vote,
 };
 use stateright::Model;
 
@@ -91,9 +91,10 @@ fn rounds_begun_anew_are_those_that_were_kept() {
     assert!(compared > 100, "{compared}");
 }
 
-/// A state forgets the refusals, as the round does.
+/// A state keeps nothing of a tie-break but the start and the replies, so a reopened round must
+/// keep nothing else either.
 #[test]
-fn rounds_that_ask_again_are_those_that_were_kept() {
+fn reopened_rounds_are_those_begun_anew() {
     let ballot = Ballot::new(MASTERS, &setting());
     let mut compared = 0;
     for_all_counts(|counts, elapsed| {
@@ -101,11 +102,10 @@ fn rounds_that_ask_again_are_those_that_were_kept() {
         for (master, voted, at) in counts {
             round.vote(*master, Vote::from(*voted), ago(elapsed - at));
         }
-        let others = counts.iter().copied().filter(|count| count.1 != Voted::No);
-        let begun = ballot.acquire(&kept(&others.collect::<Vec<_>>()), 0, elapsed);
-        let was_refused = round.verdict() == AcquireVerdict::Lost(Refusal::Taken);
-        if was_refused && begun.verdict() == AcquireVerdict::Pending {
-            assert_eq!(begun, round.again());
+        if round.may_be_tied() {
+            let world = kept(counts);
+            let _ = round.reopen(|master| world.columns[master].links[0].in_tie());
+            assert_eq!(ballot.acquire(&kept(&[]), 0, elapsed), round);
             compared += 1;
         }
     });

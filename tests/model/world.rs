@@ -47,6 +47,7 @@ pub(crate) struct Faults {
     pub(crate) replacements: u8,
     pub(crate) reverts: u8,
     pub(crate) reconnects: u8,
+    pub(crate) outages: u8,
     pub(crate) jumps: u8,
 }
 
@@ -60,6 +61,7 @@ impl<const N: usize, const C: usize> World<N, C> {
                 replacements: setting.replacements,
                 reverts: setting.reverts,
                 reconnects: setting.reconnects,
+                outages: setting.outages,
                 jumps: setting.jumps,
             },
             last: None,

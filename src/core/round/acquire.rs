@@ -55,17 +55,6 @@ impl AcquireRound {
     pub const fn new(quorum: Quorum, terms: Terms, started: Moment) -> Self {
         Self::begin(quorum, Acquire { terms, started })
     }
-
-    /// A copy of this round for retrying the masters that voted no. It keeps the start time and the
-    /// other votes. Earlier grants still count, because the lease runs from the start of the first
-    /// attempt.
-    #[must_use]
-    pub fn again(&self) -> Self {
-        let mut round = *self;
-        round.tally.clear_no_votes();
-        round.verdict = AcquireVerdict::Pending;
-        round
-    }
 }
 
 impl Operation for Acquire {

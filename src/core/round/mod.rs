@@ -1,15 +1,17 @@
 //! State machines for rounds. Each is fed timestamped votes, and returns a verdict as soon as that
-//! is certain. A verdict never changes.
+//! is certain. A verdict never changes, unless a tie-break reopens the round.
 
 mod acquire;
 mod extend;
 mod fence;
 mod release;
+mod tie;
 
 pub use acquire::{Acquire, AcquireRound, AcquireVerdict, Refusal};
 pub use extend::{Extend, ExtendRound, ExtendVerdict, LeaseLoss};
 pub use fence::{Fence, FenceRound};
 pub use release::{Release, ReleaseRound, ReleaseVerdict};
+pub use tie::TieReply;
 
 use super::{Moment, Quorum, Tally, Vote};
 
@@ -35,9 +37,13 @@ pub struct Round<O: Operation> {
 
 impl<O: Operation> Round<O> {
     const fn begin(quorum: Quorum, operation: O) -> Self {
+        Self::undecided(operation, Tally::new(quorum))
+    }
+
+    pub(super) const fn undecided(operation: O, tally: Tally) -> Self {
         Self {
             operation,
-            tally: Tally::new(quorum),
+            tally,
             verdict: O::PENDING,
         }
     }
