@@ -120,6 +120,12 @@ pub(crate) trait Master: Send + Sync {
     /// next master.
     fn reply_timeout(&self) -> Duration;
 
+    /// Whether the master accepts a command within its reply timeout. Callers that ask at nearly
+    /// the same time share one command. Must be polled in a tokio runtime.
+    fn responds(&self) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {
+        Box::pin(std::future::ready(self.outage().is_none()))
+    }
+
     /// Runs a health check, which includes whether this master can vote on a lock with this TTL.
     /// Must be polled in a tokio runtime.
     fn state(&self, ttl: Ttl) -> Pin<Box<dyn Future<Output = MasterState> + Send + '_>>;

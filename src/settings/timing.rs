@@ -247,6 +247,9 @@ pub(crate) const LONGEST_SERVER_STARTUP: Duration = secs(60);
 /// then, a client tries this often.
 pub(crate) const WRITABLE_POLL: Duration = ms(250);
 
+/// A server stamp that is this far in the future shows that the server's clock was set back.
+pub(crate) const CLOCK_SET_BACK_BY: Duration = CONNECT_TIMEOUT;
+
 /// The TTL of a server stamp. A server whose stamp has expired goes through one more quarantine.
 pub(crate) const SERVER_STAMP_TTL: Duration = secs(365 * 24 * 60 * 60);
 
@@ -266,6 +269,14 @@ pub(crate) const CONNECT_POLL: Duration = ms(250);
 /// A process that waits and is not woken polls this often: a holder may have died, an operator may
 /// have deleted the lock, the task at the head of the queue may not be polled.
 pub(crate) const POLL_INTERVAL: Duration = secs(1);
+
+/// Between its polls, a waiter probes the queue's master after half of the time that it has queued,
+/// but no sooner than this. So a hang costs a short wait little, and a long wait sends only six
+/// probes.
+pub(crate) const SHORTEST_PROBE_PAUSE: Duration = ms(100);
+
+/// How long the result of such a probe serves the waiters for other locks.
+pub(crate) const PROBE_SHARED_FOR: Duration = ms(25);
 
 /// While an incident lasts, the number of its repeated warnings is logged this often.
 pub(crate) const INCIDENT_SUMMARY_INTERVAL: Duration = secs(60);

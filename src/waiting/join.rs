@@ -14,15 +14,19 @@
 //! removes it from the queue after about 1.25 s. Another library's holder wakes nobody, so the
 //! first waiter behind it asks the master to track the key.
 //!
+//! A master that hangs wakes nobody. So a waiter probes its master in the first two seconds, when
+//! the next poll would come late compared with the wait, and joins again if there is no reply.
+//!
 //! A new request normally makes an attempt before it joins. A request for an exclusive lock or a
 //! permit joins first if its process woke another one, or gave up waiting, within the last 100 ms.
 //! Otherwise requests that are cancelled and made again would overtake the woken process.
 //! `try_once` and the last attempt of a wait ignore the queue.
 
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::steps::{JoinPlan, StepResult};
 use super::{Access, Place};
@@ -35,7 +39,7 @@ use crate::master::queue::{FreePermits, Join, Score};
 use crate::master::{Action, Command, Fault};
 use crate::round::replies::Replies;
 use crate::settings::timing::{
-    PERMIT_JOIN_TIMEOUT, POLL_INTERVAL, TRACKING_BURST, TRACKING_INTERVAL,
+    PERMIT_JOIN_TIMEOUT, POLL_INTERVAL, SHORTEST_PROBE_PAUSE, TRACKING_BURST, TRACKING_INTERVAL,
 };
 
 /// The state that one request keeps between its joins.
@@ -48,6 +52,8 @@ pub(super) struct Joiner<'a> {
     pub(super) min_timeout: Duration,
     /// The join that the preferred master has not answered in time.
     late_join: Option<Box<Replies>>,
+    /// When a master first told this request to sleep.
+    first_queued_at: Option<Instant>,
     /// The master that tracks the key for this waiter (`CLIENT TRACKING`).
     tracking_master: Option<usize>,
     /// The rate limiter's clock for tracking requests; see `pace_tracking`.
@@ -64,6 +70,7 @@ impl<'a> Joiner<'a> {
             began: now,
             min_timeout: Duration::ZERO,
             late_join: None,
+            first_queued_at: None,
             tracking_master: None,
             next_tracking: now,
         }
@@ -74,12 +81,18 @@ impl<'a> Joiner<'a> {
     pub(super) async fn join(&mut self, place: &Place, mut plan: JoinPlan) -> StepResult {
         let masters = self.masters;
         // A master that missed a timeout counts as silent until it answers the connection's own
-        // probe. If all candidates are silent, wait for such an answer, which wakes this task.
+        // probe. If all candidates are silent and the lock needs one of them, wait for such an
+        // answer, which wakes this task.
         let is_silent =
             |master: usize| matches!(masters.all[master].outage(), Some(Fault::Silent { .. }));
         if plan.candidates.iter().all(is_silent) {
-            place.with_queue(LocalQueue::begin_backoff);
-            let _ = timeout(POLL_INTERVAL, place.woken()).await;
+            let reachable = masters.select(|master| masters.all[master].outage().is_none());
+            if masters.settings.quorum.is_met_by(reachable.len()) {
+                plan.candidates = reachable;
+            } else {
+                place.with_queue(LocalQueue::begin_backoff);
+                let _ = timeout(POLL_INTERVAL, place.woken()).await;
+            }
         }
         if plan.renews_tracking {
             self.tracking_master = None;
@@ -132,18 +145,39 @@ impl<'a> Joiner<'a> {
         }
     }
 
-    /// Waits for the reply to the join that timed out. Returns whether it arrives within a poll
-    /// interval.
-    pub(super) async fn await_late_reply(&mut self) -> bool {
-        let Some(mut reply) = self.late_join.take() else {
+    /// Returns when this process may be in the wrong master's queue, and should join again.
+    pub(super) async fn until_misplaced(&mut self, place: &Place) {
+        let queued_at = *self.first_queued_at.get_or_insert_with(Instant::now);
+        let late_join = self.late_join.take();
+        tokio::select! {
+            biased;
+            // The preferred master was only slow, and other processes queue there.
+            Some(took) = await_late_reply(late_join) => {
+                self.min_timeout = (2 * took).min(POLL_INTERVAL);
+            }
+            true = self.hangs(place, queued_at) => {}
+            else => pending().await,
+        }
+    }
+
+    /// Probes the queue's master, and returns `true` as soon as it does not respond. Returns `false`
+    /// once polls are enough, or if no other master could keep the queue.
+    async fn hangs(&self, place: &Place, queued_at: Instant) -> bool {
+        let joined = place.with_queue(|queue| queue.wake_source().master());
+        let Some(master) = joined.flatten() else {
             return false;
         };
-        let has_answered = Box::pin(reply.await_replies(POLL_INTERVAL, |_| true)).await
-            && reply.advice().is_some();
-        if has_answered {
-            self.min_timeout = (2 * reply.elapsed()).min(POLL_INTERVAL);
+        let others = self.masters.every().without(MasterSet::only(master));
+        loop {
+            let pause = (queued_at.elapsed() / 2).max(SHORTEST_PROBE_PAUSE);
+            if pause >= POLL_INTERVAL || self.masters.queue_master(self.key, others).is_none() {
+                return false;
+            }
+            sleep(pause).await;
+            if !self.masters.all[master].responds().await {
+                return true;
+            }
         }
-        has_answered
     }
 
     /// Limits how often changes of the key wake this waiter. The key may change all the time, as an
@@ -183,4 +217,12 @@ impl<'a> Joiner<'a> {
         let command = Command::new(action, key, Token::none(self.access == Access::Shared));
         Replies::send_to(MasterSet::only(master), self.masters, &command)
     }
+}
+
+/// Waits for the reply to a join that timed out. Returns how long the join took, if the master gives
+/// its advice within a poll interval.
+async fn await_late_reply(join: Option<Box<Replies>>) -> Option<Duration> {
+    let mut reply = join?;
+    Box::pin(reply.await_replies(POLL_INTERVAL, |_| true)).await;
+    reply.advice().map(|_| reply.elapsed())
 }

@@ -210,8 +210,10 @@ impl WaiterState {
             StepResult::Advised(advice, tracks) => {
                 self.follow_advice(advice, tracks, is_one_key, context)
             }
+            // The masters that refused may be a minority that has begun to hang since.
             StepResult::JoinTimedOut => {
                 self.false_alarms = 0;
+                self.candidates = Some(self.all_masters);
                 Step::AwaitTurn
             }
             StepResult::NoQueue if self.turn == Turn::MustJoin || !context.has_tried => {

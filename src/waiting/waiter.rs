@@ -131,9 +131,7 @@ impl<'a> Waiter<'a> {
             woken = timeout(longest, place.woken()) => {
                 woken.map_or(StepResult::Slept(sleep), |()| StepResult::Woken)
             }
-            // The preferred master was only slow. Other processes queue there, so this waiter joins
-            // there again.
-            true = self.joiner.await_late_reply() => StepResult::Done,
+            () = self.joiner.until_misplaced(place) => StepResult::Done,
         }
     }
 

@@ -273,6 +273,18 @@ impl Master {
         self.server.borrow_mut().store.set(key.as_bytes(), entry);
     }
 
+    /// Executes a command whose words are separated by spaces, as another library would.
+    pub(crate) fn run(&self, line: &str) {
+        let mut server = self.server();
+        let call = Call {
+            client: server.connect(),
+            now: self.clock(now()),
+            cannot_compare_ttls: false,
+        };
+        server.execute(call, &Vec::from_iter(line.split(' ').map(Vec::from)));
+        server.disconnect(call.client);
+    }
+
     pub(crate) fn flush_scripts(&self) {
         self.has_flushed_scripts.set(true);
         self.server.borrow_mut().flush_scripts();

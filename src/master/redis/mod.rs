@@ -147,6 +147,10 @@ impl Master for RedisMaster {
         self.link.reply_timeout()
     }
 
+    fn responds(&self) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {
+        Box::pin(self.link.responds())
+    }
+
     fn state(&self, ttl: Ttl) -> Pin<Box<dyn Future<Output = MasterState> + Send + '_>> {
         Box::pin(query::health::check(&self.link, ttl))
     }

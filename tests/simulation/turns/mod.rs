@@ -2,6 +2,7 @@
 //! is in trouble.
 
 mod backoff;
+mod hung_queue;
 mod order;
 mod stage;
 mod wakeup;

@@ -110,7 +110,7 @@ fn p3_a_dead_writer_delays_readers_by_one_poll() {
     for is_still_shared in [false, true] {
         play(3, async move |world| {
             let share = hold(Shared.call(&connect(world).await, "a")).await;
-            run(world, first_master(world).await, DEAD_WRITER);
+            first_master(world).await.run(DEAD_WRITER);
             let _share = is_still_shared.then_some(share);
             let reader = connect(world).await;
             let mut shares = Vec::new();
@@ -130,10 +130,10 @@ fn a_reader_gives_way_to_the_queue_of_one_master_only() {
         let redlock = connect(world).await;
         let mut refused = 0;
         for master in &world.masters {
-            run(world, master, DEAD_WRITER);
+            master.run(DEAD_WRITER);
             refused += usize::from(redlock.lock("a").shared().try_once().await.is_err());
             sleep(SETTLE).await;
-            run(world, master, "DEL {a}:queue");
+            master.run("DEL {a}:queue");
         }
         assert_eq!(refused, 1);
     });

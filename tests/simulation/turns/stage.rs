@@ -9,9 +9,9 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::ROUND_TRIP;
+use crate::client;
 use crate::clock::{ms, now};
 use crate::liveness::{LATENCY, healthy};
-use crate::master::Master;
 use crate::network::Flaw;
 use crate::setting::Setting;
 use crate::sim::Sim;
@@ -19,7 +19,6 @@ use crate::support::call::Call;
 use crate::support::held::Held;
 use crate::support::kind::Kind;
 use crate::world::World;
-use crate::{client, server};
 
 /// Time enough for a request to be refused and to join a queue.
 pub(super) const SETTLE: Duration = ms(50);
@@ -28,10 +27,11 @@ pub(super) fn play(masters: usize, scenario: impl AsyncFnOnce(&World) + 'static)
     // With one set of connections, one simulated process can have several clients.
     let mut settings = (0..).map(|seed| healthy(seed, LATENCY));
     let is_suitable = |setting: &Setting| setting.masters == masters && !setting.has_two_sets;
-    let world = World::new(settings.find(is_suitable).unwrap(), false);
+    let world = World::new(settings.find(is_suitable).unwrap(), true);
     let mut sim = Sim::new(&world);
     let has_passed = Rc::new(Cell::new(false));
     let passes = has_passed.clone();
+    let logged = world.clone();
     sim.start(0, async move {
         scenario(&world).await;
         passes.set(true);
@@ -39,6 +39,9 @@ pub(super) fn play(masters: usize, scenario: impl AsyncFnOnce(&World) + 'static)
     while !sim.has_exited(0) {
         assert!(now() < ms(60_000), "the scenario hangs");
         sim.step();
+    }
+    if !has_passed.get() {
+        println!("{}", logged.journal.borrow().lines().join("\n"));
     }
     assert!(has_passed.get(), "the scenario panicked");
 }
@@ -61,21 +64,9 @@ pub(super) fn delay_newest(world: &World, delay: Duration) {
     }
 }
 
-/// Executes a command whose words are separated by spaces, as another library would.
-pub(super) fn run(world: &World, master: &Master, line: &str) {
-    let mut server = master.server();
-    let call = server::Call {
-        client: server.connect(),
-        now: world.setting.skews[master.index].read(now()),
-        cannot_compare_ttls: false,
-    };
-    server.execute(call, &Vec::from_iter(line.split(' ').map(Vec::from)));
-    server.disconnect(call.client);
-}
-
 pub(super) fn run_everywhere(world: &World, line: &str) {
     for master in &world.masters {
-        run(world, master, line);
+        master.run(line);
     }
 }
 
@@ -115,11 +106,19 @@ impl Room {
         is_wanted: impl Fn(Kind) -> bool,
         scenario: impl AsyncFnOnce(&World, Self) + Copy + 'static,
     ) {
+        Self::play_on(1, is_wanted, scenario);
+    }
+
+    pub(super) fn play_on(
+        masters: usize,
+        is_wanted: impl Fn(Kind) -> bool,
+        scenario: impl AsyncFnOnce(&World, Self) + Copy + 'static,
+    ) {
         let rooms = Kind::all_but(&[Kind::Blocking]).map(|kind| (kind, 2));
         let rooms = rooms.chain([(Kind::OneOf, 64)]);
         for (kind, size) in rooms.filter(|(kind, _)| is_wanted(*kind)) {
             println!("{kind:?} of size {size}");
-            play(1, async move |world| {
+            play(masters, async move |world| {
                 let mut permits = Vec::new();
                 if kind == Kind::OneOf {
                     let names = (1..size).map(|number| format!("{{a}}:permit:{number}"));

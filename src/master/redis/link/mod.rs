@@ -5,6 +5,7 @@ mod address;
 pub(super) mod backlog;
 mod handshake;
 mod parked;
+mod probe;
 mod sender;
 mod silence;
 pub(super) mod supervisor;
@@ -24,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::backlog::Backlog;
 use self::parked::{MAX_UNANSWERED, ParkedCommands};
+use self::probe::LatestProbe;
 use crate::core::{Moment, Takeover, Term, Ttl};
 use crate::master::redis::route::timeouts::ConnectionTimeouts;
 use crate::master::redis::route::{Dialer, Discovery, Route};
@@ -61,6 +63,7 @@ pub(crate) struct Link {
     /// it: looking it up in the state, and using a `CancellationToken` for a broken session, costs
     /// 5 % of the throughput with 512 tasks.
     reply_timeout: AtomicU64,
+    latest_probe: LatestProbe,
     /// Notified when the state changes.
     state_changed: Notify,
     /// The last connection that was ready for commands.
@@ -170,6 +173,7 @@ impl Link {
                 has_ended: false,
             }),
             reply_timeout: AtomicU64::new(0),
+            latest_probe: LatestProbe::default(),
             state_changed: Notify::new(),
             last_connection: Mutex::default(),
             server_term: Mutex::default(),

@@ -1,0 +1,42 @@
+//! Tells the waiters in a master's queues whether that master still executes commands.
+
+use std::pin::pin;
+
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::master::redis::link::Link;
+use crate::master::redis::wire::probe;
+use crate::runtime::timeout::within;
+use crate::settings::timing::PROBE_SHARED_FOR;
+
+/// When the latest probe ended, and whether it was answered. The mutex is held during a probe, so a
+/// master gets one at a time, however many locks this process waits for.
+pub(super) type LatestProbe = Mutex<Option<(Instant, bool)>>;
+
+impl Link {
+    /// Whether the master accepts a command within its reply timeout.
+    pub(crate) async fn responds(&self) -> bool {
+        let asked = Instant::now();
+        let mut latest = self.latest_probe.lock().await;
+        if let Some((ended, is_answered)) = *latest
+            && asked <= ended + PROBE_SHARED_FOR
+        {
+            return is_answered;
+        }
+        let is_answered = self.probe().await;
+        *latest = Some((Instant::now(), is_answered));
+        is_answered
+    }
+
+    /// The probe is a write, because `CLIENT PAUSE WRITE` lets `PING` pass but stalls the releases.
+    async fn probe(&self) -> bool {
+        let Ok(session) = self.session() else {
+            return false;
+        };
+        let write = probe::ownership(&self.master_info.eligibility.key_prefix);
+        let mut reply = pin!(session.connection.ask(write));
+        let reply = within(self.reply_timeout(), |context| reply.as_mut().poll(context));
+        matches!(reply.await, Some(Ok(_)))
+    }
+}
