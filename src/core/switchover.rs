@@ -311,7 +311,9 @@ impl History {
         self.previous.is_some()
     }
 
-    fn has_clock_jumped(&self) -> bool {
+    /// Whether the clock of the latest primary, or of its predecessor, was seen to jump.
+    #[doc(hidden)]
+    pub fn has_clock_jumped(&self) -> bool {
         let old = self
             .previous
             .as_ref()

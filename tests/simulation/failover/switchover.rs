@@ -7,7 +7,7 @@ use std::future::pending;
 use std::rc::Rc;
 use std::time::Duration;
 
-use redquorum::Wait;
+use redquorum::{Fault, Wait};
 use tokio::time::sleep;
 
 use super::plan::{Route, SERVERS};
@@ -358,4 +358,41 @@ fn s27_a_step_down_of_long_ago_proves_nothing() {
     scene.route(&[1], NEW);
     scene.world.network().set_client(1, Health::Up);
     assert_eq!(scene.finish(), Ok(()));
+}
+
+/// The first client dates the new primary by a clock that is a minute ahead.
+#[test]
+fn s13_a_promoted_server_whose_clock_is_set_back_costs_new_clients_one_quarantine() {
+    let lead = ms(60_000);
+    let mut scene = Scene::new(lead);
+    scene.run_until(FAILOVER).unwrap();
+    scene.promote(NEW, now());
+    scene.follow(OLD, NEW);
+    scene.route(&[0, 1], NEW);
+    scene.client(0, "first", now(), Wait::No);
+    scene.run_until(FAILOVER + ms(1_000)).unwrap();
+    scene.server(NEW).skew.set(scene.server(OLD).skew.get());
+
+    let world = scene.world.clone();
+    scene.sim.start(1, async move {
+        let try_as_new_process = async || {
+            let redlock = workload::redlock(&world, 1);
+            redlock.lock("r").try_once().await.map(drop)
+        };
+        let error = try_as_new_process().await.unwrap_err();
+        let fault = error.report().unwrap().first_fault();
+        assert!(
+            matches!(fault, Some(Fault::Quarantined { remaining }) if *remaining > ms(20_000)),
+            "{error}"
+        );
+        sleep(LATER).await;
+        // The corrected clock passes the time of the first stamp meanwhile.
+        while now() < FAILOVER + lead + LATER {
+            try_as_new_process().await.unwrap();
+            sleep(ms(5_000)).await;
+        }
+        world.served.update(|count| count + 1);
+    });
+    scene.run_until(FAILOVER + lead + 2 * LATER).unwrap();
+    assert_eq!(scene.world.served.get(), 1);
 }

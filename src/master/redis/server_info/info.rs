@@ -198,9 +198,9 @@ impl Info {
     }
 
     /// The age of the server's data: from its stamp, or else its uptime. The uptime of a promoted
-    /// replica does not count.
+    /// replica does not count, nor does a stamp in the future.
     pub(super) fn age(&self, stamp: Option<Duration>, answered: Moment) -> Age {
-        let stamped = stamp.and_then(|since| Some(self.time?.saturating_sub(since)));
+        let stamped = stamp.and_then(|since| self.time?.checked_sub(since));
         let uptime = self.uptime.filter(|_| !self.is_promoted);
         let reported = stamped.or(uptime);
         reported.map_or(Age::since(answered), |age| Age::reported(age, answered))

@@ -18,6 +18,7 @@ use self::address_checks::AddressChecks;
 pub(crate) use self::info::Info;
 use self::log::MasterLog;
 use self::pause::StoredPause;
+use self::stamp::Stamp;
 use crate::core::{History, Moment, Overlaps, Quarantine, Replication, Sighting, Term};
 use crate::master::redis::route::Route;
 use crate::master::redis::wire::connection::Connection;
@@ -129,7 +130,7 @@ impl MasterInfo {
         let mut status =
             self.record_server(info, stamp, pause, address, self.eligibility.clock.now())?;
         // The stamp is an earlier reading of the server's clock, by the client that stored it.
-        self.record_time(&server, stamp, None);
+        self.record_time(&server, stamp.map(|stamp| stamp.first), None);
         self.record_time(&server, server.time, Some(asked));
         if let Some(server_term) = proof.and_then(|since| self.continue_term(&server, since)) {
             status.server_term = server_term;
@@ -185,7 +186,7 @@ impl MasterInfo {
         &self,
         connection: &Connection,
         info: &mut Info,
-    ) -> RedisResult<Option<Duration>> {
+    ) -> RedisResult<Option<Stamp>> {
         let appends = info.persistence == Persistence::AppendOnly;
         let needs_stamp = !info.is_replica && (info.is_dated_by_stamp() || appends);
         if !needs_stamp || self.eligibility.quarantine == Quarantine::OFF {
@@ -204,11 +205,12 @@ impl MasterInfo {
             stamp::remove(connection, prefix, stamp::DURABLE_DATA).await?;
         }
         if info.is_dated_by_stamp() {
-            return stamp::store_if_absent(connection, prefix, &name, time).await;
+            return stamp::date(connection, prefix, &name, time).await;
         }
         if info.has_no_repl_backlog && syncs_always(connection).await? {
             let start = time.saturating_sub(info.uptime.unwrap_or_default());
-            return stamp::store_if_absent(connection, prefix, stamp::DURABLE_DATA, start).await;
+            let since = stamp::store_if_absent(connection, prefix, stamp::DURABLE_DATA, start);
+            return Ok(since.await?.map(Stamp::from));
         }
         Ok(None)
     }
@@ -217,7 +219,7 @@ impl MasterInfo {
     fn record_server(
         &self,
         info: Info,
-        stamp: Option<Duration>,
+        stamp: Option<Stamp>,
         pause: StoredPause,
         address: &str,
         answered: Moment,
@@ -241,7 +243,8 @@ impl MasterInfo {
             Ok(()) => None,
             Err(other) => Some(Fault::SameServer { other }),
         };
-        let age = info.age(stamp, answered);
+        let age = info.age(stamp.map(|stamp| stamp.earliest), answered);
+        let stamp = stamp.map(|stamp| stamp.first);
         let overlaps = self.overlaps(&info);
         self.lengthen_default_wait(overlaps);
         let server_term = if info.is_replica {
@@ -377,7 +380,8 @@ mod tests {
         answers.map(|(answered, info, stamp)| {
             let answered = Moment::from_origin(secs(answered));
             let pause = StoredPause::of(&info, &master_info.eligibility);
-            let status = master_info.record_server(info, stamp.map(secs), pause, "a", answered);
+            let stamp = stamp.map(|since| secs(since).into());
+            let status = master_info.record_server(info, stamp, pause, "a", answered);
             status.unwrap().server_term.age().at(answered).as_secs()
         })
     }
@@ -465,6 +469,11 @@ mod tests {
         assert_eq!(ages(seen), [999, 1004, 0]);
         // In this test, the server's clock equals its uptime.
         assert_eq!(ages([(0, master("b", 1000), Some(400))]), [599]);
+    }
+
+    #[test]
+    fn s13_the_uptime_counts_if_the_stamp_of_a_server_that_keeps_all_is_in_the_future() {
+        assert_eq!(ages([(0, master("a", 60), Some(600))]), [59]);
     }
 
     #[test]

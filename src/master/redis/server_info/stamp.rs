@@ -7,7 +7,25 @@ use ::redis::{Cmd, RedisResult, Value, cmd};
 
 use crate::format::{key, value};
 use crate::master::redis::wire::connection::Connection;
-use crate::settings::timing::SERVER_STAMP_TTL;
+use crate::settings::timing::{CLOCK_SET_BACK_BY, SERVER_STAMP_TTL};
+
+/// Since when a server has had its data, by its own clock.
+#[derive(Clone, Copy)]
+pub(super) struct Stamp {
+    /// The time that was stored first. It identifies the data.
+    pub(super) first: Duration,
+    /// The same, or an earlier time if the clock was set back since.
+    pub(super) earliest: Duration,
+}
+
+impl From<Duration> for Stamp {
+    fn from(first: Duration) -> Self {
+        Self {
+            first,
+            earliest: first,
+        }
+    }
+}
 
 /// The name of the stamp on a server that loses nothing in a restart.
 pub(super) const DURABLE_DATA: &str = "data";
@@ -16,6 +34,34 @@ pub(super) const DURABLE_DATA: &str = "data";
 /// (S27).
 pub(super) fn switchover_name(id: &str) -> String {
     format!("switchover-{id}")
+}
+
+/// Dates a server by its stamp, which is stored first if it is missing. `time` is a recent reading
+/// of the server's clock.
+///
+/// If that clock is set back, the stamp lies in the future, and each new client would find a new
+/// server until the clock has caught up. So a second stamp dates the server by the corrected clock.
+/// The first stays, because it shows other clients that the clock has jumped (S27).
+pub(super) async fn date(
+    connection: &Connection,
+    prefix: &[u8],
+    name: &str,
+    time: Duration,
+) -> RedisResult<Option<Stamp>> {
+    let second_name = format!("corrected-{name}");
+    let (first, mut second) = tokio::try_join!(
+        biased;
+        store_if_absent(connection, prefix, name, time),
+        find(connection, prefix, &second_name),
+    )?;
+    // Another client may have stored the stamp a moment after `time` was read.
+    if second.is_none() && first > Some(time.saturating_add(CLOCK_SET_BACK_BY)) {
+        second = store_if_absent(connection, prefix, &second_name, time).await?;
+    }
+    Ok(first.map(|first| Stamp {
+        first,
+        earliest: second.map_or(first, |second| second.min(first)),
+    }))
 }
 
 /// The time stored in the server stamp with this name, if that exists.

@@ -49,12 +49,15 @@ impl MasterInfo {
     }
 
     /// Whether this client never saw the old primary, and connected so soon after the promotion
-    /// that other clients may still be proving that no write was lost.
+    /// that other clients may still be proving that no write was lost. After a jump of the clock,
+    /// it would not accept their proof.
     pub(crate) fn awaits_proof_by_others(&self, status: &ServerStatus) -> bool {
         let age = status.server_term.age().at(self.eligibility.clock.now());
+        let history = lock(&self.history);
         age < SWITCHOVER_WAIT
             && self.may_be_switchover(&status.replication)
-            && !lock(&self.history).has_previous_primary()
+            && !history.has_previous_primary()
+            && !history.has_clock_jumped()
     }
 
     /// Reads the new primary's `INFO`, and judges whether it has all writes of the old one. If that
