@@ -310,8 +310,8 @@ impl Guard {
         let verdict = release.confirm().await;
         let pending = *release.pending();
         let replies = release.replies();
-        let outcome = self.lease.with_record(|record, now| {
-            let times = (replies.started(), now);
+        let outcome = self.lease.with_record(|record, _| {
+            let times = replies.span_of_refusals();
             record.release_outcome(&**replies.masters(), times, &pending, verdict, !was_over)
         });
         let is_gone = outcome == ReleaseOutcome::Gone;

@@ -49,6 +49,16 @@ pub(super) fn describe_not_held(report: &RoundReport) -> String {
     )
 }
 
+pub(super) fn describe_unconfirmed(report: &RoundReport) -> String {
+    let cause = match report.first_fault() {
+        Some(_) => format!("{}; it is repeated in the background", report.faults()),
+        None => "it was delayed or repeated, and found no key, which may have expired or been \
+                 released already"
+            .to_owned(),
+    };
+    format!("the release is not confirmed: {cause}")
+}
+
 pub(super) fn describe_holder(holder: Option<&str>, report: &RoundReport) -> String {
     match holder {
         _ if report.met_foreign_value => "another library, or its key has other data".to_owned(),

@@ -15,7 +15,8 @@ use thiserror::Error;
 
 pub(crate) use self::hints::describe_no_quorum;
 use self::hints::{
-    describe_holder, describe_not_held, describe_short_lease, long_quarantine_suffix, loss_suffix,
+    describe_holder, describe_not_held, describe_short_lease, describe_unconfirmed,
+    long_quarantine_suffix, loss_suffix,
 };
 use crate::error::report::RoundReport;
 use crate::master::Fault;
@@ -435,10 +436,11 @@ pub enum ReleaseError {
         /// What each master said.
         report: RoundReport,
     },
-    /// Too few masters answered in the long master timeout, or a release that was repeated on a new
-    /// connection found no key, which the first may have deleted. It is repeated in the background
-    /// where needed. On a master that can't be reached, the key stays until its TTL ends.
-    #[error("the release is not confirmed: {}; it is repeated in the background", report.faults())]
+    /// Too few masters answered in the long master timeout, or the release found no key for a reason
+    /// that may be harmless: the lease ended while the release was on its way, or the release was
+    /// repeated on a new connection. It is repeated in the background where needed. On a master
+    /// that can't be reached, the key stays until its TTL ends.
+    #[error("{}", describe_unconfirmed(report))]
     Unconfirmed {
         /// What each master said.
         report: RoundReport,

@@ -2,6 +2,7 @@
 //! handles and the [monitor].
 
 mod auto_extend;
+mod check;
 mod deadline;
 mod extend;
 mod faults;

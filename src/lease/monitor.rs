@@ -6,12 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::auto_extend::AutoExtend;
-use super::{LeaseState, LossReason, upkeep};
+use super::check::{check_for_loss, while_watching};
+use super::{LeaseState, upkeep};
 use crate::coordinator::Masters;
-use crate::coordinator::watches::Watcher;
-use crate::core::MasterSet;
 use crate::core::record::LockRecord;
-use crate::round::replies::Replies;
 use crate::settings::timing::POLL_INTERVAL;
 
 /// From this many monitored locks on, extensions are batched.
@@ -64,9 +62,8 @@ impl Monitor {
             && let Some(_slot) = upkeep::acquire_slot(lease, &self.masters).await
             && auto_extend.is_due(lease)
         {
-            // Boxed to keep this future small, because thousands of monitors may be waiting for a
-            // slot.
-            Box::pin(auto_extend.extend(lease, &self.masters)).await;
+            let masters = &self.masters;
+            while_watching(lease, masters, auto_extend.extend(lease, masters)).await;
         }
     }
 
@@ -87,14 +84,14 @@ impl Monitor {
         if repair_due_in == Some(Duration::ZERO)
             && let Some(_slot) = upkeep::acquire_slot(lease, masters).await
         {
-            match self
-                .auto_extend
-                .as_mut()
-                .filter(|auto| auto.may_extend_early(lease))
-            {
-                Some(auto_extend) => Box::pin(auto_extend.extend(lease, masters)).await,
-                None => _ = Box::pin(lease.repair(masters)).await,
-            }
+            let auto_extend = self.auto_extend.as_mut();
+            let repair = async {
+                match auto_extend.filter(|auto| auto.may_extend_early(lease)) {
+                    Some(auto_extend) => auto_extend.extend(lease, masters).await,
+                    None => _ = lease.repair(masters).await,
+                }
+            };
+            while_watching(lease, masters, repair).await;
             lease.with_record(LockRecord::record_repair);
         }
         // A read lock's key changes whenever a reader comes or goes, so a change is no sign of a
@@ -108,7 +105,7 @@ impl Monitor {
         if !suspects.is_empty()
             && let Some(_slot) = upkeep::acquire_slot(lease, masters).await
         {
-            Box::pin(check_for_loss(lease, masters, suspects)).await;
+            while_watching(lease, masters, check_for_loss(lease, masters, suspects)).await;
         }
     }
 
@@ -127,51 +124,4 @@ impl Monitor {
                 .fold(lease.expire_if_due().ok()?, Duration::min),
         )
     }
-}
-
-/// Checks the key on the suspects, and then on all masters if a suspect may lack it. Ends the lease
-/// if too few still have the key for a quorum (S11).
-async fn check_for_loss(lease: &Arc<LeaseState>, masters: &Arc<Masters>, suspects: MasterSet) {
-    let replies = check_key_on(
-        lease,
-        masters,
-        suspects.intersection(masters.with_tracking()),
-    )
-    .await;
-    let late = replies.timed_out();
-    if replies.refused().is_empty() && late.is_empty() {
-        return;
-    }
-    let replies = check_key_on(lease, masters, masters.every().without(late)).await;
-    let late = late.union(replies.timed_out());
-    let is_gone = |missing: MasterSet| {
-        lease.with_record(|record, now| record.is_gone(&**masters, now, replies.started(), missing))
-    };
-    let log = |verdict| replies.log_verdict("check", &lease.claim.key, verdict);
-    if is_gone(replies.refused()) {
-        log("lost, as too many masters lack the lock");
-        let report = replies.report();
-        lease.lose_and_release(LossReason::Gone { report });
-    } else if is_gone(replies.refused().union(late)) {
-        log("undecided, as masters are late");
-        // Check the late masters again, because they won't repeat their notification. A master that
-        // hangs is skipped until it answers again.
-        lease.clone().suspect(late);
-    } else {
-        log("kept, as a quorum may still have the lock");
-    }
-}
-
-/// Asks these masters whether they still have the token, and waits briefly for their replies.
-async fn check_key_on(
-    lease: &LeaseState,
-    masters: &Arc<Masters>,
-    recipients: MasterSet,
-) -> Replies {
-    let mut replies = lease.claim.check(masters, recipients);
-    let limit = masters
-        .short_timeout()
-        .min(lease.expire_if_due().unwrap_or_default() / 4);
-    replies.settle_within(limit).await;
-    replies
 }

@@ -24,6 +24,9 @@ pub(super) struct MonitorSchedule {
     id: u64,
     /// The masters that may have lost the key, and have yet to be asked.
     suspects: MasterSet,
+    /// A master has reported a change since a slow round last looked; see
+    /// [`while_watching`](super::check::while_watching).
+    has_reported_change: bool,
     /// The connections over which the key is watched. Set by the monitor's first run.
     watched_over: Option<Arc<Masters>>,
     /// The monitor's state between runs.
@@ -153,6 +156,10 @@ impl LeaseState {
         mem::take(&mut self.state().schedule.suspects)
     }
 
+    pub(super) fn take_reported_change(&self) -> bool {
+        mem::take(&mut self.state().schedule.has_reported_change)
+    }
+
     /// Schedules the next run after `pause`. Returns the monitor instead if it must run again at
     /// once.
     pub(super) fn sleep_or_rerun(
@@ -200,6 +207,7 @@ impl Watcher for LeaseState {
     fn suspect(self: Arc<Self>, masters: MasterSet) {
         let mut state = self.state();
         state.schedule.suspects = state.schedule.suspects.union(masters);
+        state.schedule.has_reported_change = true;
         drop(state);
         self.suspect_added.notify_one();
         self.wake();

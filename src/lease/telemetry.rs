@@ -185,8 +185,8 @@ impl ReleaseObserver for LeaseState {
             .quorum
             .is_blocked_by(replies.refused().len())
             && !self.state().telemetry.is_detached
-            && self.with_record(|record, now| {
-                let times = (replies.started(), now);
+            && self.with_record(|record, _| {
+                let times = replies.span_of_refusals();
                 let verdict = ReleaseVerdict::NotHeld;
                 record.release_outcome(masters, times, pending, verdict, true)
                     == ReleaseOutcome::Gone

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-/// What is due at an alarm.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What is due at an alarm. Of two at the same time, the one that is listed first comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Alarm {
-    /// Report the fast masters that have not replied. A slow master lengthens the short timeout,
-    /// which must not hide their dead connections.
-    FastMastersLate,
+    /// A master's reply is overdue, so its connection may be dead. This does not depend on the short
+    /// timeout, which a slow master or `master_timeout` lengthens.
+    Overdue,
     /// Ask the masters that were skipped, so that they get half of the limit.
     Halfway,
     /// Report all masters that have not replied, and ask those that were skipped. From now on a
@@ -17,31 +17,38 @@ pub(super) enum Alarm {
     Limit,
 }
 
-/// The timeouts of one round.
-#[derive(Clone, Copy)]
-pub(super) struct Timeouts {
-    /// The short timeout of fast masters.
-    pub(super) shortest: Duration,
-    /// The short timeout of the slowest master.
-    pub(super) short: Duration,
-    pub(super) limit: Duration,
-}
+/// The alarms of one round that are still to come, each with its time from the start of the round.
+pub(super) struct Alarms([Option<(Duration, Alarm)>; 4]);
 
-impl Timeouts {
-    /// The alarms in order, each with its time from the start of the round.
-    pub(super) fn alarms(self, has_skipped: bool) -> impl Iterator<Item = (Alarm, Duration)> {
-        let shortest = self.shortest;
-        let short = self.short.min(self.limit);
-        let limit = self.limit;
+impl Alarms {
+    pub(super) fn new(
+        first_overdue: Duration,
+        short: Duration,
+        limit: Duration,
+        has_skipped: bool,
+    ) -> Self {
+        let short = short.min(limit);
         // Whole milliseconds, because timers round up.
         let half = Duration::from_millis((limit / 2).as_millis() as u64);
-        let alarms = [
-            (shortest < half.min(short / 2)).then_some((Alarm::FastMastersLate, shortest)),
-            (has_skipped && short > limit - short).then_some((Alarm::Halfway, half)),
-            Some((Alarm::ShortTimeout, short)),
-            (short < limit).then_some((Alarm::Limit, limit)),
-        ];
-        alarms.into_iter().flatten()
+        Self([
+            Some((first_overdue, Alarm::Overdue)),
+            (has_skipped && short > limit - short).then_some((half, Alarm::Halfway)),
+            Some((short, Alarm::ShortTimeout)),
+            Some((limit, Alarm::Limit)),
+        ])
+    }
+
+    pub(super) fn set_overdue(&mut self, at: Option<Duration>) {
+        self.0[0] = at.map(|at| (at, Alarm::Overdue));
+    }
+}
+
+impl Iterator for Alarms {
+    type Item = (Duration, Alarm);
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let pending = self.0.iter_mut().filter(|alarm| alarm.is_some());
+        pending.min()?.take()
     }
 }
 
@@ -50,28 +57,23 @@ mod tests {
     use super::Alarm::*;
     use super::*;
 
-    fn alarms([shortest, short, limit]: [u64; 3], has_skipped: bool) -> Vec<(Alarm, u128)> {
-        let timeouts = Timeouts {
-            shortest: Duration::from_millis(shortest),
-            short: Duration::from_millis(short),
-            limit: Duration::from_millis(limit),
-        };
-        let alarms = timeouts.alarms(has_skipped);
-        alarms.map(|(alarm, at)| (alarm, at.as_millis())).collect()
+    fn alarms(times: [u64; 3], has_skipped: bool) -> Vec<(Alarm, u128)> {
+        let [overdue, short, limit] = times.map(Duration::from_millis);
+        let alarms = Alarms::new(overdue, short, limit, has_skipped);
+        alarms.map(|(at, alarm)| (alarm, at.as_millis())).collect()
     }
 
     #[test]
     fn p2_a_skipped_master_gets_half_of_the_limit_at_least() {
-        let usual = [(ShortTimeout, 50), (Limit, 1000)];
+        let usual = [(Overdue, 50), (ShortTimeout, 50), (Limit, 1000)];
         assert_eq!(alarms([50, 50, 1000], true), usual);
-        assert_eq!(alarms([50, 50, 50], false), [(ShortTimeout, 50)]);
-        let halved = [(Halfway, 25), (ShortTimeout, 50)];
-        assert_eq!(alarms([50, 50, 50], true), halved);
+        assert_eq!(alarms([50, 50, 50], true)[0], (Halfway, 25));
+        assert_eq!(alarms([50, 50, 50], false)[0], (Overdue, 50));
     }
 
     #[test]
     fn p2_a_slow_master_does_not_delay_the_report_of_fast_ones() {
-        let expected = [(FastMastersLate, 50), (ShortTimeout, 400), (Limit, 1000)];
+        let expected = [(Overdue, 50), (ShortTimeout, 400), (Limit, 1000)];
         assert_eq!(alarms([50, 400, 1000], false), expected);
     }
 }

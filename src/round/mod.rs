@@ -19,10 +19,11 @@ use std::mem;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use self::alarms::{Alarm, Timeouts};
+use self::alarms::{Alarm, Alarms};
 use self::replies::Replies;
-use crate::core::{Operation, Round, Tally, Vote};
+use crate::core::{MasterSet, Operation, Round, Tally, Vote};
 use crate::runtime::timeout::within;
+use crate::settings::timing::SHORT_TIMEOUT;
 
 /// How a round treats the masters' replies.
 pub(crate) trait VoteCounter {
@@ -42,6 +43,13 @@ pub(crate) trait VoteCounter {
     fn ask_skipped(&mut self, replies: &mut Replies) {
         replies.ask_skipped(replies.skipped());
     }
+
+    /// Called when the verdict needs masters whose replies are overdue. A command that breaks off
+    /// with its connection has no result (S5), so a slow connection gets half of the round's
+    /// `limit` before a new one may replace it.
+    fn on_overdue(&mut self, replies: &mut Replies, _overdue: MasterSet, limit: Duration) {
+        replies.report_silence(limit / 2);
+    }
 }
 
 /// Accepts a split vote. Used by attempts to acquire.
@@ -49,6 +57,16 @@ pub(crate) struct AcceptSplitVote;
 
 impl VoteCounter for AcceptSplitVote {
     const ACCEPTS_SPLIT_VOTE: bool = true;
+
+    /// A request repeats an attempt that broke off, but only has time for that if dead connections
+    /// are replaced at once (P2).
+    fn on_overdue(&mut self, replies: &mut Replies, overdue: MasterSet, _limit: Duration) {
+        let skipped = replies.skipped();
+        replies.ask_skipped(skipped);
+        for master in overdue.union(skipped).iter() {
+            replies.masters().all[master].report_silence(Duration::ZERO);
+        }
+    }
 }
 
 /// A round that needs a quorum of yeses, counted by this function.
@@ -70,27 +88,32 @@ pub(crate) async fn run<O: Operation + Copy, B: VoteCounter>(
     limit: Duration,
     counter: &mut B,
 ) -> O::Verdict {
-    let timeouts = Timeouts {
-        shortest: replies.masters().settings.short_timeout(),
-        short: replies.short_timeout(),
-        limit,
-    };
+    let short = replies.short_timeout();
+    let has_skipped = !replies.skipped().is_empty();
+    let mut alarms = Alarms::new(SHORT_TIMEOUT, short, limit, has_skipped);
     let mut waited = Duration::ZERO;
-    for (alarm, at) in timeouts.alarms(!replies.skipped().is_empty()) {
+    while let Some((at, alarm)) = alarms.next() {
         let time = at - mem::replace(&mut waited, at);
-        let is_late = alarm == Alarm::Limit;
-        let counting = within(time, |context| {
-            poll(round, replies, counter, is_late, context)
-        });
-        if counting.await.is_some() {
+        let is_late = at > short;
+        // Even a timer of zero would take up to a millisecond.
+        let has_just_counted = time.is_zero() && !at.is_zero();
+        let count = |context: &mut Context<'_>| poll(round, replies, counter, is_late, context);
+        if !has_just_counted && within(time, count).await.is_some() {
             break;
         }
         match (alarm, has_enough::<B>(round.tally(), 0)) {
             (Alarm::Limit, _) | (Alarm::ShortTimeout, true) => break,
             (_, true) => {}
             (Alarm::Halfway, false) => counter.ask_skipped(replies),
-            // If a connection is dead, the second half is left for a new one.
-            (_, false) => replies.report_silence(limit / 2),
+            (Alarm::ShortTimeout, false) => replies.report_silence(limit / 2),
+            (Alarm::Overdue, false) => {
+                let (overdue, next_overdue_at) = replies.overdue(at);
+                alarms.set_overdue(next_overdue_at);
+                let in_time = replies.awaited().without(overdue);
+                if !has_enough::<B>(round.tally(), in_time.len()) {
+                    counter.on_overdue(replies, overdue, limit);
+                }
+            }
         }
     }
     if !round.is_decided() {

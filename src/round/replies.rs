@@ -160,6 +160,15 @@ impl Replies {
         Some(self.started.after(self.slots[master].latency()?))
     }
 
+    /// The times just before the command was sent, and when the last refusal arrived.
+    pub(crate) fn span_of_refusals(&self) -> (Moment, Moment) {
+        let arrivals = self
+            .refused()
+            .iter()
+            .filter_map(|master| self.arrived(master));
+        (self.started, arrivals.max().unwrap_or(self.started))
+    }
+
     /// By how much the key outlives its lease on this master (S22).
     pub(crate) fn margin(&self, master: usize) -> Duration {
         self.slots[master].margin()
@@ -250,6 +259,17 @@ impl Replies {
                 master.report_silence(replace_after);
             }
         }
+    }
+
+    /// The awaited masters whose replies usually come within `waited`, and the time after which
+    /// that will be true of another.
+    pub(crate) fn overdue(&self, waited: Duration) -> (MasterSet, Option<Duration>) {
+        let awaited = self.awaited();
+        let usual = |master: usize| self.masters.all[master].reply_timeout();
+        let is_overdue = |master| awaited.contains(master) && usual(master) <= waited;
+        let overdue = self.masters.select(is_overdue);
+        let later = awaited.iter().map(usual).filter(|usual| *usual > waited);
+        (overdue, later.min())
     }
 
     /// Awaits no further replies. Commands that are still queued are not sent, except for releases.

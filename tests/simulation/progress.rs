@@ -38,9 +38,7 @@
 //! the other rules by the caller's. Each rule must apply during a fault in at least a fifth of the
 //! seeds.
 //!
-//! Each check passes what would be a failure to [`unexcused`], and names every [`Exemption`]. One
-//! of those, `DeadConnectionNoticedLate`, is a known defect: after a connection has died silently,
-//! a single attempt can fail although P2 applies.
+//! Each check passes what would be a failure to [`unexcused`], and names every [`Exemption`].
 
 pub(crate) mod backoff;
 mod exemption;
@@ -198,22 +196,13 @@ impl View<'_> {
         }
         let skipped = self.skipped(master, from, span.worst.round_trip, exempt);
         let stalled = self.span(master, from + skipped, to).stalled;
-        let unnoticed = self.until_second_connection() * u32::from(span.worst.is_half_open);
         let needed = skipped
             + exempt.allow(Exemption::Stall, stalled)
-            + exempt.allow(Exemption::DeadConnectionNoticedLate, unnoticed)
             + span.connecting(exempt)
             + span.round_trips(trips, exempt)
             + extra
             + exempt.allow(Exemption::Rounding, ROUNDING);
         needed <= self.timeout() && !exempt.excuse(Exemption::HalfTtl, needed > self.ttl / 2)
-    }
-
-    /// How long a round waits on a silent connection before it tries another, beyond the 50 ms
-    /// that are part of connecting.
-    fn until_second_connection(self) -> Duration {
-        let master_timeout = self.world.setting.master_timeout;
-        master_timeout.unwrap_or(self.timeout() / 2)
     }
 
     /// How long a round may go without a master that has just been silent or unreachable. It is

@@ -59,7 +59,7 @@ pub enum ReleaseOutcome {
     Expired,
     /// The lease was valid, but the replies show that the key was deleted.
     Gone,
-    /// Too many replies were late or lost.
+    /// Too many replies were lost, or came too late to tell whether the lock was still held.
     Unconfirmed,
 }
 
@@ -94,7 +94,7 @@ impl LockRecord {
     }
 
     /// Decides what to tell the owner about a release that was sent at `asked`. `was_valid` says
-    /// whether the lease was still valid then.
+    /// whether the lease was still valid then. `now` is when the last master said that it lacks the key.
     pub fn release_outcome(
         &self,
         view: &impl MastersView,
@@ -120,6 +120,8 @@ impl LockRecord {
                     ReleaseOutcome::Unconfirmed
                 }
             }
+            // The keys may have expired while the release was on its way.
+            ReleaseVerdict::NotHeld if self.has_run_out(view, now) => ReleaseOutcome::Unconfirmed,
             // Ignore masters whose connection broke: the release was sent to them twice, and the
             // first one may have deleted the key.
             ReleaseVerdict::NotHeld => {
@@ -130,6 +132,12 @@ impl LockRecord {
                 }
             }
         }
+    }
+
+    /// Whether so many grants have ended that no quorum need still have the key.
+    fn has_run_out(&self, view: &impl MastersView, now: Moment) -> bool {
+        let lasting = self.masters_where(|master, _| now < self.grant(view, master).0.ends);
+        !view.quorum().is_met_by(lasting.len())
     }
 }
 

@@ -1,5 +1,5 @@
-//! All exemptions of the checks of P1 to P4. Unless its comment says otherwise, each is a condition
-//! of the rules, as stated in `progress.rs` and the files that it lists.
+//! All exemptions of the checks of P1 to P4. Each is a condition of the rules, as stated in
+//! `progress.rs` and the files that it lists.
 //!
 //! `make simulate` prints how often each exemption excused a failure, how often no other would
 //! have, and a seed that shows it.
@@ -104,9 +104,4 @@ exemptions! {
     SecondFailover,
     /// A request waits only through a planned failover.
     UnplannedFailover,
-
-    // Not a condition of any rule: here the library falls short of P2.
-    /// A request tries a second connection only after T/2, and with `master_timeout` after T. So a
-    /// single attempt on a dead connection can fail, though 11 round trips and 100 ms fit into T.
-    DeadConnectionNoticedLate,
 }

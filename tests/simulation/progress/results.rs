@@ -10,8 +10,11 @@
 
 use std::time::Duration;
 
+use redquorum::ReleaseError;
+
 use super::{Exemption, View, unexcused};
 use crate::clock::now;
+use crate::master::Master;
 
 /// A lock that its holder gave up.
 pub(crate) struct Released {
@@ -33,6 +36,31 @@ pub(crate) fn confirmed(view: View<'_>, call: &str, Released { key, token, at }:
         view.world.breaks(format!(
             "P4: {call} of c{client} returned Ok, but no quorum is free of {key} ({token})"
         ));
+    }
+}
+
+/// `release` has reported that the lock was lost before. `deadline` is when the lease would have
+/// ended.
+pub(crate) fn not_held(view: View<'_>, lock: &Released, deadline: Duration, error: &ReleaseError) {
+    let Released { key, token, at } = lock;
+    let kept = |master: &Master| master.holds(key, token, *at, deadline.min(now()));
+    if *at < deadline
+        && let Some(quorum) = view.world.quorum(kept)
+    {
+        view.world.breaks(format!(
+            "P4: release: {error}; but masters {quorum:?} had {key} ({token}) until {deadline:?}"
+        ));
+    }
+}
+
+/// `release` has reported that it is not confirmed. That is also true if the lease ended first,
+/// because a missing key may then have been deleted or have expired.
+pub(crate) fn unconfirmed(view: View<'_>, lock: &Released, deadline: Duration, failure: String) {
+    let Released { key, token, at } = lock;
+    let was_removed_in_time = |master: &Master| !master.holds(key, token, *at, deadline);
+    if now() < deadline || view.world.quorum(was_removed_in_time).is_some() {
+        // The second round trip is for a script that was flushed.
+        unanswered(view, *at, 2, failure);
     }
 }
 

@@ -223,6 +223,7 @@ impl Worker {
         };
         let shortest_ttl = self.world.setting.ttls.iter().min().expect("there is one");
         let view = self.world.view(self.client, *shortest_ttl).over(set);
+        let deadline = now() + guard.remaining();
         let released = self.in_time("release", limit, guard.release()).await;
         self.tell(format_args!("released: {}", outcome(&released)));
         match released {
@@ -233,11 +234,14 @@ impl Worker {
             Err(_) if self.world.setting.planted == Planted::HastyRelease => {
                 results::confirmed(view, "release", &lock)
             }
-            Err(ReleaseError::NotHeld { .. }) => self.world.saw("a release came too late"),
+            Err(error @ ReleaseError::NotHeld { .. }) => {
+                self.world.saw("a release came too late");
+                results::not_held(view, &lock, deadline, &error);
+            }
             Err(error @ ReleaseError::Unconfirmed { .. }) => {
                 self.world.saw("a release was not confirmed");
-                // The second round trip is for a script that was flushed.
-                results::unanswered(view, lock.at, 2, format!("P4: release: {error}"));
+                let failure = format!("P4: release: {error}");
+                results::unconfirmed(view, &lock, deadline, failure);
             }
             Err(other) => self.breaks(format_args!("release: {other}")),
         }

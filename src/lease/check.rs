@@ -1,0 +1,123 @@
+//! Finds out whether a held lock's key was deleted on so many masters that the lock is lost (S11).
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use futures::future::BoxFuture;
+use tokio::time::timeout;
+
+use super::{LeaseState, LossReason};
+use crate::coordinator::Masters;
+use crate::coordinator::watches::Watcher;
+use crate::core::MasterSet;
+use crate::round::replies::Replies;
+use crate::settings::timing::SHORT_TIMEOUT;
+
+/// Checks the key on the suspects, and then on all masters if a suspect may lack it. Ends the lease
+/// if too few still have the key for a quorum.
+pub(super) async fn check_for_loss(
+    lease: &Arc<LeaseState>,
+    masters: &Arc<Masters>,
+    suspects: MasterSet,
+) {
+    let tracking = suspects.intersection(masters.with_tracking());
+    let replies = check_key_on(lease, masters, tracking).await;
+    let late = replies.timed_out();
+    if replies.refused().is_empty() && late.is_empty() {
+        return;
+    }
+    let replies = check_key_on(lease, masters, masters.every().without(late)).await;
+    let late = late.union(replies.timed_out());
+    let log = |verdict| replies.log_verdict("check", &lease.claim.key, verdict);
+    if is_gone(lease, &replies, replies.refused()) {
+        lose(lease, &replies);
+    } else if is_gone(lease, &replies, replies.refused().union(late)) {
+        log("undecided, as masters are late");
+        // Check the late masters again, because they won't repeat their notification. A master that
+        // hangs is skipped until it answers again.
+        lease.clone().suspect(late);
+    } else {
+        log("kept, as a quorum may still have the lock");
+    }
+}
+
+/// Runs one of the monitor's rounds, and ends the lease as soon as its key is gone. The round may
+/// wait for a hung master for seconds, and the monitor starts no other meanwhile.
+///
+/// The future is boxed to keep the monitor small, because thousands may be waiting for a slot.
+pub(super) fn while_watching<'a>(
+    lease: &'a LeaseState,
+    masters: &'a Arc<Masters>,
+    round: impl Future<Output = ()> + Send + 'a,
+) -> BoxFuture<'a, ()> {
+    Box::pin(async {
+        tokio::select! {
+            biased;
+            () = round => {}
+            () = until_lost(lease, masters) => {}
+        }
+    })
+}
+
+/// Checks the key on all masters after each short timeout in which one has reported a change.
+/// Returns when that has ended the lease.
+async fn until_lost(lease: &LeaseState, masters: &Arc<Masters>) {
+    let mut latest_check = None;
+    loop {
+        let found = poll_fn(|context| match &mut latest_check {
+            Some(replies) => poll_gone(lease, replies, context),
+            None => Poll::Pending,
+        });
+        if timeout(SHORT_TIMEOUT, found).await.is_ok()
+            && let Some(replies) = &latest_check
+        {
+            return lose(lease, replies);
+        }
+        // A read lock's key changes whenever a reader comes or goes.
+        if lease.take_reported_change() && !lease.claim.token().is_shared() {
+            latest_check = Some(lease.claim.check(masters, masters.every()));
+        }
+    }
+}
+
+/// Ready once the replies to a check show that the lock is lost.
+fn poll_gone(lease: &LeaseState, replies: &mut Replies, context: &Context<'_>) -> Poll<()> {
+    loop {
+        replies.read();
+        if is_gone(lease, replies, replies.refused()) {
+            return Poll::Ready(());
+        }
+        ready!(replies.wait_for(1, context));
+    }
+}
+
+/// Asks these masters whether they still have the token, and waits briefly for their replies.
+async fn check_key_on(
+    lease: &LeaseState,
+    masters: &Arc<Masters>,
+    recipients: MasterSet,
+) -> Replies {
+    let mut replies = lease.claim.check(masters, recipients);
+    let limit = masters
+        .short_timeout()
+        .min(lease.expire_if_due().unwrap_or_default() / 4);
+    replies.settle_within(limit).await;
+    replies
+}
+
+/// Whether the lock is lost if these masters lack the key.
+fn is_gone(lease: &LeaseState, check: &Replies, missing: MasterSet) -> bool {
+    let masters = &**check.masters();
+    lease.with_record(|record, now| record.is_gone(masters, now, check.started(), missing))
+}
+
+fn lose(lease: &LeaseState, check: &Replies) {
+    // If this process was paused during the check, the keys may have merely expired. The lease then
+    // ends for that reason, which a later one does not replace.
+    let _ = lease.expire_if_due();
+    let verdict = "lost, as too many masters lack the lock";
+    check.log_verdict("check", &lease.claim.key, verdict);
+    let report = check.report();
+    lease.lose_and_release(LossReason::Gone { report });
+}

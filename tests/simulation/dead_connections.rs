@@ -1,0 +1,87 @@
+//! P2 after connections have died without a FIN or RST, as when a firewall forgets them.
+
+use std::collections::BTreeSet;
+
+use redquorum::Wait;
+use tokio::time::sleep;
+
+use super::clock::ms;
+use super::network::{Flaw, Health};
+use super::scene::{self, Scene};
+use super::setting::Setting;
+use crate::support::kind::Kind;
+
+/// Connections that have stood for so long that a lost one is made anew at once.
+const SETTLED: u64 = 1_000;
+
+fn forget_connections(scene: &Scene) {
+    let dead = Flaw {
+        deaf: true,
+        ..Flaw::default()
+    };
+    for master in &scene.world.masters {
+        for connection in master.connections() {
+            scene.world.network().spoil(connection, dead);
+        }
+    }
+}
+
+/// One client tries a lock once, just after all its connections have died.
+fn assert_is_granted(mut scene: Scene, kind: Kind, ttl: u64, case: &str) {
+    let mut held = scene.start(0, async move |redlock| {
+        sleep(ms(SETTLED + 10)).await;
+        let call = kind.call(redlock, "a").ttl(ms(ttl));
+        call.acquire(Wait::No).await.map(drop)
+    });
+    scene.run_until(SETTLED);
+    forget_connections(&scene);
+    scene.run_until(SETTLED + 1_500);
+    if let Err(error) = held.try_recv().expect(case) {
+        panic!("{kind:?}, {case}: {error}");
+    }
+}
+
+#[test]
+fn p2_a_single_attempt_with_a_short_ttl_replaces_dead_connections() {
+    for kind in Kind::all_but(&[Kind::Blocking]) {
+        for masters in [1, 3] {
+            let scene = Scene::new(scene::setting(masters));
+            assert_is_granted(scene, kind, 1_500, &format!("{masters} masters"));
+        }
+    }
+}
+
+/// The distant masters' replies are not overdue after 50 ms.
+#[test]
+fn p2_a_single_attempt_replaces_dead_connections_within_the_master_timeout() {
+    for each_way in [[0; 3], [15; 3], [15, 15, 100]] {
+        let scene = Scene::new(Setting {
+            master_timeout: Some(ms(600)),
+            ..scene::setting(3)
+        });
+        for (master, delay) in each_way.into_iter().enumerate() {
+            scene.delay(0, master, ms(delay));
+        }
+        assert_is_granted(scene, Kind::Plain, 10_000, &format!("{each_way:?}"));
+    }
+}
+
+/// A new connection would be no faster, so the old one stays, and so does its attempt.
+#[test]
+fn p2_a_stalled_master_keeps_its_connections() {
+    let mut scene = Scene::new(scene::setting(1));
+    let mut held = scene.start(0, async |redlock| {
+        sleep(ms(SETTLED + 10)).await;
+        redlock.lock("a").try_once().await.map(drop)
+    });
+    let connections = |scene: &Scene| BTreeSet::from_iter(scene.world.masters[0].connections());
+    scene.run_until(SETTLED);
+    let before = connections(&scene);
+    scene.world.network().set_master(0, Health::Stalled);
+    scene.run_until(SETTLED + 800);
+    assert_eq!(connections(&scene).len(), before.len() + 1);
+    scene.world.network().set_master(0, Health::Up);
+    scene.run_until(SETTLED + 1_000);
+    held.try_recv().unwrap().unwrap();
+    assert!(connections(&scene).is_superset(&before));
+}
