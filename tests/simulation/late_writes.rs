@@ -2,11 +2,15 @@
 //!
 //! Over one set of connections, no write follows its release. A release over the other set may
 //! overtake a write. If that write sets the key, one more release must follow it.
+//!
+//! A committed marker has no single writer: a client that has read it may copy it (S25). Nothing
+//! orders that copy with another client's removal of the marker.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use super::clock::now;
+use super::frame::Reply;
 use super::network::{Packet, Set};
 use super::world::World;
 
@@ -16,6 +20,8 @@ pub(crate) struct LateWrites {
     releases: HashSet<(usize, Vec<u8>, Set)>,
     /// The latest write that no release has followed yet, by master and token.
     unreleased: BTreeMap<(usize, Vec<u8>), Write>,
+    /// Each client, with each value that a read has shown it.
+    seen: HashSet<(usize, Vec<u8>)>,
 }
 
 struct Write {
@@ -26,6 +32,20 @@ struct Write {
 }
 
 impl LateWrites {
+    pub(crate) fn read(&mut self, client: usize, reply: &Reply) {
+        match reply {
+            Reply::Bulk(value) => {
+                self.seen.insert((client, value.clone()));
+            }
+            Reply::Array(replies) => replies.iter().for_each(|reply| self.read(client, reply)),
+            _ => {}
+        }
+    }
+
+    pub(crate) fn has_read(&self, client: usize, value: &[u8]) -> bool {
+        self.seen.contains(&(client, value.to_vec()))
+    }
+
     pub(crate) fn released(&mut self, master: usize, packet: &Packet, token: &[u8]) {
         self.releases.insert((master, token.to_vec(), packet.set));
         self.unreleased.remove(&(master, token.to_vec()));

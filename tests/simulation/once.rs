@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use redquorum::{HoldError, LockError, Outcome, Redlock, Wait};
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use super::clock::{ms, now};
@@ -15,12 +16,13 @@ use super::liveness::{LATENCY, healthy};
 use super::master::{Kept, Master};
 use super::network::{Flaw, Health};
 use super::process::DropOrder;
+use super::scene::Scene;
 use super::server::Next;
 use super::setting::{Planted, Setting};
 use super::sim::Sim;
 use super::wish::{Kind, Wish};
 use super::world::World;
-use super::{client, run};
+use super::{client, run, scene};
 
 /// Two clients and three masters.
 fn setting() -> Setting {
@@ -130,6 +132,64 @@ fn s25_a_run_that_is_dropped_before_its_start_does_not_use_up_the_job() {
         run_for(&mut sim, &world, ms(4_000));
         assert_eq!(world.served.get(), 1, "{dropped_after:?}");
     }
+}
+
+/// A commit is taken back, and the removal is late on one master. A duplicate reads the marker
+/// there, and its copies arrive after that removal. S7 orders only the commands of one client.
+#[test]
+fn s25_a_copy_of_a_marker_may_arrive_after_its_source_is_removed() {
+    let mut scene = Scene::new(scene::setting(3));
+    let world = scene.world.clone();
+    let marker = job(0, false).markers(0, now()).remove(0).name;
+    let is_committed = |master: usize| {
+        let value = world.masters[master].token(&marker);
+        value.is_some_and(|value| value.ends_with("-kept"))
+    };
+    for (client, master) in [(0, 1), (0, 2), (1, 1), (1, 2)] {
+        scene.delay(client, master, ms(20));
+    }
+    let (cancel, cancelled) = oneshot::channel();
+    let shared = world.clone();
+    scene.start(0, async move |redlock| {
+        let job = job(0, false);
+        let request = job.request((&shared, redlock, 0), Wait::No, async |_| Ok(()));
+        tokio::select! {
+            biased;
+            _ = cancelled => {}
+            outcome = request => panic!("the request was not dropped: {outcome:?}"),
+        }
+    });
+    let shared = world.clone();
+    let mut duplicate = scene.start(1, async move |redlock| {
+        sleep(ms(3_000)).await;
+        let job = job(0, false);
+        let request = job.request((&shared, redlock, 1), Wait::No, async |_| Ok(()));
+        request.await.unwrap()
+    });
+    assert!((0..200).any(|millis| {
+        scene.run_until(millis);
+        is_committed(0)
+    }));
+    let held = Flaw {
+        held: true,
+        ..Flaw::default()
+    };
+    world.network().set_path(0, 0, held);
+    cancel.send(()).unwrap();
+    let read_of_source = format!("1 {marker} 0 0");
+    assert!((3_000..3_300).any(|millis| {
+        scene.run_until(millis);
+        !scene.lines(&["c1 to m0", &read_of_source]).is_empty()
+    }));
+    world.network().set_path(0, 0, Flaw::default());
+    assert!((3_000..3_300).any(|millis| {
+        scene.run_until(millis);
+        !(0..3).any(is_committed)
+    }));
+    scene.run_until(4_000);
+    assert!(matches!(duplicate.try_recv(), Ok(Outcome::AlreadyRan)));
+    assert_eq!([0, 1, 2].map(is_committed), [false, true, true]);
+    world.late_writes.borrow().check(&world).unwrap();
 }
 
 /// Ends the first client's runtime this long after its marker has reached the nearest master.

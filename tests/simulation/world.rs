@@ -294,7 +294,9 @@ impl World {
                 }
             }
             // A read, with the ranks of the members.
-            [b"EVAL", .., b"0", b"0" | b"511"] if !words.iter().any(|word| is_process(word)) => {}
+            [b"EVAL", .., b"0", b"0" | b"511"] if !words.iter().any(|word| is_process(word)) => {
+                self.late_writes.borrow_mut().read(packet.client, reply);
+            }
             // The probe of a health check.
             [b"SET", _, _, b"XX"] => {}
             [b"SET", key, token, ..] => {
@@ -383,19 +385,10 @@ impl World {
         token: &[u8],
         reply: &Reply,
     ) {
-        // A marker that `unlock` has left on an unreachable master counts again, and is copied back
-        // (S25).
-        let has_copy = |other: &Master| {
-            other
-                .token(&String::from_utf8_lossy(key))
-                .is_some_and(|own| own.as_bytes() == token)
-        };
-        let mut others = self
-            .masters
-            .iter()
-            .enumerate()
-            .filter(|(index, _)| *index != master);
-        if !(is_marker(key) && token.ends_with(KEPT) && others.any(|(_, other)| has_copy(other))) {
+        let is_copy = is_marker(key)
+            && token.ends_with(KEPT)
+            && self.late_writes.borrow().has_read(packet.client, token);
+        if !is_copy {
             self.renewed(master, packet, key, token);
         }
         if self.traffic.borrow().extended.contains(token) {
