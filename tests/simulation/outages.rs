@@ -185,6 +185,35 @@ fn a_majority_that_refuses_connections_is_reported_at_once() {
     });
 }
 
+/// The refusal of a dial may still be on its way when the masters return. An earlier request may be
+/// waiting for that same dial.
+#[test]
+fn p2_a_request_is_not_refused_by_a_dial_that_began_before_it() {
+    for has_earlier_request in [false, true] {
+        play(async move |world| {
+            set_delays(world, [10; 3]);
+            let redlock = connected(world).await;
+            for downtime in (10..100).step_by(10).map(ms) {
+                for master in &world.masters {
+                    master.kill(world, false);
+                }
+                let earlier = async {
+                    if has_earlier_request {
+                        let _ = redlock.lock("earlier").try_once().await;
+                    }
+                };
+                tokio::join!(biased; earlier, async {
+                    sleep(downtime).await;
+                    set_health(world, &[0, 1, 2], Health::Up);
+                    let lock = redlock.lock("a").try_once().await;
+                    assert!(lock.is_ok(), "after {downtime:?}: {lock:?}");
+                });
+                sleep(ms(1_700)).await;
+            }
+        });
+    }
+}
+
 /// Beside the silent connection new ones are tried, each for a second.
 #[test]
 fn nobody_waits_for_a_connection_to_a_master_that_hangs() {

@@ -78,6 +78,8 @@ struct SendQueue {
     state: LinkState,
     /// The commands to send, in order, as soon as there is a connection.
     commands: Vec<QueuedCommand>,
+    /// The position of the first command that has asked for a connection since the last dial began.
+    first_since_dial: Option<usize>,
     /// Empty unless the state is `Silent`.
     parked: ParkedCommands,
     /// The waker of the sending task. Taken when a command is queued.
@@ -168,6 +170,7 @@ impl Link {
             queue: Mutex::new(SendQueue {
                 state: LinkState::Connecting,
                 commands: Vec::new(),
+                first_since_dial: None,
                 parked: ParkedCommands::default(),
                 sender: None,
                 has_ended: false,
@@ -273,6 +276,10 @@ impl Link {
         };
         if let Some(fault) = refusal.or_else(|| self.backlog.refusal(command.action)) {
             return reply.refuse(fault);
+        }
+        if need == Need::Needed || matches!(queue.state, LinkState::Connecting) {
+            let position = queue.commands.len();
+            queue.first_since_dial.get_or_insert(position);
         }
         if command.action.is_part_of_attempt() && self.is_congested(&queue) {
             let fault = queue.state.fault();
@@ -430,17 +437,33 @@ impl Link {
         self.caller.listener.on_disconnected();
     }
 
-    /// Fails the queued commands after a failed attempt to connect. A lost connection, in contrast,
-    /// leaves them queued.
+    pub(crate) fn begin_dial(&self) {
+        lock(&self.queue).first_since_dial = None;
+    }
+
+    /// Fails the commands that were queued before a failed dial began. Later commands wait for the
+    /// next dial, because the master may have come back before they were queued (P2).
+    pub(crate) fn refuse_queued_before_dial(&self, fault: &Fault) {
+        let mut queue = lock(&self.queue);
+        let count = queue.first_since_dial.unwrap_or(queue.commands.len());
+        let queued = queue.commands.drain(..count).collect();
+        drop(queue);
+        self.refuse(queued, fault);
+    }
+
+    /// Fails all queued commands. A lost connection, in contrast, leaves them queued.
     pub(crate) fn refuse_queued(&self, fault: &Fault) {
-        *lock(&self.last_error) = Some(fault.cause());
-        // Empty the queue before the state changes. A command that is sent in reaction to the new
-        // state must wait for the next dial, not fail with this one.
         let mut queue = lock(&self.queue);
         let mut queued = mem::take(&mut queue.commands);
         queued.extend(queue.parked.unpark_all());
-        self.backlog.set_queued(0);
         drop(queue);
+        self.refuse(queued, fault);
+    }
+
+    /// The commands must leave the queue before the state changes. A command that is sent in
+    /// reaction to the new state must wait for the next dial, not fail with this one.
+    fn refuse(&self, queued: Vec<QueuedCommand>, fault: &Fault) {
+        *lock(&self.last_error) = Some(fault.cause());
         self.set_state(LinkState::Down {
             fault: fault.clone(),
         });

@@ -87,7 +87,7 @@ async fn run(guard: Arc<EndLinkOnDrop>) {
         // Always dial once more after the coordinator is dropped: the master may have just come
         // back, and releases may be waiting for it.
         let is_last = link.closed.is_cancelled() && dials > MAX_FAILURES_AFTER_CLOSE;
-        let is_awaited = matches!(link.state(), LinkState::Connecting) || link.backlog.has_queued();
+        link.begin_dial();
         let fault = match Box::pin(handshake::open(&link)).await {
             Ok(opened) => {
                 log!(DEBUG, master = text(link.route.address()), "connected");
@@ -109,12 +109,8 @@ async fn run(guard: Arc<EndLinkOnDrop>) {
                 }
                 Fault::unreachable(cause)
             }
-            // A permanent fault would make a request give up. Commands that were queued during this
-            // dial wait for the next one instead, because the cause may have been fixed before they
-            // came.
-            Err(fault) if fault.is_permanent() && !is_awaited => fault,
             Err(fault) => {
-                link.refuse_queued(&fault);
+                link.refuse_queued_before_dial(&fault);
                 fault
             }
         };
