@@ -128,6 +128,13 @@ fn connections(world: &World) -> Vec<usize> {
     world.masters.iter().flat_map(Master::connections).collect()
 }
 
+fn reset_connections(world: &World, master: usize) {
+    let master = &world.masters[master];
+    for connection in master.connections() {
+        master.reset(world, connection);
+    }
+}
+
 /// How long a single attempt takes to report that there is no quorum.
 async fn time_to_fail(redlock: &Redlock, name: usize) -> Duration {
     let began = now();
@@ -210,6 +217,24 @@ fn p2_a_request_is_not_refused_by_a_dial_that_began_before_it() {
                 });
                 sleep(ms(1_700)).await;
             }
+        });
+    }
+}
+
+/// The reset is still on its way when the release is sent.
+#[test]
+fn p4_unlock_repeats_a_release_whose_connection_was_broken() {
+    for health in [Health::Down, Health::Stalled] {
+        play(async move |world| {
+            let redlock = connected(world).await;
+            let guard = redlock.lock("a").await.unwrap();
+            let _ticket = guard.detach(DEFAULT_TTL).await.unwrap();
+            let locks = redlock.list("a").await.unwrap();
+            reset_connections(world, 1);
+            set_health(world, &[1], health);
+            reset_connections(world, 2);
+            assert_eq!(redlock.unlock(&locks[0]).await.unwrap(), 1);
+            assert_eq!(world.masters[2].token("a"), None);
         });
     }
 }

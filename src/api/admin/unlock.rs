@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use super::{AdminError, HolderInfo, HolderState, LockInfo, LockKind};
 use crate::api::redlock::Redlock;
 use crate::coordinator::Masters;
-use crate::core::Ttl;
+use crate::core::{MasterSet, Ttl};
 use crate::error::as_text;
 use crate::format::marker;
 use crate::format::swap::{Swap, TicketId};
@@ -103,17 +103,32 @@ async fn remove(
     Ok(was_held)
 }
 
-/// Sends the command to all masters, and waits for their replies.
+/// Sends the command to all masters, and waits for their replies. A master whose connection breaks
+/// gets it once more, which is harmless: the command changes only a key that has the token.
 async fn send(masters: &Arc<Masters>, command: &Arc<Command>) -> Replies {
     let mut replies = Replies::send(masters, command);
-    let skipped = replies.skipped();
-    replies.ask_skipped(skipped);
-    // Masters that are known to be down get the full timeout only if a quorum needs them.
-    let are_needed = masters.settings.quorum.is_blocked_by(skipped.len());
-    let is_awaited = |master| are_needed || !skipped.contains(master);
-    replies
-        .await_replies(ADMIN_COMMAND_TIMEOUT, is_awaited)
-        .await;
-    replies.settle_within(SHORT_TIMEOUT).await;
-    replies
+    let mut down = MasterSet::EMPTY;
+    let mut repeated = MasterSet::EMPTY;
+    loop {
+        let skipped = replies.skipped();
+        let broken = replies.broken().without(repeated);
+        // Masters that are known to be down get the full timeout only if a quorum needs them.
+        let lacks_quorum = masters
+            .settings
+            .quorum
+            .is_blocked_by(replies.unanswered().len());
+        let is_awaited = |master| lacks_quorum || !down.contains(master);
+        if !skipped.is_empty() {
+            down = down.union(skipped);
+            replies.ask_skipped(skipped);
+        } else if !broken.is_empty() {
+            repeated = repeated.union(broken);
+            replies.ask_again(broken, command);
+        } else if replies.awaited().iter().any(is_awaited) {
+            replies.next_or_time_out(ADMIN_COMMAND_TIMEOUT).await;
+        } else {
+            replies.settle_within(SHORT_TIMEOUT).await;
+            return replies;
+        }
+    }
 }
