@@ -65,12 +65,12 @@ impl<K: Kind> Request<K> {
     ///
     /// Each round waits for masters within the long [master
     /// timeout](crate::Builder::master_timeout). If nobody wins a split vote, or a connection
-    /// breaks, it tries again for one such timeout. A new client also waits for its first
-    /// connections, whose steps have the [connect timeout](crate::Builder::connect_timeout) each. A
-    /// permit takes two more round trips for each one that turns out to be taken. If only some of
-    /// several resources are free, that may be a tie, so it tries again for a few round trips,
-    /// within one master timeout. A refusal takes one more, to find out whether the key is a lock;
-    /// that is remembered for a second.
+    /// breaks, it tries again for one such timeout, and once more if a hung master used that up. A
+    /// new client also waits for its first connections, whose steps have the [connect
+    /// timeout](crate::Builder::connect_timeout) each. A permit takes two more round trips for each
+    /// one that turns out to be taken. If only some of several resources are free, that may be a
+    /// tie, so it tries again for a few round trips, within one master timeout. A refusal takes one
+    /// more, to find out whether the key is a lock; that is remembered for a second.
     ///
     /// # Errors
     ///

@@ -220,6 +220,11 @@ impl WaitLimits {
         }
     }
 
+    /// The time since the request began.
+    pub(super) fn elapsed(&self) -> Duration {
+        self.began.elapsed()
+    }
+
     /// How much longer the request may wait.
     pub(crate) fn left(&self) -> Duration {
         let overlap = &self.coordinator.settings.longest_overlap;

@@ -221,6 +221,19 @@ fn p2_a_request_is_not_refused_by_a_dial_that_began_before_it() {
     }
 }
 
+/// All connections were reset before the request, but the client learns of one only in its second
+/// attempt. That attempt then waits for the hung master until it times out.
+#[test]
+fn p2_an_attempt_that_meets_the_last_broken_connection_beside_a_hung_master_is_repeated() {
+    play(async |world| {
+        let redlock = connected(world).await;
+        set_delays(world, [0, 0, 20]);
+        (0..3).for_each(|master| reset_connections(world, master));
+        set_health(world, &[1], Health::Stalled);
+        assert!(redlock.lock("a").try_once().await.unwrap().is_valid());
+    });
+}
+
 /// The reset is still on its way when the release is sent.
 #[test]
 fn p4_unlock_repeats_a_release_whose_connection_was_broken() {
