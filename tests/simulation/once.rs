@@ -192,6 +192,32 @@ fn s25_a_copy_of_a_marker_may_arrive_after_its_source_is_removed() {
     world.late_writes.borrow().check(&world).unwrap();
 }
 
+/// The round trip to `m0` was measured while it was slow. That must not lengthen the wait for the
+/// hung `m1`, beyond the time in which the quorum works.
+#[test]
+fn s25_a_round_trip_that_has_recovered_does_not_prolong_the_wait_for_a_hung_master() {
+    let mut scene = Scene::new(Setting {
+        master_timeout: Some(ms(50)),
+        ..scene::setting(3)
+    });
+    scene.delay(0, 0, ms(22));
+    let world = scene.world.clone();
+    let mut outcome = scene.start(0, async move |redlock| {
+        sleep(ms(10)).await;
+        let job = job(0, false);
+        let request = job.request((&world, redlock, 0), Wait::No, async |_| Ok(()));
+        request.await
+    });
+    scene.run_until(0);
+    scene.delay(0, 0, ms(0));
+    scene.world.network().set_master(1, Health::Stalled);
+    scene.run_until(160);
+    scene.world.network().set_master(0, Health::Stalled);
+    scene.run_until(1_000);
+    let outcome = outcome.try_recv().unwrap();
+    assert!(matches!(outcome, Ok(Outcome::Ran(()))), "{outcome:?}");
+}
+
 /// Ends the first client's runtime this long after its marker has reached the nearest master.
 /// Returns how often the job runs, while the other client repeats its request.
 fn runs_if_runtime_ends(after: Duration, order: DropOrder) -> usize {

@@ -93,8 +93,9 @@ impl<'a> Pipelines<'a> {
         while let Some((first, began)) = self.pending.front_mut()
             && let Poll::Ready(mut more) = first.poll_unpin(context)
         {
+            let short = self.link.timeouts.short;
             let is_corrected =
-                began.is_some_and(|began| self.session.correct_round_trip(began.elapsed()));
+                began.is_some_and(|began| self.session.correct_round_trip(began.elapsed(), short));
             if is_corrected {
                 self.link.lower_reply_timeout(self.session.reply_timeout());
             }

@@ -125,12 +125,12 @@ impl Session {
         Ok(())
     }
 
-    /// Replaces a slow round-trip measurement with `took` if that is less than half as long, and
-    /// returns whether it did. The old value was then measured during a stall, or on a network path
-    /// that has recovered.
-    pub(crate) fn correct_round_trip(&self, took: Duration) -> bool {
+    /// Replaces the measured round trip with `took`, if the measurement raises the `short` timeout
+    /// and is more than twice as long. It was then made during a stall, or on a network path that
+    /// has recovered. Returns whether it was replaced.
+    pub(crate) fn correct_round_trip(&self, took: Duration, short: Duration) -> bool {
         let measured = Duration::from_micros(self.round_trip.load(Ordering::Relaxed));
-        let is_outdated = measured > SHORT_TIMEOUT.max(2 * took);
+        let is_outdated = measured > 2 * took && self.reply_timeout() > short.min(SHORT_TIMEOUT);
         if is_outdated {
             self.round_trip
                 .store(took.as_micros() as u64, Ordering::Relaxed);
