@@ -4,7 +4,7 @@
 //! library.
 //!
 //! A quarter of the plain requests that wait have such a backoff. No pause may exceed its bound
-//! except in a quarantine, or end early while the lock is held.
+//! except in a quarantine, or end early unless a read could find the lock free.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -18,9 +18,9 @@ use crate::wish::{Kind, Wish};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Policy {
-    attempts: u32,
-    base: Duration,
-    cap: Duration,
+    pub(crate) attempts: u32,
+    pub(crate) base: Duration,
+    pub(crate) cap: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -76,7 +76,7 @@ impl Policy {
                 breaks("an attempt came late");
             } else if pause.ended + TICK >= due {
                 world.saw("a request kept to its backoff");
-            } else if pause.met_free_lock(view, wish) {
+            } else if pause.met_free_lock(view, wish, pause.earliest_read(view, pauses)) {
                 world.saw("a free lock ended a pause");
             } else if !matches!(error, Some(LockError::Shutdown)) {
                 breaks("a pause ended early while the lock was held");
@@ -97,12 +97,29 @@ impl Pause {
         view.world.quorum(votes).is_none()
     }
 
-    fn met_free_lock(&self, view: View<'_>, wish: &Wish) -> bool {
+    /// The earliest start of the read that ended this pause. A read goes on through attempts that
+    /// are only counted, so it may be from an earlier pause, but it lasts for one round at most.
+    fn earliest_read(&self, view: View<'_>, pauses: &[Pause]) -> Duration {
+        let mut last_sent = self.began;
+        for earlier in pauses.iter().rev() {
+            if earlier.ended == last_sent {
+                last_sent = earlier.began;
+            }
+        }
+        let masters = view.world.masters.iter();
+        let round_trips = masters.map(|master| view.longest_round_trip(master, last_sent));
+        let round = view.timeout() + 2 * round_trips.max().unwrap_or_default();
+        self.ended
+            .saturating_sub(round)
+            .clamp(last_sent, self.began)
+    }
+
+    fn met_free_lock(&self, view: View<'_>, wish: &Wish, from: Duration) -> bool {
         let is_reader = wish.kind == Kind::Shared;
         wish.keys().iter().any(|key| {
             let was_free = |master: &Master| {
-                !master.always(key, self.began, self.ended, |tokens| !tokens.is_empty())
-                    || is_reader && master.was_shared(key, self.began, self.ended)
+                !master.always(key, from, self.ended, |tokens| !tokens.is_empty())
+                    || is_reader && master.was_shared(key, from, self.ended)
             };
             view.world.quorum(was_free).is_some()
         })

@@ -11,7 +11,10 @@ use super::stage::*;
 use super::{ROUND_TRIP, five_masters, longest, ten_turns};
 use crate::client;
 use crate::clock::{ms, now};
+use crate::progress::backoff::{self, Policy};
+use crate::setting::DEFAULT_TTL;
 use crate::support::kind::Kind::{Election, Plain};
+use crate::wish::{Kind, Wish};
 use crate::world::World;
 
 async fn connect_with(world: &World, attempts: u32, bound: Duration) -> Redlock {
@@ -63,6 +66,46 @@ fn p3_a_release_ends_a_pause() {
         served_within(room.hand_over() + ROUND_TRIP, waiter).await;
     };
     Room::play(|_| true, scenario);
+}
+
+/// The request was behind another, so it only counts its attempts while it reads the key. A rival
+/// takes the lock before the reply arrives, and before the pause begins that the reply ends.
+#[test]
+fn a_read_that_finds_the_lock_free_may_end_a_later_pause() {
+    play(1, async |world| {
+        let policy = Policy {
+            attempts: 1_000,
+            base: ms(20),
+            cap: ms(20),
+        };
+        // Several delays, because a reply may arrive just as a pause runs out.
+        for delay in [40, 43, 46].map(ms) {
+            let name = format!("{delay:?}");
+            let held = hold(Plain.call(&connect(world).await, &name)).await;
+            let ahead = queue(Plain.call(&connect(world).await, &name)).await;
+            let rival = connect(world).await;
+            let redlock = connect(world).await;
+            let wait = ms(600);
+            let deadline = now() + wait;
+            let request = redlock.lock(&name).retry(policy.retry()).wait(wait);
+            let others = async {
+                sleep(2 * SETTLE).await;
+                delay_newest(world, delay);
+                drop(held);
+                drop(ahead.await.unwrap());
+                // The wake-up and the read are both delayed.
+                sleep(2 * (delay + ROUND_TRIP)).await;
+                rival.lock(&name).try_once().await.unwrap()
+            };
+            let ((result, pauses), _taken) =
+                tokio::join!(biased; backoff::record(request.into_future()), others);
+            let view = world.view(0, DEFAULT_TTL);
+            let wish = Wish::of(name, Kind::Alone, DEFAULT_TTL);
+            policy.check(view, &wish, deadline, &pauses, Some(&result.unwrap_err()));
+        }
+        assert_eq!(world.ledger.borrow().broken(), None);
+        assert!(world.sightings.borrow().count("a free lock ended a pause") > 0);
+    });
 }
 
 /// Each change of the key wakes the waiter.
