@@ -44,9 +44,9 @@ pub(crate) trait VoteCounter {
         replies.ask_skipped(replies.skipped());
     }
 
-    /// Called when the verdict needs masters whose replies are overdue. A command that breaks off
-    /// with its connection has no result (S5), so a slow connection gets half of the round's
-    /// `limit` before a new one may replace it.
+    /// Called when replies are overdue, and the verdict lacks votes. A command that breaks off with
+    /// its connection has no result (S5), so a slow connection gets half of the round's `limit`
+    /// before a new one may replace it.
     fn on_overdue(&mut self, replies: &mut Replies, _overdue: MasterSet, limit: Duration) {
         replies.report_silence(limit / 2);
     }
@@ -109,8 +109,7 @@ pub(crate) async fn run<O: Operation + Copy, B: VoteCounter>(
             (Alarm::Overdue, false) => {
                 let (overdue, next_overdue_at) = replies.overdue(at);
                 alarms.set_overdue(next_overdue_at);
-                let in_time = replies.awaited().without(overdue);
-                if !has_enough::<B>(round.tally(), in_time.len()) {
+                if !overdue.is_empty() {
                     counter.on_overdue(replies, overdue, limit);
                 }
             }

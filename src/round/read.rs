@@ -23,7 +23,7 @@ pub(crate) struct Reading<'a> {
     keys: usize,
     short_timeout: Duration,
     pending: FuturesUnordered<BoxFuture<'a, Answer>>,
-    answers: Vec<Vec<Content>>,
+    answers: Vec<(usize, Vec<Content>)>,
     pub(crate) faults: Vec<(usize, Fault)>,
 }
 
@@ -54,7 +54,7 @@ impl<'a> Reading<'a> {
     pub(crate) async fn until(&mut self, is_enough: impl Fn(&Self) -> bool) {
         while let Some((master, answer)) = self.pending.next().await {
             match answer {
-                Ok(contents) => self.answers.push(contents),
+                Ok(contents) => self.answers.push((master, contents)),
                 Err(fault) => self.faults.push((master, fault)),
             }
             if is_enough(self) {
@@ -89,7 +89,18 @@ impl<'a> Reading<'a> {
 
     /// What each master that answered has at one of the keys.
     pub(crate) fn contents(&self, key: usize) -> impl Iterator<Item = &Content> {
-        self.answers.iter().map(move |contents| &contents[key])
+        self.answers.iter().map(move |(_, contents)| &contents[key])
+    }
+
+    /// The masters that have answered, and have such a content at every key.
+    pub(crate) fn masters_with_only(&self, is_wanted: impl Fn(&Content) -> bool) -> MasterSet {
+        let mut masters = MasterSet::EMPTY;
+        for (master, contents) in &self.answers {
+            if contents.iter().all(&is_wanted) {
+                masters.insert(*master);
+            }
+        }
+        masters
     }
 
     /// A summary of the answers for each key.

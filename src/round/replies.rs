@@ -18,6 +18,8 @@ use crate::runtime::timeout::within;
 pub(crate) struct Replies {
     masters: Arc<Masters>,
     started: Moment,
+    /// When the command was last sent, which is later if some masters were asked again.
+    last_asked: Moment,
     slots: Vec<Slot>,
     /// `None` when no reply is awaited. Dropping it cancels the commands that are still queued,
     /// except for releases.
@@ -49,6 +51,7 @@ impl Replies {
         let mut replies = Self {
             masters: masters.clone(),
             started,
+            last_asked: started,
             slots: masters.all.iter().map(|_| Slot::Unsent).collect(),
             inbox: None,
             skipped: None,
@@ -59,7 +62,8 @@ impl Replies {
 
     /// Sends the command again to some of the masters.
     pub(crate) fn ask_again(&mut self, some: MasterSet, command: &Arc<Command>) {
-        self.ask(some, command, self.now());
+        self.last_asked = self.now();
+        self.ask(some, command, self.last_asked);
     }
 
     fn ask(&mut self, some: MasterSet, command: &Arc<Command>, now: Moment) {
@@ -129,6 +133,11 @@ impl Replies {
     /// The time since [`started`](Self::started).
     pub(crate) fn elapsed(&self) -> Duration {
         self.now().since(self.started)
+    }
+
+    /// The time from [`started`](Self::started) until masters were last asked.
+    pub(crate) fn last_asked_after(&self) -> Duration {
+        self.last_asked.since(self.started)
     }
 
     /// The masters with a reply or a fault, including a fault that kept the command from being
@@ -332,6 +341,7 @@ impl Replies {
         Replies {
             masters: self.masters.clone(),
             started: self.started,
+            last_asked: self.last_asked,
             slots: mem::take(&mut self.slots),
             inbox: self.inbox.take(),
             skipped: self.skipped.take(),

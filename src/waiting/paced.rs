@@ -41,7 +41,7 @@ impl PacedPause {
         let mut until_free = pin!(async {
             loop {
                 let trigger = waiter.until_next_attempt(place, limits).await;
-                if is_free(contender, limits).await {
+                if is_free(contender, waiter, limits).await {
                     return trigger;
                 }
             }
@@ -71,8 +71,9 @@ pub(super) fn skip_attempt(place: &Place, limits: &WaitLimits) -> Option<PacedPa
     is_queued.then(|| limits.record_skipped_attempt())?
 }
 
-/// Whether a quorum of voting masters has no holder that excludes this request.
-async fn is_free(contender: &impl Contender, limits: &WaitLimits) -> bool {
+/// Whether a quorum of voting masters has no holder that excludes this request. The read stands in
+/// for an attempt, so it also tells the waiter on which masters to queue.
+async fn is_free(contender: &impl Contender, waiter: &mut Waiter<'_>, limits: &WaitLimits) -> bool {
     let Target {
         masters,
         key,
@@ -87,17 +88,24 @@ async fn is_free(contender: &impl Contender, limits: &WaitLimits) -> bool {
         voting_on: Some(terms.ttl()),
         timeout: limits.round_timeout(masters, terms.ttl().as_duration()),
     };
-    let has_room = |content: &&Content| match content {
+    let has_room = |content: &Content| match content {
         Content::Free => true,
         Content::Shared(_) => access == Access::Shared,
         _ => false,
     };
     let has_free_key = |reading: &Reading<'_>| {
         (0..query.keys.len())
-            .map(|key| reading.contents(key).filter(has_room).count())
+            .map(|key| {
+                reading
+                    .contents(key)
+                    .filter(|content| has_room(content))
+                    .count()
+            })
             .any(|count| masters.settings.quorum.is_met_by(count))
     };
     let mut reading = Reading::new(masters, masters.every(), query);
     let deciding = reading.decide(has_free_key);
-    timeout(query.timeout, deciding).await.is_ok() && has_free_key(&reading)
+    let is_decided = timeout(query.timeout, deciding).await.is_ok();
+    waiter.record_holders_on(reading.masters_with_only(|content| !has_room(content)));
+    is_decided && has_free_key(&reading)
 }

@@ -59,7 +59,9 @@ pub(super) async fn recount(
         return refused;
     }
     let has_quorum = |takes: &Replies| takes.agreed().union(takes.refused()).len() >= needed;
-    takes.await_reachable(limit, None, has_quorum).await;
+    // A tie-break may have asked masters again just now.
+    let until = limit.max(takes.last_asked_after() + takes.short_timeout());
+    takes.await_reachable(until, None, has_quorum).await;
     if !has_quorum(takes) {
         takes.time_out();
     }

@@ -60,6 +60,13 @@ impl<'a> Waiter<'a> {
         }
     }
 
+    /// Records the masters on which a read has found the lock held, if there are any.
+    pub(super) fn record_holders_on(&mut self, refusers: MasterSet) {
+        if !refusers.is_empty() {
+            self.state.refusers = Some(refusers);
+        }
+    }
+
     pub(super) fn take_due_key_check(&mut self, refused: &LockError) -> bool {
         let is_taken = matches!(refused, LockError::Taken { .. });
         let waited = self.joiner.began.elapsed();

@@ -14,27 +14,28 @@ use crate::support::kind::Kind;
 /// Connections that have stood for so long that a lost one is made anew at once.
 const SETTLED: u64 = 1_000;
 
-fn forget_connections(scene: &Scene) {
+fn forget_connections(scene: &Scene, first_master: usize) {
     let dead = Flaw {
         deaf: true,
         ..Flaw::default()
     };
-    for master in &scene.world.masters {
+    for master in &scene.world.masters[first_master..] {
         for connection in master.connections() {
             scene.world.network().spoil(connection, dead);
         }
     }
 }
 
-/// One client tries a lock once, just after all its connections have died.
-fn assert_is_granted(mut scene: Scene, kind: Kind, ttl: u64, case: &str) {
+/// One client tries a lock once, just after its connections have died, except to the first `spared`
+/// masters.
+fn assert_is_granted(mut scene: Scene, spared: usize, kind: Kind, ttl: u64, case: &str) {
     let mut held = scene.start(0, async move |redlock| {
         sleep(ms(SETTLED + 10)).await;
         let call = kind.call(redlock, "a").ttl(ms(ttl));
         call.acquire(Wait::No).await.map(drop)
     });
     scene.run_until(SETTLED);
-    forget_connections(&scene);
+    forget_connections(&scene, spared);
     scene.run_until(SETTLED + 1_500);
     if let Err(error) = held.try_recv().expect(case) {
         panic!("{kind:?}, {case}: {error}");
@@ -46,7 +47,7 @@ fn p2_a_single_attempt_with_a_short_ttl_replaces_dead_connections() {
     for kind in Kind::all_but(&[Kind::Blocking]) {
         for masters in [1, 3] {
             let scene = Scene::new(scene::setting(masters));
-            assert_is_granted(scene, kind, 1_500, &format!("{masters} masters"));
+            assert_is_granted(scene, 0, kind, 1_500, &format!("{masters} masters"));
         }
     }
 }
@@ -54,15 +55,20 @@ fn p2_a_single_attempt_with_a_short_ttl_replaces_dead_connections() {
 /// The distant masters' replies are not overdue after 50 ms.
 #[test]
 fn p2_a_single_attempt_replaces_dead_connections_within_the_master_timeout() {
-    for each_way in [[0; 3], [15; 3], [15, 15, 100]] {
+    for (spared, each_way) in [
+        (0, [0; 3]),
+        (0, [15; 3]),
+        (0, [15, 15, 100]),
+        (1, [0, 0, 120]),
+    ] {
         let scene = Scene::new(Setting {
-            master_timeout: Some(ms(600)),
+            master_timeout: Some(ms(500)),
             ..scene::setting(3)
         });
         for (master, delay) in each_way.into_iter().enumerate() {
             scene.delay(0, master, ms(delay));
         }
-        assert_is_granted(scene, Kind::Plain, 10_000, &format!("{each_way:?}"));
+        assert_is_granted(scene, spared, Kind::Plain, 10_000, &format!("{each_way:?}"));
     }
 }
 

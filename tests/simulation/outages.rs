@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use redquorum::{LockError, Redlock, Wait};
+use redquorum::{Inspection, LockError, Redlock, Wait};
 use tokio::time::{sleep, timeout};
 
 use super::clock::{TICK, ms, now};
@@ -13,6 +13,7 @@ use super::liveness::{LATENCY, healthy, simulate};
 use super::master::{Kept, Master};
 use super::network::{Flaw, Health};
 use super::progress::outage;
+use super::scene::{self, Scene};
 use super::server::Next;
 use super::setting::{DEFAULT_TTL, Setting};
 use super::sim::Sim;
@@ -488,4 +489,42 @@ fn s11_a_deletion_of_many_locks_is_noticed_on_masters_that_have_slowed_down() {
             assert_eq!(unaware.count(), 0, "{each_way} ms");
         });
     }
+}
+
+/// Two masters hang and two refuse, so the tie-break asks those again. The first refusal then
+/// decides the attempt, while the other is still on its way.
+#[test]
+fn p4_a_lost_tie_is_no_outage() {
+    for free in 0..5 {
+        let mut scene = Scene::new(scene::setting(5));
+        let [near, far, first_hung, second_hung] = [1, 2, 3, 4].map(|step| (free + step) % 5);
+        scene.delay(0, far, ms(4));
+        let mut refused = scene.start(0, async |redlock| {
+            let request = redlock.lock("a").ttl(ms(500)).wait(ms(300));
+            request.max_outage(ms(0)).await.unwrap_err()
+        });
+        scene.run_until(0);
+        set_health(&scene.world, &[first_hung, second_hung], Health::Stalled);
+        for master in [near, far] {
+            scene.world.masters[master].plant("a", "theirs");
+        }
+        scene.run_until(1_000);
+        let error = refused.try_recv().unwrap();
+        assert!(error.is_busy(), "{free}: {error}");
+    }
+}
+
+/// The resets are still on their way when the reads are sent.
+#[test]
+fn p4_reads_are_repeated_if_their_connections_were_broken() {
+    play(async |world| {
+        let redlock = connected(world).await;
+        let _guard = redlock.lock("a").await.unwrap();
+        (0..3).for_each(|master| reset_connections(world, master));
+        assert_eq!(redlock.list("a").await.unwrap().len(), 1);
+        sleep(ms(1_100)).await;
+        (0..3).for_each(|master| reset_connections(world, master));
+        let found = redlock.inspect("a").await;
+        assert!(matches!(found, Inspection::Held { .. }), "{found:?}");
+    });
 }

@@ -144,10 +144,11 @@ impl<K: Kind> Once<K> {
     /// Dropping the future drops the section and releases the lock. Before the section starts, that
     /// does not count as a run. But by default the marker is committed in the last round trip
     /// before the section. If the future is dropped just then, the marker is removed again, and a
-    /// duplicate that arrives meanwhile gets `AlreadyRan`. Once the section has succeeded, that is
-    /// recorded in the background. Web handlers should use [`run_spawned`](Self::run_spawned): if
-    /// that is dropped before the commit, nothing has happened, and from the commit on the request
-    /// goes on without its caller.
+    /// duplicate that arrives meanwhile gets `AlreadyRan`. That duplicate may also copy the marker
+    /// back, so that the job counts as run. Once the section has succeeded, that is recorded in the
+    /// background. Web handlers should use [`run_spawned`](Self::run_spawned): if that is dropped
+    /// before the commit, nothing has happened, and from the commit on the request goes on without
+    /// its caller.
     pub async fn run<F, S, T, E>(self, section: F) -> Result<Outcome<T>, E>
     where
         F: FnOnce(RunHandle) -> S,

@@ -11,8 +11,10 @@ use super::stage::*;
 use super::{ROUND_TRIP, five_masters, longest, ten_turns};
 use crate::client;
 use crate::clock::{ms, now};
+use crate::network::Health;
 use crate::progress::backoff::{self, Policy};
 use crate::setting::DEFAULT_TTL;
+use crate::support::held::Held;
 use crate::support::kind::Kind::{Election, Plain};
 use crate::wish::{Kind, Wish};
 use crate::world::World;
@@ -137,4 +139,31 @@ fn p3_short_pauses_do_not_overtake_a_waiter() {
         waits.iter().all(|wait| *wait <= ms(10) + 8 * ROUND_TRIP),
         "{waits:?}"
     );
+}
+
+/// The first attempt finds no quorum, so it knows of no holder to queue behind. Readers then keep
+/// the lock busy, and yield only to a writer that is in the queue.
+#[test]
+fn p3_a_read_that_finds_the_lock_busy_puts_a_paced_request_into_the_queue() {
+    play(3, async |world| {
+        for _ in 0..2 {
+            let reader = connect(world).await;
+            tokio::spawn(async move {
+                loop {
+                    let _share = reader.lock("a").shared().await;
+                    sleep(ms(40)).await;
+                }
+            });
+            sleep(ms(20)).await;
+        }
+        let retry = Retry::default().attempts(64).base(ms(3_600_000));
+        let request = connect(world).await.lock("a").ttl(ms(500));
+        let request = request.retry(retry.cap(ms(3_600_000)));
+        let set_all = |health| (0..3).for_each(|master| world.network().set_master(master, health));
+        set_all(Health::Stalled);
+        let writer = tokio::spawn(async { Held::One(request.await.unwrap()) });
+        sleep(ms(100)).await;
+        set_all(Health::Up);
+        served_within(ms(1_200), writer).await;
+    });
 }

@@ -237,6 +237,10 @@ impl Link {
             let state_changed = self.state_changed.notified();
             let left = match self.state() {
                 LinkState::Connecting => connecting.saturating_sub(began.elapsed()),
+                // The supervisor is about to reconnect.
+                LinkState::Up(session) if session.is_broken.load(Ordering::Relaxed) => {
+                    connecting.saturating_sub(began.elapsed())
+                }
                 LinkState::Silent { since, .. } => silence.saturating_sub(since.elapsed()),
                 LinkState::Up(_) | LinkState::Down { .. } => Duration::ZERO,
             };

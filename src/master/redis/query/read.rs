@@ -27,6 +27,21 @@ const MEMBERS_PER_CALL: usize = 512;
 type KeyRow = (u8, u64, Vec<Vec<u8>>);
 
 pub(crate) async fn read(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault> {
+    repeat_if_broken(|| read_once(link, query)).await
+}
+
+/// A connection may have been closed just before a read, which is harmless to repeat.
+async fn repeat_if_broken<T, F>(read: impl Fn() -> F) -> Result<T, Fault>
+where
+    F: Future<Output = Result<T, Fault>>,
+{
+    match read().await {
+        Err(Fault::Broken { .. }) => read().await,
+        result => result,
+    }
+}
+
+async fn read_once(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault> {
     let session = usable_session(link, query.timeout).await?;
     let eligibility = &session.master_info.eligibility;
     let server_term = session.server_term();
@@ -140,6 +155,10 @@ fn parse_row((kind, left, words): KeyRow, now: u64) -> Content {
 }
 
 pub(crate) async fn scan(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Fault> {
+    repeat_if_broken(|| scan_once(link, prefix, cursor)).await
+}
+
+async fn scan_once(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Fault> {
     let session = usable_session(link, ADMIN_COMMAND_TIMEOUT).await?;
     let mut scan = cmd("SCAN");
     scan.arg(cursor).arg("COUNT").arg(KEYS_PER_SCAN);
@@ -185,6 +204,7 @@ async fn receive<T: FromRedisValue>(
     let value = reply.map_err(|error| {
         let cause = protocol::describe(&error);
         let Some(error) = ServerError::of(&error) else {
+            session.mark_broken();
             return Fault::Broken {
                 cause: cause.into(),
             };
