@@ -3,22 +3,37 @@
 //!
 //! `make bench-regression`. Single rows, quickly: `make bench-regression ARGS="hung --turns 5"`
 
+mod busy;
+
 use std::process::ExitCode;
 
 use redquorum_benches::Subject::{Redquorum, Released};
 use redquorum_benches::program::{self, Row};
 use redquorum_benches::support::fleet::Fleet;
 use redquorum_benches::support::process::Process;
-use redquorum_benches::{Bar, Counts, Figure, Options, Reading, take_turns};
+use redquorum_benches::{Bar, Counts, Figure, Options, Reading, Subject, take_turns};
 
-const ROWS: [Row; 6] = [
+const ROWS: [Row; 13] = [
     ("cycle", "acquire and release"),
     ("hung", "the same while one master is stopped"),
     ("refused", "try_once for a lock that another client holds"),
     ("refused-hung", "the same while one master is stopped"),
     ("hold", "hold with a section that yields once"),
     ("hold-hung", "the same while one master is stopped"),
+    ("single", "acquire and release on one master"),
+    ("hand-over", "processes take turns on one lock"),
+    ("turns-lock", "they do so while each master hangs in turn"),
+    ("turns-permit", "the same with two permits"),
+    ("turns-read", "the same with as many readers as writers"),
+    (
+        "turns-lock-all",
+        "the same with lock_all of three resources",
+    ),
+    ("wait", "1 000 tasks wait for one lock for a minute"),
 ];
+
+/// A client's operations a second and longest wait in milliseconds, or its first error.
+type Answer = Result<[f64; 2], String>;
 
 const MOST_TASKS: usize = 64;
 
@@ -32,30 +47,43 @@ async fn main() -> ExitCode {
         &ROWS,
         ["55", "0.1"],
         async |row, options| match row {
-            "hung" => measure("cycle", 1, options).await,
-            "refused-hung" => measure("refused", 1, options).await,
-            "hold-hung" => measure("hold", 1, options).await,
-            operation => measure(operation, 0, options).await,
+            "hung" => measure("cycle", 5, 1, options).await,
+            "refused-hung" => measure("refused", 5, 1, options).await,
+            "hold-hung" => measure("hold", 5, 1, options).await,
+            "single" => measure("cycle", 1, 0, options).await,
+            "hand-over" => busy::hand_overs(options).await,
+            "turns-lock" => busy::beside_hung_masters(&["lock"], options).await,
+            "turns-permit" => busy::beside_hung_masters(&["permit"], options).await,
+            "turns-read" => busy::beside_hung_masters(&["read", "lock"], options).await,
+            "turns-lock-all" => busy::beside_hung_masters(&["lock-all"], options).await,
+            "wait" => busy::long_wait(options).await,
+            operation => measure(operation, 5, 0, options).await,
         },
     )
     .await
 }
 
-async fn measure(operation: &str, hung: usize, options: &Options) -> Vec<Figure> {
-    let mut fleet = Fleet::start(5).await;
+async fn measure(operation: &str, masters: usize, hung: usize, options: &Options) -> Vec<Figure> {
+    let mut fleet = Fleet::start(masters).await;
     if operation == "refused" {
         leave_locks(&fleet).await;
     }
-    let mut clients = ["released", "current"].map(|version| start(version, &fleet));
+    let mut clients = [Released, Redquorum].map(|subject| start(subject, &fleet));
     warm_up(&mut clients, operation).await;
     fleet.iter_mut().take(hung).for_each(|master| master.stop());
     warm_up(&mut clients, operation).await;
     let mut figures = Vec::new();
-    for (name, tasks) in [("1 task", 1), ("64 tasks", MOST_TASKS)] {
+    // With one master, the client's own work shows best.
+    let counts: &[usize] = match masters {
+        1 => &[1, 8, 64, 512],
+        _ => &[1, MOST_TASKS],
+    };
+    for tasks in counts {
         let turns = take_turns(&[Released, Redquorum], options, async |subject| {
             let client = &mut clients[usize::from(subject == Redquorum)];
             client.tell(&(operation, tasks, options.seconds)).await;
-            let reading = Reading::new(name, Counts::More("ops/s"), client.answer().await);
+            let rate = client.answer::<Answer>().await.map(|[rate, _]| rate);
+            let reading = Reading::new(format!("{tasks} at once"), Counts::More("ops/s"), rate);
             vec![reading.bar(Bar::Ratio(0.95))]
         });
         figures.extend(turns.await);
@@ -63,7 +91,11 @@ async fn measure(operation: &str, hung: usize, options: &Options) -> Vec<Figure>
     figures
 }
 
-fn start(version: &str, fleet: &Fleet) -> Process {
+fn start(subject: Subject, fleet: &Fleet) -> Process {
+    let version = match subject {
+        Released => "released",
+        _ => "current",
+    };
     let profile = if cfg!(debug_assertions) {
         "debug"
     } else {
@@ -81,9 +113,11 @@ fn start(version: &str, fleet: &Fleet) -> Process {
 }
 
 async fn warm_up(clients: &mut [Process], operation: &str) {
-    for client in clients {
+    for client in clients.iter_mut() {
         client.tell(&(operation, 1, WARM_UP)).await;
-        let _: Result<f64, String> = client.answer().await;
+    }
+    for client in clients {
+        let _: Answer = client.answer().await;
     }
 }
 
