@@ -71,7 +71,7 @@ pub(crate) const ADMIN_COMMAND_TIMEOUT: Duration = LONG_TIMEOUT.saturating_mul(2
 pub(crate) const CONNECT_TIMEOUT: Duration = secs(1);
 
 /// When a connection has been silent for this long, a second one is dialled, to see whether the
-/// server answers there. A round with a short timeout asks for that sooner.
+/// server answers there. A round with a short timeout asks for that sooner, and an attempt at once.
 pub(crate) const REDIAL_SILENT_AFTER: Duration = LONG_TIMEOUT.checked_div(2).unwrap();
 
 /// The longest pause before reconnecting to a master that a verdict needs.

@@ -11,7 +11,7 @@
 //! | `hang.rs` | delays a crowd of new requests while the masters hang |
 //! | `steps.rs` | pure functions that choose a waiting request's next step |
 //! | `waiter.rs` | carries those steps out, between two attempts |
-//! | `join.rs` | joins the queue of processes on a master |
+//! | `join.rs` | joins the queue of processes on a master, and leaves a master that hangs |
 //! | `paced.rs` | requests whose number of attempts and backoff the user has set |
 //! | `undecided.rs` | retries of a request that does not wait for a holder |
 //! | `recount.rs` | waits for late replies, to tell a busy lock from an outage |

@@ -9,6 +9,7 @@ use crate::support::client::connect;
 use crate::support::imitation::Imitation;
 use crate::support::proxy::Proxy;
 use crate::support::sentinels::{GROUP, answer, watching};
+use crate::support::wait::LONG_TTL;
 
 async fn imitated(server: &Server, imitation: Imitation) -> String {
     format!("redis://{}", imitation.in_front_of(server.addr()).await)
@@ -152,4 +153,29 @@ async fn s13_a_server_that_is_busy_during_the_handshake_is_not_taken_for_a_new_o
     server.run("SCRIPT KILL").await;
     script.await.unwrap().unwrap_err();
     assert!(verdict(&redlock).await.votes());
+}
+
+/// A stamp that is moved forward is what a clock leaves that is set back.
+#[tokio::test]
+async fn s13_a_stamp_in_the_future_is_kept_and_a_second_one_dates_the_server() {
+    let server = Server::start().await;
+    let url = imitated(&server, Imitation::REDIS_CLOUD).await;
+    let new_client = async || {
+        let builder = Redlock::builder().masters([&url]).ttl(LONG_TTL);
+        let redlock = cold(builder);
+        until_health(&redlock, |states| states.masters()[0].connected).await;
+        redlock
+    };
+    new_client().await;
+    let [first]: [String; 1] = server.ask("KEYS *:since").await;
+    let micros = (2 * LONG_TTL).as_micros();
+    server.run(&format!("INCRBY {first} {micros}")).await;
+    let future = server.get(&first).await;
+
+    assert!(!verdict(&new_client().await).await.votes());
+    assert_eq!(server.get(&first).await, future);
+    let second = first.replacen('{', "{corrected-", 1);
+    assert!(server.get(&second).await.is_some());
+    server.run(&format!("DECRBY {second} {micros}")).await;
+    finished(new_client().await.lock("a")).await.unwrap();
 }

@@ -365,7 +365,11 @@ impl Session {
             return Some(command.without_margin());
         }
         let may_be_queue_error = match command.action {
-            Action::ReleaseAndWake(_) => true,
+            // A server that refuses every write would refuse the plain release too.
+            Action::ReleaseAndWake(_) => !matches!(
+                error,
+                ServerError::Busy | ServerError::Misconf | ServerError::NoReplicas
+            ),
             // The server checks a script's keys before it runs the script.
             Action::TakeShared(_, Some(_)) => error == ServerError::DeniedKey,
             _ => false,
