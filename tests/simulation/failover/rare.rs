@@ -202,3 +202,27 @@ fn s24_a_stale_key_on_a_silent_primary_ends_no_lock() {
     let read = scene.lines(&["to m1", STALE]);
     assert!(refused[1] < read[0], "the first refusal removes nothing");
 }
+
+/// A release that fails in its queue is repeated without the queue. That is useless here, and would
+/// double the commands of every retry.
+#[test]
+fn p3_a_primary_that_refuses_all_writes_gets_each_release_in_one_form() {
+    let is_wanted = |plan: &Plan| plan.route == Route::Endpoint && plan.needs_replica;
+    let mut settings = (FIRST_SEED..).map(|seed| Setting::of_failover(seed, Planted::Nothing));
+    let setting = settings.find(|setting| setting.group.as_ref().is_some_and(is_wanted));
+    let mut scene = Scene::new(Setting {
+        old: false,
+        ..setting.unwrap()
+    });
+    scene.world.masters[0].set_replicas(2);
+    scene.start(0, async |redlock| {
+        let _guard = redlock.lock("r0").await.unwrap();
+        sleep(ms(200)).await;
+    });
+    scene.run_until(100);
+    scene.world.masters[0].set_replicas(0);
+    scene.run_until(1_000);
+    assert!(scene.lines(&["2 r0 {r0}:queue", "NOREPLICAS"]).len() >= 2);
+    // The holder knows of no waiter, so only its first release is a plain one.
+    assert_eq!(scene.lines(&["1 r0", "NOREPLICAS"]).len(), 1);
+}
