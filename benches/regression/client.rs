@@ -14,7 +14,7 @@ type Failure = Box<dyn Error + Send + Sync>;
 
 /// How long a task holds a busy lock, and for how long it does not want the lock afterwards.
 const SECTION: Duration = Duration::from_millis(1);
-const PAUSE: Duration = Duration::from_millis(20);
+const PAUSE: Duration = Duration::from_millis(1);
 
 #[tokio::main]
 async fn main() {
