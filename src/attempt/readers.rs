@@ -19,17 +19,22 @@ pub(super) async fn yield_to_waiters(
     let masters = claim.masters().clone();
     let key = claim.key.clone();
     let replies = claim.takes();
-    if let Some(queue_master) = masters.queue_master(&key, replies.may_answer()) {
+    let mut candidates = replies.may_answer();
+    while let Some(queue_master) = masters.queue_master(&key, candidates) {
         let limit = masters.all[queue_master]
             .reply_timeout()
             .min(queue_master_timeout(replies, terms, wait));
-        replies
+        let has_replied = replies
             .await_replies(limit, |master| master == queue_master)
             .await;
         if replies.others_wait_at(queue_master) {
             replies.log_verdict("acquire", &key, "given up, as others wait for the lock");
             return Err(Refusal::Taken);
+        } else if has_replied {
+            break;
         }
+        // Waiters leave a master that is late, for the next one.
+        candidates = replies.agreed().union(replies.refused());
     }
     let lease = terms.lease_if_valid(replies.started(), replies.now());
     lease.ok_or(Refusal::TooLate)

@@ -120,8 +120,8 @@ pub(crate) trait Master: Send + Sync {
     /// next master.
     fn reply_timeout(&self) -> Duration;
 
-    /// Whether the master accepts a command within its reply timeout. Callers that ask at nearly
-    /// the same time share one command. Must be polled in a tokio runtime.
+    /// Whether the master accepts a command in time. If there is no reply, it counts as silent.
+    /// Callers that ask at nearly the same time share one command. Must be polled in a tokio runtime.
     fn responds(&self) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {
         Box::pin(std::future::ready(self.outage().is_none()))
     }

@@ -66,11 +66,16 @@ impl<'a> Reading<'a> {
     /// Like [`until`](Self::until), but once a quorum has answered, the others get only the short
     /// timeout.
     pub(crate) async fn decide(&mut self, is_enough: impl Fn(&Self) -> bool + Sync) {
-        self.until(|reading| reading.quorum.is_met_by(reading.answers.len()) || is_enough(reading))
+        self.until(|reading| reading.has_quorum() || is_enough(reading))
             .await;
         if !is_enough(self) {
             let _ = timeout(self.short_timeout, self.until(is_enough)).await;
         }
+    }
+
+    /// Whether a quorum has answered.
+    pub(crate) fn has_quorum(&self) -> bool {
+        self.quorum.is_met_by(self.answers.len())
     }
 
     /// Whether each key has a verdict that the pending masters can't change.

@@ -72,7 +72,7 @@ pub(super) fn skip_attempt(place: &Place, limits: &WaitLimits) -> Option<PacedPa
 }
 
 /// Whether a quorum of voting masters has no holder that excludes this request. The read stands in
-/// for an attempt, so it also tells the waiter on which masters to queue.
+/// for an attempt, so it also tells the waiter on which masters to queue, or to back off.
 async fn is_free(contender: &impl Contender, waiter: &mut Waiter<'_>, limits: &WaitLimits) -> bool {
     let Target {
         masters,
@@ -106,6 +106,7 @@ async fn is_free(contender: &impl Contender, waiter: &mut Waiter<'_>, limits: &W
     let mut reading = Reading::new(masters, masters.every(), query);
     let deciding = reading.decide(has_free_key);
     let is_decided = timeout(query.timeout, deciding).await.is_ok();
-    waiter.record_holders_on(reading.masters_with_only(|content| !has_room(content)));
+    let refusers = reading.masters_with_only(|content| !has_room(content));
+    waiter.record_refusers(reading.has_quorum().then_some(refusers));
     is_decided && has_free_key(&reading)
 }

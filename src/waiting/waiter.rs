@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::try_join_all;
 use tokio::time::timeout;
 
@@ -60,11 +61,11 @@ impl<'a> Waiter<'a> {
         }
     }
 
-    /// Records the masters on which a read has found the lock held, if there are any.
-    pub(super) fn record_holders_on(&mut self, refusers: MasterSet) {
-        if !refusers.is_empty() {
-            self.state.refusers = Some(refusers);
-        }
+    /// Records the masters on which a read has found the lock held. `None`: there was no quorum.
+    pub(super) fn record_refusers(&mut self, refusers: Option<MasterSet>) {
+        // Each master may have another permit free, and then none of them has refused.
+        let every = self.joiner.masters.every();
+        self.state.refusers = refusers.map(|some| if some.is_empty() { every } else { some });
     }
 
     pub(super) fn take_due_key_check(&mut self, refused: &LockError) -> bool {
@@ -107,6 +108,8 @@ impl<'a> Waiter<'a> {
                     for number in free.numbers() {
                         place.with_queue(|queue| queue.offer(*number));
                     }
+                    // The offers have woken this task itself, which would end its next sleep.
+                    place.woken().now_or_never();
                     StepResult::Done
                 }
                 Step::Join(plan) => Box::pin(self.joiner.join(place, plan)).await,

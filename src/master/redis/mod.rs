@@ -178,15 +178,7 @@ impl Master for RedisMaster {
     }
 
     fn report_silence(&self, redial_after: Duration) {
-        // A master without a connection has not been sent anything, so it is not silent.
-        if let LinkState::Up(session) | LinkState::Silent { session, .. } = self.link.state()
-            && !self
-                .link
-                .backlog
-                .is_busy_but_replying(self.link.timeouts.short)
-        {
-            session.silence.report(redial_after);
-        }
+        self.link.report_silence(redial_after);
     }
 }
 

@@ -13,6 +13,7 @@ use crate::client;
 use crate::clock::{ms, now};
 use crate::network::Health;
 use crate::progress::backoff::{self, Policy};
+use crate::scene::{self, Scene};
 use crate::setting::DEFAULT_TTL;
 use crate::support::held::Held;
 use crate::support::kind::Kind::{Election, Plain};
@@ -166,4 +167,26 @@ fn p3_a_read_that_finds_the_lock_busy_puts_a_paced_request_into_the_queue() {
         set_all(Health::Up);
         served_within(ms(1_200), writer).await;
     });
+}
+
+/// The only master that is left says that a permit is free, and each read finds no quorum.
+#[test]
+fn p3_a_paced_request_does_not_flood_the_last_master() {
+    let mut scene = Scene::new(scene::setting(3));
+    for master in &scene.world.masters {
+        master.plant("{a}:permit:0", "theirs");
+    }
+    scene.start(0, async |redlock| {
+        let retry = Retry::default().attempts(2).base(ms(3_600_000));
+        let request = redlock.lock("a").retry(retry.cap(ms(3_600_000)));
+        request.one_of(1).await
+    });
+    scene.run_until(100);
+    for master in &scene.world.masters[1..] {
+        master.kill(&scene.world, false);
+    }
+    scene.world.masters[0].run("DEL {a}:permit:0");
+    scene.run_until(3_000);
+    let commands = scene.lines(&["to m0", "{a}"]).len();
+    assert!(commands <= 30, "{commands}");
 }

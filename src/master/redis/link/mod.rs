@@ -256,6 +256,15 @@ impl Link {
         self.timeouts.long.max(LONG_TIMEOUT)
     }
 
+    pub(crate) fn report_silence(&self, redial_after: Duration) {
+        // A master without a connection has not been sent anything, so it is not silent.
+        if let LinkState::Up(session) | LinkState::Silent { session, .. } = self.state()
+            && !self.backlog.is_busy_but_replying(self.timeouts.short)
+        {
+            session.silence.report(redial_after);
+        }
+    }
+
     /// Queues a command, unless the master has no vote, or can't be reached.
     pub(crate) fn send(&self, command: &Arc<Command>, now: Moment, need: Need, mut reply: ReplyTo) {
         let mut queue = lock(&self.queue);

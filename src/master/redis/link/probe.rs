@@ -1,6 +1,7 @@
 //! Tells the waiters in a master's queues whether that master still executes commands.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -8,14 +9,14 @@ use tokio::time::Instant;
 use crate::master::redis::link::Link;
 use crate::master::redis::wire::probe;
 use crate::runtime::timeout::within;
-use crate::settings::timing::PROBE_SHARED_FOR;
+use crate::settings::timing::{PROBE_SHARED_FOR, SHORT_TIMEOUT};
 
 /// When the latest probe ended, and whether it was answered. The mutex is held during a probe, so a
 /// master gets one at a time, however many locks this process waits for.
 pub(super) type LatestProbe = Mutex<Option<(Instant, bool)>>;
 
 impl Link {
-    /// Whether the master accepts a command within its reply timeout.
+    /// Whether the master accepts a command in time. If there is no reply, it counts as silent.
     pub(crate) async fn responds(&self) -> bool {
         let asked = Instant::now();
         let mut latest = self.latest_probe.lock().await;
@@ -36,7 +37,11 @@ impl Link {
         };
         let write = probe::ownership(&self.master_info.eligibility.key_prefix);
         let mut reply = pin!(session.connection.ask(write));
-        let reply = within(self.reply_timeout(), |context| reply.as_mut().poll(context));
-        matches!(reply.await, Some(Ok(_)))
+        let limit = self.reply_timeout().max(SHORT_TIMEOUT);
+        let reply = within(limit, |context| reply.as_mut().poll(context)).await;
+        if reply.is_none() {
+            self.report_silence(Duration::MAX);
+        }
+        matches!(reply, Some(Ok(_)))
     }
 }
