@@ -177,5 +177,5 @@ async fn s13_a_stamp_in_the_future_is_kept_and_a_second_one_dates_the_server() {
     let second = first.replacen('{', "{corrected-", 1);
     assert!(server.get(&second).await.is_some());
     server.run(&format!("DECRBY {second} {micros}")).await;
-    finished(new_client().await.lock("a")).await.unwrap();
+    let _lock = finished(new_client().await.lock("a")).await.unwrap();
 }
