@@ -311,7 +311,7 @@ impl Guard {
         let pending = *release.pending();
         let replies = release.replies();
         let outcome = self.lease.with_record(|record, _| {
-            let times = replies.span_of_refusals();
+            let times = replies.sent_and_last_refused();
             record.release_outcome(&**replies.masters(), times, &pending, verdict, !was_over)
         });
         let is_gone = outcome == ReleaseOutcome::Gone;

@@ -76,7 +76,7 @@ impl TieBreak {
         }
         self.has_asked_again = true;
         let replies = claim.takes();
-        let masters = round.reopen(|master| replies.in_tie(master));
+        let masters = round.reopen(|master| replies.as_tie_reply(master));
         claim.ask_again(masters);
     }
 }

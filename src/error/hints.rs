@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::error::report::{LeaseEnd, QuarantineNote, RoundReport};
+use crate::master::Fault;
 use crate::runtime::rounded::Rounded;
 use crate::settings::LongTtl;
 
@@ -86,7 +87,10 @@ fn describe_quarantine(report: &RoundReport, rest: Rounded) -> String {
         1 => ("the server", "is", "it"),
         _ => ("the masters", "are", "they"),
     };
-    let state = format!("in quarantine for another {rest} after a start or failover");
+    let state = format!(
+        "{} after a start or failover",
+        Fault::Quarantined { remaining: rest.0 }
+    );
     match report.quarantine_note.as_deref() {
         Some(QuarantineNote::WriteRefusal(master, refusal)) => format!(
             "{refusal} [{master}]; {masters} {are} also in quarantine after a start or failover"

@@ -186,7 +186,7 @@ impl ReleaseObserver for LeaseState {
             .is_blocked_by(replies.refused().len())
             && !self.state().telemetry.is_detached
             && self.with_record(|record, _| {
-                let times = replies.span_of_refusals();
+                let times = replies.sent_and_last_refused();
                 let verdict = ReleaseVerdict::NotHeld;
                 record.release_outcome(masters, times, pending, verdict, true)
                     == ReleaseOutcome::Gone

@@ -5,6 +5,7 @@ use thiserror::Error;
 
 use super::redis::{ServerError, is_login_refusal};
 use crate::runtime::rounded::Rounded;
+use crate::settings::timing::SWITCHOVER_POLL;
 
 /// Why a master has no vote in a round.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -46,7 +47,7 @@ pub enum Fault {
     },
     /// It recently started or replaced another server, and may lack locks that were granted before.
     /// It was not asked for a lock, or its yes to an extension did not count.
-    #[error("in quarantine for another {}", Rounded(*remaining))]
+    #[error("in quarantine for {}", describe_quarantine_left(*remaining))]
     Quarantined {
         /// For how long it still has no vote on a lock with this TTL. While a switchover may yet be
         /// proved, a request is told 50 ms at most.
@@ -108,6 +109,16 @@ pub enum Fault {
         /// What is wrong with the certificate, and the remedy.
         cause: Arc<str>,
     },
+}
+
+/// While a switchover may yet be proved, the time is only that until the next try.
+fn describe_quarantine_left(remaining: Duration) -> String {
+    let bound = if remaining <= SWITCHOVER_POLL {
+        "at least "
+    } else {
+        ""
+    };
+    format!("{bound}another {}", Rounded(remaining))
 }
 
 impl Fault {

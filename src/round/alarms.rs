@@ -18,7 +18,10 @@ pub(super) enum Alarm {
 }
 
 /// The alarms of one round that are still to come, each with its time from the start of the round.
-pub(super) struct Alarms([Option<(Duration, Alarm)>; 4]);
+pub(super) struct Alarms {
+    overdue: Option<(Duration, Alarm)>,
+    others: [Option<(Duration, Alarm)>; 3],
+}
 
 impl Alarms {
     pub(super) fn new(
@@ -30,16 +33,17 @@ impl Alarms {
         let short = short.min(limit);
         // Whole milliseconds, because timers round up.
         let half = Duration::from_millis((limit / 2).as_millis() as u64);
-        Self([
-            Some((first_overdue, Alarm::Overdue)),
+        let overdue = Some((first_overdue, Alarm::Overdue));
+        let others = [
             (has_skipped && short > limit - short).then_some((half, Alarm::Halfway)),
             Some((short, Alarm::ShortTimeout)),
             Some((limit, Alarm::Limit)),
-        ])
+        ];
+        Self { overdue, others }
     }
 
     pub(super) fn set_overdue(&mut self, at: Option<Duration>) {
-        self.0[0] = at.map(|at| (at, Alarm::Overdue));
+        self.overdue = at.map(|at| (at, Alarm::Overdue));
     }
 }
 
@@ -47,8 +51,8 @@ impl Iterator for Alarms {
     type Item = (Duration, Alarm);
 
     fn next(&mut self) -> Option<Self::Item> {
-        let pending = self.0.iter_mut().filter(|alarm| alarm.is_some());
-        pending.min()?.take()
+        let all = self.others.iter_mut().chain([&mut self.overdue]);
+        all.filter(|alarm| alarm.is_some()).min()?.take()
     }
 }
 

@@ -151,8 +151,8 @@ impl Replies {
         self.slots[master].vote()
     }
 
-    pub(crate) fn in_tie(&self, master: usize) -> TieReply {
-        self.slots[master].in_tie()
+    pub(crate) fn as_tie_reply(&self, master: usize) -> TieReply {
+        self.slots[master].as_tie_reply()
     }
 
     /// Why this master has no vote.
@@ -170,7 +170,7 @@ impl Replies {
     }
 
     /// The times just before the command was sent, and when the last refusal arrived.
-    pub(crate) fn span_of_refusals(&self) -> (Moment, Moment) {
+    pub(crate) fn sent_and_last_refused(&self) -> (Moment, Moment) {
         let arrivals = self
             .refused()
             .iter()

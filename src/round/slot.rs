@@ -87,7 +87,7 @@ impl Slot {
         }
     }
 
-    pub(super) fn in_tie(&self) -> TieReply {
+    pub(super) fn as_tie_reply(&self) -> TieReply {
         match self {
             Slot::Awaited => TieReply::Awaited,
             _ if self.is_outage() => TieReply::Skipped,

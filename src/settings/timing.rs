@@ -271,7 +271,7 @@ pub(crate) const CONNECT_POLL: Duration = ms(250);
 pub(crate) const POLL_INTERVAL: Duration = secs(1);
 
 /// Between its polls, a waiter probes the queue's master after half of the time that it has queued,
-/// but no sooner than this. So a hang costs a short wait little, and a long wait sends only six
+/// but no sooner than this. A short wait thus notices a hang soon, and a long wait sends only six
 /// probes.
 pub(crate) const SHORTEST_PROBE_PAUSE: Duration = ms(100);
 

@@ -69,7 +69,7 @@ impl Link {
         self.answer == Answer::Counted(voted)
     }
 
-    pub(crate) fn in_tie(&self) -> TieReply {
+    pub(crate) fn as_tie_reply(&self) -> TieReply {
         match self.answer {
             Answer::None | Answer::Sent(_) => TieReply::Awaited,
             Answer::Counted(Voted::Skipped) => TieReply::Skipped,

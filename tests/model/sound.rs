@@ -104,7 +104,7 @@ fn reopened_rounds_are_those_begun_anew() {
         }
         if round.may_be_tied() {
             let world = kept(counts);
-            let _ = round.reopen(|master| world.columns[master].links[0].in_tie());
+            let _ = round.reopen(|master| world.columns[master].links[0].as_tie_reply());
             assert_eq!(ballot.acquire(&kept(&[]), 0, elapsed), round);
             compared += 1;
         }

@@ -68,7 +68,7 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
         if !round.is_decided() {
             self.time_out_awaited(client);
         }
-        let asked = round.reopen(|master| self.world.columns[master].links[client].in_tie());
+        let asked = round.reopen(|master| self.world.columns[master].links[client].as_tie_reply());
         self.take_again(client, asked);
         self.ballot.count(&self.world, client, |master, vote| {
             round.vote(master, vote, NOW);
@@ -86,7 +86,7 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
         self.shows(Event::TieAfterTimeout);
         for master in 0..N {
             let link = self.link(client, master);
-            if link.in_tie() == TieReply::Awaited {
+            if link.as_tie_reply() == TieReply::Awaited {
                 link.answer = Answer::Counted(Voted::Absent);
                 link.count = None;
             }
@@ -100,7 +100,10 @@ impl<const N: usize, const C: usize> Step<'_, N, C> {
             extension: 0,
         };
         for master in 0..N {
-            match (self.link(client, master).in_tie(), asked.contains(master)) {
+            match (
+                self.link(client, master).as_tie_reply(),
+                asked.contains(master),
+            ) {
                 (TieReply::Awaited, false) => self.shows(Event::AwaitedInTie),
                 (TieReply::Skipped, true) => self.shows(Event::SkippedAskedInTie),
                 _ => {}

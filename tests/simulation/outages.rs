@@ -518,8 +518,10 @@ fn p4_a_lost_tie_is_no_outage() {
 #[test]
 fn p4_reads_are_repeated_if_their_connections_were_broken() {
     play(async |world| {
-        let redlock = connected(world).await;
+        // A command's connections are this young.
+        let redlock = client::redlock(world, 0);
         let _guard = redlock.lock("a").await.unwrap();
+        sleep(ms(100)).await;
         (0..3).for_each(|master| reset_connections(world, master));
         assert_eq!(redlock.list("a").await.unwrap().len(), 1);
         sleep(ms(1_100)).await;

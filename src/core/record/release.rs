@@ -94,11 +94,12 @@ impl LockRecord {
     }
 
     /// Decides what to tell the owner about a release that was sent at `asked`. `was_valid` says
-    /// whether the lease was still valid then. `now` is when the last master said that it lacks the key.
+    /// whether the lease was still valid then. `refused` is when the last master said that it lacks
+    /// the key.
     pub fn release_outcome(
         &self,
         view: &impl MastersView,
-        (asked, now): (Moment, Moment),
+        (asked, refused): (Moment, Moment),
         release: &PendingRelease,
         verdict: ReleaseVerdict,
         was_valid: bool,
@@ -112,7 +113,7 @@ impl LockRecord {
             // A minimum hold, however, needs the key.
             ReleaseVerdict::NotHeld
                 if release.keep_for.is_none()
-                    && !self.is_gone(view, now, asked, release.missing) =>
+                    && !self.is_gone(view, refused, asked, release.missing) =>
             {
                 if release.has_freed(quorum) {
                     ReleaseOutcome::Released
@@ -121,7 +122,9 @@ impl LockRecord {
                 }
             }
             // The keys may have expired while the release was on its way.
-            ReleaseVerdict::NotHeld if self.has_run_out(view, now) => ReleaseOutcome::Unconfirmed,
+            ReleaseVerdict::NotHeld if self.has_run_out(view, refused) => {
+                ReleaseOutcome::Unconfirmed
+            }
             // Ignore masters whose connection broke: the release was sent to them twice, and the
             // first one may have deleted the key.
             ReleaseVerdict::NotHeld => {

@@ -176,6 +176,12 @@ async fn s13_a_stamp_in_the_future_is_kept_and_a_second_one_dates_the_server() {
     assert_eq!(server.get(&first).await, future);
     let second = first.replacen('{', "{corrected-", 1);
     assert!(server.get(&second).await.is_some());
+
+    // The clock is set back again.
+    let later: u64 = server.ask(&format!("INCRBY {second} {micros}")).await;
+    new_client().await;
+    assert!(server.ask::<u64>(&format!("GET {second}")).await < later);
+
     server.run(&format!("DECRBY {second} {micros}")).await;
     let _lock = finished(new_client().await.lock("a")).await.unwrap();
 }

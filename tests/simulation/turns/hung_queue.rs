@@ -43,6 +43,34 @@ fn p3_a_waiter_leaves_a_hung_master_within_half_of_its_wait_or_a_tenth_of_a_seco
     }
 }
 
+/// A join that the master executed only after its hang would move the waiter back in that queue.
+#[test]
+fn p3_waiters_keep_their_order_when_the_hung_master_returns() {
+    play(3, async |world| {
+        let held = hold(Plain.call(&connect(world).await, "a")).await;
+        let mut waiters = Vec::new();
+        for _ in 0..3 {
+            waiters.push(queue(Plain.call(&connect(world).await, "a")).await);
+        }
+        let hung = world.masters.iter().position(Master::has_queue).unwrap();
+        world.network().set_master(hung, Health::Stalled);
+        sleep(ms(500)).await;
+        let joins = || {
+            let journal = world.journal.borrow();
+            let is_join = |line: &&String| line.contains("{a}:queue") && line.contains(" 1000 ");
+            journal.lines().iter().filter(is_join).count()
+        };
+        let before = joins();
+        world.network().set_master(hung, Health::Up);
+        sleep(SETTLE).await;
+        assert_eq!(joins(), before);
+        drop(held);
+        for waiter in waiters {
+            served_within(3 * ROUND_TRIP, waiter).await;
+        }
+    });
+}
+
 /// The longest wait of processes that take turns, while `faults` runs.
 async fn longest_wait(calls: &[Call], faults: impl Future<Output = ()>) -> Duration {
     let longest = Cell::new(Duration::ZERO);

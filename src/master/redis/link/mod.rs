@@ -458,7 +458,8 @@ impl Link {
     /// next dial, because the master may have come back before they were queued (P2).
     pub(crate) fn refuse_queued_before_dial(&self, fault: &Fault) {
         let mut queue = lock(&self.queue);
-        let count = queue.first_since_dial.unwrap_or(queue.commands.len());
+        let all = queue.commands.len();
+        let count = queue.first_since_dial.map_or(all, |first| first.min(all));
         let queued = queue.commands.drain(..count).collect();
         drop(queue);
         self.refuse(queued, fault);

@@ -4,12 +4,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use tokio::sync::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::master::redis::link::Link;
 use crate::master::redis::wire::probe;
 use crate::runtime::timeout::within;
-use crate::settings::timing::{PROBE_SHARED_FOR, SHORT_TIMEOUT};
+use crate::settings::timing::{PROBE_SHARED_FOR, SCHEDULING_DELAY, SHORT_TIMEOUT};
 
 /// When the latest probe ended, and whether it was answered. The mutex is held during a probe, so a
 /// master gets one at a time, however many locks this process waits for.
@@ -40,7 +40,11 @@ impl Link {
         let limit = self.reply_timeout().max(SHORT_TIMEOUT);
         let reply = within(limit, |context| reply.as_mut().poll(context)).await;
         if reply.is_none() {
+            // Wait until the supervisor has acted on the report, so that the waiter does not join
+            // here again. The master would execute that join late, and move the waiter back.
+            let state_changed = self.state_changed.notified();
             self.report_silence(Duration::MAX);
+            let _ = timeout(SCHEDULING_DELAY, state_changed).await;
         }
         matches!(reply, Some(Ok(_)))
     }

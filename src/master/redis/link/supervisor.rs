@@ -88,6 +88,7 @@ async fn run(guard: Arc<EndLinkOnDrop>) {
         // back, and releases may be waiting for it.
         let is_last = link.closed.is_cancelled() && dials > MAX_FAILURES_AFTER_CLOSE;
         link.begin_dial();
+        let mut reconnects_at_once = false;
         let fault = match Box::pin(handshake::open(&link)).await {
             Ok(opened) => {
                 log!(DEBUG, master = text(link.route.address()), "connected");
@@ -104,8 +105,12 @@ async fn run(guard: Arc<EndLinkOnDrop>) {
                 }
                 // After a hang there is no immediate reconnection, so that commands don't wait for
                 // that server.
-                if began.elapsed() >= STABLE_CONNECTION && cause != SILENT {
-                    dials = 0;
+                if cause != SILENT {
+                    if began.elapsed() >= STABLE_CONNECTION {
+                        dials = 0;
+                    }
+                    // One connection that is lost young is no sign of a failing server yet.
+                    reconnects_at_once = dials <= 1;
                 }
                 Fault::unreachable(cause)
             }
@@ -120,7 +125,6 @@ async fn run(guard: Arc<EndLinkOnDrop>) {
             cause = fault.cause().to_string(),
             "no connection"
         );
-        let reconnects_at_once = dials == 0;
         if !reconnects_at_once && !link.closed.is_cancelled() {
             log.report(Some(&fault));
         }

@@ -243,7 +243,7 @@ impl MasterInfo {
             Ok(()) => None,
             Err(other) => Some(Fault::SameServer { other }),
         };
-        let age = info.age(stamp.map(|stamp| stamp.earliest), answered);
+        let age = info.age(stamp.map(|stamp| stamp.corrected), answered);
         let stamp = stamp.map(|stamp| stamp.first);
         let overlaps = self.overlaps(&info);
         self.lengthen_default_wait(overlaps);

@@ -15,14 +15,14 @@ pub(super) struct Stamp {
     /// The time that was stored first. It identifies the data.
     pub(super) first: Duration,
     /// The same, or an earlier time if the clock was set back since.
-    pub(super) earliest: Duration,
+    pub(super) corrected: Duration,
 }
 
 impl From<Duration> for Stamp {
     fn from(first: Duration) -> Self {
         Self {
             first,
-            earliest: first,
+            corrected: first,
         }
     }
 }
@@ -55,12 +55,15 @@ pub(super) async fn date(
         find(connection, prefix, &second_name),
     )?;
     // Another client may have stored the stamp a moment after `time` was read.
-    if second.is_none() && first > Some(time.saturating_add(CLOCK_SET_BACK_BY)) {
+    let is_in_future = |since: Duration| since > time.saturating_add(CLOCK_SET_BACK_BY);
+    if first.is_some_and(is_in_future) && second.is_none_or(is_in_future) {
+        // The clock may have been set back before.
+        remove(connection, prefix, &second_name).await?;
         second = store_if_absent(connection, prefix, &second_name, time).await?;
     }
     Ok(first.map(|first| Stamp {
         first,
-        earliest: second.map_or(first, |second| second.min(first)),
+        corrected: second.map_or(first, |second| second.min(first)),
     }))
 }
 
