@@ -311,8 +311,8 @@ impl Guard {
         let pending = *release.pending();
         let replies = release.replies();
         let outcome = self.lease.with_record(|record, _| {
-            let times = replies.sent_and_last_refused();
-            record.release_outcome(&**replies.masters(), times, &pending, verdict, !was_over)
+            let times = (replies.started(), |master| replies.arrived(master));
+            record.timed_release_outcome(&**replies.masters(), times, &pending, verdict, !was_over)
         });
         let is_gone = outcome == ReleaseOutcome::Gone;
         self.lease.report_release(is_gone.then(|| replies.report()));

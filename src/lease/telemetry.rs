@@ -186,9 +186,9 @@ impl ReleaseObserver for LeaseState {
             .is_blocked_by(replies.refused().len())
             && !self.state().telemetry.is_detached
             && self.with_record(|record, _| {
-                let times = replies.sent_and_last_refused();
+                let times = (replies.started(), |master| replies.arrived(master));
                 let verdict = ReleaseVerdict::NotHeld;
-                record.release_outcome(masters, times, pending, verdict, true)
+                record.timed_release_outcome(masters, times, pending, verdict, true)
                     == ReleaseOutcome::Gone
             });
         self.report_release(is_gone.then(|| replies.report()));

@@ -58,6 +58,25 @@ pub(crate) struct AcceptSplitVote;
 impl VoteCounter for AcceptSplitVote {
     const ACCEPTS_SPLIT_VOTE: bool = true;
 
+    /// Gives up on overdue masters if those whose connections broke would complete the quorum. The
+    /// request's next attempt asks those over new connections (P2).
+    fn review(&mut self, replies: &mut Replies) {
+        let broken = replies.broken();
+        if broken.is_empty() || !replies.skipped().is_empty() {
+            return;
+        }
+        let waited = replies.elapsed();
+        let quorum = replies.masters().settings.quorum;
+        let (overdue, _) = replies.overdue(waited);
+        if waited >= SHORT_TIMEOUT
+            && overdue == replies.awaited()
+            && !quorum.is_met_by(replies.agreed().len())
+            && quorum.is_met_by(replies.agreed().union(broken).len())
+        {
+            replies.time_out();
+        }
+    }
+
     /// A request repeats an attempt that broke off, but only has time for that if dead connections
     /// are replaced at once (P2).
     fn on_overdue(&mut self, replies: &mut Replies, overdue: MasterSet, _limit: Duration) {

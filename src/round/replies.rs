@@ -169,15 +169,6 @@ impl Replies {
         Some(self.started.after(self.slots[master].latency()?))
     }
 
-    /// The times just before the command was sent, and when the last refusal arrived.
-    pub(crate) fn sent_and_last_refused(&self) -> (Moment, Moment) {
-        let arrivals = self
-            .refused()
-            .iter()
-            .filter_map(|master| self.arrived(master));
-        (self.started, arrivals.max().unwrap_or(self.started))
-    }
-
     /// By how much the key outlives its lease on this master (S22).
     pub(crate) fn margin(&self, master: usize) -> Duration {
         self.slots[master].margin()

@@ -91,3 +91,18 @@ fn p2_a_stalled_master_keeps_its_connections() {
     held.try_recv().unwrap().unwrap();
     assert!(connections(&scene).is_superset(&before));
 }
+
+/// The round could wait out its timeout for the hung master, though a new attempt needs none of it.
+#[test]
+fn p2_a_hung_master_does_not_delay_the_attempt_over_a_replaced_connection() {
+    let mut scene = Scene::new(scene::setting(3));
+    let mut held = scene.start(0, async |redlock| {
+        sleep(ms(SETTLED + 10)).await;
+        redlock.lock("a").try_once().await.map(drop)
+    });
+    scene.run_until(SETTLED);
+    forget_connections(&scene, 2);
+    scene.world.network().set_master(1, Health::Stalled);
+    scene.run_until(SETTLED + 150);
+    held.try_recv().unwrap().unwrap();
+}

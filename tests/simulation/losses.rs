@@ -1,17 +1,26 @@
 //! A lease that runs out despite automatic extension says why.
 
+use std::time::Duration;
+
 use redquorum::core::Vote;
 use redquorum::{Fault, LeaseHandle};
 
-use crate::clock::now;
+use crate::clock::{TICK, ms, now};
 use crate::ledger::Lease;
 use crate::network::Set;
 use crate::world::World;
+
+/// The library ends a lease this long before its deadline.
+const LOSS_MARGIN: Duration = ms(5);
 
 /// The masters that are blamed leave no quorum, and none is blamed for an outage that it never had.
 pub(crate) fn check_faults(world: &World, lease: &Lease, handle: &LeaseHandle) {
     let Lease { client, key, .. } = lease;
     if world.network().has_been_paused(*client, lease.start()) {
+        return;
+    }
+    // A lease that is granted this late is over before an extension can be sent, so none fails.
+    if lease.until <= lease.since + LOSS_MARGIN + 2 * TICK {
         return;
     }
     let Some(faults) = handle.extension_faults() else {

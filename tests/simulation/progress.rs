@@ -205,6 +205,33 @@ impl View<'_> {
         needed <= self.timeout() && !exempt.excuse(Exemption::HalfTtl, needed > self.ttl / 2)
     }
 
+    /// For how long, within one timeout, this master does not stall but another of the quorum does.
+    pub(crate) fn stalls_of_others(
+        self,
+        master: &Master,
+        quorum: &[usize],
+        from: Duration,
+    ) -> Duration {
+        let to = from + self.timeout();
+        let mut stalls = Vec::new();
+        for index in quorum {
+            let network = self.world.network();
+            let statuses = network
+                .history(self.client, self.set, *index)
+                .during(from, to);
+            let stalled = statuses.filter(|(.., status)| status.health == Health::Stalled);
+            stalls.extend(stalled.map(|(start, end, _)| (start, end)));
+        }
+        stalls.sort_unstable();
+        let mut counted_until = from;
+        let mut total = Duration::ZERO;
+        for (start, end) in stalls {
+            total += end.saturating_sub(start.max(counted_until));
+            counted_until = counted_until.max(end);
+        }
+        total.saturating_sub(self.span(master, from, to).stalled)
+    }
+
     /// How long a round may go without a master that has just been silent or unreachable. It is
     /// asked only when the others are late.
     fn skipped(

@@ -281,7 +281,7 @@ impl Run {
     }
 
     /// A master that restarted without the job's lock has the marker two timeouts after it has the
-    /// lock again, if it answers.
+    /// lock again, if it answers. An old pending value that came back with its data can be in the way.
     fn check_restored(&self, master: &Master) -> Option<()> {
         let world = &self.world;
         let Request { job, marker, .. } = &self.request;
@@ -295,7 +295,7 @@ impl Run {
         if repaired > restarted && due < now().min(expires) && view.is_steady(master, repaired, due)
         {
             world.saw("a marker came back with its job's lock");
-            if master.always(&marker.name, due, due, |tokens| tokens.is_empty()) {
+            if master.always(&marker.name, repaired, due, |tokens| tokens.is_empty()) {
                 let name = &marker.name;
                 let master = master.index;
                 world.breaks(format!(

@@ -3,8 +3,8 @@
 //! the same moment.
 //!
 //! One quorum must work for all of these clients; `progress.rs` defines "works", T and the time for
-//! connecting. Stalls, connecting and the following times must together fit into T, and also into
-//! half the TTL:
+//! connecting. The stalls of that quorum, connecting and the following times must together fit into
+//! T, and also into half the TTL:
 //!
 //! - A lock takes 1 round trip. A fenced lock or a permit takes 2.
 //! - `once` adds 2 round trips, or 1 with `until_success`.
@@ -259,7 +259,7 @@ impl Tie {
         let waited = lasted.min(world.setting.marker_timeout()) * u32::from(self.job.is_some());
         let waited = exempt.allow(Exemption::WaitForOthers, waited);
         let timeouts = 1 + u32::from(may_restart) + waited.div_duration_f32(timeout) as u32;
-        let serves = |master: &Master, attempt: &Attempt| {
+        let serves = |master: &Master, quorum: &[usize], attempt: &Attempt| {
             let view = world.view(attempt.client, ttl);
             let is_resent = kind != Kind::Alone && master.has_flushed_scripts.get();
             let trips = trips + u32::from(exempt.excuse(Exemption::ScriptFlush, is_resent));
@@ -269,11 +269,31 @@ impl Tie {
                 let library = view.over(Set::Library);
                 let is_kept =
                     waited < ttl / 3 || library.serves(master, from, 1, Duration::ZERO, exempt);
+                // Each of several round trips needs the whole quorum, so its stalls add up.
+                let others = view.stalls_of_others(master, quorum, from) * u32::from(trips > 1);
+                let extra = extra + exempt.allow(Exemption::Stall, others);
                 is_kept && view.serves(master, from, trips, extra, exempt)
             })
         };
-        world.quorum(|master| attempts.iter().all(|attempt| serves(master, attempt)))
+        let works = |master: &Master, quorum: &[usize]| {
+            attempts
+                .iter()
+                .all(|attempt| serves(master, quorum, attempt))
+        };
+        let working = world.quorum(|master| works(master, &[]))?;
+        subsets(&working, world.setting.quorum()).find(|quorum| {
+            let mut masters = quorum.iter().map(|index| &world.masters[*index]);
+            masters.all(|master| works(master, quorum))
+        })
     }
+}
+
+fn subsets(all: &[usize], size: usize) -> impl Iterator<Item = Vec<usize>> {
+    let choices = (0..1_u32 << all.len()).filter(move |bits| bits.count_ones() as usize == size);
+    choices.map(|bits| {
+        let chosen = (0..all.len()).filter(|place| bits & (1 << place) != 0);
+        chosen.map(|place| all[place]).collect()
+    })
 }
 
 /// All masters stall for half a second, just as a connected client tries a lock. Random faults

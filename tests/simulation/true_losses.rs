@@ -64,6 +64,28 @@ fn p4_a_release_is_unconfirmed_if_the_key_expires_before_it_is_executed() {
     }
 }
 
+/// Master 0 never had the key, and master 1 removes it at once. The release waits for master 2, which
+/// answers only after the lease.
+#[test]
+fn p4_a_reply_that_comes_after_the_lease_does_not_spoil_a_release() {
+    let mut scene = Scene::new(Setting {
+        master_timeout: Some(ms(2_000)),
+        ..scene::setting(3)
+    });
+    scene.world.masters[0].plant("a", "theirs");
+    let mut released = scene.start(0, async |redlock| {
+        let guard = redlock.lock("a").await.unwrap();
+        sleep(LAST_MOMENT).await;
+        guard.release().await
+    });
+    for (until, health) in [(9_000, Health::Stalled), (10_300, Health::Up)] {
+        scene.run_until(until);
+        scene.world.network().set_master(2, health);
+    }
+    scene.run_until(11_000);
+    released.try_recv().unwrap().unwrap();
+}
+
 /// Master 0 hangs from `hung_at`, and the key is deleted on the next masters at these times. All
 /// times are milliseconds after the request.
 fn assert_loss_is_told_at_once(master_timeout: Option<u64>, hung_at: u64, deleted_at: &[u64]) {

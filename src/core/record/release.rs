@@ -94,12 +94,11 @@ impl LockRecord {
     }
 
     /// Decides what to tell the owner about a release that was sent at `asked`. `was_valid` says
-    /// whether the lease was still valid then. `refused` is when the last master said that it lacks
-    /// the key.
+    /// whether the lease was still valid then.
     pub fn release_outcome(
         &self,
         view: &impl MastersView,
-        (asked, refused): (Moment, Moment),
+        (asked, now): (Moment, Moment),
         release: &PendingRelease,
         verdict: ReleaseVerdict,
         was_valid: bool,
@@ -113,17 +112,13 @@ impl LockRecord {
             // A minimum hold, however, needs the key.
             ReleaseVerdict::NotHeld
                 if release.keep_for.is_none()
-                    && !self.is_gone(view, refused, asked, release.missing) =>
+                    && !self.is_gone(view, now, asked, release.missing) =>
             {
                 if release.has_freed(quorum) {
                     ReleaseOutcome::Released
                 } else {
                     ReleaseOutcome::Unconfirmed
                 }
-            }
-            // The keys may have expired while the release was on its way.
-            ReleaseVerdict::NotHeld if self.has_run_out(view, refused) => {
-                ReleaseOutcome::Unconfirmed
             }
             // Ignore masters whose connection broke: the release was sent to them twice, and the
             // first one may have deleted the key.
@@ -135,6 +130,39 @@ impl LockRecord {
                 }
             }
         }
+    }
+
+    /// Like [`release_outcome`](Self::release_outcome), given when each master's reply `arrived`. If
+    /// a master says only after the lease that it lacks the key, the key may have expired while the
+    /// release was on its way. So that reply counts as none.
+    pub fn timed_release_outcome(
+        &self,
+        view: &impl MastersView,
+        (asked, arrived): (Moment, impl Fn(usize) -> Option<Moment>),
+        release: &PendingRelease,
+        verdict: ReleaseVerdict,
+        was_valid: bool,
+    ) -> ReleaseOutcome {
+        let arrived = |master| arrived(master).unwrap_or(asked);
+        let late = self.masters_where(|master, _| {
+            release.missing.contains(master) && self.has_run_out(view, arrived(master))
+        });
+        let in_time = PendingRelease {
+            replied: release.replied.without(late),
+            missing: release.missing.without(late),
+            ..*release
+        };
+        let quorum = view.quorum();
+        let rests_on_late_replies = verdict == ReleaseVerdict::NotHeld
+            && was_valid
+            && !quorum.is_blocked_by(in_time.missing.len());
+        let verdict = match rests_on_late_replies {
+            true if quorum.is_met_by(in_time.replied.len()) => ReleaseVerdict::Released,
+            true => ReleaseVerdict::Unconfirmed,
+            false => verdict,
+        };
+        let last = in_time.missing.iter().map(arrived).fold(asked, Moment::max);
+        self.release_outcome(view, (asked, last), &in_time, verdict, was_valid)
     }
 
     /// Whether so many grants have ended that no quorum need still have the key.
