@@ -66,8 +66,8 @@ impl VoteCounter for ExtensionCounter {
             _ => ExtendReply::Missing,
         };
         if let Some(hook) = self.lease.repair_hook.get()
-            && self.extension.set_first.contains(master)
             && !answer.is_no()
+            && self.is_repaired(replies.masters(), master)
         {
             hook(replies.masters(), master);
         }
@@ -87,6 +87,14 @@ impl VoteCounter for ExtensionCounter {
 }
 
 impl ExtensionCounter {
+    /// Whether this master's yes shows that it has the lock anew. The round that set the key there
+    /// may have been dropped before it counted that reply.
+    fn is_repaired(&self, masters: &Masters, master: usize) -> bool {
+        let lease = &self.lease;
+        let lacking = lease.with_record(|record, now| record.without_grant(masters, now));
+        self.extension.set_first.union(lacking).contains(master)
+    }
+
     fn refused_to_set(&mut self, master: usize) -> bool {
         self.sets.as_mut().is_some_and(|sets| {
             sets.read();

@@ -62,6 +62,11 @@ pub(super) async fn recount(
     // A tie-break may have asked masters again just now.
     let until = limit.max(takes.last_asked_after() + takes.short_timeout());
     takes.await_reachable(until, None, has_quorum).await;
+    // A request with some grants may be in a tie for a free lock. So it waits even for a master that
+    // has long been silent, as it would without a rival (P2).
+    while !takes.agreed().is_empty() && !has_quorum(takes) && takes.may_answer().len() >= needed {
+        takes.next_or_time_out(until).await;
+    }
     if !has_quorum(takes) {
         takes.time_out();
     }

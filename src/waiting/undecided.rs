@@ -46,9 +46,9 @@ impl UndecidedRetries {
     /// Returns whether to try again, and if so sleeps for a random time first. Retries end one
     /// master timeout after the first refusal.
     ///
-    /// An attempt without a quorum is also repeated if it began in the request's first timeout.
-    /// Connections that died before the request are replaced one by one in that time. An attempt
-    /// that meets the last of them may wait out the whole timeout for a hung master.
+    /// An attempt that began in the request's first timeout may always be repeated. Connections that
+    /// died before the request are replaced in that time, and the attempt after that may wait out a
+    /// whole timeout for a hung master.
     pub(crate) async fn back_off_if_undecided(
         &mut self,
         contender: &impl Contender,
@@ -59,16 +59,24 @@ impl UndecidedRetries {
         let Target { masters, terms, .. } = contender.target();
         let ttl = terms.ttl().as_duration();
         let limit = masters.long_timeout(ttl).min(ttl);
-        let left = || limit.saturating_sub(first_refused_at.elapsed());
+        let least = match refused {
+            LockError::Taken { elapsed, .. } | LockError::NoQuorum { elapsed, .. }
+                if limits.elapsed().saturating_sub(*elapsed) < limit =>
+            {
+                limit / 4
+            }
+            _ => Duration::ZERO,
+        };
+        let left = limit.saturating_sub(first_refused_at.elapsed()).max(least);
         let (is_undecided, took) = match refused {
-            _ if !Self::may_be_undecided(refused, limits) => return false,
+            _ if !Self::may_be_undecided(refused, limits) || left.is_zero() => return false,
             LockError::Taken {
                 report, elapsed, ..
-            } if !left().is_zero() => {
+            } => {
                 let may_succeed_after_split =
-                    may_succeed_after_split(contender, report, *elapsed, left());
+                    may_succeed_after_split(contender, report, *elapsed, left);
                 (
-                    timeout(left(), may_succeed_after_split).await == Ok(true),
+                    timeout(left, may_succeed_after_split).await == Ok(true),
                     *elapsed,
                 )
             }
@@ -77,7 +85,7 @@ impl UndecidedRetries {
                 needed,
                 elapsed,
                 ..
-            } if !left().is_zero() || limits.elapsed().saturating_sub(*elapsed) < limit => {
+            } => {
                 let began = Instant::now() - *elapsed;
                 (
                     may_vote_now(masters, report, *needed, began).await,

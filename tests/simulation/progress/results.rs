@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use redquorum::ReleaseError;
 
-use super::{Exemption, View, unexcused};
+use super::{Exemption, ROUNDING, View, unexcused};
 use crate::clock::now;
 use crate::master::Master;
 
@@ -53,12 +53,15 @@ pub(crate) fn not_held(view: View<'_>, lock: &Released, deadline: Duration, erro
     }
 }
 
-/// `release` has reported that it is not confirmed. That is also true if the lease ended first,
-/// because a missing key may then have been deleted or have expired.
+/// `release` has reported that it is not confirmed. That is also true if the lease ended before a
+/// quorum answered, because a missing key may then have been deleted or have expired.
 pub(crate) fn unconfirmed(view: View<'_>, lock: &Released, deadline: Duration, failure: String) {
-    let Released { key, token, at } = lock;
-    let was_removed_in_time = |master: &Master| !master.holds(key, token, *at, deadline);
-    if now() < deadline || view.world.quorum(was_removed_in_time).is_some() {
+    let at = &lock.at;
+    let answered_in_time = |master: &Master| {
+        *at + 2 * view.longest_round_trip(master, *at) + ROUNDING < deadline
+            && view.is_prompt(master, *at, deadline)
+    };
+    if now() < deadline || view.world.quorum(answered_in_time).is_some() {
         // The second round trip is for a script that was flushed.
         unanswered(view, *at, 2, failure);
     }
