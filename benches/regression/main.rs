@@ -1,5 +1,5 @@
-//! The working tree beside the last release, with default settings on five masters. Each is a
-//! process of `client.rs`.
+//! The working tree beside the last release, with default settings. Each is a process of
+//! `client.rs`. `busy.rs` has the rows in which several processes want one lock.
 //!
 //! `make bench-regression`. Single rows, quickly: `make bench-regression ARGS="hung --turns 5"`
 
