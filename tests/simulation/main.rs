@@ -77,6 +77,7 @@ mod sightings;
 mod sim;
 mod socket;
 mod sorted_set;
+mod split_votes;
 mod store;
 mod tickets;
 mod tie;
