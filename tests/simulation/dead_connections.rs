@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures::future::try_join_all;
 use redquorum::Wait;
 use tokio::time::sleep;
 
@@ -15,14 +16,18 @@ use crate::support::kind::Kind;
 const SETTLED: u64 = 1_000;
 
 fn forget_connections(scene: &Scene, first_master: usize) {
+    for master in &scene.world.masters[first_master..] {
+        forget(scene, master.connections());
+    }
+}
+
+fn forget(scene: &Scene, connections: Vec<usize>) {
     let dead = Flaw {
         deaf: true,
         ..Flaw::default()
     };
-    for master in &scene.world.masters[first_master..] {
-        for connection in master.connections() {
-            scene.world.network().spoil(connection, dead);
-        }
+    for connection in connections {
+        scene.world.network().spoil(connection, dead);
     }
 }
 
@@ -105,4 +110,25 @@ fn p2_a_hung_master_does_not_delay_the_attempt_over_a_replaced_connection() {
     scene.world.network().set_master(1, Health::Stalled);
     scene.run_until(SETTLED + 150);
     held.try_recv().unwrap().unwrap();
+}
+
+/// The last replies took as long as the stall, which says nothing about a connection that is dead.
+#[test]
+fn p2_a_busy_connection_that_dies_right_after_a_stall_is_replaced_at_once() {
+    let mut scene = Scene::new(scene::setting(1));
+    let mut done = scene.start(0, async |redlock| {
+        sleep(ms(SETTLED + 10)).await;
+        let cycle = |name: usize| redlock.lock(name.to_string()).hold(async |_| {});
+        try_join_all((0..200).map(cycle)).await.map(drop)
+    });
+    scene.run_until(SETTLED);
+    let old = scene.world.masters[0].connections();
+    for (until, health) in [(0, Health::Stalled), (900, Health::Up)] {
+        scene.run_until(SETTLED + until);
+        scene.world.network().set_master(0, health);
+    }
+    scene.run_until(SETTLED + 901);
+    forget(&scene, old);
+    scene.run_until(SETTLED + 1_600);
+    done.try_recv().unwrap().unwrap();
 }

@@ -153,8 +153,8 @@ fn p3_a_waiter_adds_no_attempts_to_the_load_of_masters_that_slow_down() {
                 }
             }
         };
-        // This seed has two clients.
-        simulate(healthy(1, LATENCY), 2, ms(9_000), task, |world| {
+        // This seed has two clients. The last attempt, and the read of the holder, follow the wait.
+        simulate(healthy(1, LATENCY), 2, ms(10_000), task, |world| {
             for master in (0..world.masters.len()).filter(|_| now() >= START + ms(500)) {
                 let flaw = Flaw {
                     delay,

@@ -64,26 +64,37 @@ fn p4_a_release_is_unconfirmed_if_the_key_expires_before_it_is_executed() {
     }
 }
 
-/// Master 0 never had the key, and master 1 removes it at once. The release waits for master 2, which
-/// answers only after the lease.
+/// Master 0 lacks the key, and master 1 removes it at once. The release waits for master 2, which
+/// answers only after the lease. If master 0 had granted the lock, master 2 may have lost it too.
 #[test]
-fn p4_a_reply_that_comes_after_the_lease_does_not_spoil_a_release() {
-    let mut scene = Scene::new(Setting {
-        master_timeout: Some(ms(2_000)),
-        ..scene::setting(3)
-    });
-    scene.world.masters[0].plant("a", "theirs");
-    let mut released = scene.start(0, async |redlock| {
-        let guard = redlock.lock("a").await.unwrap();
-        sleep(LAST_MOMENT).await;
-        guard.release().await
-    });
-    for (until, health) in [(9_000, Health::Stalled), (10_300, Health::Up)] {
-        scene.run_until(until);
-        scene.world.network().set_master(2, health);
+fn p4_a_reply_after_the_lease_leaves_a_release_unconfirmed_only_beside_a_deletion() {
+    for is_deleted in [false, true] {
+        let mut scene = Scene::new(Setting {
+            master_timeout: Some(ms(2_000)),
+            ..scene::setting(3)
+        });
+        if !is_deleted {
+            scene.world.masters[0].plant("a", "theirs");
+        }
+        let mut released = scene.start(0, async |redlock| {
+            let guard = redlock.lock("a").await.unwrap();
+            sleep(LAST_MOMENT).await;
+            guard.release().await
+        });
+        scene.run_until(9_000);
+        scene.world.network().set_master(2, Health::Stalled);
+        if is_deleted {
+            scene.world.masters[0].run("DEL a");
+        }
+        scene.run_until(10_300);
+        scene.world.network().set_master(2, Health::Up);
+        scene.run_until(11_000);
+        match released.try_recv().unwrap() {
+            Ok(_) => assert!(!is_deleted),
+            Err(ReleaseError::Unconfirmed { .. }) => assert!(is_deleted),
+            Err(error) => panic!("{error}"),
+        }
     }
-    scene.run_until(11_000);
-    released.try_recv().unwrap().unwrap();
 }
 
 /// Master 0 hangs from `hung_at`, and the key is deleted on the next masters at these times. All

@@ -17,8 +17,10 @@ impl Builder {
     /// How long one round waits for a master. By default a round goes on without a slow master
     /// after 50 ms if a quorum has answered: the *short* timeout. Otherwise it waits for the *long*
     /// one: a tenth of the TTL, between 50 ms and 1 s, and within a nonzero [wait](Self::wait).
-    /// This setting replaces both. It takes about 110 ms to replace a connection that has died
-    /// silently, so with less than that, a single attempt on such a connection fails.
+    /// This setting replaces both.
+    ///
+    /// It takes about 110 ms to replace a connection that has died silently. With a shorter long
+    /// timeout, which is the default for a TTL of 1 s, a single attempt on such a connection fails.
     ///
     /// The client measures the round trip to each master (`PING`) when it connects, and
     /// after a master was silent. If two round trips and 10 ms are more than this

@@ -152,16 +152,19 @@ impl LockRecord {
             missing: release.missing.without(late),
             ..*release
         };
+        let last = in_time.missing.iter().map(arrived).fold(asked, Moment::max);
+        // Whoever has deleted the key there may have done so on the late masters too.
+        let deleted = in_time.missing.without(self.without_grant(view, last));
         let quorum = view.quorum();
+        let is_confirmed = quorum.is_met_by(in_time.replied.len()) && deleted.is_empty();
         let rests_on_late_replies = verdict == ReleaseVerdict::NotHeld
             && was_valid
             && !quorum.is_blocked_by(in_time.missing.len());
         let verdict = match rests_on_late_replies {
-            true if quorum.is_met_by(in_time.replied.len()) => ReleaseVerdict::Released,
+            true if is_confirmed => ReleaseVerdict::Released,
             true => ReleaseVerdict::Unconfirmed,
             false => verdict,
         };
-        let last = in_time.missing.iter().map(arrived).fold(asked, Moment::max);
         self.release_outcome(view, (asked, last), &in_time, verdict, was_valid)
     }
 

@@ -199,7 +199,7 @@ fn s24_a_stale_key_on_a_silent_primary_ends_no_lock() {
     scene.delay(0, 1, ms(0));
     assert_kept(&mut scene, is_kept);
     let refused = scene.lines(&["to m1", "SET r0", "$-1"]);
-    let read = scene.lines(&["to m1", STALE]);
+    let read = scene.lines(&["to m1", "EVAL", STALE]);
     assert!(refused[1] < read[0], "the first refusal removes nothing");
 }
 

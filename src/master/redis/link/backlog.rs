@@ -63,10 +63,20 @@ impl Backlog {
     pub(crate) fn extra_reply_time(&self) -> Duration {
         match self.len() {
             ..=BUSY_THRESHOLD => Duration::ZERO,
-            commands => {
+            _ => {
                 let measured = Duration::from_micros(self.latency.load(Relaxed));
-                (BACKLOG_ALLOWANCE_PER_COMMAND * commands as u32 + 2 * measured)
-                    .min(LONGEST_BACKLOG_ALLOWANCE)
+                (self.time_to_execute() + 2 * measured).min(LONGEST_BACKLOG_ALLOWANCE)
+            }
+        }
+    }
+
+    /// How long the server may need for these commands. Unlike `extra_reply_time`, this ignores how
+    /// long the last replies took, which may have been in a stall.
+    pub(crate) fn time_to_execute(&self) -> Duration {
+        match self.len() {
+            ..=BUSY_THRESHOLD => Duration::ZERO,
+            commands => {
+                (BACKLOG_ALLOWANCE_PER_COMMAND * commands as u32).min(LONGEST_BACKLOG_ALLOWANCE)
             }
         }
     }

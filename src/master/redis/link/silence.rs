@@ -66,7 +66,7 @@ async fn until_dead(link: &Link, session: &Session, has_answered: &AtomicBool) {
         // A stall may have just ended, so give the old connection time to reply. Opening the new
         // one took several round trips, which bounds the current latency.
         let usual = session.reply_timeout().min(began.elapsed());
-        let grace = SHORT_TIMEOUT.max(usual) + link.backlog.extra_reply_time();
+        let grace = SHORT_TIMEOUT.max(usual) + link.backlog.time_to_execute();
         sleep(grace).await;
         if !has_answered.load(Relaxed) && !link.backlog.is_busy_but_replying(grace) {
             return;
