@@ -16,14 +16,17 @@ pub(crate) mod replies;
 mod slot;
 
 use std::mem;
+use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
+
+use tokio::time::{Sleep, sleep};
 
 use self::alarms::{Alarm, Alarms};
 use self::replies::Replies;
 use crate::core::{MasterSet, Operation, Round, Tally, Vote};
 use crate::runtime::timeout::within;
-use crate::settings::timing::SHORT_TIMEOUT;
+use crate::settings::timing::{RECONNECT_POLL, SHORT_TIMEOUT};
 
 /// How a round treats the masters' replies.
 pub(crate) trait VoteCounter {
@@ -33,6 +36,10 @@ pub(crate) trait VoteCounter {
 
     /// Called before new replies are counted.
     fn review(&mut self, _: &mut Replies) {}
+
+    /// May time the missing replies out before the round's limit. Arranges for `context` to be woken
+    /// when that may be due.
+    fn poll_early_end(&mut self, _: &mut Replies, _context: &Context<'_>) {}
 
     /// Turns one master's reply into its vote.
     fn count(&mut self, replies: &Replies, master: usize) -> Vote {
@@ -53,27 +60,47 @@ pub(crate) trait VoteCounter {
 }
 
 /// Accepts a split vote. Used by attempts to acquire.
-pub(crate) struct AcceptSplitVote;
+#[derive(Default)]
+pub(crate) struct AcceptSplitVote {
+    /// When to look again whether a broken connection was replaced.
+    recheck: Option<Pin<Box<Sleep>>>,
+}
 
 impl VoteCounter for AcceptSplitVote {
     const ACCEPTS_SPLIT_VOTE: bool = true;
 
-    /// Gives up on overdue masters if those whose connections broke would complete the quorum. The
-    /// request's next attempt asks those over new connections (P2).
-    fn review(&mut self, replies: &mut Replies) {
+    /// Gives up on overdue masters once those whose connections broke are back, and would complete
+    /// the quorum. The request's next attempt asks them over their new connections (P2).
+    fn poll_early_end(&mut self, replies: &mut Replies, context: &Context<'_>) {
         let broken = replies.broken();
         if broken.is_empty() || !replies.skipped().is_empty() {
             return;
         }
+        let masters = replies.masters().clone();
+        let completes_quorum = |some: MasterSet| {
+            let votes = replies.agreed().union(some);
+            masters.settings.quorum.is_met_by(votes.len())
+        };
         let waited = replies.elapsed();
-        let quorum = replies.masters().settings.quorum;
-        let (overdue, _) = replies.overdue(waited);
-        if waited >= SHORT_TIMEOUT
-            && overdue == replies.awaited()
-            && !quorum.is_met_by(replies.agreed().len())
-            && quorum.is_met_by(replies.agreed().union(broken).len())
-        {
-            replies.time_out();
+        let are_overdue = waited >= SHORT_TIMEOUT && replies.overdue(waited).0 == replies.awaited();
+        if !are_overdue || completes_quorum(MasterSet::EMPTY) || !completes_quorum(broken) {
+            return;
+        }
+        // Right after a break, a link may not know of it yet.
+        let has_slept = self
+            .recheck
+            .as_ref()
+            .is_some_and(|sleep| sleep.is_elapsed());
+        let is_back =
+            |master: usize| masters.all[master].can_vote() && !masters.all[master].is_connecting();
+        if has_slept && completes_quorum(masters.select(is_back).intersection(broken)) {
+            return replies.time_out();
+        }
+        if has_slept || self.recheck.is_none() {
+            let recheck = self.recheck.insert(Box::pin(sleep(RECONNECT_POLL)));
+            let _ = recheck
+                .as_mut()
+                .poll(&mut Context::from_waker(context.waker()));
         }
     }
 
@@ -153,6 +180,7 @@ fn poll<O: Operation + Copy, B: VoteCounter>(
     loop {
         replies.read();
         counter.review(replies);
+        counter.poll_early_end(replies, context);
         // After the deciding reply was processed (S2).
         let now = replies.now();
         let skipped = replies.skipped();

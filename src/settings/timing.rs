@@ -54,6 +54,9 @@ pub(crate) const TIE_PAUSE: Duration = ms(1);
 /// The losers of a tie have released their keys after this time, plus their round trips.
 pub(crate) const LONGEST_TIE: Duration = SHORT_TIMEOUT.saturating_mul(2);
 
+/// How often an attempt that waits for a hung master looks whether a broken connection was replaced.
+pub(crate) const RECONNECT_POLL: Duration = ms(5);
+
 /// Once a quorum has decided a release, the caller waits at least this long for the other masters.
 /// Then the release is finished in the background.
 pub(crate) const RELEASE_GRACE: Duration = ms(5);

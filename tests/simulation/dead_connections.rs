@@ -132,3 +132,24 @@ fn p2_a_busy_connection_that_dies_right_after_a_stall_is_replaced_at_once() {
     scene.run_until(SETTLED + 1_600);
     done.try_recv().unwrap().unwrap();
 }
+
+/// Master 2 grants the lock and then stalls, so only the first attempt can win.
+#[test]
+fn p2_an_attempt_keeps_waiting_for_a_slow_master_if_a_broken_one_stays_down() {
+    let mut scene = Scene::new(scene::setting(3));
+    let mut held = scene.start(0, async |redlock| {
+        sleep(ms(SETTLED + 10)).await;
+        redlock.lock("a").try_once().await.map(drop)
+    });
+    let world = scene.world.clone();
+    for (master, time) in [(0, 0), (1, 0), (2, 30)] {
+        scene.run_until(SETTLED + time);
+        world.network().set_master(master, Health::Stalled);
+    }
+    scene.run_until(SETTLED + 80);
+    world.masters[1].kill(&world, false);
+    scene.run_until(SETTLED + 300);
+    world.network().set_master(0, Health::Up);
+    scene.run_until(SETTLED + 310);
+    held.try_recv().unwrap().unwrap();
+}
