@@ -91,6 +91,11 @@ struct History {
     acquisitions: Vec<(usize, Duration)>,
     /// The same for the commit that follows.
     commits: Vec<(usize, Duration)>,
+    /// When each pending value was last sent.
+    pending_sent: BTreeMap<Vec<u8>, Duration>,
+    /// By client: that time for the value that it has last committed. A duplicate in the same
+    /// client may send a pending value of its own meanwhile, which is refused.
+    committed_from: BTreeMap<usize, Duration>,
     was_skipped_early: bool,
     /// Of the latest run that counts.
     record: Option<Record>,
@@ -136,9 +141,11 @@ impl Runs {
 
     /// A master has executed a command. Those that write a marker before its run are noted.
     pub(crate) fn executed(&mut self, packet: &Packet, words: &[Vec<u8>]) {
-        let (key, is_commit) = match words {
-            [set, key, value, ..] if set == b"SET" && !is_committed(&[value]) => (key, false),
-            [_, _, _, key, _, value, _] if is_committed(&[value]) => (key, true),
+        let (key, pending, is_commit) = match words {
+            [set, key, value, ..] if set == b"SET" && !is_committed(&[value]) => {
+                (key, value, false)
+            }
+            [_, _, _, key, pending, value, _] if is_committed(&[value]) => (key, pending, true),
             [_, _, _, _, ticket, token, _] if ticket.ends_with(b"-ticket") => {
                 let token = String::from_utf8_lossy(token).into_owned();
                 let sent = self.acquired_at.entry(token).or_insert(packet.sent);
@@ -150,8 +157,13 @@ impl Runs {
         if is_marker(key) {
             let history = self.of(&String::from_utf8_lossy(key));
             let writes = if is_commit {
+                let sent = history.pending_sent.get(pending);
+                history
+                    .committed_from
+                    .extend(sent.map(|sent| (packet.client, *sent)));
                 &mut history.commits
             } else {
+                history.pending_sent.insert(pending.clone(), packet.sent);
                 &mut history.acquisitions
             };
             writes.push((packet.client, packet.sent));
@@ -234,6 +246,10 @@ impl Run {
             None => {}
         }
         history.has_started = true;
+        let acquired = history
+            .committed_from
+            .get(&client)
+            .map_or(decided, |sent| decided.min(*sent));
         drop(runs);
         let view = world.view(client, job.lock.ttl);
         // The marker is read, and then perhaps acquired and committed.
@@ -262,7 +278,7 @@ impl Run {
         let request = Request { job, marker, asked };
         if !request.job.until_success {
             // If its commit is late, the marker's life counts from its acquisition.
-            let written = decided.min(now().saturating_sub(request.job.lock.ttl));
+            let written = acquired.min(now().saturating_sub(request.job.lock.ttl));
             request.count(world, asked.max(written));
         }
         Self {
