@@ -13,7 +13,9 @@ use crate::api::handle::LeaseHandle;
 use crate::core::record::ReleaseOutcome;
 use crate::error::report::{LeaseEnd, RoundReport};
 use crate::error::{ExtendError, LeaseTooShort, ReleaseError};
-use crate::lease::{ExtensionFaults, LeaseState, LossReason, expiring, reserve};
+use crate::lease::{
+    ExtensionFaults, LeaseState, LossReason, deadline, extend, monitor, reserve, telemetry,
+};
 use crate::runtime::log::HoldersSpan;
 
 /// A lock that is held, until it is released or its lease ends.
@@ -51,7 +53,7 @@ impl Guard {
     pub(crate) fn new(lease: Arc<LeaseState>) -> Self {
         Self {
             _active: lease.masters().users.token(),
-            _span: lease.capture_span(),
+            _span: lease.telemetry.capture_span(),
             lease,
             is_released: false,
         }
@@ -153,23 +155,23 @@ impl Guard {
     pub async fn extend(&self, ttl: Duration) -> Result<Duration, ExtendError> {
         let masters = self.lease.claim().live_masters();
         let terms = masters.settings.terms(ttl)?;
-        self.lease.monitor_if_long(ttl);
+        monitor::start_if_long(&self.lease, ttl);
         let limit = masters.long_timeout(self.lease.claim().ttl().as_duration());
         let reclaimable = || {
             self.lease
                 .with_record(|record, now| record.reclaimable(&*masters, now))
         };
         let known = reclaimable();
-        let mut extended = self.lease.extend(&masters, terms, limit).await;
+        let mut extended = extend(&self.lease, &masters, terms, limit).await;
         // The round may have waited for a connection, and only then found that the server has
         // restarted.
         if matches!(extended, Err(ExtendError::Unknown { .. }))
             && !reclaimable().without(known).is_empty()
         {
-            extended = self.lease.extend(&masters, terms, limit).await;
+            extended = extend(&self.lease, &masters, terms, limit).await;
         }
         #[cfg(feature = "metrics")]
-        crate::lease::count_extension(&extended);
+        telemetry::count_extension(&extended);
         extended
     }
 
@@ -209,7 +211,7 @@ impl Guard {
     ///
     /// Dropping the future changes nothing; any number of them can wait.
     pub fn lost(&self) -> impl Future<Output = LossReason> + Send + use<> {
-        self.lease.clone().lost()
+        deadline::lost(self.lease.clone())
     }
 
     /// Waits until no more than `margin` is left of the lease, or the lock is [lost](Self::lost): a
@@ -230,7 +232,7 @@ impl Guard {
     ///
     /// Dropping the future changes nothing; any number of them can wait, each with its own margin.
     pub fn expiring(&self, margin: Duration) -> impl Future<Output = ()> + Send + use<> {
-        expiring(vec![self.lease.clone()], margin)
+        deadline::expiring(vec![self.lease.clone()], margin)
     }
 
     /// Shows that the holder is making progress; see
@@ -247,7 +249,7 @@ impl Guard {
     /// All calls return clones of one token. Cancelling it yourself cancels all clones, but does
     /// not affect the lock. Like [`lost`](Self::lost), the first call starts watching the lock.
     pub fn lost_token(&self) -> CancellationToken {
-        self.lease.lost_token()
+        deadline::lost_token(&self.lease)
     }
 
     /// A handle that shows the lease and can't release the lock, for parts of a
@@ -315,7 +317,7 @@ impl Guard {
             record.timed_release_outcome(&**replies.masters(), times, &pending, verdict, !was_over)
         });
         let is_gone = outcome == ReleaseOutcome::Gone;
-        self.lease.report_release(is_gone.then(|| replies.report()));
+        telemetry::report_release(&self.lease, is_gone.then(|| replies.report()));
         let not_held = |end| ReleaseError::NotHeld {
             report: self
                 .lease

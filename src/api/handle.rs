@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::guard::Guard;
 use crate::error::LeaseTooShort;
-use crate::lease::{ExtensionFaults, LeaseState, LossReason, expiring, reserve};
+use crate::lease::{ExtensionFaults, LeaseState, LossReason, deadline, reserve};
 use crate::runtime::log::log;
 
 /// What a section sees of its lock: how long it may rely on it. A handle can't release
@@ -164,10 +164,9 @@ impl LeaseHandle {
     /// Dropping the future changes nothing; any number of them can wait.
     pub fn lost(&self) -> impl Future<Output = LossReason> + Send + use<> {
         if self.group.is_none() {
-            return Either::Left(self.lease.clone().lost());
+            return Either::Left(deadline::lost(self.lease.clone()));
         }
-        let mut losses: FuturesUnordered<_> =
-            self.leases().cloned().map(LeaseState::lost).collect();
+        let mut losses: FuturesUnordered<_> = self.leases().cloned().map(deadline::lost).collect();
         let handle = self.clone();
         Either::Right(std::future::poll_fn(move |context| match handle.loss() {
             // After a pause of the process, the clock shows the expiry before any timer task has
@@ -182,7 +181,7 @@ impl LeaseHandle {
     /// Waits until no more than `margin` is left of the lease, or the lock is lost; see
     /// [`Guard::expiring`], also for cancel safety.
     pub fn expiring(&self, margin: Duration) -> impl Future<Output = ()> + Send + use<> {
-        expiring(self.leases().cloned().collect(), margin)
+        deadline::expiring(self.leases().cloned().collect(), margin)
     }
 
     /// Shows that the section is making progress; see [`Guard::beat`].
@@ -194,14 +193,14 @@ impl LeaseHandle {
     /// [`Guard::lost_token`].
     pub fn lost_token(&self) -> CancellationToken {
         let Some(group) = &self.group else {
-            return self.lease.lost_token();
+            return deadline::lost_token(&self.lease);
         };
         let token = group.lost_token.get_or_init(|| {
             let token = CancellationToken::new();
             // The library's thread brings the news of a deletion while the caller's runtime is
             // blocked. The other task meets the deadline without that thread.
             let library = self.lease.claim().background_runtime();
-            for runtime in [library, self.lease.deadline_runtime()] {
+            for runtime in [library, deadline::deadline_runtime(&self.lease)] {
                 let lost = self.lost();
                 let cancelled = token.clone();
                 runtime.spawn(async move {

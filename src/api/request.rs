@@ -14,9 +14,10 @@ use crate::api::guard::Guard;
 use crate::api::kind::{Fenceable, Kind, Plain, Shared};
 use crate::api::permit::OneOf;
 use crate::coordinator::Coordinator;
-use crate::core::{Refusal, Terms, Ttl, is_helper_key};
+use crate::core::{Terms, Ttl, is_helper_key};
 use crate::error::{InvalidRequest, LockError, as_text};
 use crate::lease::target::Target;
+use crate::lease::{lengthen_to_min_hold, monitor, telemetry};
 use crate::runtime::activity::Activity;
 use crate::runtime::log::{self, in_span, text};
 use crate::settings::timing::SHORTEST_HEARTBEAT;
@@ -433,35 +434,30 @@ impl<K> Request<K> {
         limits: &WaitLimits,
     ) -> Result<(), Failure> {
         let Options { ttl, min_hold, .. } = self.options;
-        let terms = || self.terms().map_err(LockError::from);
         if min_hold > ttl {
-            let terms = terms()?;
             let wait = limits.attempt_timeout();
             let lengthened: Vec<_> = guards
                 .iter()
-                .map(|guard| guard.state().lengthen(min_hold, terms, wait))
+                .map(|guard| lengthen_to_min_hold(guard.state(), min_hold, wait))
                 .collect();
             try_join_all(lengthened).await.map_err(Failure::Retry)?;
         }
         for lease in guards.iter().map(Guard::state) {
             if self.options.auto_extend {
-                lease.extend_automatically(terms()?, self.options.max_hold, self.options.heartbeat);
+                lease.extend_automatically(self.options.max_hold, self.options.heartbeat);
             } else {
-                lease.monitor_if_long(ttl.max(min_hold));
+                monitor::start_if_long(lease, ttl.max(min_hold));
             }
             // Starting the monitor ends a lease that was granted just before its deadline. The
             // caller must not get such a lock, so retry (S2).
             if lease.validity().is_zero() {
-                let claim = lease.claim();
-                let report = claim.report();
-                let error = claim.refused(Refusal::TooLate, report, lease.resource(), terms()?);
-                return Err(Failure::Retry(error));
+                return Err(Failure::Retry(lease.refuse_as_too_late()));
             }
         }
         for guard in guards {
             guard.state().claim().keep_taken_for(min_hold);
             if !self.options.is_leader {
-                guard.state().start_hold_timer();
+                telemetry::start_hold(guard.state());
             }
         }
         Ok(())

@@ -7,6 +7,7 @@ use std::{mem, thread};
 use crate::api::guard::Guard;
 use crate::error::as_text;
 use crate::lease::LeaseState;
+use crate::lease::telemetry::warn;
 use crate::runtime::ending;
 use crate::runtime::incident::IncidentKind;
 use crate::runtime::log::log;
@@ -58,9 +59,10 @@ impl Drop for UnfinishedSection<'_> {
             );
         } else if thread::panicking() {
             let kind = IncidentKind::Loss("sections were stopped by a panic");
-            lease.warn(kind, "a panic stopped a section halfway", None);
+            warn(lease, kind, "a panic stopped a section halfway", None);
         } else {
-            lease.warn(
+            warn(
+                lease,
                 IncidentKind::Loss("sections were dropped by their callers"),
                 "a caller dropped its section halfway; to let it finish, use run_spawned",
                 None,
@@ -92,7 +94,8 @@ impl<T, E> Drop for UnreadResult<T, E> {
     fn drop(&mut self) {
         // The log omits the error itself, because `E` may not implement `Display`.
         if matches!(self.result, Some(Err(_))) {
-            self.lease.warn(
+            warn(
+                &self.lease,
                 IncidentKind::Other("sections failed after their callers had gone"),
                 "a section failed after its caller had gone; to see why, log errors inside it",
                 None,

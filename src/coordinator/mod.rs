@@ -75,8 +75,8 @@ pub(crate) struct Background {
     pub(crate) unsettled: watch::Sender<()>,
     /// Releases that no quorum has confirmed yet, so that their keys may still block other clients.
     pub(crate) unconfirmed: watch::Sender<()>,
-    /// Rounds that extend, reclaim or check a held lock.
-    pub(crate) upkeep: watch::Sender<()>,
+    /// Rounds that extend, repair or check a held lock, or wait for a slot to do so.
+    pub(crate) monitor_rounds: TaskTracker,
 }
 
 /// One runtime's connections to all masters, and the state that their users share.

@@ -8,7 +8,7 @@ use tokio::sync::Semaphore;
 use crate::core::MasterSet;
 use crate::runtime::mutex::lock;
 
-/// How many rounds the monitors may have in flight; see `lease/upkeep.rs`.
+/// How many rounds the monitors may have in flight; see `lease/monitor/slot.rs`.
 const MOST_MONITOR_ROUNDS: usize = 2_048;
 
 /// A held lock that receives the invalidations of `CLIENT TRACKING`.

@@ -15,6 +15,7 @@ use crate::format::swap::{Swap, TicketId};
 use crate::format::token::Token;
 use crate::lease::LeaseState;
 use crate::lease::target::Target;
+use crate::lease::telemetry::warn;
 use crate::master::{Action, Command, Fault};
 use crate::round::claim::Claim;
 use crate::round::cleanup::Cleanup;
@@ -303,7 +304,8 @@ pub(crate) async fn record(marker: &Marker, job: &LeaseState) -> Result<(), Roun
         if is_recorded(&reads) {
             break;
         } else if job.remaining().is_zero() || began.elapsed() >= ttl {
-            job.warn(
+            warn(
+                job,
                 IncidentKind::Other("runs succeeded, but were not recorded"),
                 "a run has succeeded, but was not recorded",
                 Some(report.faults()),

@@ -57,7 +57,7 @@ pub(crate) async fn acquire(
         .held
         .iter()
         .flatten()
-        .find_map(|lease| target.refuse_if_used_up(lease))
+        .find_map(|lease| lease.refuse_if_used_up())
     {
         return Err(Failure::Retry(error));
     }

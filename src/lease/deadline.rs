@@ -12,8 +12,9 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
-use super::{LeaseState, LossReason};
+use super::{LeaseState, LossReason, monitor};
 use crate::runtime::clock::Clock;
 use crate::runtime::{background, ending};
 use crate::settings::timing::SUSPENSION_POLL;
@@ -26,13 +27,13 @@ pub(crate) async fn expiring(leases: Vec<Arc<LeaseState>>, margin: Duration) {
         None => ControlFlow::Break(()),
     };
     let changed = || {
-        let changes = leases.iter().map(|lease| lease.changed.notified());
+        let changes = leases.iter().map(|lease| lease.changed());
         let changes = FuturesUnordered::from_iter(changes);
         changes.into_future()
     };
     if look().is_continue() {
-        leases.iter().for_each(LeaseState::start_monitor);
-        leases[0].wait_with_own_timer(look, changed).await;
+        leases.iter().for_each(monitor::start);
+        wait_with_own_timer(&leases[0], look, changed).await;
     }
 }
 
@@ -45,100 +46,114 @@ fn time_to_spare(leases: &[Arc<LeaseState>], margin: Duration) -> Option<Duratio
     })
 }
 
-impl LeaseState {
-    /// Waits until the lease is over. It does not matter how often this is polled.
-    pub(crate) async fn lost(self: Arc<Self>) -> LossReason {
-        if let Some(loss) = self.loss() {
-            return loss;
-        }
-        self.start_monitor();
-        let look = || match self.expire_if_due() {
-            Ok(left) => ControlFlow::Continue(left),
-            Err(loss) => ControlFlow::Break(loss),
+/// Waits until the lease is over. It does not matter how often this is polled.
+pub(crate) async fn lost(lease: Arc<LeaseState>) -> LossReason {
+    if let Some(loss) = lease.loss() {
+        return loss;
+    }
+    monitor::start(&lease);
+    let look = || match lease.expire_if_due() {
+        Ok(left) => ControlFlow::Continue(left),
+        Err(loss) => ControlFlow::Break(loss),
+    };
+    wait_with_own_timer(&lease, look, || lease.changed()).await
+}
+
+/// A token that is cancelled when the lease is over.
+pub(crate) fn lost_token(lease: &Arc<LeaseState>) -> CancellationToken {
+    let (token, is_new) = if lease.masters().is_forked() {
+        (CancellationToken::new(), false)
+    } else {
+        lease.token_to_cancel()
+    };
+    if lease.loss().is_some() {
+        token.cancel();
+    } else if is_new {
+        monitor::start(lease);
+        // Nobody polls a token, so a task ends the lease at its deadline.
+        deadline_runtime(lease).spawn(lost(lease.clone()));
+    }
+    token
+}
+
+/// Waits until `look` breaks. It is called at each poll, when `changed` completes, and after the
+/// time that it has returned.
+pub(super) async fn wait_with_own_timer<T, C: Future>(
+    lease: &LeaseState,
+    look: impl Fn() -> ControlFlow<T, Duration>,
+    changed: impl Fn() -> C,
+) -> T {
+    loop {
+        // This comes before the look, so that no change is missed.
+        let mut changed = pin!(changed());
+        let pause = match look() {
+            ControlFlow::Continue(pause) => pause,
+            ControlFlow::Break(found) => return found,
         };
-        let changed = || self.changed.notified();
-        self.wait_with_own_timer(look, changed).await
-    }
-
-    /// Waits until `look` breaks. It is called at each poll, when `changed` completes, and after the
-    /// time that it has returned.
-    pub(super) async fn wait_with_own_timer<T, C: Future>(
-        &self,
-        look: impl Fn() -> ControlFlow<T, Duration>,
-        changed: impl Fn() -> C,
-    ) -> T {
-        loop {
-            // This comes before the look, so that no change is missed.
-            let mut changed = pin!(changed());
-            let pause = match look() {
-                ControlFlow::Continue(pause) => pause,
-                ControlFlow::Break(found) => return found,
-            };
-            let is_own = self.is_in_own_runtime() && self.has_usable_timer();
-            let mut timer = pin!(if is_own {
-                sleep(pause)
-            } else {
-                let runtime = self.spare_runtime();
-                let _entered = runtime.enter();
-                sleep(pause)
-            });
-            poll_fn(|context| {
-                // A timer panics if it is polled after its runtime has ended. So it is replaced
-                // when this future has moved, or the ending runtime has fired it.
-                let must_look = look().is_break()
-                    || (is_own && !self.is_in_own_runtime())
-                    || timer.is_elapsed()
-                    || changed.as_mut().poll(context).is_ready()
-                    || timer.as_mut().poll(context).is_ready();
-                if must_look {
-                    Poll::Ready(())
-                } else {
-                    Poll::Pending
-                }
-            })
-            .await;
-        }
-    }
-
-    /// Whether the current runtime is the one that has requested the lock. Another may have no
-    /// timer, and tokio can't be asked.
-    fn is_in_own_runtime(&self) -> bool {
-        Handle::try_current().is_ok_and(|current| Some(current.id()) == self.requested_in)
-    }
-
-    /// Whether the current runtime's timer still runs, and at the rate of the lease clock.
-    fn has_usable_timer(&self) -> bool {
-        let masters = self.masters();
-        if !matches!(masters.clock, Clock::System) {
-            return true;
-        }
-        // A runtime's connections end before its timer. Asking them saves the task of a probe.
-        let is_ending = if Some(masters.runtime.id()) == self.requested_in {
-            masters.have_ended()
+        let is_own = is_in_own_runtime(lease) && has_usable_timer(lease);
+        let mut timer = pin!(if is_own {
+            sleep(pause)
         } else {
-            ending::is_runtime_ending()
-        };
-        !is_ending && !masters.clock.is_tokio_paused()
+            let runtime = spare_runtime(lease);
+            let _entered = runtime.enter();
+            sleep(pause)
+        });
+        poll_fn(|context| {
+            // A timer panics if it is polled after its runtime has ended. So it is replaced
+            // when this future has moved, or the ending runtime has fired it.
+            let must_look = look().is_break()
+                || (is_own && !is_in_own_runtime(lease))
+                || timer.is_elapsed()
+                || changed.as_mut().poll(context).is_ready()
+                || timer.as_mut().poll(context).is_ready();
+            if must_look {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
     }
+}
 
-    /// A runtime for a holder that has none to rely on.
-    fn spare_runtime(&self) -> Handle {
-        let spare = match self.masters().clock {
-            Clock::System => background::second_runtime(),
-            // A test's clock may be unknown to other threads.
-            #[cfg(feature = "testing")]
-            Clock::Tokio { .. } => self.is_in_own_runtime().then(Handle::current),
-        };
-        spare.unwrap_or_else(|| self.claim.background_runtime())
+/// Whether the current runtime is the one that has requested the lock. Another may have no
+/// timer, and tokio can't be asked.
+fn is_in_own_runtime(lease: &LeaseState) -> bool {
+    Handle::try_current().is_ok_and(|current| Some(current.id()) == lease.requested_in)
+}
+
+/// Whether the current runtime's timer still runs, and at the rate of the lease clock.
+fn has_usable_timer(lease: &LeaseState) -> bool {
+    let masters = lease.masters();
+    if !matches!(masters.clock, Clock::System) {
+        return true;
     }
+    // A runtime's connections end before its timer. Asking them saves the task of a probe.
+    let is_ending = if Some(masters.runtime.id()) == lease.requested_in {
+        masters.have_ended()
+    } else {
+        ending::is_runtime_ending()
+    };
+    !is_ending && !masters.clock.is_tokio_paused()
+}
 
-    /// The runtime for a task that waits for the deadline in place of a holder that has only a
-    /// token. A current-thread runtime may be idle while its program watches the token.
-    pub(crate) fn deadline_runtime(&self) -> Handle {
-        let masters = self.masters();
-        match masters.runtime.runtime_flavor() {
-            RuntimeFlavor::MultiThread if !masters.have_ended() => masters.runtime.clone(),
-            _ => self.spare_runtime(),
-        }
+/// A runtime for a holder that has none to rely on.
+fn spare_runtime(lease: &LeaseState) -> Handle {
+    let spare = match lease.masters().clock {
+        Clock::System => background::second_runtime(),
+        // A test's clock may be unknown to other threads.
+        #[cfg(feature = "testing")]
+        Clock::Tokio { .. } => is_in_own_runtime(lease).then(Handle::current),
+    };
+    spare.unwrap_or_else(|| lease.claim.background_runtime())
+}
+
+/// The runtime for a task that waits for the deadline in place of a holder that has only a
+/// token. A current-thread runtime may be idle while its program watches the token.
+pub(crate) fn deadline_runtime(lease: &LeaseState) -> Handle {
+    let masters = lease.masters();
+    match masters.runtime.runtime_flavor() {
+        RuntimeFlavor::MultiThread if !masters.have_ended() => masters.runtime.clone(),
+        _ => spare_runtime(lease),
     }
 }

@@ -1,22 +1,23 @@
 //! One extension round (S9, S10), which also repairs the lock where a master lacks it.
 
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::stale::StaleKeyRemoval;
-use super::{LeaseState, LossReason};
+use super::stale::{StaleKeyRemoval, remove_stale_keys};
+use super::{LeaseState, LossReason, monitor};
 use crate::coordinator::Masters;
 use crate::core::record::{Extension, ExtensionReply};
 use crate::core::{ExtendReply, ExtendVerdict, LeaseLoss, MasterSet, Terms, Ttl, Vote};
 use crate::error::ExtendError;
-use crate::error::report::RoundReport;
 use crate::master::Answer;
 use crate::round::extend::Sets;
 use crate::round::replies::Replies;
 use crate::round::{self, VoteCounter};
+use crate::settings::timing::LOSS_MARGIN;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum ExtensionPurpose {
+enum Purpose {
     Extend,
     /// A second extension, while the first still waits for unresponsive masters.
     ExtendInParallel,
@@ -24,7 +25,7 @@ enum ExtensionPurpose {
     Repair,
 }
 
-impl ExtensionPurpose {
+impl Purpose {
     fn name(self) -> &'static str {
         match self {
             Self::Extend | Self::ExtendInParallel => "extend",
@@ -39,7 +40,7 @@ struct ExtensionCounter {
     extension: Extension,
     sets: Sets,
     counted: MasterSet,
-    purpose: ExtensionPurpose,
+    purpose: Purpose,
 }
 
 impl VoteCounter for ExtensionCounter {
@@ -47,7 +48,7 @@ impl VoteCounter for ExtensionCounter {
     /// to explain a loss.
     fn review(&mut self, replies: &mut Replies) {
         // Replies no longer matter once another extension has renewed the lease.
-        if self.purpose != ExtensionPurpose::Repair && self.lease.lease() == self.extension.old {
+        if self.purpose != Purpose::Repair && self.lease.lease() == self.extension.old {
             self.sets.iter_mut().for_each(Replies::read);
             self.lease
                 .record_extension_replies(replies, self.sets.as_ref());
@@ -65,7 +66,7 @@ impl VoteCounter for ExtensionCounter {
             _ if self.refused_to_set(master) => ExtendReply::Occupied,
             _ => ExtendReply::Missing,
         };
-        if let Some(hook) = self.lease.repair_hook.get()
+        if let Some(hook) = self.lease.repair_hook()
             && !answer.is_no()
             && self.is_repaired(replies.masters(), master)
         {
@@ -116,12 +117,10 @@ impl ExtensionCounter {
             }
             if is_confirmed {
                 let masters = &**replies.masters();
-                let lease = &self.lease;
-                lease.request_repair(
-                    lease.claim.with_record(|record| {
-                        record.drop_denied_grants(masters, &mut self.extension)
-                    }),
-                );
+                let claim = &self.lease.claim;
+                let lacking = claim
+                    .with_record(|record| record.drop_denied_grants(masters, &mut self.extension));
+                monitor::request_repair(&self.lease, lacking);
             } else {
                 self.review(&mut replies);
             }
@@ -133,168 +132,161 @@ impl ExtensionCounter {
     }
 }
 
-impl LeaseState {
-    /// Extends the lease over these connections, if the masters answer within the limit. Several
-    /// extensions may run at a time, because none shortens a key.
-    pub(crate) async fn extend(
-        self: &Arc<Self>,
-        masters: &Arc<Masters>,
-        terms: Terms,
-        limit: Duration,
-    ) -> Result<Duration, ExtendError> {
-        self.run_extension(masters, terms, limit, ExtensionPurpose::Extend)
-            .await
-    }
+/// Extends the lease over these connections, if the masters answer within the limit. Several
+/// extensions may run at a time, because none shortens a key.
+pub(crate) async fn extend(
+    lease: &Arc<LeaseState>,
+    masters: &Arc<Masters>,
+    terms: Terms,
+    limit: Duration,
+) -> Result<Duration, ExtendError> {
+    run_extension(lease, masters, terms, limit, Purpose::Extend).await
+}
 
-    /// Like `extend`, but waits only for the short timeout, and never asks masters that are silent
-    /// or disconnected. Returns whether the lease was renewed.
-    pub(super) async fn extend_quickly(
-        self: &Arc<Self>,
-        masters: &Arc<Masters>,
-        terms: Terms,
-    ) -> bool {
-        self.run_extension(
-            masters,
-            terms,
-            masters.short_timeout(),
-            ExtensionPurpose::ExtendInParallel,
-        )
-        .await
-        .is_ok()
-    }
+/// Like `extend`, but waits only for the short timeout, and never asks masters that are silent
+/// or disconnected. Returns whether the lease was renewed.
+pub(super) async fn extend_quickly(
+    lease: &Arc<LeaseState>,
+    masters: &Arc<Masters>,
+    terms: Terms,
+) -> bool {
+    let limit = masters.short_timeout();
+    let extending = run_extension(lease, masters, terms, limit, Purpose::ExtendInParallel);
+    extending.await.is_ok()
+}
 
-    /// Restores the key for the rest of the lease, without moving the deadline. Returns whether a
-    /// quorum has confirmed the lock.
-    pub(crate) async fn repair(self: &Arc<Self>, masters: &Arc<Masters>) -> bool {
-        let left = self.remaining();
-        let drift = masters.settings.drift;
-        let ttl = Ttl::new(left).and_then(|ttl| Ttl::new(left.saturating_add(drift.of(ttl))));
-        let Ok(Ok(terms)) = ttl.map(|ttl| Terms::new(ttl, drift, Duration::ZERO)) else {
-            // The lease ends within a millisecond or so.
-            return false;
+/// Restores the key for the rest of the lease, without moving the deadline. Returns whether a
+/// quorum has confirmed the lock.
+pub(crate) async fn repair(lease: &Arc<LeaseState>, masters: &Arc<Masters>) -> bool {
+    let left = lease.remaining();
+    let drift = masters.settings.drift;
+    let ttl = Ttl::new(left).and_then(|ttl| Ttl::new(left.saturating_add(drift.of(ttl))));
+    let Ok(Ok(terms)) = ttl.map(|ttl| Terms::new(ttl, drift, Duration::ZERO)) else {
+        // The lease ends within a millisecond or so.
+        return false;
+    };
+    let limit = background_timeout(lease, masters);
+    let repairing = run_extension(lease, masters, terms, limit, Purpose::Repair);
+    repairing.await.is_ok()
+}
+
+/// Runs one extension round, and applies its verdict to the lease. If a former holder's keys
+/// made it fail, removes them and tries once more (S24).
+async fn run_extension(
+    lease: &Arc<LeaseState>,
+    masters: &Arc<Masters>,
+    terms: Terms,
+    limit: Duration,
+    purpose: Purpose,
+) -> Result<Duration, ExtendError> {
+    let key = &lease.claim.key;
+    let mut may_remove_stale_keys = true;
+    loop {
+        let sent = lease.claim.extend(masters, terms, lease.lease());
+        let Some((extension, sets, mut replies)) = sent else {
+            return Err(expire_and_release(lease, None));
         };
-        let limit = self.background_timeout(masters);
-        self.run_extension(masters, terms, limit, ExtensionPurpose::Repair)
-            .await
-            .is_ok()
-    }
-
-    /// Runs one extension round, and applies its verdict to the lease. If a former holder's keys
-    /// made it fail, removes them and tries once more (S24).
-    async fn run_extension(
-        self: &Arc<Self>,
-        masters: &Arc<Masters>,
-        terms: Terms,
-        limit: Duration,
-        purpose: ExtensionPurpose,
-    ) -> Result<Duration, ExtendError> {
-        let mut has_removed_stale_keys = false;
-        let (verdict, replies, counter, limit) = loop {
-            let Some((extension, sets, mut replies)) =
-                self.claim.extend(masters, terms, self.lease())
-            else {
-                return Err(self.expire_and_release(Duration::ZERO, RoundReport::default()));
-            };
-            if purpose == ExtensionPurpose::ExtendInParallel {
-                replies.leave_skipped();
-            }
-            let mut round = extension.round(masters.settings.quorum);
-            let limit = limit.min(extension.old.validity(extension.asked));
-            let mut counter = ExtensionCounter {
-                lease: self.clone(),
-                extension,
-                sets,
-                counted: MasterSet::EMPTY,
-                purpose,
-            };
-            let counting = round::run(&mut round, &mut replies, limit, &mut counter);
-            let Some(verdict) = self.unless_ended(counting).await else {
-                replies.log_verdict(
-                    purpose.name(),
-                    &self.claim.key,
-                    "cancelled, as the lease has ended",
-                );
-                return Err(self.expire_and_release(replies.elapsed(), replies.report()));
-            };
-            replies.log_verdict(purpose.name(), &self.claim.key, verdict);
-            if !matches!(verdict, ExtendVerdict::Renewed(_)) {
-                counter.review(&mut replies);
-            }
+        if purpose == Purpose::ExtendInParallel {
+            replies.leave_skipped();
+        }
+        let mut round = extension.round(masters.settings.quorum);
+        let limit = limit.min(extension.old.validity(extension.asked));
+        let mut counter = ExtensionCounter {
+            lease: lease.clone(),
+            extension,
+            sets,
+            counted: MasterSet::EMPTY,
+            purpose,
+        };
+        let counting = round::run(&mut round, &mut replies, limit, &mut counter);
+        let Some(mut verdict) = lease.unless_ended(counting).await else {
+            replies.log_verdict(purpose.name(), key, "cancelled, as the lease has ended");
+            return Err(expire_and_release(lease, Some(&replies)));
+        };
+        replies.log_verdict(purpose.name(), key, verdict);
+        if matches!(verdict, ExtendVerdict::Renewed(_)) {
+            return apply_verdict(verdict, counter, replies, limit);
+        }
+        counter.review(&mut replies);
+        let refusers = counter.extension.voted_no;
+        if !refusers.is_empty() && mem::take(&mut may_remove_stale_keys) {
             // Look for stale keys also on masters that have not answered yet, because the next
             // round may need their votes.
             let not_extended = masters.every().without(replies.agreed());
-            let refusers = counter.extension.voted_no;
-            let may_remove = !refusers.is_empty()
-                && !has_removed_stale_keys
-                && !matches!(verdict, ExtendVerdict::Renewed(_));
-            let removal = if may_remove {
-                has_removed_stale_keys = true;
-                Box::pin(self.remove_stale_keys(masters, not_extended, refusers)).await
-            } else {
-                StaleKeyRemoval::NothingStale
-            };
-            let verdict = match (removal, verdict) {
-                (StaleKeyRemoval::Done, _)
-                    if purpose == ExtensionPurpose::Repair || self.may_extend() =>
-                {
-                    continue;
-                }
-                (
-                    StaleKeyRemoval::Done | StaleKeyRemoval::RetryLater,
-                    ExtendVerdict::Lost(LeaseLoss::Gone),
-                ) => ExtendVerdict::Unknown,
-                (_, verdict) => verdict,
-            };
-            break (verdict, replies, counter, limit);
-        };
-        let elapsed = replies.elapsed();
-        let result = match verdict {
-            ExtendVerdict::Renewed(lease) => {
-                if purpose != ExtensionPurpose::Repair && !self.renew(&counter.extension, lease) {
-                    return Err(self.expire_and_release(elapsed, replies.report()));
-                }
-                Ok(self.lease().validity(self.now()))
+            let removal = Box::pin(remove_stale_keys(lease, masters, not_extended, refusers)).await;
+            let may_repeat = purpose == Purpose::Repair || lease.may_extend();
+            if removal == StaleKeyRemoval::Done && may_repeat {
+                continue;
             }
-            ExtendVerdict::Lost(LeaseLoss::Gone) => {
-                let report = replies.report();
-                self.lose_and_release(LossReason::Gone {
-                    report: report.clone(),
-                });
-                return Err(ExtendError::Lost { elapsed, report });
+            // A refusal that a stale key has caused does not prove that the lock is lost.
+            let is_gone = verdict == ExtendVerdict::Lost(LeaseLoss::Gone);
+            if is_gone && removal != StaleKeyRemoval::NothingStale {
+                verdict = ExtendVerdict::Unknown;
             }
-            ExtendVerdict::Lost(LeaseLoss::Expired) if !self.lease().is_valid(self.now()) => {
-                return Err(self.expire_and_release(elapsed, replies.report()));
+        }
+        return apply_verdict(verdict, counter, replies, limit);
+    }
+}
+
+/// Renews or ends the lease as the verdict says. A task then counts the late replies, for at most
+/// `limit` from the start of the round.
+fn apply_verdict(
+    verdict: ExtendVerdict,
+    counter: ExtensionCounter,
+    replies: Replies,
+    limit: Duration,
+) -> Result<Duration, ExtendError> {
+    let lease = &counter.lease.clone();
+    let elapsed = replies.elapsed();
+    let result = match verdict {
+        ExtendVerdict::Renewed(renewed) => {
+            if counter.purpose != Purpose::Repair && !lease.renew(&counter.extension, renewed) {
+                return Err(expire_and_release(lease, Some(&replies)));
             }
-            // Another extension has moved the deadline meanwhile, or nothing is certain.
-            _ => Err(ExtendError::Unknown {
-                remaining: self.remaining(),
-                elapsed,
-                report: replies.explain_quarantine(replies.report(), counter.extension.voting_on),
-            }),
-        };
-        if !replies.is_complete() || !counter.extension.voted_no.is_empty() {
-            let lease = self.clone();
-            let is_confirmed = result.is_ok();
-            self.spawn(async move {
-                let finishing = counter.count_late_replies(replies, limit, is_confirmed);
-                lease.unless_ended(finishing).await;
+            Ok(lease.validity())
+        }
+        ExtendVerdict::Lost(LeaseLoss::Gone) => {
+            let report = replies.report();
+            lease.end_and_release(LossReason::Gone {
+                report: report.clone(),
             });
+            return Err(ExtendError::Lost { elapsed, report });
         }
-        result
-    }
-
-    /// Whether the limits of automatic extension allow another round (S12).
-    pub(super) fn may_extend(&self) -> bool {
-        self.state().limit.reached(self.now()).is_none()
-    }
-
-    /// Ends the lease, and releases what may be left of it on all masters (S6).
-    fn expire_and_release(&self, elapsed: Duration, report: RoundReport) -> ExtendError {
-        let reason = self.expire();
-        if reason != LossReason::Released {
-            self.claim.release_lost();
+        ExtendVerdict::Lost(LeaseLoss::Expired) if !lease.lease().is_valid(lease.now()) => {
+            return Err(expire_and_release(lease, Some(&replies)));
         }
-        let report = self.explain_loss(report);
-        ExtendError::Lost { elapsed, report }
+        // Another extension has moved the deadline meanwhile, or nothing is certain.
+        _ => Err(ExtendError::Unknown {
+            remaining: lease.remaining(),
+            elapsed,
+            report: replies.explain_quarantine(replies.report(), counter.extension.voting_on),
+        }),
+    };
+    if !replies.is_complete() || !counter.extension.voted_no.is_empty() {
+        let is_confirmed = result.is_ok();
+        lease.spawn(async move {
+            let lease = counter.lease.clone();
+            let finishing = counter.count_late_replies(replies, limit, is_confirmed);
+            lease.unless_ended(finishing).await;
+        });
     }
+    result
+}
+
+/// The timeout of a background round. A quarter of the remaining lease leaves time for retries.
+pub(super) fn background_timeout(lease: &LeaseState, masters: &Masters) -> Duration {
+    let left = lease.validity();
+    masters
+        .long_timeout(lease.claim.ttl().as_duration())
+        .max(left / 4)
+        .min(left.saturating_sub(LOSS_MARGIN))
+}
+
+/// Ends the lease, and releases what may be left of it on all masters (S6).
+fn expire_and_release(lease: &LeaseState, replies: Option<&Replies>) -> ExtendError {
+    let elapsed = replies.map_or(Duration::ZERO, Replies::elapsed);
+    let report = replies.map(Replies::report).unwrap_or_default();
+    lease.end_and_release(lease.reason_for_expiry());
+    let report = lease.explain_loss(report);
+    ExtendError::Lost { elapsed, report }
 }

@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use super::LeaseState;
+use super::ExtensionFaults;
 use crate::error::report::{LeaseEnd, RoundReport};
-use crate::runtime::incident::IncidentKind;
 use crate::runtime::rounded::Rounded;
-use crate::settings::timing::SUSPENSION_POLL;
 
 const LOST_IN_A_PAUSE: &str = "locks were lost while this process was paused or overloaded";
 
@@ -67,49 +65,51 @@ impl LossReason {
     }
 }
 
-impl LeaseState {
-    /// Logs a loss that was noticed this long after the deadline.
-    pub(crate) fn log_loss(&self, reason: &LossReason, late_by: Duration) {
-        let is_auto_extended = self.state().is_auto_extended;
-        let was_paused = is_auto_extended && late_by > SUSPENSION_POLL;
-        if was_paused {
-            self.forget_silence();
-        }
-        let faults = self.extension_faults();
-        let also = faults
-            .as_ref()
-            .map_or_else(String::new, |faults| format!("; also, {faults}"));
-        let (kind, text) = match (reason, faults) {
-            (LossReason::Expired, _) if was_paused => (
-                LOST_IN_A_PAUSE,
-                format!(
-                    "its lease ran out {} ago, while this process was paused or overloaded{also}",
-                    Rounded(late_by)
-                ),
+/// The texts of the warning about a loss: the summary for many such losses, and the cause of this
+/// one. `paused_for` is how late a paused process has noticed the deadline.
+pub(super) fn describe(
+    reason: &LossReason,
+    faults: Option<ExtensionFaults>,
+    is_auto_extended: bool,
+    paused_for: Option<Duration>,
+) -> (&'static str, String) {
+    let also = faults
+        .as_ref()
+        .map_or_else(String::new, |faults| format!("; also, {faults}"));
+    match (reason, faults, paused_for) {
+        (LossReason::Expired, _, Some(late_by)) => (
+            LOST_IN_A_PAUSE,
+            format!(
+                "its lease ran out {} ago, while this process was paused or overloaded{also}",
+                Rounded(late_by)
             ),
-            (LossReason::Expired, Some(faults)) => (
-                "locks were lost because no quorum extended them",
-                format!("its lease ran out, because no quorum extended it: {faults}"),
-            ),
-            (LossReason::Expired, None) if is_auto_extended => (
-                LOST_IN_A_PAUSE,
-                "its lease ran out, although no master has failed; check whether this process was \
-                 paused or overloaded"
-                    .to_owned(),
-            ),
-            (LossReason::Expired, None) => (
-                "locks were lost because they were not extended in time",
-                "its lease ran out, because it was not extended in time; use `run` or `auto_extend`"
-                    .to_owned(),
-            ),
-            (LossReason::MaxHold, _) => ("locks were lost because they reached `max_hold`", format!("{reason}{also}")),
-            (LossReason::MissedHeartbeat, _) => {
-                ("locks were lost because their holders missed a `heartbeat`", format!("{reason}{also}"))
-            }
-            (LossReason::Gone { .. } | LossReason::Released, _) => {
-                ("locks were unlocked, deleted or evicted", reason.to_string())
-            }
-        };
-        self.warn(IncidentKind::Loss(kind), "a lock was lost", Some(text));
+        ),
+        (LossReason::Expired, Some(faults), _) => (
+            "locks were lost because no quorum extended them",
+            format!("its lease ran out, because no quorum extended it: {faults}"),
+        ),
+        (LossReason::Expired, None, _) if is_auto_extended => (
+            LOST_IN_A_PAUSE,
+            "its lease ran out, although no master has failed; check whether this process was \
+             paused or overloaded"
+                .to_owned(),
+        ),
+        (LossReason::Expired, None, _) => (
+            "locks were lost because they were not extended in time",
+            "its lease ran out, because it was not extended in time; use `run` or `auto_extend`"
+                .to_owned(),
+        ),
+        (LossReason::MaxHold, _, _) => (
+            "locks were lost because they reached `max_hold`",
+            format!("{reason}{also}"),
+        ),
+        (LossReason::MissedHeartbeat, _, _) => (
+            "locks were lost because their holders missed a `heartbeat`",
+            format!("{reason}{also}"),
+        ),
+        (LossReason::Gone { .. } | LossReason::Released, _, _) => (
+            "locks were unlocked, deleted or evicted",
+            reason.to_string(),
+        ),
     }
 }

@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use super::LeaseState;
-use crate::core::{AcquireRound, Refusal, Terms, Vote};
+use super::extend::background_timeout;
+use crate::core::{AcquireRound, Refusal, Vote};
 use crate::error::LockError;
 use crate::round::claim::Claim;
 use crate::round::extend::Sets;
@@ -34,64 +35,50 @@ impl VoteCounter for MinHoldCounter<'_> {
     }
 }
 
-impl LeaseState {
-    /// Lengthens the key of a lock that was just won to the minimum hold, on a quorum. Until
-    /// `Claim::keep_taken_for` is called, a release still deletes the key: a failed or cancelled
-    /// request leaves no long key. The wait for a quorum is limited to `wait` or the short timeout,
-    /// whichever is longer.
-    pub(crate) async fn lengthen(
-        &self,
-        min_hold: Duration,
-        terms: Terms,
-        wait: Duration,
-    ) -> Result<(), LockError> {
-        let Some((mut sets, mut replies)) = self.claim.lengthen(min_hold) else {
-            return Ok(());
-        };
-        let masters = self.masters();
-        let is_connecting = masters.select(|master| masters.all[master].is_connecting());
-        let mut round = AcquireRound::new(masters.settings.quorum, terms, replies.started());
-        let mut counter = MinHoldCounter {
-            claim: &self.claim,
-            sets: &mut sets,
-        };
-        let verdict = round::run(
-            &mut round,
-            &mut replies,
-            self.background_timeout(masters)
-                .min(wait.max(masters.short_timeout())),
-            &mut counter,
-        )
-        .await;
-        replies.log_verdict("set the minimum hold", &self.claim.key, verdict);
-        if verdict.outcome().is_ok() {
-            // Nobody repairs the key after the release, so wait for more than a bare quorum.
-            // Masters that are still connecting get extra time, because connecting takes several
-            // round trips.
-            let connecting = masters.long_timeout(terms.ttl().as_duration()) / 2;
-            let connecting = connecting.min(self.remaining() / 20);
-            replies
-                .await_replies(connecting, |master| is_connecting.contains(master))
-                .await;
-            replies
-                .await_replies(masters.short_timeout().min(self.remaining() / 10), |_| true)
-                .await;
-        }
-        let refusal = match verdict.outcome() {
-            Err(refusal) => refusal,
-            Ok(_) if self.remaining() <= masters.settings.min_validity => Refusal::TooLate,
-            Ok(_) => {
-                // Await the remaining replies in the background, because dropping them would cancel
-                // the commands that are still queued.
-                self.spawn(async move {
-                    replies.settle().await;
-                    drop(sets);
-                });
-                return Ok(());
-            }
-        };
-        Err(self
-            .claim
-            .refused(refusal, replies.report(), self.resource(), terms))
+/// Lengthens the key of a lock that was just won to the minimum hold, on a quorum. Until
+/// `Claim::keep_taken_for` is called, a release still deletes the key: a failed or cancelled
+/// request leaves no long key. The wait for a quorum is limited to `wait` or the short timeout,
+/// whichever is longer.
+pub(crate) async fn lengthen_to_min_hold(
+    lease: &LeaseState,
+    min_hold: Duration,
+    wait: Duration,
+) -> Result<(), LockError> {
+    let (claim, resource) = (lease.claim(), lease.resource());
+    let Some((mut sets, mut replies)) = claim.lengthen(min_hold) else {
+        return Ok(());
+    };
+    let (masters, terms) = (lease.masters(), lease.terms());
+    let is_connecting = masters.select(|master| masters.all[master].is_connecting());
+    let mut round = AcquireRound::new(masters.settings.quorum, terms, replies.started());
+    let mut counter = MinHoldCounter {
+        claim,
+        sets: &mut sets,
+    };
+    let limit = background_timeout(lease, masters).min(wait.max(masters.short_timeout()));
+    let verdict = round::run(&mut round, &mut replies, limit, &mut counter).await;
+    replies.log_verdict("set the minimum hold", &claim.key, verdict);
+    if let Err(refusal) = verdict.outcome() {
+        return Err(claim.refused(refusal, replies.report(), resource, terms));
     }
+
+    // Nobody repairs the key after the release, so wait for more than a bare quorum. Masters that
+    // are still connecting get extra time, because connecting takes several round trips.
+    let limit = (masters.long_timeout(terms.ttl().as_duration()) / 2).min(lease.remaining() / 20);
+    replies
+        .await_replies(limit, |master| is_connecting.contains(master))
+        .await;
+    let limit = masters.short_timeout().min(lease.remaining() / 10);
+    replies.await_replies(limit, |_| true).await;
+    if lease.remaining() <= masters.settings.min_validity {
+        return Err(claim.refused(Refusal::TooLate, replies.report(), resource, terms));
+    }
+
+    // Await the remaining replies in the background, because dropping them would cancel the
+    // commands that are still queued.
+    lease.spawn(async move {
+        replies.settle().await;
+        drop(sets);
+    });
+    Ok(())
 }

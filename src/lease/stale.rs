@@ -13,6 +13,7 @@ use futures::future::join_all;
 use tokio::time::timeout;
 
 use super::LeaseState;
+use super::extend::background_timeout;
 use crate::coordinator::Masters;
 use crate::core::MasterSet;
 use crate::format::token::Token;
@@ -31,96 +32,89 @@ pub(super) enum StaleKeyRemoval {
     Done,
 }
 
-impl LeaseState {
-    /// Removes former holders' keys from the masters in `among`, which have not extended our key.
-    /// `refusers` are those that voted no.
-    pub(super) async fn remove_stale_keys(
-        &self,
-        masters: &Arc<Masters>,
-        among: MasterSet,
-        refusers: MasterSet,
-    ) -> StaleKeyRemoval {
-        // A master can be classed as silent right after it refused. We then can't tell whether it
-        // is in quarantine, so the removal must be tried again later.
-        let reclaimable = self.with_record(|record, now| record.reclaimable(&**masters, now));
-        let mut refusers = refusers.intersection(reclaimable).iter();
-        let least = if refusers.any(|master| masters.all[master].outage().is_some()) {
-            StaleKeyRemoval::RetryLater
-        } else {
-            StaleKeyRemoval::NothingStale
-        };
-        let among = among.intersection(self.masters_allowing_removal(masters));
-        let removals = among
-            .iter()
-            .map(|master| self.remove_stale_key(masters, master));
-        join_all(removals).await.into_iter().fold(least, Ord::max)
-    }
+/// Removes former holders' keys from the masters in `among`, which have not extended our key.
+/// `refusers` are those that voted no.
+pub(super) async fn remove_stale_keys(
+    lease: &LeaseState,
+    masters: &Arc<Masters>,
+    among: MasterSet,
+    refusers: MasterSet,
+) -> StaleKeyRemoval {
+    // A master can be classed as silent right after it refused. We then can't tell whether it
+    // is in quarantine, so the removal must be tried again later.
+    let reclaimable = lease.with_record(|record, now| record.reclaimable(&**masters, now));
+    let mut refusers = refusers.intersection(reclaimable).iter();
+    let least = if refusers.any(|master| masters.all[master].outage().is_some()) {
+        StaleKeyRemoval::RetryLater
+    } else {
+        StaleKeyRemoval::NothingStale
+    };
+    let among = among.intersection(masters_allowing_removal(lease, masters));
+    let removals = among
+        .iter()
+        .map(|master| remove_stale_key(lease, masters, master));
+    join_all(removals).await.into_iter().fold(least, Ord::max)
+}
 
-    async fn remove_stale_key(&self, masters: &Arc<Masters>, master: usize) -> StaleKeyRemoval {
-        let key = &self.claim.key;
-        let own = self.claim.token();
-        let query = Query {
-            keys: slice::from_ref(key),
-            all_members: true,
-            voting_on: None,
-            timeout: self.background_timeout(masters),
-        };
-        let Ok(Ok(contents)) = timeout(query.timeout, masters.all[master].read(query)).await else {
-            return StaleKeyRemoval::RetryLater;
-        };
-        let is_shared = matches!(contents[0], Content::Shared(_));
-        if is_shared && own.is_shared() {
-            return StaleKeyRemoval::NothingStale;
-        }
-        // Ask whether a client with `max_pause` has let this server vote. This must come after the
-        // read: such a client writes the server stamp before its token, so if we have read its
-        // token, we also see the stamp.
-        match timeout(
-            query.timeout,
-            masters.all[master].has_voted_early(query.timeout),
-        )
-        .await
-        {
-            Ok(Ok(false)) => {}
-            Ok(Ok(true)) => return StaleKeyRemoval::NothingStale,
-            Ok(Err(_)) | Err(_) => return StaleKeyRemoval::RetryLater,
-        }
-        // Check again after the read: a token is known to be stale only if we saw it while our
-        // lease and our grant were still valid.
-        if !self.masters_allowing_removal(masters).contains(master) {
-            return StaleKeyRemoval::RetryLater;
-        }
-        let tokens = contents[0].shares().iter().map(|share| &share.token);
-        let stale = tokens.filter(|token| *token != own.as_str() && !Value::is_foreign(token));
-        let release = |token: &String| {
-            let command = Command::new(
-                Action::Release,
-                key.clone(),
-                Token::stored(token, is_shared),
-            );
-            Replies::send_to(MasterSet::only(master), masters, &command)
-        };
-        let mut releases: Vec<_> = stale.map(release).collect();
-        let limit = masters.short_timeout();
-        join_all(
-            releases
-                .iter_mut()
-                .map(|release| release.await_replies(limit, |_| true)),
-        )
-        .await;
-        let is_unconfirmed = |release: &Replies| release.answer(master).is_none();
-        // A key that has expired since the refusal is out of the way too.
-        if releases.is_empty() && !matches!(contents[0], Content::Free) {
-            StaleKeyRemoval::NothingStale
-        } else if releases.iter().any(is_unconfirmed) {
-            StaleKeyRemoval::RetryLater
-        } else {
-            StaleKeyRemoval::Done
-        }
+async fn remove_stale_key(
+    lease: &LeaseState,
+    masters: &Arc<Masters>,
+    master: usize,
+) -> StaleKeyRemoval {
+    let key = &lease.claim.key;
+    let own = lease.claim.token();
+    let query = Query {
+        keys: slice::from_ref(key),
+        all_members: true,
+        voting_on: None,
+        timeout: background_timeout(lease, masters),
+    };
+    let Ok(Ok(contents)) = timeout(query.timeout, masters.all[master].read(query)).await else {
+        return StaleKeyRemoval::RetryLater;
+    };
+    let is_shared = matches!(contents[0], Content::Shared(_));
+    if is_shared && own.is_shared() {
+        return StaleKeyRemoval::NothingStale;
     }
+    // Ask whether a client with `max_pause` has let this server vote. This must come after the
+    // read: such a client writes the server stamp before its token, so if we have read its
+    // token, we also see the stamp.
+    let has_voted_early = masters.all[master].has_voted_early(query.timeout);
+    match timeout(query.timeout, has_voted_early).await {
+        Ok(Ok(false)) => {}
+        Ok(Ok(true)) => return StaleKeyRemoval::NothingStale,
+        Ok(Err(_)) | Err(_) => return StaleKeyRemoval::RetryLater,
+    }
+    // Check again after the read: a token is known to be stale only if we saw it while our
+    // lease and our grant were still valid.
+    if !masters_allowing_removal(lease, masters).contains(master) {
+        return StaleKeyRemoval::RetryLater;
+    }
+    let tokens = contents[0].shares().iter().map(|share| &share.token);
+    let stale = tokens.filter(|token| *token != own.as_str() && !Value::is_foreign(token));
+    let release = |token: &String| {
+        let token = Token::stored(token, is_shared);
+        let command = Command::new(Action::Release, key.clone(), token);
+        Replies::send_to(MasterSet::only(master), masters, &command)
+    };
+    let mut releases: Vec<_> = stale.map(release).collect();
+    let limit = masters.short_timeout();
+    let replied = releases
+        .iter_mut()
+        .map(|release| release.await_replies(limit, |_| true));
+    join_all(replied).await;
+    let is_unconfirmed = |release: &Replies| release.answer(master).is_none();
+    // A key that has expired since the refusal is out of the way too.
+    if releases.is_empty() && !matches!(contents[0], Content::Free) {
+        StaleKeyRemoval::NothingStale
+    } else if releases.iter().any(is_unconfirmed) {
+        StaleKeyRemoval::RetryLater
+    } else {
+        StaleKeyRemoval::Done
+    }
+}
 
-    fn masters_allowing_removal(&self, masters: &Masters) -> MasterSet {
-        let lease = self.lease();
-        self.with_record(|record, now| record.with_stale_keys(masters, now, lease))
-    }
+fn masters_allowing_removal(lease: &LeaseState, masters: &Masters) -> MasterSet {
+    let current = lease.lease();
+    lease.with_record(|record, now| record.with_stale_keys(masters, now, current))
 }

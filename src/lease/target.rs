@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 
-use super::LeaseState;
+use super::{LeaseState, extend};
 use crate::coordinator::local_queue::Access;
 use crate::coordinator::{Coordinator, Masters};
-use crate::core::{Lease, Refusal, Terms};
-use crate::error::LockError;
+use crate::core::{Lease, Terms};
 use crate::round::claim::Claim;
 use crate::round::place::Place;
 
@@ -57,31 +56,13 @@ impl Target<'_> {
         LeaseState::new(claim, self.resource.clone(), lease)
     }
 
-    /// Records that the request has failed because this lease ran out before the request was
-    /// complete, and returns the error.
-    pub(crate) fn refuse_as_too_late(&self, lease: &LeaseState) -> LockError {
-        let claim = lease.claim();
-        claim.refused(
-            Refusal::TooLate,
-            claim.report(),
-            lease.resource(),
-            self.terms,
-        )
-    }
-
-    /// Calls `refuse_as_too_late` if no more than the minimum validity is left of the lease.
-    pub(crate) fn refuse_if_used_up(&self, lease: &LeaseState) -> Option<LockError> {
-        (lease.remaining() <= self.masters.settings.min_validity)
-            .then(|| self.refuse_as_too_late(lease))
-    }
-
     /// Extends the leases on this target's terms. A lease that is found lost ends, and an undecided
     /// one keeps its deadline.
     pub(crate) async fn extend_all(&self, leases: &[Arc<LeaseState>]) {
         let limit = self.masters.long_timeout(self.terms.ttl().as_duration());
         for batch in leases.chunks(MAX_CONCURRENT_ROUNDS) {
             let batch = batch.iter();
-            join_all(batch.map(|lease| lease.extend(&self.masters, self.terms, limit))).await;
+            join_all(batch.map(|lease| extend(lease, &self.masters, self.terms, limit))).await;
         }
     }
 }

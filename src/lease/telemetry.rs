@@ -1,171 +1,230 @@
 //! Tells the log and the metrics how long a lock is held, and how it ends.
 
 use std::mem;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::task::Wake;
 use std::time::Duration;
 
-use super::{LeaseState, LossReason, MutableState};
+use super::{LeaseState, LossReason, loss};
 use crate::core::record::{PendingRelease, ReleaseOutcome};
-use crate::core::{Moment, ReleaseVerdict};
+use crate::core::{Lease, Moment, ReleaseVerdict};
+use crate::error::as_text;
 use crate::error::report::RoundReport;
 #[cfg(feature = "metrics")]
 use crate::metrics::{self, Measurement, Sample, Sampled};
+use crate::round::claim::Claim;
 use crate::round::release::ReleaseObserver;
 use crate::round::replies::Replies;
 #[cfg(feature = "metrics")]
 use crate::runtime::clock::Clock;
-use crate::runtime::incident::IncidentKind;
+use crate::runtime::incident::{IncidentKind, Occurrence};
+use crate::runtime::log::HoldersSpan;
+use crate::runtime::mutex::lock;
 use crate::runtime::scheduler::{Timer, new_timer_id};
-use crate::settings::timing::LONG_HOLD;
+use crate::settings::timing::{LONG_HOLD, SUSPENSION_POLL};
 
-/// What the log and the metrics need to know about one held lock. Protected by the lease's mutex.
-pub(super) struct HoldTelemetry {
-    /// When the caller got the lock. `None` for a leader, and while the request still waits for
-    /// further locks.
-    held_since: Option<Moment>,
-    /// The timer for the warning about a long hold. It stays set after it has fired, so that each
-    /// lock is logged only once.
-    long_hold_timer: Option<Timer>,
-    /// The lock was released, and the replies may yet show that it was lost before.
-    awaits_release_replies: bool,
-    /// The lock is being handed over: a ticket replaces its token, so a release that finds no token
-    /// is not a loss.
-    is_detached: bool,
-    /// Counts this lock in the gauge of held locks until it is dropped.
-    #[cfg(feature = "metrics")]
-    held_gauge: Option<metrics::GaugeGuard>,
-    #[cfg(feature = "metrics")]
-    held_for: Duration,
+const LOST: &str = "a lock was lost";
+
+/// What the log and the metrics need to know about one lock. Its end is counted exactly once.
+pub(crate) struct HoldTelemetry {
+    phase: Mutex<Phase>,
+    /// The guard owns the span, so that the span can close as soon as the guard is gone.
+    holders_span: OnceLock<Weak<HoldersSpan>>,
+}
+
+/// The phases come in this order. A lock that is lost skips `Releasing`.
+enum Phase {
+    Held {
+        /// When the caller got the lock. `None` for a leader, and while the request still waits for
+        /// further locks.
+        since: Option<Moment>,
+        /// The timer for the warning about a long hold. It stays set after it has fired, so that
+        /// each lock is logged only once.
+        long_hold_timer: Option<Timer>,
+        #[cfg(feature = "metrics")]
+        _held_gauge: metrics::GaugeGuard,
+    },
+    /// The owner has released the lock, and the replies may yet show that it was lost before.
+    Releasing {
+        #[cfg(feature = "metrics")]
+        held_for: Duration,
+        /// The lock is being handed over: a ticket replaces its token, so a release that finds no
+        /// token is not a loss.
+        is_detached: bool,
+    },
+    Counted,
 }
 
 impl HoldTelemetry {
     pub(super) fn begin() -> Self {
         Self {
-            held_since: None,
-            long_hold_timer: None,
-            awaits_release_replies: false,
-            is_detached: false,
-            #[cfg(feature = "metrics")]
-            held_gauge: Some(metrics::GaugeGuard::held()),
-            #[cfg(feature = "metrics")]
-            held_for: Duration::ZERO,
+            phase: Mutex::new(Phase::Held {
+                since: None,
+                long_hold_timer: None,
+                #[cfg(feature = "metrics")]
+                _held_gauge: metrics::GaugeGuard::held(),
+            }),
+            holders_span: OnceLock::new(),
         }
     }
-}
 
-impl LeaseState {
-    /// A sample keeps the lease alive for a moment of real time, which is long on a test's clock.
-    /// A leak detector would take that for a leak.
-    #[cfg(feature = "metrics")]
-    fn may_be_sampled(&self) -> bool {
-        let clock = self.masters().clock;
-        #[cfg(feature = "testing")]
-        if !matches!(clock, Clock::System) && crate::LeakDetector::is_active() {
-            return false;
-        }
-        !clock.is_simulated()
+    /// Puts later warnings about this lock into the current span, until the result is dropped.
+    pub(crate) fn capture_span(&self) -> Option<Arc<HoldersSpan>> {
+        let span = HoldersSpan::capture()?;
+        self.holders_span.get_or_init(|| Arc::downgrade(&span));
+        Some(span)
     }
 
-    /// Starts measuring how long the lock is held, for the metrics and the warning about a long
-    /// hold.
-    pub(crate) fn start_hold_timer(self: &Arc<Self>) {
-        #[cfg(feature = "metrics")]
-        if self.may_be_sampled() {
-            metrics::sample(self);
-        }
-        let mut state = self.state();
-        state.telemetry.held_since = Some(self.now());
-        self.schedule_long_hold_warning(&mut state);
+    pub(super) fn holders_span(&self) -> Option<Arc<HoldersSpan>> {
+        self.holders_span.get()?.upgrade()
     }
 
     /// Sets the timer for the warning about a long hold, but only once the lease lasts beyond that
     /// time. Short locks thus avoid the cost of a timer.
-    pub(super) fn schedule_long_hold_warning(self: &Arc<Self>, state: &mut MutableState) {
-        let Some(due) = state
-            .telemetry
-            .held_since
-            .map(|held_since| held_since.after(LONG_HOLD))
-        else {
-            return;
-        };
-        if state.telemetry.long_hold_timer.is_none() && due < state.lease.deadline() {
-            let timer = *state
-                .telemetry
-                .long_hold_timer
-                .insert((due, new_timer_id()));
-            self.wake_at(timer, Arc::new(LongHoldWarning(self.clone())).into());
+    pub(super) fn schedule_long_hold_warning(&self, lease: &Arc<LeaseState>, current: Lease) {
+        if let Phase::Held {
+            since: Some(since),
+            long_hold_timer: long_hold_timer @ None,
+            ..
+        } = &mut *lock(&self.phase)
+            && since.after(LONG_HOLD) < current.deadline()
+        {
+            let timer = *long_hold_timer.insert((since.after(LONG_HOLD), new_timer_id()));
+            let warning = Arc::new(LongHoldWarning(lease.clone()));
+            lease.claim.set_timer(timer, warning.into());
         }
     }
 
-    /// Cancels the warning about a long hold, and updates the metrics. Called once, when the lease
-    /// ends. A release is counted later, by `report_release`.
-    pub(super) fn report_end_of_hold(&self, end: &LossReason) {
-        let is_released = matches!(end, LossReason::Released);
-        let mut state = self.state();
-        state.telemetry.awaits_release_replies = is_released;
-        if let Some(timer) = state.telemetry.long_hold_timer {
-            self.masters().scheduler.cancel(timer);
+    /// Cancels the warning about a long hold, and counts a loss. A release is counted later, by
+    /// [`report_release`].
+    pub(super) fn end(&self, claim: &Claim, reason: &LossReason) {
+        #[cfg(feature = "metrics")]
+        let held_for = claim.masters().clock.now().since(claim.asked_at());
+        let next = match reason {
+            LossReason::Released => Phase::Releasing {
+                #[cfg(feature = "metrics")]
+                held_for,
+                is_detached: false,
+            },
+            _ => Phase::Counted,
+        };
+        // The gauge in `before` is dropped outside of the mutex; see `count_end`.
+        let before = mem::replace(&mut *lock(&self.phase), next);
+        debug_assert!(matches!(before, Phase::Held { .. }), "a lease ends once");
+        if let Phase::Held {
+            long_hold_timer: Some(timer),
+            ..
+        } = before
+        {
+            claim.masters().scheduler.cancel(timer);
         }
         #[cfg(feature = "metrics")]
-        {
-            let _held_gauge = state.telemetry.held_gauge.take();
-            drop(state);
-            let held_for = self.now().since(self.claim.asked_at());
-            self.state().telemetry.held_for = held_for;
-            if !is_released {
-                count_lease_end(end, held_for);
-            }
+        if *reason != LossReason::Released {
+            count_end(reason, held_for);
         }
+    }
+
+    /// Counts how a released lock has ended. Returns `false` if the lock was counted before, or was
+    /// lost before its release.
+    #[cfg_attr(not(feature = "metrics"), expect(unused_variables))]
+    fn count_release(&self, reason: &LossReason) -> bool {
+        let mut phase = lock(&self.phase);
+        if !matches!(*phase, Phase::Releasing { .. }) {
+            return false;
+        }
+        let releasing = mem::replace(&mut *phase, Phase::Counted);
+        drop(phase);
+        #[cfg(feature = "metrics")]
+        if let Phase::Releasing { held_for, .. } = releasing {
+            count_end(reason, held_for);
+        }
+        true
     }
 
     pub(crate) fn set_detached(&self) {
-        self.state().telemetry.is_detached = true;
-    }
-
-    /// Reports the end of a released lock: as a loss, if there are replies that show one. Only the
-    /// first call has an effect.
-    pub(crate) fn report_release(&self, loss: Option<RoundReport>) {
-        let end = loss.map_or(LossReason::Released, |report| LossReason::Gone { report });
-        let is_first_report = self.count_release(&end);
-        if is_first_report && end != LossReason::Released {
-            self.log_loss(&end, Duration::ZERO);
+        if let Phase::Releasing { is_detached, .. } = &mut *lock(&self.phase) {
+            *is_detached = true;
         }
     }
 
-    /// Logs and counts a lock that was lost in `detach`. `swaps` are the replies to the command
-    /// that should have replaced its token.
-    pub(crate) fn report_failed_detach(&self, swaps: &Replies) {
-        let quorum = swaps.masters().settings.quorum;
-        if quorum.is_blocked_by(swaps.refused().len()) {
-            self.report_release(Some(swaps.report()));
-            return;
-        }
-        let is_first_report = self.count_release(&LossReason::Expired);
-        if is_first_report {
-            let faults = swaps.report().extension_faults();
-            let reason = format!("no quorum confirmed its ticket in time: {faults}");
-            let kind = IncidentKind::Loss("locks were lost in `detach`");
-            self.warn(kind, "a lock was lost", Some(reason));
-        }
-    }
-
-    /// Counts how a released lock has ended. Returns `false` if its end was counted before.
-    #[cfg_attr(not(feature = "metrics"), expect(unused_variables))]
-    fn count_release(&self, end: &LossReason) -> bool {
-        let is_first = mem::take(&mut self.state().telemetry.awaits_release_replies);
-        #[cfg(feature = "metrics")]
-        if is_first {
-            let held_for = self.state().telemetry.held_for;
-            count_lease_end(end, held_for);
-        }
-        is_first
+    fn is_detached(&self) -> bool {
+        matches!(*lock(&self.phase), Phase::Releasing { is_detached, .. } if is_detached)
     }
 }
 
+/// Starts measuring how long the lock is held, for the metrics and the warning about a long hold.
+pub(crate) fn start_hold(lease: &Arc<LeaseState>) {
+    #[cfg(feature = "metrics")]
+    if may_be_sampled(lease.masters().clock) {
+        metrics::sample(lease);
+    }
+    if let Phase::Held { since, .. } = &mut *lock(&lease.telemetry.phase) {
+        *since = Some(lease.now());
+    }
+    lease
+        .telemetry
+        .schedule_long_hold_warning(lease, lease.lease());
+}
+
+/// Logs a warning about this lock, or counts it if there are many of its kind.
+pub(crate) fn warn(
+    lease: &LeaseState,
+    kind: IncidentKind,
+    message: &'static str,
+    reason: Option<String>,
+) {
+    let occurrence = Occurrence {
+        kind,
+        message,
+        resource: as_text(lease.resource()),
+        reason,
+    };
+    let coordinator = &lease.claim.coordinator;
+    match lease.telemetry.holders_span() {
+        Some(span) => span.around(|| coordinator.warn(occurrence)),
+        None => coordinator.warn(occurrence),
+    }
+}
+
+/// Logs a loss that was noticed this long after the deadline.
+pub(super) fn log_loss(lease: &LeaseState, reason: &LossReason, late_by: Duration) {
+    let is_auto_extended = lease.limits.is_auto_extended();
+    let paused_for = (is_auto_extended && late_by > SUSPENSION_POLL).then_some(late_by);
+    if paused_for.is_some() {
+        lease.forget_silence();
+    }
+    let faults = lease.extension_faults();
+    let (summary, cause) = loss::describe(reason, faults, is_auto_extended, paused_for);
+    warn(lease, IncidentKind::Loss(summary), LOST, Some(cause));
+}
+
+/// Reports the end of a released lock: as a loss, if there are replies that show one. Only the
+/// first call has an effect.
+pub(crate) fn report_release(lease: &LeaseState, loss: Option<RoundReport>) {
+    let reason = loss.map_or(LossReason::Released, |report| LossReason::Gone { report });
+    if lease.telemetry.count_release(&reason) && reason != LossReason::Released {
+        log_loss(lease, &reason, Duration::ZERO);
+    }
+}
+
+/// Logs and counts a lock that was lost in `detach`. `swaps` are the replies to the command that
+/// should have replaced its token.
+pub(crate) fn report_failed_detach(lease: &LeaseState, swaps: &Replies) {
+    let quorum = swaps.masters().settings.quorum;
+    if quorum.is_blocked_by(swaps.refused().len()) {
+        report_release(lease, Some(swaps.report()));
+    } else if lease.telemetry.count_release(&LossReason::Expired) {
+        let faults = swaps.report().extension_faults();
+        let reason = format!("no quorum confirmed its ticket in time: {faults}");
+        let kind = IncidentKind::Loss("locks were lost in `detach`");
+        warn(lease, kind, LOST, Some(reason));
+    }
+}
+
+/// Call this outside of any mutex, because a thread-local recorder runs in place (S28).
 #[cfg(feature = "metrics")]
-fn count_lease_end(end: &LossReason, held: Duration) {
-    let reason = end.label();
+fn count_end(reason: &LossReason, held: Duration) {
+    let reason = reason.label();
     metrics::record(Measurement::LeaseEnd { reason, held });
 }
 
@@ -180,18 +239,16 @@ pub(crate) fn count_extension(result: &Result<Duration, crate::ExtendError>) {
 impl ReleaseObserver for LeaseState {
     fn on_finished(&self, replies: &Replies, pending: &PendingRelease) {
         let masters = &**replies.masters();
-        let is_gone = masters
-            .settings
-            .quorum
-            .is_blocked_by(replies.refused().len())
-            && !self.state().telemetry.is_detached
+        let quorum = masters.settings.quorum;
+        let is_gone = quorum.is_blocked_by(replies.refused().len())
+            && !self.telemetry.is_detached()
             && self.with_record(|record, _| {
                 let times = (replies.started(), |master| replies.arrived(master));
                 let verdict = ReleaseVerdict::NotHeld;
                 record.timed_release_outcome(masters, times, pending, verdict, true)
                     == ReleaseOutcome::Gone
             });
-        self.report_release(is_gone.then(|| replies.report()));
+        report_release(self, is_gone.then(|| replies.report()));
     }
 }
 
@@ -202,9 +259,20 @@ impl Wake for LongHoldWarning {
         let Self(lease) = &*self;
         if !lease.remaining().is_zero() {
             let kind = IncidentKind::Other("locks have been held for a minute");
-            lease.warn(kind, "a lock has been held for a minute", None);
+            warn(lease, kind, "a lock has been held for a minute", None);
         }
     }
+}
+
+/// A sample keeps the lease alive for a moment of real time, which is long on a test's clock. A leak
+/// detector would take that for a leak.
+#[cfg(feature = "metrics")]
+fn may_be_sampled(clock: Clock) -> bool {
+    #[cfg(feature = "testing")]
+    if !matches!(clock, Clock::System) && crate::LeakDetector::is_active() {
+        return false;
+    }
+    !clock.is_simulated()
 }
 
 #[cfg(feature = "metrics")]
@@ -214,15 +282,14 @@ impl Sampled for LeaseState {
         // runtime's clock.
         let _entered = self.masters().runtime.enter();
         let now = self.now();
-        let state = self.state();
-        if state.lease.is_valid(now) {
-            let age = now.since(state.telemetry.held_since.unwrap_or(now));
-            sample.oldest_lock = sample.oldest_lock.max(age);
+        if self.lease().is_valid(now) {
+            if let Phase::Held { since, .. } = *lock(&self.telemetry.phase) {
+                sample.oldest_lock = sample.oldest_lock.max(now.since(since.unwrap_or(now)));
+            }
         } else if matches!(self.masters().clock, Clock::System) {
             // End the expired lease here, because a holder that hangs would never report it. With a
             // test's clock, the sampler's thread must not change anything.
-            drop(state);
-            self.expire();
+            self.end(self.reason_for_expiry());
         }
     }
 }

@@ -27,8 +27,8 @@ use crate::error::{InvalidRequest, LockError, ReleaseError};
 use crate::format::permits;
 use crate::kinds::exclusive::Exclusive;
 use crate::kinds::permit::Semaphore;
-use crate::lease::LeaseState;
 use crate::lease::target::{MAX_CONCURRENT_ROUNDS, Target};
+use crate::lease::{LeaseState, monitor};
 use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
 use crate::waiting::limits::{Failure, WaitLimits};
@@ -219,7 +219,7 @@ impl<'a> PermitCollector<'a> {
             // The turnstile is lost, so another request may be collecting permits by now. Start
             // again.
             _ = turnstile.lost() => {
-                let error = self.turnstile.target().refuse_as_too_late(turnstile.state());
+                let error = turnstile.state().refuse_as_too_late();
                 return Err(Failure::Retry(error));
             }
             never = self.keep_extending(&turnstile, &held) => match never {},
@@ -234,10 +234,9 @@ impl<'a> PermitCollector<'a> {
             );
         }
         let guards = mem::take(&mut *lock(&held));
-        let target = &self.semaphore.target;
         if let Some(error) = guards
             .iter()
-            .find_map(|one| target.refuse_if_used_up(one.state()))
+            .find_map(|one| one.state().refuse_if_used_up())
         {
             return Err(Failure::Retry(error));
         }
@@ -276,7 +275,7 @@ impl<'a> PermitCollector<'a> {
                 .extract_if(.., |guard| !guard.is_valid())
                 .collect();
             if let Some(guard) = lost.first() {
-                limits.record_refusal(self.semaphore.target.refuse_as_too_late(guard.state()))?;
+                limits.record_refusal(guard.state().refuse_as_too_late())?;
             }
         }
         Ok(())
@@ -304,7 +303,7 @@ impl<'a> PermitCollector<'a> {
     }
 
     fn add(&self, held: &CollectedPermits, lease: Arc<LeaseState>) {
-        lease.monitor_if_long(self.request.options.ttl);
+        monitor::start_if_long(&lease, self.request.options.ttl);
         let guard = Guard::new(lease);
         let mut held = lock(held);
         // The masters grant a number again only if the earlier permit is lost, which may not have

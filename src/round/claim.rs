@@ -1,6 +1,7 @@
 //! The key and token that one attempt has set, or may have set, on the masters.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -15,6 +16,7 @@ use crate::master::{Action, Command};
 use crate::round::place::Place;
 use crate::round::replies::Replies;
 use crate::runtime::mutex::lock;
+use crate::runtime::scheduler::Timer;
 
 /// One attempt to acquire a lock, and the lock if the attempt wins. Unless it was released,
 /// dropping it [releases](super::release) it on all masters in the background (S6, S17).
@@ -121,6 +123,14 @@ impl Claim {
     /// The runtime for work that must outlive the caller's.
     pub(crate) fn background_runtime(&self) -> Handle {
         self.coordinator.background_runtime(&self.masters)
+    }
+
+    /// Sets a timer on the lease clock. The scheduler keeps `waker` until the timer fires or is
+    /// cancelled.
+    pub(crate) fn set_timer(&self, timer: Timer, waker: Waker) {
+        if let Some(driver) = self.masters.scheduler.set(timer, waker) {
+            self.coordinator.spawn_scheduler(&self.masters, driver);
+        }
     }
 
     /// The masters over connections that outlive the caller's runtime.

@@ -21,7 +21,7 @@ const BACKLOG_LIMIT: usize = 1_024;
 
 /// New requests also wait while the library's thread has this many rounds for held locks in flight
 /// or overdue.
-const UPKEEP_ROUNDS_LIMIT: usize = 16_384;
+const MONITOR_ROUNDS_LIMIT: usize = 16_384;
 
 /// At most this many requests of one runtime wait for admission. Further requests fail with
 /// `Overloaded`.
@@ -67,18 +67,18 @@ fn try_issue_pass(masters: &Masters) -> Option<Pass> {
             .all
             .iter()
             .all(|master| master.backlog() < BACKLOG_LIMIT)
-        && !is_upkeep_behind(masters);
+        && !are_monitors_behind(masters);
     (is_idle || free_capacity(masters, under_way) > 0).then_some(pass)
 }
 
-fn is_upkeep_behind(masters: &Masters) -> bool {
-    masters.background.upkeep.receiver_count() >= UPKEEP_ROUNDS_LIMIT
+fn are_monitors_behind(masters: &Masters) -> bool {
+    masters.background.monitor_rounds.len() >= MONITOR_ROUNDS_LIMIT
 }
 
 /// How many more requests may be admitted, judged by the fastest working quorum, so that a slow
 /// minority delays nobody.
 fn free_capacity(masters: &Masters, under_way: usize) -> usize {
-    if is_upkeep_behind(masters) {
+    if are_monitors_behind(masters) {
         return 0;
     }
     let quorum = masters.settings.quorum;

@@ -11,6 +11,8 @@ use crate::coordinator::Masters;
 use crate::core::{Terms, Ttl};
 use crate::format::swap::{Swap, TicketId};
 use crate::format::token::Token;
+use crate::lease::repair;
+use crate::lease::telemetry::report_failed_detach;
 use crate::master::{Action, Command};
 use crate::round::cleanup::Cleanup;
 use crate::round::replies::Replies;
@@ -89,7 +91,7 @@ impl Guard {
         // which may take a repair (S9).
         let confirmed = async {
             let mut pause = REPAIR_PAUSE;
-            while self.is_valid() && !lease.repair(&masters).await {
+            while self.is_valid() && !repair(lease, &masters).await {
                 sleep(pause).await;
                 pause = SHORT_TIMEOUT.min(2 * pause);
             }
@@ -101,11 +103,11 @@ impl Guard {
             .await;
         let old = lease.lease();
         // The lease ends first, because the swap may shorten the key.
-        if !self.is_valid() || lease.lose(LossReason::Released) != LossReason::Released {
+        if !self.is_valid() || lease.end(LossReason::Released) != LossReason::Released {
             let report = RoundReport::default();
             return Err(DetachError::Lost { report });
         }
-        lease.set_detached();
+        lease.telemetry.set_detached();
         // Dropping the guard then deletes the old token from masters that missed the swap.
         claim.keep_taken_for(Duration::ZERO);
         let key = &claim.key;
@@ -118,7 +120,7 @@ impl Guard {
             (swaps, Cleanup::new(claim, key, to.token(), terms.ttl()))
         };
         let lost = |swaps: &Replies| {
-            lease.report_failed_detach(swaps);
+            report_failed_detach(lease, swaps);
             let report = swaps.report();
             DetachError::Lost { report }
         };
@@ -203,7 +205,7 @@ impl Guard {
             }
             sleep(pause.min(left())).await;
             pause *= 2;
-            let _ = timeout(left(), lease.repair(masters)).await;
+            let _ = timeout(left(), repair(lease, masters)).await;
         }
     }
 }

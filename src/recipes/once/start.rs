@@ -81,9 +81,7 @@ impl<K: Kind> Once<K> {
             };
             // After a failure the lock is released, since another client may have better luck with
             // the masters.
-            let decided = self
-                .decide_under_lock(guard, lock, due_marker, limits)
-                .await;
+            let decided = self.decide_under_lock(guard, due_marker, limits).await;
             decided.map_err(Failure::Retry)
         };
         match limits.run_with_restarts(attempt).await {
@@ -100,7 +98,6 @@ impl<K: Kind> Once<K> {
     async fn decide_under_lock(
         &self,
         guard: K::Guard,
-        lock: &Target<'_>,
         due_marker: &impl Fn() -> Marker,
         limits: &WaitLimits,
     ) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
@@ -129,7 +126,7 @@ impl<K: Kind> Once<K> {
                 }));
             }
         }
-        Err(lock.refuse_as_too_late(job))
+        Err(job.refuse_as_too_late())
     }
 }
 

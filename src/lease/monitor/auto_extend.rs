@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::LeaseState;
 use crate::coordinator::Masters;
 use crate::coordinator::watches::Watcher;
 use crate::core::{MasterSet, Moment, Renewal, Terms};
 use crate::error::ExtendError;
+use crate::lease::LeaseState;
+use crate::lease::extend::{background_timeout, extend, extend_quickly};
 use crate::runtime::random;
 use crate::settings::timing::{EXTENSION_GRID, REPAIR_PAUSE};
 
@@ -17,8 +18,6 @@ pub(super) struct AutoExtend {
     retry_at: Option<Moment>,
     /// Extensions are brought forward to a multiple of [`EXTENSION_GRID`].
     is_aligned: bool,
-    /// If false, the lock is extended only when its holder [asks](super::reserve()).
-    is_periodic: bool,
 }
 
 impl AutoExtend {
@@ -29,16 +28,6 @@ impl AutoExtend {
             terms,
             retry_at: None,
             is_aligned: batches_extensions && Renewal::new(terms).period() >= 10 * EXTENSION_GRID,
-            is_periodic: true,
-        }
-    }
-
-    /// A schedule that extends only when the holder calls `reserve`, for a lock without automatic
-    /// extension.
-    pub(super) fn for_reserve_only(terms: Terms) -> Self {
-        Self {
-            is_periodic: false,
-            ..Self::new(terms, false)
         }
     }
 
@@ -52,10 +41,10 @@ impl AutoExtend {
         let retry = self
             .retry_at
             .map_or(Duration::ZERO, |retry| retry.since(now));
-        if lease.state().wants_extension {
+        if lease.wants_extension() {
             return Some(retry);
         }
-        if !self.is_periodic {
+        if !lease.limits.is_auto_extended() {
             return None;
         }
         let mut pause = Renewal::new(self.terms).pause(lease.lease().validity(now));
@@ -74,9 +63,8 @@ impl AutoExtend {
 
     /// A master has returned or freed the key, so an undecided extension is worth retrying soon.
     pub(super) fn retry_soon(&mut self, now: Moment) {
-        self.retry_at = self
-            .retry_at
-            .map(|retry| retry.min(now.after(REPAIR_PAUSE)));
+        let soon = now.after(REPAIR_PAUSE);
+        self.retry_at = self.retry_at.map(|retry_at| retry_at.min(soon));
     }
 
     /// Whether an extension is allowed now, and would not shorten a lease that was extended by
@@ -112,14 +100,14 @@ impl AutoExtend {
         let mut taken_suspects = MasterSet::EMPTY;
         let second_extension = async {
             loop {
-                lease.suspect_added.notified().await;
-                let suspects = lease.take_suspects();
+                lease.schedule.until_suspect_added().await;
+                let suspects = lease.schedule.take_suspects();
                 taken_suspects = taken_suspects.union(suspects);
                 let repairable =
                     lease.with_record(|record, now| record.repairable(&**masters, now));
                 if !suspects.intersection(repairable).is_empty()
                     && self.due_in(lease).is_some()
-                    && Box::pin(lease.extend_quickly(masters, self.terms)).await
+                    && Box::pin(extend_quickly(lease, masters, self.terms)).await
                 {
                     return Ok(lease.remaining());
                 }
@@ -127,7 +115,7 @@ impl AutoExtend {
         };
         let extended = tokio::select! {
             biased;
-            extended = lease.extend(masters, self.terms, lease.background_timeout(masters)) => extended,
+            extended = extend(lease, masters, self.terms, background_timeout(lease, masters)) => extended,
             extended = second_extension => extended,
         };
         if !taken_suspects.is_empty() {
@@ -135,8 +123,8 @@ impl AutoExtend {
         }
         // The metrics don't count an extension that was cancelled by the lock's release.
         #[cfg(feature = "metrics")]
-        if extended.is_ok() || lease.loss() != Some(super::LossReason::Released) {
-            super::count_extension(&extended);
+        if extended.is_ok() || lease.loss() != Some(crate::LossReason::Released) {
+            crate::lease::telemetry::count_extension(&extended);
         }
         // A loss needs no handling here: it has ended the lease and was logged.
         if let Err(ExtendError::Unknown { .. }) = extended {

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::LeaseState;
 use crate::core::{Moment, Vote};
 use crate::error::report::{MasterReport, RoundReport};
 use crate::master::Fault;
+use crate::round::claim::Claim;
 use crate::round::replies::Replies;
 
 /// What has kept the masters from extending a lock; see
@@ -27,6 +27,7 @@ impl fmt::Display for ExtensionFaults {
 }
 
 /// How each master has replied to the extensions since the lease was last renewed.
+#[derive(Clone)]
 pub(super) struct ExtensionLog {
     deadline: Moment,
     masters: Vec<MasterReplyLog>,
@@ -68,60 +69,48 @@ impl MasterReplyLog {
     }
 }
 
-impl LeaseState {
-    /// Records the replies that an extension has so far, and the faults of the `SET`s before it.
-    pub(super) fn record_extension_replies(&self, replies: &Replies, sets: Option<&Replies>) {
-        let masters = 0..replies.masters().all.len();
-        let faults: Vec<_> = masters
-            .map(|master| match replies.vote(master) {
-                Vote::No => sets?.fault(master),
-                _ => replies.fault(master),
-            })
-            .collect();
-        let mut state = self.state();
-        if state.loss.is_some() {
-            return;
-        }
-        let deadline = state.lease.deadline();
-        let extension_log = state.extension_log.get_or_insert_with(|| {
-            let masters = vec![MasterReplyLog::default(); faults.len()];
-            Box::new(ExtensionLog { deadline, masters })
-        });
+impl ExtensionLog {
+    pub(super) fn new(deadline: Moment, masters: usize) -> Self {
+        let masters = vec![MasterReplyLog::default(); masters];
+        Self { deadline, masters }
+    }
+
+    /// Each master's fault in one extension. Where a master lacks the key, the fault of the `SET`
+    /// that should have put the key back says why.
+    pub(super) fn faults_of(replies: &Replies, sets: Option<&Replies>) -> Vec<Option<Fault>> {
+        let fault_of = |master| match replies.vote(master) {
+            Vote::No => sets?.fault(master),
+            _ => replies.fault(master),
+        };
+        (0..replies.masters().all.len()).map(fault_of).collect()
+    }
+
+    pub(super) fn record(&mut self, replies: &Replies, faults: Vec<Option<Fault>>) {
         for (master, fault) in faults.into_iter().enumerate() {
-            extension_log.masters[master].record(replies.vote(master), fault, replies);
+            self.masters[master].record(replies.vote(master), fault, replies);
         }
     }
 
-    /// Stops blaming the masters for unanswered extensions. Called after this process was paused,
-    /// when it could not have read their replies.
-    pub(super) fn forget_silence(&self) {
-        if let Some(extension_log) = &mut self.state().extension_log {
-            for log in &mut extension_log.masters {
-                log.unanswered_since = None;
-            }
+    pub(super) fn forget_silence(&mut self) {
+        for log in &mut self.masters {
+            log.unanswered_since = None;
         }
     }
 
-    /// Why each master has failed to extend the lock. `None` if no master has failed an extension
-    /// since the lease was last renewed.
-    pub(crate) fn extension_faults(&self) -> Option<ExtensionFaults> {
-        let masters = self.masters();
-        if masters.is_forked() {
-            return None;
-        }
+    /// Why each master has failed to extend the lock. `None` if none has failed.
+    pub(super) fn report(&self, claim: &Claim, has_ended: bool) -> Option<ExtensionFaults> {
+        let masters = claim.masters();
         let short = masters.short_timeout();
-        let long = masters.long_timeout(self.claim.ttl().as_duration());
-        let state = self.state();
-        let extension_log = state.extension_log.as_ref()?;
-        let now = self.now().min(extension_log.deadline);
+        let long = masters.long_timeout(claim.ttl().as_duration());
+        let now = masters.clock.now().min(self.deadline);
         let mut reports = Vec::new();
-        for (master, log) in masters.all.iter().zip(&extension_log.masters) {
+        for (master, log) in masters.all.iter().zip(&self.masters) {
             let silence = log.unanswered_since.map(|asked| now.since(asked));
             let silence = silence.unwrap_or_default();
             let longest = silence.max(log.longest_past_silence);
             // A short lease can run out before any timeout does. A master that never agreed in that
             // time is reported as silent too.
-            let has_missed_all = state.loss.is_some() && !log.has_agreed && !longest.is_zero();
+            let has_missed_all = has_ended && !log.has_agreed && !longest.is_zero();
             let fault = if silence >= long {
                 Some(Fault::Silent { since: silence })
             } else if log.fault.is_some() || log.lacked_lock {
@@ -146,11 +135,5 @@ impl LeaseState {
         let report = RoundReport::new(reports);
         let failed = report.count(Vote::Absent) + report.count(Vote::No);
         (failed > 0).then_some(ExtensionFaults { report })
-    }
-
-    /// Adds the faults of the extensions to the report of an error that announces the loss.
-    pub(crate) fn explain_loss(&self, mut report: RoundReport) -> RoundReport {
-        report.extensions = self.extension_faults().map(|faults| faults.report.into());
-        report
     }
 }

@@ -6,8 +6,8 @@
 
 use tokio::time::timeout;
 
-use super::LeaseState;
 use crate::coordinator::Masters;
+use crate::lease::LeaseState;
 
 /// Waits for a slot to run one background round, in FIFO order. The slot is held until the result
 /// is dropped. After half of the remaining lease, returns without a slot, so that a short lease
@@ -16,7 +16,7 @@ pub(super) async fn acquire_slot<'a>(
     lease: &LeaseState,
     masters: &'a Masters,
 ) -> Option<impl Send + use<'a>> {
-    let backlog_entry = masters.background.upkeep.subscribe();
+    let backlog_entry = masters.background.monitor_rounds.token();
     let slot = masters.watches.slots.acquire();
     let slot = timeout(lease.expire_if_due().ok()? / 2, slot).await;
     lease.expire_if_due().ok().map(|_| (backlog_entry, slot))

@@ -7,10 +7,10 @@ use std::task::{Context, Poll, ready};
 use futures::future::BoxFuture;
 use tokio::time::timeout;
 
-use super::{LeaseState, LossReason};
 use crate::coordinator::Masters;
 use crate::coordinator::watches::Watcher;
 use crate::core::MasterSet;
+use crate::lease::{LeaseState, LossReason};
 use crate::round::replies::Replies;
 use crate::settings::timing::SHORT_TIMEOUT;
 
@@ -75,7 +75,7 @@ async fn until_lost(lease: &LeaseState, masters: &Arc<Masters>) {
             return lose(lease, replies);
         }
         // A read lock's key changes whenever a reader comes or goes.
-        if lease.take_reported_change() && !lease.claim.token().is_shared() {
+        if lease.schedule.take_reported_change() && !lease.claim.token().is_shared() {
             latest_check = Some(lease.claim.check(masters, masters.every()));
         }
     }
@@ -119,5 +119,5 @@ fn lose(lease: &LeaseState, check: &Replies) {
     let verdict = "lost, as too many masters lack the lock";
     check.log_verdict("check", &lease.claim.key, verdict);
     let report = check.report();
-    lease.lose_and_release(LossReason::Gone { report });
+    lease.end_and_release(LossReason::Gone { report });
 }

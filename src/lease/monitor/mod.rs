@@ -1,0 +1,177 @@
+//! Maintains a lock until its lease is over: extends it, repairs it, and detects its loss. Runs on
+//! the library's thread, over the background connections, whenever its
+//! [schedule](schedule) wakes it.
+
+mod auto_extend;
+mod check;
+mod schedule;
+mod slot;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use self::auto_extend::AutoExtend;
+use self::check::{check_for_loss, while_watching};
+pub(super) use self::schedule::MonitorSchedule;
+use self::slot::acquire_slot;
+use super::{LeaseState, repair};
+use crate::coordinator::Masters;
+use crate::core::MasterSet;
+use crate::core::record::LockRecord;
+use crate::settings::timing::{DEFAULT_TTL, LONG_LEASE_DELAY, MONITOR_DELAY, POLL_INTERVAL};
+
+/// From this many monitored locks on, extensions are batched.
+const MIN_LOCKS_FOR_BATCHING: usize = 64;
+
+/// Starts the monitor after a short delay, because most leases end within a few milliseconds.
+pub(super) fn start(lease: &Arc<LeaseState>) {
+    if !lease.schedule.is_watching() {
+        run_within(lease, MONITOR_DELAY);
+    }
+}
+
+/// Starts the monitor of a new lease that needs one even if its holder asks for nothing.
+pub(super) fn start_if_at_risk(lease: &Arc<LeaseState>) {
+    // Some masters refused the lock, as in a tie, so it may be on a bare quorum. One master that
+    // forgets it would then allow a second holder. The monitor sets the missing keys.
+    if !lease.claim.refused_by().is_empty() {
+        start(lease);
+    }
+    // With `max_pause`, any lease may outlast the quarantine. The monitor starts within a tenth of
+    // the pause, which leaves the rest for putting the key back.
+    if let Some(pause) = lease.masters().settings.quarantine().max_pause() {
+        run_within(lease, LONG_LEASE_DELAY.min(pause / 10));
+    }
+}
+
+/// Starts the monitor if `ttl` exceeds the default TTL. Such a lease outlasts the quarantine that
+/// other clients apply to a restarted master, so the monitor must put the key back there (S20).
+pub(crate) fn start_if_long(lease: &Arc<LeaseState>, ttl: Duration) {
+    if ttl > DEFAULT_TTL && lease.masters().settings.restart_quarantine {
+        run_within(lease, LONG_LEASE_DELAY);
+    }
+}
+
+/// Like [`start`], but a monitor that has run before runs again at once, because the owner has
+/// changed the lease.
+pub(super) fn run_soon(lease: &Arc<LeaseState>) {
+    if lease.schedule.is_watching() {
+        run_within(lease, Duration::ZERO);
+    } else {
+        run_within(lease, MONITOR_DELAY);
+    }
+}
+
+/// Makes the monitor set the key on these masters soon.
+pub(super) fn request_repair(lease: &Arc<LeaseState>, lacking: MasterSet) {
+    for master in lacking.iter() {
+        start(lease);
+        let masters = lease.claim.background_masters();
+        masters.watches.on_changed(master, &lease.claim.key);
+    }
+}
+
+fn run_within(lease: &Arc<LeaseState>, delay: Duration) {
+    if let Ok(left) = lease.expire_if_due() {
+        // A short lease must still have time for its first extension.
+        let at = lease.now().after(delay.min(left / 3));
+        lease.schedule.run_by(lease, at);
+    }
+}
+
+/// The monitor's state between runs.
+struct Monitor {
+    masters: Arc<Masters>,
+    auto_extend: AutoExtend,
+    /// The last run found a restarted or failed-over master on which the key must be put back. If
+    /// that fails, no notification may follow, so the monitor polls.
+    is_reclaiming: bool,
+}
+
+/// Runs until nothing is due. `idle_monitor` is the state of the previous run, if there was one.
+async fn run(lease: Arc<LeaseState>, idle_monitor: Option<Box<Monitor>>) {
+    let mut next = idle_monitor.or_else(|| Monitor::begin(&lease));
+    while let Some(mut monitor) = next {
+        monitor.extend_if_due(&lease).await;
+        monitor.repair_and_check(&lease).await;
+        next = monitor
+            .next_run_in(&lease)
+            .and_then(|pause| lease.schedule.sleep_or_rerun(&lease, monitor, pause));
+    }
+}
+
+impl Monitor {
+    fn begin(lease: &Arc<LeaseState>) -> Option<Box<Self>> {
+        lease.expire_if_due().ok()?;
+        let masters = lease.claim.background_masters();
+        let watched_locks = lease.schedule.watch(lease, &masters)?;
+        Some(Box::new(Self {
+            masters,
+            auto_extend: AutoExtend::new(lease.terms(), watched_locks >= MIN_LOCKS_FOR_BATCHING),
+            is_reclaiming: false,
+        }))
+    }
+
+    async fn extend_if_due(&mut self, lease: &Arc<LeaseState>) {
+        // `is_due` is checked twice, because `max_hold` or the heartbeat may run out during the
+        // wait for a slot.
+        if self.auto_extend.is_due(lease)
+            && let Some(_slot) = acquire_slot(lease, &self.masters).await
+            && self.auto_extend.is_due(lease)
+        {
+            let masters = &self.masters;
+            while_watching(lease, masters, self.auto_extend.extend(lease, masters)).await;
+        }
+    }
+
+    /// Repairs or checks the lock on the suspects: the masters that have reported a change, or have
+    /// reconnected.
+    async fn repair_and_check(&mut self, lease: &Arc<LeaseState>) {
+        let masters = &self.masters;
+        let suspects = lease.schedule.take_suspects();
+        if !suspects.is_empty() {
+            self.auto_extend.retry_soon(lease.now());
+        }
+        let repair_due_in = lease.with_record(|record, now| {
+            let reclaimable = record.reclaimable(&**masters, now);
+            self.is_reclaiming = !reclaimable.is_empty();
+            record.schedule_repairs(&**masters, now, suspects.union(reclaimable));
+            record.repair_due_in(now)
+        });
+        if repair_due_in == Some(Duration::ZERO)
+            && let Some(_slot) = acquire_slot(lease, masters).await
+        {
+            let repairing = async {
+                if self.auto_extend.may_extend_early(lease) {
+                    self.auto_extend.extend(lease, masters).await;
+                } else {
+                    repair(lease, masters).await;
+                }
+            };
+            while_watching(lease, masters, repairing).await;
+            lease.with_record(LockRecord::record_repair);
+        }
+        // A read lock's key changes whenever a reader comes or goes, so a change is no sign of a
+        // loss.
+        if suspects.is_empty() || lease.claim.token().is_shared() {
+            return;
+        }
+        // Don't check masters that have no grant. The repair above handles them, with a backoff.
+        let suspects = suspects
+            .without(lease.with_record(|record, now| record.without_grant(&**masters, now)));
+        if !suspects.is_empty()
+            && let Some(_slot) = acquire_slot(lease, masters).await
+        {
+            while_watching(lease, masters, check_for_loss(lease, masters, suspects)).await;
+        }
+    }
+
+    /// The time until the next run is due. `None` if the lease is over.
+    fn next_run_in(&self, lease: &LeaseState) -> Option<Duration> {
+        let extension = self.auto_extend.due_in(lease);
+        let reclaim = self.is_reclaiming.then_some(POLL_INTERVAL);
+        let repair = lease.with_record(|record, now| record.repair_due_in(now));
+        let pauses = [extension, reclaim, repair].into_iter().flatten();
+        Some(pauses.fold(lease.expire_if_due().ok()?, Duration::min))
+    }
+}

@@ -1,0 +1,192 @@
+//! When a lease's [monitor](super) runs. The monitor has a task only while it runs. Otherwise it is
+//! idle until its timer is due, a master reports a change, or the owner changes the lease.
+
+use std::mem;
+use std::sync::{Arc, Mutex};
+use std::task::Wake;
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use super::Monitor;
+use crate::coordinator::Masters;
+use crate::coordinator::watches::Watcher;
+use crate::core::{MasterSet, Moment};
+use crate::lease::LeaseState;
+use crate::round::claim::Claim;
+use crate::runtime::mutex::lock;
+use crate::runtime::scheduler::new_timer_id;
+
+/// Makes sure that at most one monitor runs for a lease, and that no reason to run it is missed.
+///
+/// The schedule registers the lease in two places, each of which keeps the lease in memory: with
+/// the scheduler while the phase is `IdleUntil`, and among the watched keys once `watched_over` is
+/// set. [`stop`](Self::stop) removes both entries, and nothing is registered after that.
+#[derive(Default)]
+pub(in crate::lease) struct MonitorSchedule {
+    state: Mutex<ScheduleState>,
+    /// Notifies a running extension that a master has reported a change.
+    suspect_added: Notify,
+}
+
+#[derive(Default)]
+struct ScheduleState {
+    phase: Phase,
+    /// Read it only through [`Self::id`].
+    id: Option<u64>,
+    /// The connections over which the key is watched. Set by the monitor's first run.
+    watched_over: Option<Arc<Masters>>,
+    /// The monitor's state between runs.
+    idle_monitor: Option<Box<Monitor>>,
+    /// The masters that may have lost the key, and have yet to be asked.
+    suspects: MasterSet,
+    /// A master has reported a change since a slow round last looked; see
+    /// [`while_watching`](super::check::while_watching).
+    has_reported_change: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+enum Phase {
+    #[default]
+    NotStarted,
+    IdleUntil(Moment),
+    Running,
+    /// Something changed during the current run, so the monitor must run again.
+    RerunRequested,
+    /// The lease is over. No other phase follows.
+    Stopped,
+}
+
+impl ScheduleState {
+    /// Identifies the monitor's timer and its watch. It also orders timers that are due at the same
+    /// time, so that a simulation is repeatable.
+    fn id(&mut self) -> u64 {
+        *self.id.get_or_insert_with(new_timer_id)
+    }
+
+    /// Every change of phase but the request for a rerun comes here, so no timer is left behind.
+    fn enter(&mut self, phase: Phase, claim: &Claim) {
+        debug_assert_ne!(self.phase, Phase::Stopped);
+        if let Phase::IdleUntil(at) = mem::replace(&mut self.phase, phase) {
+            claim.masters().scheduler.cancel((at, self.id()));
+        }
+    }
+
+    fn idle_until(&mut self, at: Moment, lease: &Arc<LeaseState>) {
+        self.enter(Phase::IdleUntil(at), &lease.claim);
+        lease.claim.set_timer((at, self.id()), lease.clone().into());
+    }
+}
+
+impl MonitorSchedule {
+    pub(in crate::lease) fn is_started(&self) -> bool {
+        lock(&self.state).phase != Phase::NotStarted
+    }
+
+    pub(super) fn is_watching(&self) -> bool {
+        lock(&self.state).watched_over.is_some()
+    }
+
+    /// Makes the monitor run at this time, unless it runs earlier anyway.
+    pub(super) fn run_by(&self, lease: &Arc<LeaseState>, at: Moment) {
+        let mut state = lock(&self.state);
+        match state.phase {
+            Phase::Stopped => {}
+            Phase::IdleUntil(earlier) if earlier <= at => {}
+            Phase::Running | Phase::RerunRequested => state.phase = Phase::RerunRequested,
+            Phase::NotStarted | Phase::IdleUntil(_) => state.idle_until(at, lease),
+        }
+    }
+
+    /// Spawns the monitor's task. A monitor that is running already runs once more.
+    pub(in crate::lease) fn run_now(&self, lease: &Arc<LeaseState>) {
+        let mut state = lock(&self.state);
+        match state.phase {
+            Phase::Stopped => {}
+            Phase::Running | Phase::RerunRequested => state.phase = Phase::RerunRequested,
+            Phase::NotStarted | Phase::IdleUntil(_) => {
+                state.enter(Phase::Running, &lease.claim);
+                let idle_monitor = state.idle_monitor.take();
+                drop(state);
+                lease.spawn(super::run(lease.clone(), idle_monitor));
+            }
+        }
+    }
+
+    /// Starts to watch the key. Returns how many locks are watched; `None` if the lease is over.
+    pub(super) fn watch(&self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) -> Option<usize> {
+        let mut state = lock(&self.state);
+        debug_assert!(state.watched_over.is_none(), "one monitor for each lease");
+        (state.phase != Phase::Stopped).then(|| {
+            state.watched_over = Some(masters.clone());
+            state.suspects = masters.every();
+            let watch_id = (lease.claim.key.clone(), state.id());
+            masters.watches.insert(watch_id, lease.clone())
+        })
+    }
+
+    /// Ends a run, and schedules the next one after `pause`. Returns the monitor instead if it must
+    /// run again at once.
+    pub(super) fn sleep_or_rerun(
+        &self,
+        lease: &Arc<LeaseState>,
+        monitor: Box<Monitor>,
+        pause: Duration,
+    ) -> Option<Box<Monitor>> {
+        let mut state = lock(&self.state);
+        debug_assert!(state.idle_monitor.is_none(), "one monitor for each lease");
+        match state.phase {
+            Phase::Stopped => None,
+            Phase::Running if !pause.is_zero() => {
+                state.idle_monitor = Some(monitor);
+                state.idle_until(lease.now().after(pause), lease);
+                None
+            }
+            phase => {
+                debug_assert!(matches!(phase, Phase::Running | Phase::RerunRequested));
+                state.enter(Phase::Running, &lease.claim);
+                Some(monitor)
+            }
+        }
+    }
+
+    /// Cancels the timer and stops watching the key, for good.
+    pub(in crate::lease) fn stop(&self, claim: &Claim) {
+        let mut state = lock(&self.state);
+        state.enter(Phase::Stopped, claim);
+        state.idle_monitor = None;
+        if let Some(masters) = state.watched_over.take() {
+            masters.watches.remove(&(claim.key.clone(), state.id()));
+        }
+    }
+
+    pub(super) fn take_suspects(&self) -> MasterSet {
+        mem::take(&mut lock(&self.state).suspects)
+    }
+
+    pub(super) fn take_reported_change(&self) -> bool {
+        mem::take(&mut lock(&self.state).has_reported_change)
+    }
+
+    pub(super) async fn until_suspect_added(&self) {
+        self.suspect_added.notified().await;
+    }
+}
+
+/// The monitor's timer has fired.
+impl Wake for LeaseState {
+    fn wake(self: Arc<Self>) {
+        self.schedule.run_now(&self);
+    }
+}
+
+impl Watcher for LeaseState {
+    fn suspect(self: Arc<Self>, masters: MasterSet) {
+        let mut state = lock(&self.schedule.state);
+        state.suspects = state.suspects.union(masters);
+        state.has_reported_change = true;
+        drop(state);
+        self.schedule.suspect_added.notify_one();
+        self.schedule.run_now(&self);
+    }
+}

@@ -1,0 +1,441 @@
+//! The deadline of a held lock, and the end of its lease.
+
+use std::future::{Future, poll_fn};
+use std::mem;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::task::Poll;
+use std::time::Duration;
+
+use tokio::runtime::{self, Handle};
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
+use tokio_util::sync::CancellationToken;
+
+use super::extension_log::{ExtensionFaults, ExtensionLog};
+use super::limits::ExtensionLimits;
+use super::loss::LossReason;
+use super::monitor::{self, MonitorSchedule};
+use super::telemetry::{HoldTelemetry, log_loss};
+use crate::coordinator::Masters;
+use crate::core::record::{Extension, LockRecord};
+use crate::core::{Lease, Moment, Refusal, Terms};
+use crate::error::report::RoundReport;
+use crate::error::{LeaseTooShort, LockError};
+use crate::round::claim::Claim;
+use crate::round::release::Release;
+use crate::round::replies::Replies;
+use crate::runtime::log;
+use crate::runtime::mutex::lock;
+use crate::settings::timing::LOSS_MARGIN;
+
+/// The state of an acquired lock.
+///
+/// `status`, `limits`, `schedule` and `telemetry` have a mutex each, and no code holds two of them at
+/// a time.
+pub(crate) struct LeaseState {
+    pub(super) claim: Box<Claim>,
+    resource: Arc<[u8]>,
+    /// The runtime of the request, which is known to have a timer.
+    pub(super) requested_in: Option<runtime::Id>,
+    status: Mutex<Status>,
+    /// Notified when the lease ends, is shortened, or gets the extension that its holder waits for.
+    changed: Notify,
+    pub(super) limits: ExtensionLimits,
+    pub(super) schedule: MonitorSchedule,
+    pub(crate) telemetry: HoldTelemetry,
+    /// The permit's number, if the lock is a semaphore permit.
+    permit: OnceLock<usize>,
+    repair_hook: OnceLock<RepairHook>,
+}
+
+/// Called for each master on which the lock was repaired.
+type RepairHook = Box<dyn Fn(&Arc<Masters>, usize) + Send + Sync>;
+
+/// The deadline, and the facts that must change together with the deadline.
+struct Status {
+    /// Has expired for good once `loss` is set.
+    lease: Lease,
+    /// Why the lease has ended. Once set, it never changes.
+    loss: Option<LossReason>,
+    /// The holder has called `reserve`, and waits for an extension. Cleared when the lease is
+    /// renewed.
+    wants_extension: bool,
+    /// The replies to the extensions since the lease was last renewed.
+    extension_log: Option<Box<ExtensionLog>>,
+    lost_token: Option<CancellationToken>,
+}
+
+// The beginning of a lease, and what never changes.
+impl LeaseState {
+    pub(crate) fn new(mut claim: Box<Claim>, resource: Arc<[u8]>, lease: Lease) -> Arc<Self> {
+        claim.record_win(lease);
+        let lease = Arc::new(Self {
+            claim,
+            resource,
+            requested_in: Handle::try_current().ok().map(|runtime| runtime.id()),
+            status: Mutex::new(Status {
+                lease,
+                loss: None,
+                wants_extension: false,
+                extension_log: None,
+                lost_token: None,
+            }),
+            changed: Notify::new(),
+            limits: ExtensionLimits::default(),
+            schedule: MonitorSchedule::default(),
+            telemetry: HoldTelemetry::begin(),
+            permit: OnceLock::new(),
+            repair_hook: OnceLock::new(),
+        });
+        monitor::start_if_at_risk(&lease);
+        lease
+    }
+
+    pub(crate) fn claim(&self) -> &Claim {
+        &self.claim
+    }
+
+    pub(crate) fn resource(&self) -> &[u8] {
+        &self.resource
+    }
+
+    pub(crate) fn masters(&self) -> &Arc<Masters> {
+        self.claim.masters()
+    }
+
+    pub(super) fn now(&self) -> Moment {
+        self.masters().clock.now()
+    }
+
+    /// The terms on which the lock was acquired.
+    pub(super) fn terms(&self) -> Terms {
+        let ttl = self.claim.ttl().as_duration();
+        let terms = self.masters().settings.terms(ttl);
+        terms.expect("the request has checked its TTL")
+    }
+
+    /// The fencing token, if the lock is fenced (S16).
+    pub(crate) fn fence(&self) -> Option<u64> {
+        self.claim.fence
+    }
+
+    pub(crate) fn set_permit(&self, number: usize) {
+        self.permit.get_or_init(|| number);
+    }
+
+    pub(crate) fn permit(&self) -> Option<usize> {
+        self.permit.get().copied()
+    }
+
+    /// Sets a hook that restores related keys wherever the lock is repaired. Only the first call
+    /// has an effect.
+    pub(crate) fn set_repair_hook(
+        &self,
+        hook: impl Fn(&Arc<Masters>, usize) + Send + Sync + 'static,
+    ) {
+        self.repair_hook.get_or_init(|| Box::new(hook));
+    }
+
+    pub(super) fn repair_hook(&self) -> Option<&RepairHook> {
+        self.repair_hook.get()
+    }
+
+    /// Reads or changes the lock's record, at the present time.
+    pub(crate) fn with_record<T>(&self, apply: impl FnOnce(&mut LockRecord, Moment) -> T) -> T {
+        self.claim.with_record(|record| apply(record, self.now()))
+    }
+
+    /// Spawns a task that outlives the caller's runtime.
+    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.claim.background_runtime().spawn(task);
+    }
+
+    fn status(&self) -> MutexGuard<'_, Status> {
+        lock(&self.status)
+    }
+}
+
+// The deadline, and how extensions move it.
+impl LeaseState {
+    pub(crate) fn lease(&self) -> Lease {
+        self.status().lease
+    }
+
+    /// The time left of the lease. Zero in a forked child.
+    pub(crate) fn remaining(&self) -> Duration {
+        if self.masters().is_forked() {
+            Duration::ZERO
+        } else {
+            self.validity()
+        }
+    }
+
+    /// Like [`remaining`](Self::remaining) without the check for a fork, for a lease that this
+    /// process has just acquired.
+    pub(crate) fn validity(&self) -> Duration {
+        self.lease().validity(self.now())
+    }
+
+    /// Fails unless the lease is valid, and at least `wanted` is left of it.
+    pub(crate) fn ensure(&self, wanted: Duration) -> Result<(), LeaseTooShort> {
+        let remaining = self.remaining();
+        if remaining < wanted || remaining.is_zero() {
+            return Err(LeaseTooShort { remaining, wanted });
+        }
+        Ok(())
+    }
+
+    /// Records that the request has failed because this lease ran out before the request was
+    /// complete, and returns the error.
+    pub(crate) fn refuse_as_too_late(&self) -> LockError {
+        let (claim, terms) = (&self.claim, self.terms());
+        claim.refused(Refusal::TooLate, claim.report(), &self.resource, terms)
+    }
+
+    /// Calls `refuse_as_too_late` if no more than the minimum validity is left of the lease.
+    pub(crate) fn refuse_if_used_up(&self) -> Option<LockError> {
+        let is_used_up = self.remaining() <= self.masters().settings.min_validity;
+        is_used_up.then(|| self.refuse_as_too_late())
+    }
+
+    /// Starts automatic extension. It runs for `max_hold` from now, while the last beat is more
+    /// recent than `heartbeat`.
+    pub(crate) fn extend_automatically(self: &Arc<Self>, max_hold: Duration, heartbeat: Duration) {
+        self.limits.start(self.now(), max_hold, heartbeat);
+        monitor::run_soon(self);
+    }
+
+    /// Records a heartbeat. After the deadline it has no effect, not even on the reason of the
+    /// loss.
+    pub(crate) fn beat(self: &Arc<Self>) {
+        if self.loss().is_none() && self.limits.beat(self.masters().clock) {
+            monitor::run_soon(self);
+        }
+    }
+
+    /// Whether the limits of automatic extension allow another round (S12).
+    pub(super) fn may_extend(&self) -> bool {
+        self.limits.reached(self.now()).is_none()
+    }
+
+    /// Asks the monitor for an extension, unless the lease lasts until `deadline` already. Returns
+    /// whether the caller has to wait for that extension.
+    pub(super) fn request_extension(self: &Arc<Self>, deadline: Moment) -> bool {
+        let mut status = self.status();
+        if status.lease.deadline() >= deadline {
+            return false;
+        }
+        let has_asked = mem::replace(&mut status.wants_extension, true);
+        drop(status);
+        if !has_asked {
+            self.schedule.run_now(self);
+        }
+        true
+    }
+
+    pub(super) fn wants_extension(&self) -> bool {
+        self.status().wants_extension
+    }
+
+    /// Moves the deadline to where a quorum confirmed it. Returns `false` if the lease is over.
+    pub(super) fn renew(self: &Arc<Self>, extension: &Extension, new: Lease) -> bool {
+        let mut status = self.status();
+        if status.loss.is_some() {
+            return false;
+        }
+        status.extension_log = None;
+        if !extension.replaces(status.lease, new) {
+            return true;
+        }
+        let is_shorter = new.deadline() < status.lease.deadline();
+        status.lease = new;
+        let was_wanted = mem::take(&mut status.wants_extension);
+        drop(status);
+        if is_shorter || was_wanted {
+            self.changed.notify_waiters();
+        }
+        self.telemetry.schedule_long_hold_warning(self, new);
+        if is_shorter && self.schedule.is_started() {
+            monitor::run_soon(self);
+        }
+        true
+    }
+
+    /// Records the replies that an extension has so far, and the faults of the `SET`s before it.
+    pub(super) fn record_extension_replies(&self, replies: &Replies, sets: Option<&Replies>) {
+        let faults = ExtensionLog::faults_of(replies, sets);
+        let mut status = self.status();
+        if status.loss.is_none() {
+            let deadline = status.lease.deadline();
+            let log = &mut status.extension_log;
+            log.get_or_insert_with(|| ExtensionLog::new(deadline, faults.len()).into())
+                .record(replies, faults);
+        }
+    }
+
+    /// Stops blaming the masters for unanswered extensions. Called after this process was paused,
+    /// when it could not have read their replies.
+    pub(super) fn forget_silence(&self) {
+        if let Some(log) = &mut self.status().extension_log {
+            log.forget_silence();
+        }
+    }
+
+    /// Why each master has failed to extend the lock. `None` if no master has failed an extension
+    /// since the lease was last renewed.
+    pub(crate) fn extension_faults(&self) -> Option<ExtensionFaults> {
+        if self.masters().is_forked() {
+            return None;
+        }
+        let status = self.status();
+        let (log, has_ended) = (status.extension_log.clone()?, status.loss.is_some());
+        // The log's report locks the state of the connections.
+        drop(status);
+        log.report(&self.claim, has_ended)
+    }
+
+    /// Adds the faults of the extensions to the report of an error that announces the loss.
+    pub(crate) fn explain_loss(&self, mut report: RoundReport) -> RoundReport {
+        report.extensions = self.extension_faults().map(|faults| faults.report.into());
+        report
+    }
+}
+
+// The end of a lease.
+impl LeaseState {
+    /// Ends the lease, wakes all who wait for that, and stops the background work. Returns `reason`,
+    /// or the earlier reason if the lease was already over.
+    pub(crate) fn end(&self, reason: LossReason) -> LossReason {
+        // The holder may exit as soon as it sees the loss, and must find the warning announced.
+        // It may also drop its guard, so the guard's span is kept for the warning.
+        let is_loss = reason != LossReason::Released;
+        let _kept = is_loss.then(|| (log::announce(), self.telemetry.holders_span()));
+        let mut status = self.status();
+        if let Some(earlier) = &status.loss {
+            return earlier.clone();
+        }
+        status.loss = Some(reason.clone());
+        let lease = mem::replace(&mut status.lease, Lease::until(Moment::default()));
+        let lost_token = status.lost_token.clone();
+        drop(status);
+
+        self.schedule.stop(&self.claim);
+        if let Some(token) = lost_token {
+            token.cancel();
+        }
+        self.changed.notify_waiters();
+
+        let reported = match &reason {
+            // The lease had expired unnoticed before the release.
+            LossReason::Released if !lease.is_valid(self.now()) => &LossReason::Expired,
+            reason => reason,
+        };
+        if *reported != LossReason::Released {
+            log_loss(self, reported, self.now().since(lease.deadline()));
+        }
+        self.telemetry.end(&self.claim, reported);
+        reason
+    }
+
+    /// Ends the lease at the owner's request, and sends the release to all masters.
+    pub(crate) fn release(self: &Arc<Self>) -> Release {
+        self.end(LossReason::Released);
+        let mut release = self.claim.release();
+        release.set_observer(self.clone());
+        release
+    }
+
+    /// Releases the lock in the background, unless the owner has released it already.
+    pub(crate) fn abandon(self: &Arc<Self>) {
+        if self.masters().is_forked() {
+            // A thread of the parent may have had the state locked when this process was forked.
+            return;
+        }
+        self.end(LossReason::Released);
+        if let Some(mut release) = self.claim.release_once() {
+            release.set_observer(self.clone());
+        }
+    }
+
+    /// Ends the lease and releases the remaining keys, unless the owner is releasing the lock. The
+    /// owner's release must come first, because its replies show whether the lock was still held.
+    pub(super) fn end_and_release(&self, reason: LossReason) {
+        if self.end(reason) != LossReason::Released {
+            self.claim.release_lost();
+        }
+    }
+
+    /// Returns the time until the loss must be reported. If none is left, ends the lease and
+    /// returns the reason as the error.
+    pub(super) fn expire_if_due(&self) -> Result<Duration, LossReason> {
+        let now = self.now();
+        let status = self.status();
+        if let Some(loss) = &status.loss {
+            return Err(loss.clone());
+        }
+        let left = status.lease.validity(now).saturating_sub(LOSS_MARGIN);
+        drop(status);
+        if left.is_zero() {
+            Err(self.end(self.reason_for_expiry()))
+        } else {
+            Ok(left)
+        }
+    }
+
+    /// Why the lease has come to its deadline: a limit of automatic extension, or else `Expired`.
+    pub(super) fn reason_for_expiry(&self) -> LossReason {
+        // A limit that was reached only after the deadline, during a suspension, is not the cause.
+        let expired_at = self.now().min(self.lease().deadline());
+        self.limits
+            .reached(expired_at)
+            .unwrap_or(LossReason::Expired)
+    }
+
+    /// Why the lease is over, or `None` while it lasts. Ends the lease if its deadline has come. A
+    /// forked child always gets `Expired` without locking the mutex, which a thread of the parent
+    /// may have held at the fork.
+    pub(crate) fn loss(&self) -> Option<LossReason> {
+        if self.masters().is_forked() {
+            Some(LossReason::Expired)
+        } else {
+            self.expire_if_due().err()
+        }
+    }
+
+    /// Completes when the lease ends, is shortened, or gets the extension that its holder waits for.
+    pub(super) fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
+    }
+
+    /// The token that `end` cancels, and whether this call has created the token.
+    pub(super) fn token_to_cancel(&self) -> (CancellationToken, bool) {
+        let token = &mut self.status().lost_token;
+        let is_new = token.is_none();
+        (token.get_or_insert_default().clone(), is_new)
+    }
+
+    /// Runs `work`, and drops it when the lease has ended. Dropping it cancels those of its
+    /// commands that still wait to be sent or retried (S12).
+    pub(crate) async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.until_ended() => None,
+            done = work => Some(done),
+        }
+    }
+
+    /// Waits until something else has ended the lease. That is checked at each poll.
+    async fn until_ended(&self) {
+        while self.status().loss.is_none() {
+            let mut changed = pin!(self.changed());
+            poll_fn(|context| {
+                if self.status().loss.is_some() {
+                    return Poll::Ready(());
+                }
+                changed.as_mut().poll(context)
+            })
+            .await;
+        }
+    }
+}
