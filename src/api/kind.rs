@@ -9,7 +9,7 @@ use crate::api::request::Request;
 use crate::error::{InvalidRequest, LockError, ReleaseError};
 use crate::kinds::exclusive::Exclusive;
 use crate::kinds::shared::Reader;
-use crate::waiting::limits::WaitLimits;
+use crate::waiting::progress::WaitProgress;
 
 /// What a request asks for: [`Plain`], [`Fenced`], [`Shared`], [`OneOf`](crate::OneOf),
 /// [`SomeOf`](crate::SomeOf), [`Resume`](crate::Resume) or [`AllOf`](crate::AllOf), and nothing
@@ -25,7 +25,7 @@ pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'sta
     #[doc(hidden)]
     fn acquire(
         request: &Request<Self>,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> impl Future<Output = Result<Self::Guard, LockError>> + Send;
 
     #[doc(hidden)]
@@ -100,9 +100,9 @@ impl Fenceable for Plain {
 impl Kind for Plain {
     type Guard = Guard;
 
-    async fn acquire(request: &Request<Self>, limits: &WaitLimits) -> Result<Guard, LockError> {
+    async fn acquire(request: &Request<Self>, progress: &WaitProgress) -> Result<Guard, LockError> {
         let lock = Exclusive::new(request.target(&request.resource)?);
-        request.acquire(&lock, limits).await
+        request.acquire(&lock, progress).await
     }
 }
 
@@ -111,10 +111,10 @@ impl Kind for Fenced {
 
     async fn acquire(
         request: &Request<Self>,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> Result<FencedGuard, LockError> {
         let lock = Exclusive::fenced(request.target(&request.resource)?)?;
-        let guard = request.acquire(&lock, limits).await?;
+        let guard = request.acquire(&lock, progress).await?;
         let fence = guard.fence();
         Ok(FencedGuard {
             guard,
@@ -126,12 +126,12 @@ impl Kind for Fenced {
 impl Kind for Shared {
     type Guard = Guard;
 
-    async fn acquire(request: &Request<Self>, limits: &WaitLimits) -> Result<Guard, LockError> {
+    async fn acquire(request: &Request<Self>, progress: &WaitProgress) -> Result<Guard, LockError> {
         if !request.options.min_hold.is_zero() {
             return Err(InvalidRequest::SharedMinHold.into());
         }
         let lock = Reader(request.target(&request.resource)?);
-        request.acquire(&lock, limits).await
+        request.acquire(&lock, progress).await
     }
 }
 

@@ -9,7 +9,7 @@ use crate::api::request::Request;
 use crate::error::{InvalidRequest, LockError, ReleaseError};
 use crate::format::permits::{self, MAX_PERMITS};
 use crate::kinds::permit::Semaphore;
-use crate::waiting::limits::WaitLimits;
+use crate::waiting::progress::WaitProgress;
 
 /// One of some permits; see [`Request::one_of`].
 #[derive(Clone, Copy, Debug)]
@@ -22,10 +22,13 @@ impl sealed::Sealed for OneOf {}
 impl Kind for OneOf {
     type Guard = Permit;
 
-    async fn acquire(request: &Request<Self>, limits: &WaitLimits) -> Result<Permit, LockError> {
+    async fn acquire(
+        request: &Request<Self>,
+        progress: &WaitProgress,
+    ) -> Result<Permit, LockError> {
         let permits = check_permit_count(request.kind.permits)?;
         let guard = request
-            .acquire(&semaphore(request, permits)?, limits)
+            .acquire(&semaphore(request, permits)?, progress)
             .await?;
         let number = guard.state().permit().expect("a semaphore grants permits");
         Ok(Permit { guard, number })

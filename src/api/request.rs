@@ -22,8 +22,8 @@ use crate::runtime::activity::Activity;
 use crate::runtime::log::{self, in_span, text};
 use crate::settings::timing::SHORTEST_HEARTBEAT;
 use crate::settings::{InvalidTime, Retry, SurviveFailover, Wait};
-use crate::waiting::limits::{Failure, WaitLimits};
-use crate::waiting::{self, Contender, explain_refusal, hang};
+use crate::waiting::progress::{Failure, WaitProgress};
+use crate::waiting::{self, Contender, WaitLimits, explain_refusal, hang};
 
 /// The maximum length of a key in bytes. All commands to a master share one connection, so a name
 /// of 16 MiB makes nine of ten other locks fail for seconds.
@@ -314,10 +314,10 @@ impl<K: Kind> Request<K> {
     /// Acquires the lock within the request's limits.
     pub(super) async fn get(&self) -> Result<K::Guard, LockError> {
         self.run_tracked(|activity| async {
-            let limits = self.limits()?;
-            hang::wait_out(&self.coordinator, activity, &limits).await;
+            let progress = self.begin_wait()?;
+            hang::wait_out(&self.coordinator, activity, &progress).await;
             // Boxed, so that a request is small while it waits for the end of a hang.
-            Box::pin(K::acquire(self, &limits)).await
+            Box::pin(K::acquire(self, &progress)).await
         })
         .await
     }
@@ -393,21 +393,21 @@ impl<K> Request<K> {
     pub(crate) async fn acquire(
         &self,
         contender: &impl Contender,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> Result<Guard, LockError> {
         let run = || async move {
-            let guard = match waiting::acquire(contender, limits).await {
+            let guard = match waiting::acquire(contender, progress).await {
                 Ok(lease) => Guard::new(lease),
                 Err(error) => {
-                    let explained = Box::pin(explain_refusal(contender, limits, error));
+                    let explained = Box::pin(explain_refusal(contender, progress, error));
                     return Err(explained.await.into());
                 }
             };
-            self.apply_hold_options(slice::from_ref(&guard), limits)
+            self.apply_hold_options(slice::from_ref(&guard), progress)
                 .await?;
             Ok(guard)
         };
-        limits.run_with_restarts(run).await
+        progress.run_with_restarts(run).await
     }
 
     /// Whether its keys outlive their lease on masters that can fail over (S22).
@@ -416,14 +416,15 @@ impl<K> Request<K> {
     }
 
     /// Starts the clock of this request's wait.
-    pub(crate) fn limits(&self) -> Result<WaitLimits, InvalidRequest> {
+    pub(crate) fn begin_wait(&self) -> Result<WaitProgress, InvalidRequest> {
         let Options {
             wait,
             retry,
             max_outage,
             ..
         } = self.options;
-        WaitLimits::begin(wait, retry, max_outage, &self.coordinator)
+        let limits = WaitLimits::new(wait, retry, max_outage)?;
+        Ok(WaitProgress::begin(limits, &self.coordinator))
     }
 
     /// Applies the minimum hold to newly acquired locks, and starts their automatic extension or
@@ -431,11 +432,11 @@ impl<K> Request<K> {
     pub(crate) async fn apply_hold_options(
         &self,
         guards: &[Guard],
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> Result<(), Failure> {
         let Options { ttl, min_hold, .. } = self.options;
         if min_hold > ttl {
-            let wait = limits.attempt_timeout();
+            let wait = progress.attempt_timeout();
             let lengthened: Vec<_> = guards
                 .iter()
                 .map(|guard| lengthen_to_min_hold(guard.state(), min_hold, wait))

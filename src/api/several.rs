@@ -19,7 +19,7 @@ use crate::kinds::exclusive::Exclusive;
 use crate::kinds::several;
 use crate::lease::LossReason;
 use crate::lease::target::MAX_CONCURRENT_ROUNDS;
-use crate::waiting::limits::WaitLimits;
+use crate::waiting::progress::WaitProgress;
 
 /// The most resources of one request. Acquiring many more would use up a good part of the default
 /// TTL.
@@ -60,7 +60,10 @@ impl Fenceable for AllOf {
 impl Kind for AllOf {
     type Guard = Guards;
 
-    async fn acquire(request: &Request<Self>, limits: &WaitLimits) -> Result<Guards, LockError> {
+    async fn acquire(
+        request: &Request<Self>,
+        progress: &WaitProgress,
+    ) -> Result<Guards, LockError> {
         let Self {
             resources,
             is_fenced,
@@ -86,12 +89,12 @@ impl Kind for AllOf {
         }
         let locks = &locks;
         let run = || async move {
-            let leases = several::acquire(locks, limits).await?;
+            let leases = several::acquire(locks, progress).await?;
             let guards: Vec<Guard> = leases.into_iter().map(Guard::new).collect();
-            request.apply_hold_options(&guards, limits).await?;
+            request.apply_hold_options(&guards, progress).await?;
             Ok(Guards::new(guards))
         };
-        limits.run_with_restarts(run).await
+        progress.run_with_restarts(run).await
     }
 }
 

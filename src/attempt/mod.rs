@@ -18,7 +18,8 @@ use crate::master::{Action, Command};
 use crate::round::claim::Claim;
 use crate::round::replies::Replies;
 use crate::round::{self, AcceptSplitVote};
-use crate::waiting::limits::WaitLimits;
+use crate::waiting::classify_refusal;
+use crate::waiting::progress::WaitProgress;
 
 /// Makes one attempt: steps 1 to 4 of Redlock. Step 5, the retry after a jittered backoff, is the
 /// loop in [`retry_until_acquired`](crate::waiting::retry_until_acquired).
@@ -28,7 +29,7 @@ use crate::waiting::limits::WaitLimits;
 pub(crate) async fn run(
     target: &Target<'_>,
     take: Action,
-    limits: &WaitLimits,
+    progress: &WaitProgress,
     on_sent: impl FnOnce(),
 ) -> Result<(Box<Claim>, Lease), LockError> {
     let terms = &target.terms;
@@ -38,7 +39,7 @@ pub(crate) async fn run(
     on_sent();
 
     // 2. Count the grants, until a quorum is reached or is out of reach.
-    let wait = limits.attempt_timeout();
+    let wait = progress.attempt_timeout();
     let outcome = match count_votes(&mut claim, terms, wait).await {
         Ok(lease) => finish_read_or_fenced_lock(&mut claim, lease, terms, wait).await,
         Err(refusal) => Err((refusal, claim.takes().report())),
@@ -57,7 +58,7 @@ pub(crate) async fn run(
         //    may wait for late votes to tell a busy lock from an outage.
         Err((refusal, report)) => {
             let error = claim.refused(refusal, report, &target.resource, *terms);
-            let error = limits.classify_refusal(&mut claim, error).await;
+            let error = classify_refusal(&mut claim, error, progress).await;
             drop(claim);
             Err(error)
         }

@@ -7,7 +7,7 @@ use crate::error::{InvalidRequest, LockError};
 use crate::lease::LeaseState;
 use crate::lease::target::Target;
 use crate::master::{Action, FencedParams};
-use crate::waiting::limits::WaitLimits;
+use crate::waiting::progress::WaitProgress;
 use crate::waiting::{Access, Contender, Place, Trigger};
 
 pub(crate) struct Exclusive<'a> {
@@ -34,10 +34,10 @@ impl<'a> Exclusive<'a> {
     pub(super) async fn try_acquire(
         &self,
         place: &mut Option<Place>,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
         on_sent: impl FnOnce(),
     ) -> Result<Arc<LeaseState>, LockError> {
-        let (claim, lease) = attempt::run(&self.target, self.take, limits, on_sent).await?;
+        let (claim, lease) = attempt::run(&self.target, self.take, progress, on_sent).await?;
         Ok(self.target.hold(claim, lease, place.take()))
     }
 }
@@ -55,8 +55,8 @@ impl Contender for Exclusive<'_> {
         &self,
         _: Trigger,
         place: &mut Option<Place>,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> impl Future<Output = Result<Arc<LeaseState>, LockError>> + Send {
-        self.try_acquire(place, limits, || {})
+        self.try_acquire(place, progress, || {})
     }
 }

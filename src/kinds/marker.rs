@@ -24,7 +24,7 @@ use crate::round::marker::{Marker, limit_for_all, restore, set};
 use crate::round::replies::Replies;
 use crate::runtime::incident::IncidentKind;
 use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, URGENT_RECONNECT_DELAY};
-use crate::waiting::limits::WaitLimits;
+use crate::waiting::progress::WaitProgress;
 use crate::{attempt, round};
 
 pub(crate) enum Decision {
@@ -42,10 +42,10 @@ pub(crate) async fn decide(
     marker: &Marker,
     job: &LeaseState,
     until_success: bool,
-    limits: &WaitLimits,
+    progress: &WaitProgress,
 ) -> Result<Decision, LockError> {
     let masters = job.masters();
-    let limit = || limits.round_timeout(masters, marker.terms.ttl().as_duration());
+    let limit = || progress.round_timeout(masters, marker.terms.ttl().as_duration());
     let attempt = || async {
         let is_committed = marker
             .is_committed(masters, limit(), limit_for_all(masters))
@@ -55,7 +55,7 @@ pub(crate) async fn decide(
         } else if until_success {
             Ok(Decision::Run(None))
         } else {
-            let pending = Pending::acquire(marker, job, limits).await?;
+            let pending = Pending::acquire(marker, job, progress).await?;
             Ok(Decision::Run(Some(pending)))
         }
     };
@@ -125,7 +125,7 @@ impl Pending {
     async fn acquire(
         marker: &Marker,
         job: &LeaseState,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> Result<Self, LockError> {
         let job = job.claim();
         let ttl = marker.terms.ttl();
@@ -141,11 +141,11 @@ impl Pending {
             is_leader: false,
         };
         let mut claim = attempt::send_to_all(&target, Action::Restore(life));
-        let wait = limits.attempt_timeout();
+        let wait = progress.attempt_timeout();
         if let Err(refusal) = attempt::count_votes(&mut claim, &marker.terms, wait).await {
             return Err(claim.refused(refusal, claim.report(), &marker.name, marker.terms));
         }
-        let limit = limits.round_timeout(masters, ttl.as_duration());
+        let limit = progress.round_timeout(masters, ttl.as_duration());
         Ok(Self { claim, limit })
     }
 

@@ -21,7 +21,7 @@ use crate::lease::target::Target;
 use crate::master::read::{Content, Query};
 use crate::round::read::{Reading, Verdict, View};
 use crate::runtime::random;
-use crate::waiting::limits::WaitLimits;
+use crate::waiting::progress::WaitProgress;
 use crate::waiting::{Access, Contender, Place, Trigger};
 
 pub(crate) struct Semaphore<'a> {
@@ -46,18 +46,18 @@ impl Contender for Semaphore<'_> {
         &self,
         trigger: Trigger,
         place: &mut Option<Place>,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> Result<Arc<LeaseState>, LockError> {
         let mut result = match trigger {
             // When many permits are released at once, two processes may try the same one. A request
             // that keeps losing stays at the head of its local queue. Otherwise the requests behind
             // it would take the offers that arrive meanwhile.
-            Trigger::Permit(number) if limits.attempts() > 1 => {
-                self.try_permit(number, None, limits).await
+            Trigger::Permit(number) if progress.attempts() > 1 => {
+                self.try_permit(number, None, progress).await
             }
-            Trigger::Permit(number) => self.try_permit(number, place.take(), limits).await,
+            Trigger::Permit(number) => self.try_permit(number, place.take(), progress).await,
             _ => {
-                self.try_permit(self.guess(limits).await, None, limits)
+                self.try_permit(self.guess(progress).await, None, progress)
                     .await
             }
         };
@@ -66,12 +66,13 @@ impl Contender for Semaphore<'_> {
             // A poll searches only once. More searches would compete for permits that were offered
             // to others, and delay the local queue.
             let is_poll = searches == 0 && matches!(trigger, Trigger::Retry | Trigger::Unopposed);
-            if !matches!(result, Err(LockError::Taken { .. })) || !is_poll && self.will_join(limits)
+            if !matches!(result, Err(LockError::Taken { .. }))
+                || !is_poll && self.will_join(progress)
             {
                 break;
             }
-            match Box::pin(self.find_free(limits)).await {
-                Some(number) => result = self.try_permit(number, None, limits).await,
+            match Box::pin(self.find_free(progress)).await {
+                Some(number) => result = self.try_permit(number, None, progress).await,
                 None => break,
             }
         }
@@ -84,14 +85,14 @@ impl Semaphore<'_> {
         &self,
         number: u16,
         place: Option<Place>,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> Result<Arc<LeaseState>, LockError> {
         let resource = permits::permit(&self.target.resource, number);
         let lock = Exclusive::new(self.target.with_resource(resource));
         // The next task need not wait for the verdict. Its join follows this round on the
         // connection, and sees the permit taken.
         let leave_queue = || drop(place);
-        let lease = lock.try_acquire(&mut None, limits, leave_queue).await?;
+        let lease = lock.try_acquire(&mut None, progress, leave_queue).await?;
         lease.set_permit(number.into());
         Ok(lease)
     }
@@ -99,7 +100,7 @@ impl Semaphore<'_> {
     /// Picks the permit to try first, normally at random. A refused round waits for masters that
     /// are still connecting, because they may break a tie. So while any master is connecting, it is
     /// faster to read which permits are free.
-    async fn guess(&self, limits: &WaitLimits) -> u16 {
+    async fn guess(&self, progress: &WaitProgress) -> u16 {
         let free = if self
             .target
             .masters
@@ -107,17 +108,17 @@ impl Semaphore<'_> {
             .iter()
             .any(|master| master.is_connecting())
         {
-            Box::pin(self.find_free(limits)).await
+            Box::pin(self.find_free(progress)).await
         } else {
             None
         };
         free.unwrap_or_else(|| random_below(self.permits.into()) as u16)
     }
 
-    fn will_join(&self, limits: &WaitLimits) -> bool {
+    fn will_join(&self, progress: &WaitProgress) -> bool {
         let all = MasterSet::first(self.target.masters.all.len());
-        !limits.counts_attempts()
-            && !limits.left().is_zero()
+        !progress.limits.counts_attempts()
+            && !progress.left().is_zero()
             && self
                 .target
                 .masters
@@ -148,14 +149,14 @@ impl Semaphore<'_> {
         }
     }
 
-    async fn find_free(&self, limits: &WaitLimits) -> Option<u16> {
-        let free = self.free_permits(1, limits).await;
+    async fn find_free(&self, progress: &WaitProgress) -> Option<u16> {
+        let free = self.free_permits(1, progress).await;
         (!free.is_empty()).then(|| free[random_below(free.len())])
     }
 
     /// The permits that are free on a quorum. Returns as soon as the replies show `wanted` of them,
     /// or that there are no more, so a silent minority costs no time.
-    pub(crate) async fn free_permits(&self, wanted: usize, limits: &WaitLimits) -> Vec<u16> {
+    pub(crate) async fn free_permits(&self, wanted: usize, progress: &WaitProgress) -> Vec<u16> {
         let Target {
             masters,
             key,
@@ -166,7 +167,7 @@ impl Semaphore<'_> {
             keys: &self.access().keys(key),
             all_members: false,
             voting_on: Some(terms.ttl()),
-            timeout: limits
+            timeout: progress
                 .round_timeout(masters, terms.ttl().as_duration())
                 .min(terms.window()),
         };

@@ -22,21 +22,21 @@ use crate::lease::LeaseState;
 use crate::lease::target::{MAX_CONCURRENT_ROUNDS, Target};
 use crate::runtime::random;
 use crate::settings::timing::{OUT_OF_ORDER_HOLD, PARTIAL_HOLD, TIE_PAUSE};
-use crate::waiting::limits::{Failure, WaitLimits};
+use crate::waiting::progress::{Failure, WaitProgress};
 use crate::waiting::{self, UndecidedRetries, admission, explain_refusal};
 
 /// Acquires all `locks`, which must not be empty. The leases are in the same order.
 pub(crate) async fn acquire(
     locks: &[Exclusive<'_>],
-    limits: &WaitLimits,
+    progress: &WaitProgress,
 ) -> Result<Vec<Arc<LeaseState>>, Failure> {
     let target = &locks[0].target;
-    if !admission::try_enter(&target.masters, limits) {
-        admission::enter(&target.masters, limits).await?;
+    if !admission::try_enter(&target.masters, progress) {
+        admission::enter(&target.masters, progress).await?;
     }
     let mut order: Vec<usize> = (0..locks.len()).collect();
     order.sort_unstable_by_key(|index| &locks[*index].target.key);
-    let mut progress = Progress {
+    let mut partial = Progress {
         locks: order.iter().map(|index| &locks[*index]).collect(),
         held: vec![None; locks.len()],
         hold_limit: PARTIAL_HOLD,
@@ -44,16 +44,16 @@ pub(crate) async fn acquire(
     };
     // Only the first run defers to waiters. A retry tries all locks at once, which leaves the
     // leases the most time.
-    let may_queue = !limits.is_single_attempt() && !limits.counts_attempts();
-    let defers_to_waiters = may_queue && limits.attempts() == 0;
-    if let Err((index, error)) = progress.collect(defers_to_waiters, limits).await {
-        drop(progress);
-        return Err(explain_refusal(&locks[order[index]], limits, *error)
+    let may_queue = !progress.limits.is_single_attempt() && !progress.limits.counts_attempts();
+    let defers_to_waiters = may_queue && progress.attempts() == 0;
+    if let Err((index, error)) = partial.collect(defers_to_waiters, progress).await {
+        drop(partial);
+        return Err(explain_refusal(&locks[order[index]], progress, *error)
             .await
             .into());
     }
     // The last lock may have taken so long that an earlier lease is over (S2).
-    if let Some(error) = progress
+    if let Some(error) = partial
         .held
         .iter()
         .flatten()
@@ -62,7 +62,7 @@ pub(crate) async fn acquire(
         return Err(Failure::Retry(error));
     }
     let mut leases = vec![None; locks.len()];
-    for (index, held) in order.into_iter().zip(&mut progress.held) {
+    for (index, held) in order.into_iter().zip(&mut partial.held) {
         leases[index] = held.take();
     }
     Ok(leases.into_iter().flatten().collect())
@@ -86,7 +86,7 @@ impl Progress<'_> {
     async fn collect(
         &mut self,
         defers_to_waiters: bool,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> Result<(), Refused> {
         let count = self.locks.len();
         let mut width = MAX_CONCURRENT_ROUNDS;
@@ -99,18 +99,18 @@ impl Progress<'_> {
             let contended =
                 (first..end).find(|index| defers_to_waiters && self.is_contended(*index));
             let batch = first..contended.unwrap_or(end);
-            let blocked = match self.try_batch(batch, limits).await {
+            let blocked = match self.try_batch(batch, progress).await {
                 Ok(()) => contended.map(|index| (index, None)),
                 Err((index, error)) => Some((index, Some(*error))),
             };
             (next, steps) = (first, steps + 1);
             match blocked {
                 None => width = MAX_CONCURRENT_ROUNDS.min(2 * width),
-                Some((index, Some(error))) if limits.is_single_attempt() => {
+                Some((index, Some(error))) if progress.limits.is_single_attempt() => {
                     match self.pause_in_tie(index, &error, &mut tie) {
                         Some(pause) => sleep(pause).await,
                         None if undecided
-                            .back_off_if_undecided(self.locks[index], &error, limits)
+                            .back_off_if_undecided(self.locks[index], &error, progress)
                             .await => {}
                         None => return Err((index, error.into())),
                     }
@@ -121,7 +121,7 @@ impl Progress<'_> {
                         // of attempts.
                         width = width.div_ceil(4);
                     }
-                    Box::pin(self.wait_for(index, refused, limits)).await?;
+                    Box::pin(self.wait_for(index, refused, progress)).await?;
                     steps += 1;
                     if self.held[0].is_none() {
                         next = 0;
@@ -146,13 +146,17 @@ impl Progress<'_> {
     }
 
     /// Tries these locks at once, and keeps those before the first that is refused.
-    async fn try_batch(&mut self, batch: Range<usize>, limits: &WaitLimits) -> Result<(), Refused> {
+    async fn try_batch(
+        &mut self,
+        batch: Range<usize>,
+        progress: &WaitProgress,
+    ) -> Result<(), Refused> {
         let mut rounds = Vec::new();
         for (index, held) in batch.clone().zip(&mut self.held[batch]) {
             let lock = self.locks[index];
             if held.is_none() {
                 rounds.push(async move {
-                    let won = lock.try_acquire(&mut None, limits, || {}).await;
+                    let won = lock.try_acquire(&mut None, progress, || {}).await;
                     (index, won.map(|lease| *held = Some(lease)))
                 });
             }
@@ -195,12 +199,12 @@ impl Progress<'_> {
         &mut self,
         index: usize,
         mut refused: Option<LockError>,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> Result<(), Refused> {
         let lock = self.locks[index];
         let began = Instant::now();
         let mut waiting = pin!(async {
-            waiting::retry_until_acquired(lock, &mut None, &mut refused, limits).await
+            waiting::retry_until_acquired(lock, &mut None, &mut refused, progress).await
         });
         let won = tokio::select! {
             biased;

@@ -12,7 +12,7 @@ use crate::format::token::ClientName;
 use crate::lease::LeaseState;
 use crate::lease::target::Target;
 use crate::master::Action;
-use crate::waiting::limits::WaitLimits;
+use crate::waiting::progress::WaitProgress;
 use crate::waiting::{Access, Contender, Place, Trigger};
 
 pub(crate) struct Reader<'a>(pub(crate) Target<'a>);
@@ -30,7 +30,7 @@ impl Contender for Reader<'_> {
         &self,
         trigger: Trigger,
         place: &mut Option<Place>,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> Result<Arc<LeaseState>, LockError> {
         let Self(target) = self;
         let arrival = place.as_ref().map(Place::arrival);
@@ -48,7 +48,7 @@ impl Contender for Reader<'_> {
             _ => Some(target.masters.name),
         };
         let take = Action::TakeShared(target.terms.ttl(), queued_as);
-        let (claim, lease) = attempt::run(target, take, limits, || {}).await?;
+        let (claim, lease) = attempt::run(target, take, progress, || {}).await?;
         if let Some(place) = place.take() {
             place.admit_next();
         }

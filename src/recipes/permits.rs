@@ -31,7 +31,7 @@ use crate::lease::target::{MAX_CONCURRENT_ROUNDS, Target};
 use crate::lease::{LeaseState, monitor};
 use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
-use crate::waiting::limits::{Failure, WaitLimits};
+use crate::waiting::progress::{Failure, WaitProgress};
 use crate::waiting::{self, Contender, explain_refusal};
 
 /// The kind of request that asks for several permits of a semaphore; see [`Request::some_of`].
@@ -81,17 +81,20 @@ impl sealed::Sealed for SomeOf {}
 impl Kind for SomeOf {
     type Guard = Permits;
 
-    async fn acquire(request: &Request<Self>, limits: &WaitLimits) -> Result<Permits, LockError> {
+    async fn acquire(
+        request: &Request<Self>,
+        progress: &WaitProgress,
+    ) -> Result<Permits, LockError> {
         let collector = PermitCollector::new(request)?;
         let acquired = match request.kind.wanted {
             // A request for one permit never has a partial set, so it needs no turnstile.
             1 => request
-                .acquire(&collector.semaphore, limits)
+                .acquire(&collector.semaphore, progress)
                 .await
                 .map(|one| vec![one]),
             _ => {
-                limits
-                    .run_with_restarts(|| collector.collect_under_turnstile(limits))
+                progress
+                    .run_with_restarts(|| collector.collect_under_turnstile(progress))
                     .await
             }
         };
@@ -202,20 +205,29 @@ impl<'a> PermitCollector<'a> {
 
     /// Collects the permits under the turnstile. On failure the permits are released first, so the
     /// next request finds them free.
-    async fn collect_under_turnstile(&self, limits: &WaitLimits) -> Result<Vec<Guard>, Failure> {
-        let turnstile = match waiting::acquire(&self.turnstile, limits).await {
+    async fn collect_under_turnstile(
+        &self,
+        progress: &WaitProgress,
+    ) -> Result<Vec<Guard>, Failure> {
+        let turnstile = match waiting::acquire(&self.turnstile, progress).await {
             Ok(lease) => Guard::new(lease),
             // The turnstile's holder is just another waiter, so the error names a holder of the
             // permits instead.
-            Err(error) if !limits.is_immediate() => {
-                return Err(explain_refusal(&self.semaphore, limits, error).await.into());
+            Err(error) if !progress.limits.is_immediate() => {
+                return Err(explain_refusal(&self.semaphore, progress, error)
+                    .await
+                    .into());
             }
-            Err(error) => return Err(explain_refusal(&self.turnstile, limits, error).await.into()),
+            Err(error) => {
+                return Err(explain_refusal(&self.turnstile, progress, error)
+                    .await
+                    .into());
+            }
         };
         let held = CollectedPermits::default();
         tokio::select! {
             biased;
-            collected = self.collect(&held, limits) => collected?,
+            collected = self.collect(&held, progress) => collected?,
             // The turnstile is lost, so another request may be collecting permits by now. Start
             // again.
             _ = turnstile.lost() => {
@@ -226,7 +238,7 @@ impl<'a> PermitCollector<'a> {
         }
         // The release is awaited, so that a `try_once` right after this request finds the turnstile
         // free.
-        if let Ok(Err(error)) = timeout(self.round_limit(limits), turnstile.release()).await {
+        if let Ok(Err(error)) = timeout(self.round_limit(progress), turnstile.release()).await {
             log!(
                 DEBUG,
                 error = text(error),
@@ -240,42 +252,52 @@ impl<'a> PermitCollector<'a> {
         {
             return Err(Failure::Retry(error));
         }
-        self.request.apply_hold_options(&guards, limits).await?;
+        self.request.apply_hold_options(&guards, progress).await?;
         Ok(guards)
     }
 
     /// Acquires permits until it has enough that are valid.
-    async fn collect(&self, held: &CollectedPermits, limits: &WaitLimits) -> Result<(), LockError> {
+    async fn collect(
+        &self,
+        held: &CollectedPermits,
+        progress: &WaitProgress,
+    ) -> Result<(), LockError> {
         let missing = || self.request.kind.wanted - lock(held).len();
-        let may_queue = !limits.is_immediate() && !limits.counts_attempts();
+        let may_queue = !progress.limits.is_immediate() && !progress.limits.counts_attempts();
         let mut has_waited = false;
         while missing() > 0 {
             // A permit that looks free may have been offered to a waiter.
             let defers_to_waiters = may_queue && self.semaphore.has_waiters().await;
             if !defers_to_waiters && missing() > 1 {
-                self.try_free_permits(held, missing(), limits).await;
+                self.try_free_permits(held, missing(), progress).await;
             }
             if missing() > 0 {
                 let won = if defers_to_waiters {
-                    waiting::retry_until_acquired(&self.semaphore, &mut None, &mut None, limits)
+                    waiting::retry_until_acquired(&self.semaphore, &mut None, &mut None, progress)
                         .await
                 } else {
-                    waiting::acquire(&self.semaphore, limits).await
+                    waiting::acquire(&self.semaphore, progress).await
                 };
                 match won {
                     Ok(lease) => self.add(held, lease),
-                    Err(error) => return Err(explain_refusal(&self.semaphore, limits, error).await),
+                    Err(error) => {
+                        return Err(explain_refusal(&self.semaphore, progress, error).await);
+                    }
                 }
                 has_waited = true;
             }
             if missing() == 0 && has_waited {
-                let _ = timeout(self.round_limit(limits), self.restart_earlier_leases(held)).await;
+                let _ = timeout(
+                    self.round_limit(progress),
+                    self.restart_earlier_leases(held),
+                )
+                .await;
             }
             let lost: Vec<_> = lock(held)
                 .extract_if(.., |guard| !guard.is_valid())
                 .collect();
             if let Some(guard) = lost.first() {
-                limits.record_refusal(guard.state().refuse_as_too_late())?;
+                progress.record_refusal(guard.state().refuse_as_too_late())?;
             }
         }
         Ok(())
@@ -283,8 +305,13 @@ impl<'a> PermitCollector<'a> {
 
     /// Tries up to `most` free permits at once. Refusals don't count against the request's
     /// attempts, because the ordinary attempt that follows meets the same cause, and counts it.
-    async fn try_free_permits(&self, held: &CollectedPermits, most: usize, limits: &WaitLimits) {
-        let mut free = self.semaphore.free_permits(most, limits).await;
+    async fn try_free_permits(
+        &self,
+        held: &CollectedPermits,
+        most: usize,
+        progress: &WaitProgress,
+    ) {
+        let mut free = self.semaphore.free_permits(most, progress).await;
         free.retain(|free| {
             lock(held)
                 .iter()
@@ -293,7 +320,7 @@ impl<'a> PermitCollector<'a> {
         free.truncate(most);
         for batch in free.chunks(MAX_CONCURRENT_ROUNDS) {
             let attempts = batch.iter().map(|number| async {
-                let won = self.semaphore.try_permit(*number, None, limits).await;
+                let won = self.semaphore.try_permit(*number, None, progress).await;
                 won.map(|lease| self.add(held, lease)).is_ok()
             });
             if !join_all(attempts).await.contains(&true) {
@@ -323,8 +350,8 @@ impl<'a> PermitCollector<'a> {
         self.semaphore.target.extend_all(&earlier).await;
     }
 
-    fn round_limit(&self, limits: &WaitLimits) -> Duration {
-        limits.round_timeout(&self.semaphore.target.masters, self.request.options.ttl)
+    fn round_limit(&self, progress: &WaitProgress) -> Duration {
+        progress.round_timeout(&self.semaphore.target.masters, self.request.options.ttl)
     }
 
     async fn keep_extending(&self, turnstile: &Guard, held: &CollectedPermits) -> Infallible {

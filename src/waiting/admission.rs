@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tokio::time::{Instant, timeout};
 
-use super::limits::WaitLimits;
+use super::progress::WaitProgress;
 use crate::coordinator::Masters;
 use crate::error::LockError;
 use crate::runtime::passes::Pass;
@@ -28,13 +28,16 @@ const MONITOR_ROUNDS_LIMIT: usize = 16_384;
 pub(super) const MOST_WAITING: usize = 65_536;
 
 /// Admits the request if it may be sent at once.
-pub(crate) fn try_enter(masters: &Masters, limits: &WaitLimits) -> bool {
-    limits.ensure_pass(|| (masters.gate.waiting() == 0).then(|| try_issue_pass(masters))?)
+pub(crate) fn try_enter(masters: &Masters, progress: &WaitProgress) -> bool {
+    progress.ensure_pass(|| (masters.gate.waiting() == 0).then(|| try_issue_pass(masters))?)
 }
 
 /// Waits for room, behind earlier requests. Nothing has been sent, so dropping the future leaves
 /// nothing behind.
-pub(crate) async fn enter(masters: &Arc<Masters>, limits: &WaitLimits) -> Result<(), LockError> {
+pub(crate) async fn enter(
+    masters: &Arc<Masters>,
+    progress: &WaitProgress,
+) -> Result<(), LockError> {
     let began = Instant::now();
     let admitting = async {
         loop {
@@ -44,12 +47,12 @@ pub(crate) async fn enter(masters: &Arc<Masters>, limits: &WaitLimits) -> Result
                 .gate
                 .join(began, MOST_WAITING, &masters.runtime, room)?;
             woken.await.ok()?;
-            if limits.ensure_pass(|| try_issue_pass(masters)) {
+            if progress.ensure_pass(|| try_issue_pass(masters)) {
                 return Some(());
             }
         }
     };
-    let admitted = timeout(limits.left().max(ADMISSION_WAIT), admitting).await;
+    let admitted = timeout(progress.left().max(ADMISSION_WAIT), admitting).await;
     admitted
         .ok()
         .flatten()

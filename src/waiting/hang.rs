@@ -10,7 +10,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use super::admission::MOST_WAITING;
-use super::limits::WaitLimits;
+use super::progress::WaitProgress;
 use crate::coordinator::{Coordinator, Masters};
 use crate::master::Fault;
 use crate::runtime::activity::Activity;
@@ -24,7 +24,11 @@ const BATCH: usize = 256;
 
 /// Returns when the request should make its first attempt. Nothing has been sent, so dropping the
 /// future leaves nothing behind.
-pub(crate) async fn wait_out(coordinator: &Coordinator, activity: &Activity, limits: &WaitLimits) {
+pub(crate) async fn wait_out(
+    coordinator: &Coordinator,
+    activity: &Activity,
+    progress: &WaitProgress,
+) {
     if activity.users.len() <= CROWD {
         return;
     }
@@ -32,9 +36,9 @@ pub(crate) async fn wait_out(coordinator: &Coordinator, activity: &Activity, lim
         return;
     };
     let masters = coordinator.masters(&runtime);
-    let patience = limits.left().saturating_sub(LONG_TIMEOUT);
+    let patience = progress.left().saturating_sub(LONG_TIMEOUT);
     // These limits are measured by attempts.
-    let needs_attempts = limits.counts_attempts() || limits.outage().is_limited();
+    let needs_attempts = progress.limits.counts_attempts() || progress.limits.max_outage.is_some();
     let must_wait = masters.hang_gate.waiting() > 0 || is_quorum_hung(&masters);
     if patience.is_zero() || needs_attempts || !must_wait {
         return;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::limits::WaitLimits;
+use super::progress::WaitProgress;
 use crate::coordinator::Masters;
 use crate::coordinator::marker_waiters::MarkerWaiter;
 use crate::lease::target::Target;
@@ -16,8 +16,8 @@ use crate::round::read::Reading;
 use crate::settings::timing::{FIRST_MARKER_POLL, POLL_INTERVAL};
 
 /// Reads the marker without holding the lock. `true` proves a run; `false` proves nothing.
-async fn has_run(lock: &Target<'_>, marker: Marker, limits: &WaitLimits) -> bool {
-    let limit = limits.round_timeout(&lock.masters, lock.terms.ttl().as_duration());
+async fn has_run(lock: &Target<'_>, marker: Marker, progress: &WaitProgress) -> bool {
+    let limit = progress.round_timeout(&lock.masters, lock.terms.ttl().as_duration());
     let is_committed = marker.is_committed(&lock.masters, limit, limit);
     matches!(Box::pin(is_committed).await, Ok(true))
 }
@@ -30,9 +30,9 @@ pub(crate) async fn until_job_has_run(
     lock: &Target<'_>,
     marker: impl Fn() -> Marker + Send + Sync + 'static,
     span: Duration,
-    limits: &WaitLimits,
+    progress: &WaitProgress,
 ) {
-    limits.until_queued().await;
+    progress.until_queued().await;
     sleep(FIRST_MARKER_POLL).await;
     let slot = lock
         .masters
@@ -40,7 +40,7 @@ pub(crate) async fn until_job_has_run(
         .read_throttle
         .acquire_slot()
         .await;
-    if has_run(lock, marker(), limits).await {
+    if has_run(lock, marker(), progress).await {
         return;
     }
     drop(slot);

@@ -18,38 +18,38 @@
 //! | `outage.rs` | lets a request with a `max_outage` notice an outage, and give up |
 //! | `marker.rs` | lets a `once` request leave the queue if its job has run |
 //! | `limits.rs` | how long and how often a request may try |
+//! | `progress.rs` | how much of those limits a request has used, and when it gives up |
 
 pub(crate) mod admission;
 pub(crate) mod hang;
 mod join;
-pub(crate) mod limits;
+mod limits;
 pub(crate) mod marker;
 mod outage;
 mod paced;
+pub(crate) mod progress;
 mod recount;
 mod steps;
 mod undecided;
 mod waiter;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use self::limits::WaitLimits;
+pub(crate) use self::limits::WaitLimits;
+use self::progress::WaitProgress;
+pub(crate) use self::recount::classify_refusal;
 pub(crate) use self::undecided::UndecidedRetries;
 use self::waiter::Waiter;
 pub(crate) use crate::coordinator::local_queue::Access;
-use crate::coordinator::local_queue::LocalQueue;
 use crate::coordinator::lock_status::RefusalKind;
-use crate::core::{Backoff, Vote};
+use crate::core::Vote;
 use crate::error::LockError;
 use crate::lease::LeaseState;
 use crate::lease::target::Target;
 use crate::round::explain::explain;
 pub(crate) use crate::round::place::Place;
-use crate::runtime::random;
-use crate::settings::timing::POLL_INTERVAL;
 
 /// A request for one kind of lock: what the retry loop needs to queue it and make attempts.
 pub(crate) trait Contender: Sync {
@@ -64,7 +64,7 @@ pub(crate) trait Contender: Sync {
         &self,
         trigger: Trigger,
         place: &mut Option<Place>,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> impl Future<Output = Result<Arc<LeaseState>, LockError>> + Send;
 }
 
@@ -86,14 +86,14 @@ pub(crate) enum Trigger {
 /// loop.
 pub(crate) async fn acquire<C: Contender>(
     contender: &C,
-    limits: &WaitLimits,
+    progress: &WaitProgress,
 ) -> Result<Arc<LeaseState>, LockError> {
     let Target { masters, key, .. } = contender.target();
-    if !admission::try_enter(masters, limits) {
-        Box::pin(admission::enter(masters, limits)).await?;
+    if !admission::try_enter(masters, progress) {
+        Box::pin(admission::enter(masters, progress)).await?;
     }
     let (mut place, is_first) = match contender.access() {
-        _ if limits.is_single_attempt() => (None, true),
+        _ if progress.limits.is_single_attempt() => (None, true),
         Access::Exclusive => {
             let (place, is_first) = Place::enter(masters, key, Access::Exclusive, None);
             (Some(place), is_first)
@@ -106,16 +106,19 @@ pub(crate) async fn acquire<C: Contender>(
     let mut refused = None;
     // A request with a limited number of attempts makes the first one at once, whoever is ahead.
     // Only a paced request that is in the local queue may skip that attempt.
-    let mut tries_now = is_first || limits.counts_attempts();
+    let mut tries_now = is_first || progress.limits.counts_attempts();
     if tries_now
         && !is_first
         && let Some(place) = &place
-        && limits.attempts() == 0
+        && progress.attempts() == 0
     {
-        tries_now = paced::skip_attempt(place, limits).is_none();
+        tries_now = paced::skip_attempt(place, progress).is_none();
     }
     if tries_now {
-        match contender.attempt(Trigger::First, &mut place, limits).await {
+        match contender
+            .attempt(Trigger::First, &mut place, progress)
+            .await
+        {
             Ok(won) => return Ok(won),
             Err(error) => refused = Some(error),
         }
@@ -128,7 +131,7 @@ pub(crate) async fn acquire<C: Contender>(
         // nobody was offered the permit. So wake the local waiters.
         masters.local_queues.on_released(key);
     }
-    retry_until_acquired(contender, &mut place, &mut refused, limits).await
+    retry_until_acquired(contender, &mut place, &mut refused, progress).await
 }
 
 /// Redlock's retry loop: waits and tries again, until the request has the lock or reaches its
@@ -142,7 +145,7 @@ pub(crate) async fn acquire<C: Contender>(
 ///   nobody is ahead, it tries at once. No jitter is drawn: a release wakes only the first process,
 ///   and the same master breaks ties. In case a wake-up is lost or the holder dies, the waiter also
 ///   polls that master, about once a second.
-/// - **Jittered backoff**, in [`back_off`], when no queue can help: the attempt failed for another
+/// - **Jittered backoff**, in `Waiter::back_off`, when no queue can help: the attempt failed for another
 ///   reason than a holder (such as no quorum), no master keeps a queue for this client, or three
 ///   attempts in a row failed although the queue's master had reported the lock free.
 /// - **Both**, if the user has set the number of attempts and the backoff (a *paced* request). It
@@ -150,8 +153,8 @@ pub(crate) async fn acquire<C: Contender>(
 ///   finds the lock free.
 ///
 /// A holder that uses another library wakes nobody. Its waiter relies on `CLIENT TRACKING`, or else
-/// polls the queue's master after each jittered backoff. [`jittered_backoff`] draws all these
-/// delays. Only step 1 below draws its own.
+/// polls the queue's master after each jittered backoff. [`WaitLimits::jittered_backoff`] draws
+/// all these delays. Only step 1 below draws its own.
 ///
 /// Of the tasks of one process, only the head of the local queue does this. The others sleep until
 /// their turn.
@@ -162,7 +165,7 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
     contender: &C,
     place: &mut Option<Place>,
     refused: &mut Option<LockError>,
-    limits: &WaitLimits,
+    progress: &WaitProgress,
 ) -> Result<Arc<LeaseState>, LockError> {
     let Target { masters, key, .. } = contender.target();
     let access = contender.access();
@@ -171,9 +174,8 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
     let mut undecided = UndecidedRetries::default();
     // A paced request for several locks may have got one of them in the middle of a pause. If the
     // next lock is busy, that pause goes on, and the refusal does not use up an attempt.
-    if limits
-        .pause()
-        .is_some_and(|pause| Instant::now() < pause.ends)
+    if let Some(pause) = progress.pause()
+        && Instant::now() < pause.ends
     {
         refused.take_if(|error| error.is_busy());
     }
@@ -181,12 +183,12 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
         // 1. A request that does not wait for a holder retries only if its attempt decided nothing,
         //    as in a split vote. It sleeps for a random time first.
         if let Some(error) = &*refused
-            && UndecidedRetries::may_be_undecided(error, limits)
+            && UndecidedRetries::may_be_undecided(error, progress)
         {
             let has_backed_off =
-                Box::pin(undecided.back_off_if_undecided(contender, error, limits)).await;
+                Box::pin(undecided.back_off_if_undecided(contender, error, progress)).await;
             if has_backed_off {
-                match Box::pin(attempt_again(contender, Trigger::First, place, limits)).await {
+                match Box::pin(attempt_again(contender, Trigger::First, place, progress)).await {
                     Ok(won) => return Ok(won),
                     Err(error) => *refused = Some(error),
                 }
@@ -195,26 +197,25 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
         }
 
         // 2. Give up if the time or the attempts are used up, or if waiting can't help.
-        let must_check_key = match &*refused {
-            Some(error) if !limits.left().is_zero() => waiter.take_due_key_check(error),
-            _ => false,
-        };
-        if must_check_key {
-            Box::pin(check_key_is_a_lock(contender, limits, refused)).await;
+        if let Some(error) = &*refused
+            && !progress.left().is_zero()
+            && waiter.take_due_key_check(error)
+        {
+            Box::pin(check_key_is_a_lock(contender, progress, refused)).await;
         }
         let refusal_kind = refused.as_ref().and_then(kind_of_refusal);
         if let Some(error) = refused.take() {
             waiter.record_refusal(&error);
-            record_refusal_or_give_up(error, place.as_ref(), limits)?;
+            record_refusal_or_give_up(error, place.as_ref(), progress)?;
         }
 
         // 3. If the masters rejected the write, a paced request sleeps for its whole backoff. It
         //    leaves the local queue meanwhile, so that it does not hold up the other tasks.
-        if let Some(pause) = limits.pause().filter(|pause| pause.ignores_wake_ups) {
+        if let Some(pause) = progress.pause().filter(|pause| pause.ignores_wake_ups) {
             if let Some(place) = place.take() {
                 place.forgo_turn();
             }
-            sleep(limits.left().min(pause.ends - Instant::now())).await;
+            sleep(progress.left().min(pause.ends - Instant::now())).await;
         }
 
         // 4. Enter the local queue. A request that had left it returns to its old position.
@@ -223,66 +224,47 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
         if let Some(refusal_kind) = refusal_kind {
             queued.with_queue(|queue| queue.record_refusal(refusal_kind));
         }
-        limits.record_queued();
+        progress.record_queued();
 
         // 5. Sleep until a queue wakes the request, or the waiter has slept in `back_off`.
         let next_attempt = async {
-            match limits.pause() {
+            match progress.pause() {
                 Some(pause) => {
-                    Box::pin(pause.until_next_attempt(contender, &mut waiter, queued, limits)).await
+                    let pausing =
+                        paced::until_next_attempt(pause, contender, &mut waiter, queued, progress);
+                    Box::pin(pausing).await
                 }
-                None => waiter.until_next_attempt(queued, limits).await,
+                None => waiter.until_next_attempt(queued, progress).await,
             }
         };
         let (trigger, _slot) = tokio::select! {
             biased;
             // The end of the wait triggers a last attempt, so that the error is up to date.
-            trigger = timeout(limits.left(), next_attempt) => {
+            trigger = timeout(progress.left(), next_attempt) => {
                 let slot = masters.local_queues.attempt_throttle.acquire_slot().await;
                 (trigger.unwrap_or(Trigger::Retry), slot)
             }
             // A check for an outage skips the throttle, whose slots may all be held by attempts
             // that are timing out.
-            () = limits.outage().until_check_is_due(queued) => (Trigger::Retry, None),
+            () = progress.outage().until_check_is_due(queued) => (Trigger::Retry, None),
         };
 
         // 6. Try again.
-        match Box::pin(attempt_again(contender, trigger, place, limits)).await {
+        match Box::pin(attempt_again(contender, trigger, place, progress)).await {
             Ok(won) => return Ok(won),
             Err(error) => *refused = Some(error),
         }
     }
 }
 
-/// Sleeps for a jittered backoff, without joining a master's queue. A reconnection, or a release in
-/// this process, ends the sleep early. The waiter calls this in step 5 of the retry loop.
-async fn back_off(waiter: &mut Waiter<'_>, place: &Place, limits: &WaitLimits) {
-    place.with_queue(LocalQueue::begin_backoff);
-    let delay = if limits.is_paced() {
-        // The request's `PacedPause` is already timing the backoff, and will cancel this sleep.
-        POLL_INTERVAL
-    } else {
-        let earlier_failures = limits.attempts().saturating_sub(1);
-        limits.adjust_for_outage(jittered_backoff(limits.backoff, earlier_failures))
-    };
-    let delay = waiter.register_poller_and_scale(delay);
-    let _ = timeout(delay, place.woken()).await;
-}
-
-/// Draws a uniformly random delay between zero and a bound ("full jitter"). The bound doubles with
-/// each earlier failure, by default from 5 ms up to 250 ms.
-fn jittered_backoff(backoff: Backoff, earlier_failures: u32) -> Duration {
-    backoff.delay(earlier_failures, random::number())
-}
-
 async fn attempt_again(
     contender: &impl Contender,
     trigger: Trigger,
     place: &mut Option<Place>,
-    limits: &WaitLimits,
+    progress: &WaitProgress,
 ) -> Result<Arc<LeaseState>, LockError> {
-    let won = contender.attempt(trigger, place, limits).await?;
-    limits.record_granted();
+    let won = contender.attempt(trigger, place, progress).await?;
+    progress.record_granted();
     Ok(won)
 }
 
@@ -290,13 +272,13 @@ async fn attempt_again(
 /// with an error that says so.
 async fn check_key_is_a_lock(
     contender: &impl Contender,
-    limits: &WaitLimits,
+    progress: &WaitProgress,
     refused: &mut Option<LockError>,
 ) {
     let queues = &contender.target().masters.local_queues;
     let _slot = queues.join_throttle.acquire_slot().await;
     if let Some(error) = refused.take() {
-        *refused = Some(explain_key(contender, false, limits, error).await);
+        *refused = Some(explain_key(contender, false, progress, error).await);
     }
 }
 
@@ -306,20 +288,18 @@ async fn check_key_is_a_lock(
 fn record_refusal_or_give_up(
     refused: LockError,
     place: Option<&Place>,
-    limits: &WaitLimits,
+    progress: &WaitProgress,
 ) -> Result<(), LockError> {
     let status = place.and_then(|place| place.with_queue(|queue| queue.status()));
     let is_busy = refused.is_busy();
-    let counted = limits.record_refusal_with_status(refused, status.unwrap_or_default());
-    if let (Err(LockError::NoQuorum { .. }), Some(place)) = (&counted, place) {
-        place.with_queue(|queue| queue.record_refusal(RefusalKind::NoQuorum));
-    }
-    if let Some(place) = place
-        && counted.is_err()
-        && limits.is_paced()
-        && !is_busy
-    {
-        place.forgo_turn();
+    let counted = progress.record_refusal_with_status(refused, status.unwrap_or_default());
+    if let (Err(error), Some(place)) = (&counted, place) {
+        if matches!(error, LockError::NoQuorum { .. }) {
+            place.with_queue(|queue| queue.record_refusal(RefusalKind::NoQuorum));
+        }
+        if progress.limits.is_paced && !is_busy {
+            place.forgo_turn();
+        }
     }
     counted
 }
@@ -338,25 +318,25 @@ fn kind_of_refusal(refused: &LockError) -> Option<RefusalKind> {
 /// Reads the key, and adds what it finds (holder, foreign data) to the request's final error.
 pub(crate) async fn explain_refusal(
     contender: &impl Contender,
-    limits: &WaitLimits,
+    progress: &WaitProgress,
     error: LockError,
 ) -> LockError {
     // Finding the holder's label takes a read of every key. That delay is negligible after a wait.
     // A request that does not wait accepts it only for one key, and if this client uses labels.
     let has_labels = contender.target().masters.settings.owner.is_some();
     let has_one_key = !matches!(contender.access(), Access::OneOf(_));
-    let wants_label = !limits.is_immediate() || has_labels && has_one_key;
-    explain_key(contender, wants_label, limits, error).await
+    let wants_label = !progress.limits.is_immediate() || has_labels && has_one_key;
+    explain_key(contender, wants_label, progress, error).await
 }
 
 async fn explain_key(
     contender: &impl Contender,
     wants_label: bool,
-    limits: &WaitLimits,
+    progress: &WaitProgress,
     error: LockError,
 ) -> LockError {
     let Target { masters, key, .. } = contender.target();
     let keys = contender.access().keys(key);
-    let limit = limits.round_timeout(masters, masters.settings.ttl);
+    let limit = progress.round_timeout(masters, masters.settings.ttl);
     explain(masters, &keys, wants_label, limit, error).await
 }

@@ -56,7 +56,7 @@ impl OutageLimit {
         }
     }
 
-    pub(super) fn is_limited(self) -> bool {
+    fn is_limited(self) -> bool {
         self.longest.is_some()
     }
 

@@ -10,70 +10,62 @@
 
 use std::pin::pin;
 
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{timeout, timeout_at};
 
-use super::limits::WaitLimits;
+use super::progress::{PacedPause, WaitProgress};
 use super::waiter::Waiter;
 use super::{Access, Contender, Place, Trigger};
 use crate::lease::target::Target;
 use crate::master::read::{Content, Query};
 use crate::round::read::Reading;
 
-/// The time from a refusal to the next attempt.
-#[derive(Clone, Copy)]
-pub(super) struct PacedPause {
-    pub(super) ends: Instant,
-    /// The masters refused the write, so a free lock is no reason to try early.
-    pub(super) ignores_wake_ups: bool,
-    /// The last attempt failed because of a fault, and not because the lock was held.
-    pub(super) follows_fault: bool,
-}
-
-impl PacedPause {
-    /// Waits for the next attempt.
-    pub(super) async fn until_next_attempt(
-        mut self,
-        contender: &impl Contender,
-        waiter: &mut Waiter<'_>,
-        place: &Place,
-        limits: &WaitLimits,
-    ) -> Trigger {
-        let mut until_free = pin!(async {
-            loop {
-                let trigger = waiter.until_next_attempt(place, limits).await;
-                if is_free(contender, waiter, limits).await {
-                    return trigger;
-                }
-            }
-        });
+/// Waits for the next attempt.
+pub(super) async fn until_next_attempt(
+    mut pause: PacedPause,
+    contender: &impl Contender,
+    waiter: &mut Waiter<'_>,
+    place: &Place,
+    progress: &WaitProgress,
+) -> Trigger {
+    let mut until_free = pin!(async {
         loop {
-            #[cfg(feature = "testing")]
-            let _observed = crate::runtime::simulation::observe_pause(limits.attempts(), self.ends);
-            if let Ok(trigger) = timeout_at(self.ends, &mut until_free).await {
+            let trigger = waiter.until_next_attempt(place, progress).await;
+            if is_free(contender, waiter, progress).await {
                 return trigger;
             }
-            match skip_attempt(place, limits) {
-                Some(next) => self = next,
-                None => return Trigger::Retry,
-            }
+        }
+    });
+    loop {
+        #[cfg(feature = "testing")]
+        let _observed = crate::runtime::simulation::observe_pause(progress.attempts(), pause.ends);
+        if let Ok(trigger) = timeout_at(pause.ends, &mut until_free).await {
+            return trigger;
+        }
+        match skip_attempt(place, progress) {
+            Some(next) => pause = next,
+            None => return Trigger::Retry,
         }
     }
 }
 
 /// If the request is queued behind another, counts an attempt without sending it, and returns the
 /// next pause. Returns `None` if the attempt must be sent.
-pub(super) fn skip_attempt(place: &Place, limits: &WaitLimits) -> Option<PacedPause> {
+pub(super) fn skip_attempt(place: &Place, progress: &WaitProgress) -> Option<PacedPause> {
     // A new request comes here only if others are known to wait.
-    let is_behind = limits.attempts() == 0 || limits.is_behind_others();
+    let is_behind = progress.attempts() == 0 || progress.is_behind_others();
     let is_queued = place.with_queue(|queue| {
         queue.expects_wake_up() && (is_behind || !queue.is_head(place.arrival()))
     })?;
-    is_queued.then(|| limits.record_skipped_attempt())?
+    is_queued.then(|| progress.record_skipped_attempt())?
 }
 
 /// Whether a quorum of voting masters has no holder that excludes this request. The read stands in
 /// for an attempt, so it also tells the waiter on which masters to queue, or to back off.
-async fn is_free(contender: &impl Contender, waiter: &mut Waiter<'_>, limits: &WaitLimits) -> bool {
+async fn is_free(
+    contender: &impl Contender,
+    waiter: &mut Waiter<'_>,
+    progress: &WaitProgress,
+) -> bool {
     let Target {
         masters,
         key,
@@ -86,7 +78,7 @@ async fn is_free(contender: &impl Contender, waiter: &mut Waiter<'_>, limits: &W
         keys: &access.keys(key),
         all_members: false,
         voting_on: Some(terms.ttl()),
-        timeout: limits.round_timeout(masters, terms.ttl().as_duration()),
+        timeout: progress.round_timeout(masters, terms.ttl().as_duration()),
     };
     let has_room = |content: &Content| match content {
         Content::Free => true,

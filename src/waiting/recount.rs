@@ -3,17 +3,31 @@
 
 use std::time::Duration;
 
+use super::progress::WaitProgress;
 use crate::error::LockError;
 use crate::master::Fault;
 use crate::round::claim::Claim;
 use crate::round::replies::Replies;
+
+/// Returns the error for an attempt that has failed. May wait for more replies first.
+pub(crate) async fn classify_refusal(
+    claim: &mut Claim,
+    refused: LockError,
+    progress: &WaitProgress,
+) -> LockError {
+    if !may_change_error(&refused) {
+        return refused;
+    }
+    let limit = progress.round_timeout(claim.masters(), claim.ttl().as_duration());
+    Box::pin(recount(claim, refused, limit)).await
+}
 
 /// Whether masters that have not answered yet may change the meaning of this refusal.
 ///
 /// A round ends as soon as refusals and faults together block a quorum. So one refusal can hide
 /// that all other masters are broken, and a master that is down can hide that all others lack a
 /// permission.
-pub(super) fn may_change_error(refused: &LockError) -> bool {
+fn may_change_error(refused: &LockError) -> bool {
     match refused {
         LockError::Taken { report, needed, .. } => report.voters() < *needed,
         LockError::NoQuorum { report, .. } => {
@@ -29,11 +43,7 @@ pub(super) fn may_change_error(refused: &LockError) -> bool {
 /// Waits for more votes, up to `limit` from the start of the round. Turns `Taken` into `NoQuorum`
 /// if too few masters have voted. A master that has been silent for less than `limit` counts as a
 /// voter here.
-pub(super) async fn recount(
-    claim: &mut Claim,
-    mut refused: LockError,
-    limit: Duration,
-) -> LockError {
+async fn recount(claim: &mut Claim, mut refused: LockError, limit: Duration) -> LockError {
     let is_taken = refused.is_busy();
     let (LockError::Taken {
         resource,

@@ -33,11 +33,12 @@ pub(super) enum Step {
     /// Offer these permits to the tasks of this process.
     Offer(FreePermits),
     Join(JoinPlan),
-    /// Sleep until woken, for at most `longest`. With `backoff_polls`, sleep no longer than the
-    /// jittered backoff after that many polls.
-    Sleep {
+    /// Sleep until woken, for at most this long.
+    Sleep(Duration),
+    /// Like `Sleep`, but no longer than the jittered backoff after this many earlier polls.
+    SleepUntilPoll {
         longest: Duration,
-        backoff_polls: Option<u32>,
+        polls: u32,
     },
     /// Sleep for a jittered backoff, without joining a master's queue.
     BackOff,
@@ -262,17 +263,11 @@ impl WaiterState {
             }
             Advice::SleepBehind { millis } => {
                 self.tracked_permit = None;
-                Step::Sleep {
-                    longest: Duration::from_millis(millis.into()),
-                    backoff_polls: None,
-                }
+                Step::Sleep(Duration::from_millis(millis.into()))
             }
             Advice::Sleep(sleep) => {
                 self.tracked_permit = None;
-                Step::Sleep {
-                    longest: sleep,
-                    backoff_polls: None,
-                }
+                Step::Sleep(sleep)
             }
             // A live process joins again at each poll, and reacts to a wake-up. Either changes its
             // score.
@@ -282,10 +277,7 @@ impl WaiterState {
                 let first_seen = (score, context.waited + context.reaction_time + poll);
                 let (_, silent_at) = self.process_ahead.get_or_insert(first_seen);
                 let sleep = silent_at.saturating_sub(context.waited);
-                Step::Sleep {
-                    longest: sleep.min(POLL_INTERVAL),
-                    backoff_polls: None,
-                }
+                Step::Sleep(sleep.min(POLL_INTERVAL))
             }
             // The holder will wake nobody. If it locks again and again, polls would rarely find the
             // lock free, so the next join asks for `CLIENT TRACKING` of the key.
@@ -300,17 +292,14 @@ impl WaiterState {
                         return Step::AwaitTurn;
                     }
                     if is_one_key {
-                        return Step::Sleep {
-                            longest: sleep.min(POLL_INTERVAL),
-                            backoff_polls: None,
-                        };
+                        return Step::Sleep(sleep.min(POLL_INTERVAL));
                     }
                 }
                 self.renews_tracking |= tracks;
                 self.polls = self.polls.saturating_add(1);
-                Step::Sleep {
+                Step::SleepUntilPoll {
                     longest: sleep,
-                    backoff_polls: Some(self.polls - 1),
+                    polls: self.polls - 1,
                 }
             }
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Contender;
-use super::limits::WaitLimits;
+use super::progress::WaitProgress;
 use crate::coordinator::Masters;
 use crate::core::{Backoff, Vote, fnv1a};
 use crate::error::LockError;
@@ -29,8 +29,8 @@ pub(crate) struct UndecidedRetries {
 
 impl UndecidedRetries {
     /// Whether the request does not wait, and this attempt may have decided nothing.
-    pub(crate) fn may_be_undecided(refused: &LockError, limits: &WaitLimits) -> bool {
-        limits.is_immediate()
+    pub(crate) fn may_be_undecided(refused: &LockError, progress: &WaitProgress) -> bool {
+        progress.limits.is_immediate()
             && match refused {
                 // Only a request with some grants retries. If the votes were split, the rivals that
                 // have the grants retry, and one of them gets the lock.
@@ -53,7 +53,7 @@ impl UndecidedRetries {
         &mut self,
         contender: &impl Contender,
         refused: &LockError,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> bool {
         let first_refused_at = *self.first_refused_at.get_or_insert_with(Instant::now);
         let Target { masters, terms, .. } = contender.target();
@@ -61,7 +61,7 @@ impl UndecidedRetries {
         let limit = masters.long_timeout(ttl).min(ttl);
         let least = match refused {
             LockError::Taken { elapsed, .. } | LockError::NoQuorum { elapsed, .. }
-                if limits.elapsed().saturating_sub(*elapsed) < limit =>
+                if progress.elapsed().saturating_sub(*elapsed) < limit =>
             {
                 limit / 4
             }
@@ -69,7 +69,7 @@ impl UndecidedRetries {
         };
         let left = limit.saturating_sub(first_refused_at.elapsed()).max(least);
         let (is_undecided, took) = match refused {
-            _ if !Self::may_be_undecided(refused, limits) || left.is_zero() => return false,
+            _ if !Self::may_be_undecided(refused, progress) || left.is_zero() => return false,
             LockError::Taken {
                 report, elapsed, ..
             } => {

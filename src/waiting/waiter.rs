@@ -10,11 +10,11 @@ use futures::future::try_join_all;
 use tokio::time::timeout;
 
 use super::join::Joiner;
-use super::limits::WaitLimits;
+use super::progress::WaitProgress;
 use super::steps::{Step, StepContext, StepResult, WaiterState};
-use super::{Access, Place, Trigger, back_off, jittered_backoff};
+use super::{Access, Place, Trigger};
 use crate::coordinator::Masters;
-use crate::coordinator::local_queue::Turn;
+use crate::coordinator::local_queue::{LocalQueue, Turn};
 use crate::core::MasterSet;
 use crate::error::LockError;
 use crate::master::queue::Advice;
@@ -78,12 +78,12 @@ impl<'a> Waiter<'a> {
     pub(super) async fn until_next_attempt(
         &mut self,
         place: &Place,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> Trigger {
         let mut result = StepResult::Begin;
         loop {
             if let StepResult::Advised(advice, _) = result {
-                limits.record_behind(matches!(
+                progress.record_behind(matches!(
                     advice,
                     Advice::Behind(_) | Advice::SleepBehind { .. }
                 ));
@@ -92,8 +92,8 @@ impl<'a> Waiter<'a> {
                 waited: self.joiner.began.elapsed(),
                 reaction_time: WAKE_REACTION
                     + self.joiner.masters.short_timeout().min(WAKE_REACTION),
-                tries_at_polls: limits.counts_attempts() && !limits.is_paced(),
-                has_tried: limits.attempts() > 0,
+                tries_at_polls: progress.limits.counts_attempts() && !progress.limits.is_paced,
+                has_tried: progress.attempts() > 0,
             };
             result = match self.state.step(self.joiner.access, result, context) {
                 Step::Try(trigger) => return trigger,
@@ -113,21 +113,31 @@ impl<'a> Waiter<'a> {
                     StepResult::Done
                 }
                 Step::Join(plan) => Box::pin(self.joiner.join(place, plan)).await,
-                Step::Sleep {
-                    longest,
-                    backoff_polls,
-                } => {
-                    let backoff = backoff_polls
-                        .map_or(longest, |polls| jittered_backoff(limits.backoff, polls));
+                Step::Sleep(longest) => self.sleep(place, longest).await,
+                Step::SleepUntilPoll { longest, polls } => {
+                    let backoff = progress.limits.jittered_backoff(polls);
                     self.sleep(place, longest.min(backoff)).await
                 }
                 Step::BackOff => {
-                    back_off(self, place, limits).await;
+                    self.back_off(place, progress).await;
                     StepResult::BackedOff
                 }
                 Step::Probe(refusers) => Box::pin(self.probe(place, refusers)).await,
             };
         }
+    }
+
+    /// Sleeps for a jittered backoff, without joining a master's queue. A reconnection, or a release
+    /// in this process, ends the sleep early.
+    async fn back_off(&mut self, place: &Place, progress: &WaitProgress) {
+        place.with_queue(LocalQueue::begin_backoff);
+        let delay = if progress.limits.is_paced {
+            // The request's `PacedPause` is already timing the backoff, and will cancel this sleep.
+            POLL_INTERVAL
+        } else {
+            progress.retry_delay()
+        };
+        let _ = timeout(self.register_poller_and_scale(delay), place.woken()).await;
     }
 
     async fn sleep(&mut self, place: &Place, sleep: Duration) -> StepResult {
@@ -147,7 +157,7 @@ impl<'a> Waiter<'a> {
 
     /// Counts this task as a poller, and returns `sleep`, lengthened if the process would otherwise
     /// exceed [`MOST_POLLS_PER_SECOND`].
-    pub(super) fn register_poller_and_scale(&mut self, sleep: Duration) -> Duration {
+    fn register_poller_and_scale(&mut self, sleep: Duration) -> Duration {
         let added = u32::from(!self.is_poller);
         self.is_poller = true;
         let pollers = &self.joiner.masters.local_queues.pollers;

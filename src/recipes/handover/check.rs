@@ -18,7 +18,7 @@ use crate::round::claim::Claim;
 use crate::round::cleanup::Cleanup;
 use crate::round::replies::Replies;
 use crate::settings::timing::SWAP_TIMEOUT;
-use crate::waiting::limits::WaitLimits;
+use crate::waiting::progress::WaitProgress;
 
 /// One check that a ticket exists and is unused. The caller holds `resume_lock`, which keeps out
 /// other resumers of the same ticket.
@@ -26,7 +26,7 @@ pub(super) struct TicketCheck<'a> {
     pub(super) target: &'a Target<'a>,
     pub(super) ticket: TicketId,
     pub(super) resume_lock: &'a Claim,
-    pub(super) limits: &'a WaitLimits,
+    pub(super) progress: &'a WaitProgress,
 }
 
 impl TicketCheck<'_> {
@@ -76,7 +76,7 @@ impl TicketCheck<'_> {
         let command = Command::new(Action::Check, key.clone(), self.ticket.token());
         let mut replies = Replies::send(masters, &command);
         let count = |replies: &Replies, master| self.vote_on_check(replies, master);
-        let limit = SWAP_TIMEOUT.min(self.limits.attempt_timeout());
+        let limit = SWAP_TIMEOUT.min(self.progress.attempt_timeout());
         let decided = await_verdict(
             "check the ticket",
             key,
@@ -124,7 +124,7 @@ impl TicketCheck<'_> {
             .allow_resume(masters.settings.quorum)
         };
         let limit = || {
-            self.limits
+            self.progress
                 .round_timeout(masters, self.target.terms.ttl().as_duration())
         };
         let mut intact = MasterSet::EMPTY;

@@ -19,7 +19,7 @@ use crate::master::Action;
 use crate::round::cleanup::Cleanup;
 use crate::round::replies::Replies;
 use crate::settings::timing::SWAP_TIMEOUT;
-use crate::waiting::limits::WaitLimits;
+use crate::waiting::progress::WaitProgress;
 use crate::waiting::{Access, Contender, Place, Trigger};
 use crate::{Guard, Kind, LockError, Redlock, Request};
 
@@ -64,7 +64,7 @@ impl Kind for Resume {
 
     const HANDLES_DRAIN: bool = true;
 
-    async fn acquire(request: &Request<Self>, limits: &WaitLimits) -> Result<Guard, LockError> {
+    async fn acquire(request: &Request<Self>, progress: &WaitProgress) -> Result<Guard, LockError> {
         let ticket = &request.kind.0;
         let target = request.target(&request.resource)?;
         let resume_lock = request.target(&key::resume_lock(ticket.id).into())?;
@@ -83,7 +83,7 @@ impl Kind for Resume {
         tokio::select! {
             biased;
             () = drained => Err(LockError::Shutdown),
-            resumed = request.acquire(&resumer, limits) => {
+            resumed = request.acquire(&resumer, progress) => {
                 resumed.map_err(|error| error.for_resource(&request.resource))
             }
         }
@@ -167,14 +167,14 @@ impl Contender for Resumer<'_> {
         &self,
         trigger: Trigger,
         place: &mut Option<Place>,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> Result<Arc<LeaseState>, LockError> {
-        let resume_lock = Guard::new(self.resume_lock.attempt(trigger, place, limits).await?);
+        let resume_lock = Guard::new(self.resume_lock.attempt(trigger, place, progress).await?);
         let check = TicketCheck {
             target: &self.target,
             ticket: self.ticket.id,
             resume_lock: resume_lock.state().claim(),
-            limits,
+            progress,
         };
         check.run().await?;
         self.is_swapping.send_replace(true);

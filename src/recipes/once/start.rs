@@ -10,8 +10,8 @@ use crate::lease::LeaseState;
 use crate::lease::target::Target;
 use crate::round::marker::Marker;
 use crate::waiting::hang;
-use crate::waiting::limits::{Failure, WaitLimits};
 use crate::waiting::marker::until_job_has_run;
+use crate::waiting::progress::{Failure, WaitProgress};
 use crate::{Kind, LockError};
 
 /// How often one attempt may decide whether to run, if the period keeps changing meanwhile. The
@@ -53,10 +53,10 @@ impl<K: Kind> Once<K> {
         let prepared = request.run_tracked(|activity| async {
             self.schedule.check()?;
             let requested = request.coordinator.wall_time();
-            let limits = request.limits()?;
-            hang::wait_out(&request.coordinator, activity, &limits).await;
+            let progress = request.begin_wait()?;
+            hang::wait_out(&request.coordinator, activity, &progress).await;
             // Boxed, so that a request is small while it waits for the end of a hang.
-            Box::pin(self.lock_and_decide(requested, &limits)).await
+            Box::pin(self.lock_and_decide(requested, &progress)).await
         });
         prepared.await
     }
@@ -65,7 +65,7 @@ impl<K: Kind> Once<K> {
     async fn lock_and_decide(
         &self,
         requested: Duration,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
         let request = &self.request;
         let schedule = &self.schedule;
@@ -76,17 +76,17 @@ impl<K: Kind> Once<K> {
             let interval = schedule.min_repeat_interval();
             let guard = tokio::select! {
                 biased;
-                acquired = K::acquire(request, limits) => acquired?,
-                () = until_job_has_run(lock, due_marker.clone(), interval, limits) => return Ok(None),
+                acquired = K::acquire(request, progress) => acquired?,
+                () = until_job_has_run(lock, due_marker.clone(), interval, progress) => return Ok(None),
             };
             // After a failure the lock is released, since another client may have better luck with
             // the masters.
-            let decided = self.decide_under_lock(guard, due_marker, limits).await;
+            let decided = self.decide_under_lock(guard, due_marker, progress).await;
             decided.map_err(Failure::Retry)
         };
-        match limits.run_with_restarts(attempt).await {
+        match progress.run_with_restarts(attempt).await {
             Err(error) => {
-                Box::pin(fail_unless_already_ran(error, lock, due_marker(), limits)).await?;
+                Box::pin(fail_unless_already_ran(error, lock, due_marker(), progress)).await?;
                 Ok(None)
             }
             decided => decided,
@@ -99,7 +99,7 @@ impl<K: Kind> Once<K> {
         &self,
         guard: K::Guard,
         due_marker: &impl Fn() -> Marker,
-        limits: &WaitLimits,
+        progress: &WaitProgress,
     ) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
         let job = guard.first().state();
         // Clear the minimum hold, so that a skipped run frees the lock at once. `commit` sets it
@@ -107,7 +107,7 @@ impl<K: Kind> Once<K> {
         job.claim().keep_taken_for(Duration::ZERO);
         for _ in 0..MAX_PERIODS_PER_ATTEMPT {
             let marker = due_marker();
-            let decision = marker::decide(&marker, job, self.until_success, limits).await?;
+            let decision = marker::decide(&marker, job, self.until_success, progress).await?;
             let Decision::Run(pending) = decision else {
                 return Ok(None);
             };
@@ -136,7 +136,7 @@ async fn fail_unless_already_ran(
     mut error: LockError,
     lock: &Target<'_>,
     marker: Marker,
-    limits: &WaitLimits,
+    progress: &WaitProgress,
 ) -> Result<(), LockError> {
     if !matches!(
         error.cause(),
@@ -145,12 +145,12 @@ async fn fail_unless_already_ran(
         return Err(error);
     }
     let masters = &lock.masters;
-    let limit = limits.round_timeout(masters, lock.terms.ttl().as_duration());
+    let limit = progress.round_timeout(masters, lock.terms.ttl().as_duration());
     match marker.is_committed(masters, limit, limit).await {
         Ok(true) => return Ok(()),
         // The half-written marker also blocks whoever holds the lock now, so report the marker as
         // the cause.
-        Err(pending) if pending.is_busy() && error.is_busy() && limits.met_half_written() => {
+        Err(pending) if pending.is_busy() && error.is_busy() && progress.met_half_written() => {
             *error.cause_mut() = marker::explain_refusal(&marker, masters, limit, pending).await;
         }
         _ => {}

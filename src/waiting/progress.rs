@@ -1,0 +1,392 @@
+//! What a request has used up of its [limits](WaitLimits), and what it has learned from its
+//! attempts. Each refusal is counted here, which decides whether the request goes on.
+
+use std::future::poll_fn;
+use std::sync::{Arc, Mutex};
+use std::task::Poll;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::limits::WaitLimits;
+use super::outage::OutageLimit;
+use crate::coordinator::events::Event;
+use crate::coordinator::lock_status::LockStatus;
+use crate::coordinator::{Coordinator, Masters};
+use crate::error::{LockError, as_text};
+use crate::master::Fault;
+use crate::runtime::incident::{IncidentKind, NO_QUORUM, Occurrence};
+use crate::runtime::log::{log, text};
+use crate::runtime::mutex::lock;
+use crate::runtime::passes::Pass;
+use crate::runtime::rounded::Rounded;
+use crate::settings::Wait;
+use crate::settings::timing::{FOR_EVER, WAIT_AFTER_QUARANTINE};
+
+/// One request's way through its limits, from its start to its result.
+///
+/// The attempts of a request for several locks run side by side, so the changing part has a mutex.
+pub struct WaitProgress {
+    pub(crate) limits: WaitLimits,
+    began: Instant,
+    coordinator: Arc<Coordinator>,
+    state: Mutex<RetryState>,
+}
+
+/// What a request keeps from one attempt to the next.
+#[derive(Default)]
+struct RetryState {
+    /// Counts the request as under way for [admission control](super::admission), until it is
+    /// refused or queues.
+    pass: Option<Pass>,
+    attempts: u32,
+    /// How much longer the default wait has become because of a quarantine.
+    extra_wait: Duration,
+    /// How much longer quarantines rule out a quorum (S13).
+    min_time_until_quorum: Duration,
+    outage: OutageLimit,
+    /// The pause after the last refusal, if the request is paced.
+    pause: Option<PacedPause>,
+    /// Another request was ahead in a queue when this one last looked.
+    is_behind_others: bool,
+    has_queued: bool,
+    met_half_written: bool,
+    /// The previous attempt's error, if it was `Taken` or `HalfWritten`.
+    last_busy_error: Option<Box<LockError>>,
+}
+
+/// The time from a refusal to the next attempt of a paced request; see `paced.rs`.
+#[derive(Clone, Copy)]
+pub(super) struct PacedPause {
+    pub(super) ends: Instant,
+    /// The masters refused the write, so a free lock is no reason to try early.
+    pub(super) ignores_wake_ups: bool,
+    /// The last attempt failed because of a fault, and not because the lock was held.
+    follows_fault: bool,
+}
+
+/// Why a request that had acquired its locks, or some of them, has given them up.
+pub(crate) enum Failure {
+    /// The request fails with this error.
+    Final(LockError),
+    /// The request may start again, within its limits.
+    Retry(LockError),
+}
+
+impl From<LockError> for Failure {
+    fn from(error: LockError) -> Self {
+        Self::Final(error)
+    }
+}
+
+impl WaitProgress {
+    /// Starts the clock of the request's wait.
+    pub(crate) fn begin(limits: WaitLimits, coordinator: &Arc<Coordinator>) -> Self {
+        Self {
+            began: Instant::now(),
+            coordinator: coordinator.clone(),
+            state: Mutex::new(RetryState {
+                outage: OutageLimit::limited_to(limits.max_outage),
+                ..RetryState::default()
+            }),
+            limits,
+        }
+    }
+
+    /// Calls `run`, which acquires all locks of a request, and calls it again after a jittered
+    /// backoff if it had to give them up. A call that fails must release its locks, so that others
+    /// can try meanwhile.
+    pub(crate) async fn run_with_restarts<T, F>(&self, run: impl Fn() -> F) -> Result<T, LockError>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
+        loop {
+            match run().await {
+                Ok(held) => return Ok(held),
+                Err(Failure::Final(error)) => return Err(error),
+                Err(Failure::Retry(error)) => self.record_refusal(error)?,
+            }
+            let delay = match self.pause() {
+                Some(pause) => pause.ends - Instant::now(),
+                None => self.retry_delay(),
+            };
+            sleep(delay.min(self.left())).await;
+        }
+    }
+
+    /// Counts a refused attempt. Returns an error if the request must give up.
+    pub(crate) fn record_refusal(&self, refused: LockError) -> Result<(), LockError> {
+        self.record_refusal_with_status(refused, LockStatus::default())
+    }
+
+    /// Like [`Self::record_refusal`], with what the other tasks of the request's local queue know
+    /// about the lock.
+    pub(super) fn record_refusal_with_status(
+        &self,
+        refused: LockError,
+        status: LockStatus,
+    ) -> Result<(), LockError> {
+        let min_time_until_quorum = match &refused {
+            LockError::NoQuorum { report, needed, .. } => report.min_time_until_quorum(*needed),
+            _ => Duration::ZERO,
+        };
+        self.extend_default_wait(min_time_until_quorum);
+        let left = self.left();
+        let mut state = lock(&self.state);
+        state.attempts = state.attempts.saturating_add(1);
+        state.min_time_until_quorum = min_time_until_quorum;
+        state.pass = None;
+        let limits = &self.limits;
+        let is_last = limits.is_single_attempt() || limits.are_used_up_by(state.attempts);
+        if is_last || refused.is_permanent() {
+            return Err(refused);
+        }
+        if left.is_zero() {
+            // If the last attempt timed out only because the wait ended, report the earlier finding
+            // that the lock is taken.
+            let is_cut_short = !limits.is_immediate()
+                && refused.is_due_to(|fault| matches!(fault, Fault::TimedOut { .. }));
+            let last = if is_cut_short && status.is_busy(state.last_busy_error.is_some()) {
+                into_outdated_taken(state.last_busy_error.take().map_or(refused, |taken| *taken))
+            } else {
+                refused
+            };
+            return Err(LockError::WaitedTooLong {
+                waited: self.began.elapsed(),
+                attempts: state.attempts,
+                last: last.into(),
+            });
+        }
+        let is_outage_too_long = state.outage.record_refusal(&refused, min_time_until_quorum);
+        if is_outage_too_long || min_time_until_quorum > left {
+            // The outage exceeds `max_outage`, or a quarantine will outlast the wait.
+            return Err(refused);
+        }
+        state.pause = limits.is_paced.then(|| PacedPause {
+            ends: Instant::now() + state.retry_delay(limits).min(FOR_EVER),
+            ignores_wake_ups: refused.is_due_to(|fault| matches!(fault, Fault::Rejected { .. })),
+            follows_fault: !refused.is_busy(),
+        });
+        state.log(&refused, &self.coordinator);
+        self.coordinator.observer.emit(Event::Refused(&refused));
+        let is_half_written = matches!(refused, LockError::HalfWritten { .. });
+        state.met_half_written |= is_half_written;
+        state.last_busy_error = (refused.is_busy() || is_half_written).then(|| refused.into());
+        Ok(())
+    }
+
+    /// Counts an attempt of a paced request without sending it, and begins the next pause. Returns
+    /// `None` if the attempt must be sent: it is the last, or the previous attempt met a fault.
+    pub(super) fn record_skipped_attempt(&self) -> Option<PacedPause> {
+        let is_over = self.left().is_zero();
+        let mut state = lock(&self.state);
+        let is_last = is_over || self.limits.are_used_up_by(state.attempts + 1);
+        let has_failed = state.attempts > 0 && state.pause?.follows_fault;
+        if !self.limits.is_paced || is_last || has_failed {
+            return None;
+        }
+        state.attempts += 1;
+        state.is_behind_others = true;
+        state.pause = Some(PacedPause {
+            ends: Instant::now() + state.retry_delay(&self.limits).min(FOR_EVER),
+            ignores_wake_ups: false,
+            follows_fault: false,
+        });
+        state.pause
+    }
+
+    /// Where masters can fail over, extends the default wait to [`WAIT_AFTER_QUARANTINE`] past the
+    /// end of a quarantine, but at most doubles it. The end of the quarantine is shared through the
+    /// coordinator, because only the head of a local queue makes attempts that reveal it.
+    fn extend_default_wait(&self, min_time_until_quorum: Duration) {
+        let overlap = &self.coordinator.settings.longest_overlap;
+        if overlap.get().is_zero() {
+            return;
+        }
+        let default = overlap.default_wait();
+        let mut ends = lock(&self.coordinator.quarantine_ends);
+        if !min_time_until_quorum.is_zero() && min_time_until_quorum <= default {
+            *ends = Some(Instant::now() + min_time_until_quorum);
+        }
+        if let Some(ends) = *ends {
+            let missing =
+                (ends + WAIT_AFTER_QUARANTINE).saturating_duration_since(self.began + default);
+            lock(&self.state).extra_wait = missing.min(default);
+        }
+    }
+
+    /// The time since the request began.
+    pub(super) fn elapsed(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    /// How much longer the request may wait.
+    pub(crate) fn left(&self) -> Duration {
+        let overlap = &self.coordinator.settings.longest_overlap;
+        let default = || overlap.default_wait() + lock(&self.state).extra_wait;
+        match self.limits.wait.unwrap_or_else(|| default().into()) {
+            Wait::Forever => Duration::MAX,
+            Wait::For(longest) => longest.saturating_sub(self.began.elapsed()),
+            Wait::No => Duration::ZERO,
+        }
+    }
+
+    /// How long an attempt may wait for masters. A request that does not wait for a holder still
+    /// wants a verdict.
+    pub(crate) fn attempt_timeout(&self) -> Duration {
+        if self.limits.is_immediate() {
+            Duration::MAX
+        } else {
+            self.left()
+        }
+    }
+
+    /// How long one more round may wait for masters: the rest of the wait, between the short and
+    /// the long master timeout.
+    pub(crate) fn round_timeout(&self, masters: &Masters, ttl: Duration) -> Duration {
+        let longest = masters.long_timeout(ttl);
+        longest
+            .min(self.attempt_timeout())
+            .max(masters.short_timeout())
+    }
+
+    pub(super) fn outage(&self) -> OutageLimit {
+        lock(&self.state).outage
+    }
+
+    /// Ends the current outage: one lock was granted, but the request may go on to wait for others.
+    pub(super) fn record_granted(&self) {
+        lock(&self.state).outage.end();
+    }
+
+    /// Calls `issue` unless the request has an admission pass already. Returns whether it has a
+    /// pass now.
+    pub(super) fn ensure_pass(&self, issue: impl FnOnce() -> Option<Pass>) -> bool {
+        let pass = &mut lock(&self.state).pass;
+        *pass = pass.take().or_else(issue);
+        pass.is_some()
+    }
+
+    /// Records that the request has been admitted and has entered the local queue.
+    pub(crate) fn record_queued(&self) {
+        let mut state = lock(&self.state);
+        state.has_queued = true;
+        state.pass = None;
+    }
+
+    /// Waits until the request has entered the local queue. Registers no waker, so poll it in the
+    /// request's own task, after the request.
+    pub(crate) async fn until_queued(&self) {
+        poll_fn(|_| {
+            if lock(&self.state).has_queued {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
+    }
+
+    pub(super) fn is_behind_others(&self) -> bool {
+        lock(&self.state).is_behind_others
+    }
+
+    pub(super) fn record_behind(&self, is_behind: bool) {
+        lock(&self.state).is_behind_others = is_behind;
+    }
+
+    pub(super) fn pause(&self) -> Option<PacedPause> {
+        lock(&self.state).pause
+    }
+
+    /// Draws the backoff before the next attempt.
+    pub(super) fn retry_delay(&self) -> Duration {
+        lock(&self.state).retry_delay(&self.limits)
+    }
+
+    /// Whether an earlier attempt was refused because the job's marker was half written.
+    pub(crate) fn met_half_written(&self) -> bool {
+        lock(&self.state).met_half_written
+    }
+
+    pub(crate) fn attempts(&self) -> u32 {
+        lock(&self.state).attempts
+    }
+}
+
+impl RetryState {
+    /// A jittered backoff, lengthened to the end of a quarantine that rules out a quorum, and cut to
+    /// what `max_outage` leaves.
+    fn retry_delay(&self, limits: &WaitLimits) -> Duration {
+        let backoff = limits.jittered_backoff(self.attempts.saturating_sub(1));
+        backoff
+            .max(self.min_time_until_quorum)
+            .min(self.outage.left())
+    }
+
+    /// Logs a refusal after which the request keeps waiting.
+    fn log(&self, refused: &LockError, coordinator: &Coordinator) {
+        log!(
+            TRACE,
+            refused = text(refused),
+            attempts = self.attempts,
+            "trying again"
+        );
+        match refused {
+            LockError::NoQuorum {
+                resource, report, ..
+            } => {
+                let names_cause = report.quarantine_note.is_some() || report.is_clock_paused;
+                let reason = if self.min_time_until_quorum.is_zero() || names_cause {
+                    refused.to_string()
+                } else {
+                    // The error's text advises a longer wait, but this wait is long enough.
+                    let rest = Rounded(self.min_time_until_quorum);
+                    format!("a quarantine of at least another {rest}, after a start or failover")
+                };
+                coordinator.warn(Occurrence {
+                    kind: NO_QUORUM,
+                    message: "waiting for a quorum of masters",
+                    resource: resource.clone(),
+                    reason: Some(reason),
+                });
+            }
+            LockError::HalfWritten { marker, .. } => coordinator.warn(Occurrence {
+                kind: IncidentKind::Other("attempts were blocked by a half-written marker"),
+                message: "waiting for a marker to be committed or removed",
+                resource: as_text(marker),
+                reason: Some(refused.to_string()),
+            }),
+            _ => coordinator.log_outcome(&coordinator.activity().incidents, Some(refused)),
+        }
+    }
+}
+
+/// Builds the `Taken` error for a lock that was busy when the masters last replied. If the request
+/// itself was never refused, the only report available is that of its attempt that timed out.
+fn into_outdated_taken(error: LockError) -> LockError {
+    let (LockError::Taken {
+        resource,
+        needed,
+        elapsed,
+        mut report,
+        ..
+    }
+    | LockError::NoQuorum {
+        resource,
+        needed,
+        elapsed,
+        mut report,
+    }) = error
+    else {
+        return error;
+    };
+    report.is_outdated = true;
+    LockError::Taken {
+        resource,
+        holder: None,
+        needed,
+        elapsed,
+        report,
+    }
+}
