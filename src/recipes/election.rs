@@ -98,7 +98,7 @@ impl Election {
         let closing = &self.redlock.coordinator.activity().closing;
         while !closing.is_cancelled() {
             let step = &mut step;
-            let term = self.lead(|lease| async move {
+            let leading = self.lead(|lease| async move {
                 // A step that blocks its thread can return after the loss, before `lead` has had a
                 // chance to notice.
                 while lease.loss().is_none() && !closing.is_cancelled() {
@@ -109,7 +109,7 @@ impl Election {
                         .await;
                 }
             });
-            match term.await {
+            match leading.await {
                 Err(HoldError::Lock(LockError::Shutdown)) => break,
                 Err(HoldError::Lock(error)) => return Err(error),
                 // No error is returned: the lease has logged any loss, and a drain reports any step
@@ -175,7 +175,7 @@ impl Election {
     ///
     /// Dropping the future changes nothing.
     pub async fn leader(&self) -> Option<Holder> {
-        leader(self.inspect().await)
+        leader_of(self.inspect().await)
     }
 
     async fn inspect(&self) -> Inspection {
@@ -191,7 +191,7 @@ impl Election {
     }
 }
 
-fn leader(inspection: Inspection) -> Option<Holder> {
+fn leader_of(inspection: Inspection) -> Option<Holder> {
     match inspection {
         Inspection::Held(mut holders) => holders.pop(),
         Inspection::Free | Inspection::NotALock | Inspection::Unclear => None,
@@ -263,7 +263,7 @@ impl LeaderWatch {
         loop {
             let inspection = self.election.inspect().await;
             let is_reportable = inspection != Inspection::Unclear || self.reported.is_none();
-            let leader = leader(inspection);
+            let leader = leader_of(inspection);
             let token = Some(leader.as_ref().map(|leader| leader.token.clone()));
             if is_reportable && self.reported != token {
                 self.reported = token;

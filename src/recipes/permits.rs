@@ -116,9 +116,9 @@ pub struct Permits {
 
 impl Permits {
     fn new(mut guards: Vec<Guard>) -> Self {
-        guards.sort_unstable_by_key(number);
+        guards.sort_unstable_by_key(permit_number);
         Self {
-            numbers: guards.iter().map(number).collect(),
+            numbers: guards.iter().map(permit_number).collect(),
             guards: Guards::new(guards),
         }
     }
@@ -234,7 +234,7 @@ impl<'a> PermitCollector<'a> {
                 let error = turnstile.state().refuse_as_too_late();
                 return Err(Failure::Retry(error));
             }
-            never = self.keep_extending(&turnstile, &held) => match never {},
+            never = self.keep_all_extended(&turnstile, &held) => match never {},
         }
         // The release is awaited, so that a `try_once` right after this request finds the turnstile
         // free.
@@ -248,7 +248,7 @@ impl<'a> PermitCollector<'a> {
         let guards = mem::take(&mut *lock(&held));
         if let Some(error) = guards
             .iter()
-            .find_map(|one| one.state().refuse_if_used_up())
+            .find_map(|permit| permit.state().refuse_if_used_up())
         {
             return Err(Failure::Retry(error));
         }
@@ -315,7 +315,7 @@ impl<'a> PermitCollector<'a> {
         free.retain(|free| {
             lock(held)
                 .iter()
-                .all(|own| number(own) != usize::from(*free))
+                .all(|own| permit_number(own) != usize::from(*free))
         });
         free.truncate(most);
         for batch in free.chunks(MAX_CONCURRENT_ROUNDS) {
@@ -335,7 +335,7 @@ impl<'a> PermitCollector<'a> {
         let mut held = lock(held);
         // The masters grant a number again only if the earlier permit is lost, which may not have
         // been noticed yet.
-        held.retain(|earlier| number(earlier) != number(&guard));
+        held.retain(|earlier| permit_number(earlier) != permit_number(&guard));
         held.push(guard);
     }
 
@@ -354,7 +354,7 @@ impl<'a> PermitCollector<'a> {
         progress.round_timeout(&self.semaphore.target.masters, self.request.options.ttl)
     }
 
-    async fn keep_extending(&self, turnstile: &Guard, held: &CollectedPermits) -> Infallible {
+    async fn keep_all_extended(&self, turnstile: &Guard, held: &CollectedPermits) -> Infallible {
         let turnstile_lease = || vec![turnstile.state().clone()];
         tokio::select! {
             biased;
@@ -382,6 +382,6 @@ fn leases(held: &CollectedPermits) -> Vec<Arc<LeaseState>> {
     lock(held).iter().map(Guard::state).cloned().collect()
 }
 
-fn number(permit: &Guard) -> usize {
+fn permit_number(permit: &Guard) -> usize {
     permit.state().permit().expect("a semaphore grants permits")
 }

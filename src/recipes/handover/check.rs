@@ -39,8 +39,8 @@ impl TicketCheck<'_> {
             quarantine
                 .in_full()
                 .remaining(self.target.terms.ttl(), Age::since(now), now);
-        let needed = quarantine.saturating_add(now.since(self.resume_lock.asked_at()));
-        if self.has_kept_data_for(master, needed) {
+        let min_data_age = quarantine.saturating_add(now.since(self.resume_lock.asked_at()));
+        if self.has_kept_data_for(master, min_data_age) {
             replies.vote(master)
         } else {
             Vote::Absent
@@ -75,7 +75,7 @@ impl TicketCheck<'_> {
         let quorum = masters.settings.quorum;
         let command = Command::new(Action::Check, key.clone(), self.ticket.token());
         let mut replies = Replies::send(masters, &command);
-        let count = |replies: &Replies, master| self.vote_on_check(replies, master);
+        let vote_of = |replies: &Replies, master| self.vote_on_check(replies, master);
         let limit = SWAP_TIMEOUT.min(self.progress.attempt_timeout());
         let decided = await_verdict(
             "check the ticket",
@@ -84,7 +84,7 @@ impl TicketCheck<'_> {
             masters.every(),
             *terms,
             limit,
-            count,
+            vote_of,
         )
         .await;
         if decided.is_err() {
@@ -113,7 +113,7 @@ impl TicketCheck<'_> {
         written: usize,
     ) -> Result<(), LockError> {
         let masters = &self.target.masters;
-        let allow = |found: MasterSet, intact: MasterSet| {
+        let allows_resume = |found: MasterSet, intact: MasterSet| {
             let found = found.len();
             let intact = intact.len();
             TicketCopies {
@@ -134,13 +134,14 @@ impl TicketCheck<'_> {
                 replies.settle_within(limit()).await;
             }
             let found = replies.agreed();
-            let is_old = masters.select(|master| self.has_kept_data_for(master, ttl.as_duration()));
-            intact = intact.union(found.intersection(is_old));
-            if allow(found, intact) {
+            let older_than_ticket =
+                masters.select(|master| self.has_kept_data_for(master, ttl.as_duration()));
+            intact = intact.union(found.intersection(older_than_ticket));
+            if allows_resume(found, intact) {
                 return Ok(());
             }
-            let unknown = found.without(intact.union(restarted)).iter();
-            let ages = unknown
+            let of_unknown_age = found.without(intact.union(restarted)).iter();
+            let ages = of_unknown_age
                 .map(async |master| (master, self.read_ticket_age(master, ttl, limit()).await));
             for (master, age) in join_all(ages).await {
                 let Some(age) = age else { continue };
@@ -150,12 +151,12 @@ impl TicketCheck<'_> {
                     restarted.insert(master);
                 }
             }
-            if allow(found, intact) {
+            if allows_resume(found, intact) {
                 return Ok(());
             }
         }
-        let may_have_it = masters.every().without(replies.refused());
-        if allow(may_have_it, may_have_it.without(restarted)) {
+        let may_have_ticket = masters.every().without(replies.refused());
+        if allows_resume(may_have_ticket, may_have_ticket.without(restarted)) {
             return Err(self.no_quorum_error(&replies, written));
         }
         Err(self.delete_and_report_gone(&replies))
@@ -175,8 +176,8 @@ impl TicketCheck<'_> {
         let read = timeout(limit, masters.all[master].read(query)).await;
         match read.ok()?.ok()?.first()? {
             Content::Exclusive(copy) if copy.token == self.ticket.value() => {
-                let then = ttl.as_duration().saturating_sub(copy.remaining);
-                Some(then + masters.clock.now().since(asked))
+                let age_at_read = ttl.as_duration().saturating_sub(copy.remaining);
+                Some(age_at_read + masters.clock.now().since(asked))
             }
             _ => None,
         }

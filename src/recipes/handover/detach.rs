@@ -89,19 +89,19 @@ impl Guard {
         let masters = claim.live_masters();
         // A failed swap loses the lock. So first confirm that a quorum answers and has the token,
         // which may take a repair (S9).
-        let confirmed = async {
+        let confirming = async {
             let mut pause = REPAIR_PAUSE;
             while self.is_valid() && !repair(lease, &masters).await {
                 sleep(pause).await;
                 pause = SHORT_TIMEOUT.min(2 * pause);
             }
         };
-        let _ = timeout(SWAP_TIMEOUT, confirmed).await;
+        let _ = timeout(SWAP_TIMEOUT, confirming).await;
         // Nobody repairs a ticket, so it should reach every master that works.
         let grace = masters.long_timeout(claim.ttl().as_duration());
         self.repair_everywhere(&masters, grace.min(self.remaining() / 4))
             .await;
-        let old = lease.lease();
+        let holder_lease = lease.lease();
         // The lease ends first, because the swap may shorten the key.
         if !self.is_valid() || lease.end(LossReason::Released) != LossReason::Released {
             let report = RoundReport::default();
@@ -111,15 +111,15 @@ impl Guard {
         // Dropping the guard then deletes the old token from masters that missed the swap.
         claim.keep_taken_for(Duration::ZERO);
         let key = &claim.key;
-        let pending = TicketId::random();
-        let swap = |among, from: &Token, to, terms: Terms| {
+        let pending_id = TicketId::random();
+        let send_swap = |recipients, from: &Token, to, terms: Terms| {
             let action = Action::Swap(terms.ttl(), Swap::Detach(to));
             let command = Command::new(action, key.clone(), from.clone());
-            let mut swaps = Replies::send_to(among, &masters, &command);
+            let mut swaps = Replies::send_to(recipients, &masters, &command);
             swaps.ask_skipped(swaps.silent());
             (swaps, Cleanup::new(claim, key, to.token(), terms.ttl()))
         };
-        let lost = |swaps: &Replies| {
+        let report_lost = |swaps: &Replies| {
             report_failed_detach(lease, swaps);
             let report = swaps.report();
             DetachError::Lost { report }
@@ -127,46 +127,51 @@ impl Guard {
         // Slow masters get a grace period, counted from the quorum's verdict. Counted from the
         // send, it could be over within one round trip, as it is at most a tenth of the ticket's
         // TTL.
-        let with_grace =
+        let limit_with_grace =
             |swaps: &Replies| (swaps.elapsed() + grace.min(ttl / 10)).min(SWAP_TIMEOUT / 2);
 
         // If this process dies between the swaps, nobody has a ticket. So the pending value gets a
         // short TTL, not the ticket's.
-        let swaps_take = 2 * SWAP_TIMEOUT.max(masters.short_timeout());
-        let brief = ttl.min(masters.settings.ttl.max(swaps_take));
-        let brief = ticket_terms(&masters.settings, brief).unwrap_or(terms);
+        let time_for_both_swaps = 2 * SWAP_TIMEOUT.max(masters.short_timeout());
+        let pending_ttl = ttl.min(masters.settings.ttl.max(time_for_both_swaps));
+        let pending_terms = ticket_terms(&masters.settings, pending_ttl).unwrap_or(terms);
 
-        let (mut first, _removes_pending) = swap(masters.every(), claim.token(), pending, brief);
+        let (mut first_swap, _pending_cleanup) =
+            send_swap(masters.every(), claim.token(), pending_id, pending_terms);
         let decided = await_verdict(
             "begin to detach",
             &claim.key,
-            &mut first,
+            &mut first_swap,
             masters.every(),
-            brief,
+            pending_terms,
             SWAP_TIMEOUT,
             Replies::vote,
         )
         .await;
         // After the old deadline, another client may have held the lock in between.
-        let Some(occupied) = decided.ok().filter(|_| old.is_valid(first.now())) else {
-            return Err(lost(&first));
+        let Some(pending_lease) = decided
+            .ok()
+            .filter(|_| holder_lease.is_valid(first_swap.now()))
+        else {
+            return Err(report_lost(&first_swap));
         };
-        first
-            .await_reachable(with_grace(&first), None, |_| false)
+        first_swap
+            .await_reachable(limit_with_grace(&first_swap), None, |_| false)
             .await;
-        first.cancel_as_timed_out();
-        let confirmed = first.agreed();
-        if !occupied.is_valid(first.now()) {
-            return Err(lost(&first));
+        first_swap.cancel_as_timed_out();
+        let confirmed = first_swap.agreed();
+        if !pending_lease.is_valid(first_swap.now()) {
+            return Err(report_lost(&first_swap));
         }
 
         let id = TicketId::new(terms.ttl(), confirmed.len());
-        let (mut second, removes_ticket) = swap(confirmed, &pending.token(), id, terms);
-        let limit = SWAP_TIMEOUT.saturating_sub(first.elapsed());
+        let (mut second_swap, ticket_cleanup) =
+            send_swap(confirmed, &pending_id.token(), id, terms);
+        let limit = SWAP_TIMEOUT.saturating_sub(first_swap.elapsed());
         if await_verdict(
             "detach",
             &claim.key,
-            &mut second,
+            &mut second_swap,
             confirmed,
             terms,
             limit,
@@ -175,12 +180,12 @@ impl Guard {
         .await
         .is_err()
         {
-            return Err(lost(&second));
+            return Err(report_lost(&second_swap));
         }
-        second
-            .await_reachable(with_grace(&second), None, |_| false)
+        second_swap
+            .await_reachable(limit_with_grace(&second_swap), None, |_| false)
             .await;
-        removes_ticket.cancel();
+        ticket_cleanup.cancel();
         Ok(Ticket {
             resource: self.resource().to_vec(),
             id,

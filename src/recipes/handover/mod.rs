@@ -36,7 +36,7 @@ async fn await_verdict(
     asked: MasterSet,
     terms: Terms,
     limit: Duration,
-    mut count: impl FnMut(&Replies, usize) -> Vote,
+    mut vote_of: impl FnMut(&Replies, usize) -> Vote,
 ) -> Result<Lease, Refusal> {
     let masters = replies.masters();
     let mut round = AcquireRound::new(masters.settings.quorum, terms, replies.started());
@@ -44,7 +44,7 @@ async fn await_verdict(
         round.vote(master, Vote::Absent, replies.started());
     }
     let limit = masters.short_timeout().max(limit).min(terms.window());
-    let verdict = crate::round::run(&mut round, replies, limit, &mut count).await;
+    let verdict = crate::round::run(&mut round, replies, limit, &mut vote_of).await;
     replies.log_verdict(purpose, key, verdict);
     verdict.outcome()
 }

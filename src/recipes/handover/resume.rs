@@ -73,12 +73,16 @@ impl Kind for Resume {
             target,
             resume_lock: Exclusive::new(resume_lock),
             min_hold: Ttl::new(request.options.min_hold).ok(),
-            is_swapping: watch::Sender::new(false),
+            drain_must_wait: watch::Sender::new(false),
         };
         // A swap spends the ticket, so a drain lets it finish.
         let drained = async {
             request.coordinator.activity().closing.cancelled().await;
-            let _ = resumer.is_swapping.subscribe().wait_for(|is| !is).await;
+            let _ = resumer
+                .drain_must_wait
+                .subscribe()
+                .wait_for(|must_wait| !must_wait)
+                .await;
         };
         tokio::select! {
             biased;
@@ -99,7 +103,7 @@ struct Resumer<'a> {
     /// four masters, and nobody would run the job.
     resume_lock: Exclusive<'a>,
     min_hold: Option<Ttl>,
-    is_swapping: watch::Sender<bool>,
+    drain_must_wait: watch::Sender<bool>,
 }
 
 impl Resumer<'_> {
@@ -122,7 +126,7 @@ impl Resumer<'_> {
         // next waiter.
         let cleanup = Cleanup::new(&claim, key, ticket.id.token(), terms.ttl());
         let swaps = claim.takes();
-        let count = |swaps: &Replies, master| check.vote_on_swap(swaps, master);
+        let vote_of = |swaps: &Replies, master| check.vote_on_swap(swaps, master);
         let lease = match await_verdict(
             "resume",
             key,
@@ -130,7 +134,7 @@ impl Resumer<'_> {
             masters.every(),
             *terms,
             SWAP_TIMEOUT,
-            count,
+            vote_of,
         )
         .await
         {
@@ -177,9 +181,9 @@ impl Contender for Resumer<'_> {
             progress,
         };
         check.run().await?;
-        self.is_swapping.send_replace(true);
+        self.drain_must_wait.send_replace(true);
         let swapped = self.swap(&check).await;
-        self.is_swapping.send_replace(swapped.is_ok());
+        self.drain_must_wait.send_replace(swapped.is_ok());
         swapped
     }
 }

@@ -40,15 +40,15 @@ impl Ticket {
         &self.resource
     }
 
-    fn from_fields(text: &str) -> Option<Self> {
+    fn parse_unchecked(text: &str) -> Option<Self> {
         let mut fields = text.split('.').skip(1);
-        let byte = |digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
+        let hex_byte = |digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
         Some(Self {
             resource: fields
                 .next()?
                 .as_bytes()
                 .chunks(2)
-                .map(byte)
+                .map(hex_byte)
                 .collect::<Option<_>>()?,
             id: TicketId(uuid::Uuid::try_parse(fields.next()?).ok()?),
             fence: fields.next()?.parse().ok(),
@@ -64,7 +64,7 @@ impl FromStr for Ticket {
     fn from_str(text: &str) -> Result<Self, InvalidTicket> {
         let text = text.trim();
         // Printing it again checks the version, the form of each field, and the checksum.
-        let ticket = Self::from_fields(text).filter(|ticket| ticket.to_string() == text);
+        let ticket = Self::parse_unchecked(text).filter(|ticket| ticket.to_string() == text);
         ticket.ok_or(InvalidTicket)
     }
 }

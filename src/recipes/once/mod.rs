@@ -219,26 +219,26 @@ impl<K: Kind> Once<K> {
 
 /// Commits the marker of a successful run, and returns the job's guards. If the future is dropped,
 /// the commit continues in the background.
-async fn commit_success(marker: Marker, job: Vec<Guard>) -> Result<Vec<Guard>, HoldError> {
+async fn commit_success(marker: Marker, guards: Vec<Guard>) -> Result<Vec<Guard>, HoldError> {
     struct CommitOnDrop(Option<(Marker, Vec<Guard>)>);
 
     impl Drop for CommitOnDrop {
         fn drop(&mut self) {
-            if let Some((marker, job)) = self.0.take()
-                && !job[0].state().masters().is_forked()
+            if let Some((marker, guards)) = self.0.take()
+                && !guards[0].state().masters().is_forked()
             {
-                let runtime = job[0].state().claim().background_runtime();
-                runtime.spawn(async move { marker::record(&marker, job[0].state()).await });
+                let runtime = guards[0].state().claim().background_runtime();
+                runtime.spawn(async move { marker::record(&marker, guards[0].state()).await });
             }
         }
     }
 
-    let mut success = CommitOnDrop(None);
-    let (marker, job) = success.0.insert((marker, job));
-    let recorded = marker::record(marker, job[0].state()).await;
-    let (_, job) = success.0.take().expect("it was inserted");
+    let mut commit_on_drop = CommitOnDrop(None);
+    let (marker, guards) = commit_on_drop.0.insert((marker, guards));
+    let recorded = marker::record(marker, guards[0].state()).await;
+    let (_, guards) = commit_on_drop.0.take().expect("it was inserted");
     recorded.map_err(|report| HoldError::Unrecorded { report })?;
-    Ok(job)
+    Ok(guards)
 }
 
 /// What the section of [`Once::run`] sees: the [`LeaseHandle`] of the job's lock, and which run

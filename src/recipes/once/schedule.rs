@@ -31,9 +31,9 @@ impl Schedule {
     }
 
     pub(super) fn periodic(period: Duration) -> Self {
-        let fraction = Duration::from_nanos((period.subsec_nanos() % 1_000_000).into());
+        let sub_millis = Duration::from_nanos((period.subsec_nanos() % 1_000_000).into());
         Self::Periodic {
-            period: period - fraction,
+            period: period - sub_millis,
             skew: marker::default_skew(period),
         }
     }

@@ -17,7 +17,7 @@ use crate::{Kind, LockError};
 /// How often one attempt may decide whether to run, if the period keeps changing meanwhile. The
 /// first decision may be delayed by a hung master, and the second may begin just before its period
 /// ends. The third has a whole period.
-const MAX_PERIODS_PER_ATTEMPT: usize = 3;
+const MAX_DECISIONS_PER_ATTEMPT: usize = 3;
 
 /// A run that may start: the job's lock is held, and the marker shows no earlier run.
 pub(super) struct PreparedRun<G> {
@@ -105,7 +105,7 @@ impl<K: Kind> Once<K> {
         // Clear the minimum hold, so that a skipped run frees the lock at once. `commit` sets it
         // again if the run starts.
         job.claim().keep_taken_for(Duration::ZERO);
-        for _ in 0..MAX_PERIODS_PER_ATTEMPT {
+        for _ in 0..MAX_DECISIONS_PER_ATTEMPT {
             let marker = due_marker();
             let decision = marker::decide(&marker, job, self.until_success, progress).await?;
             let Decision::Run(pending) = decision else {
