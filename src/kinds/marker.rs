@@ -117,7 +117,7 @@ pub(crate) async fn explain_refusal(
 pub(crate) struct Pending {
     claim: Box<Claim>,
     /// How long the run waits for the commit.
-    limit: Duration,
+    commit_timeout: Duration,
 }
 
 impl Pending {
@@ -146,7 +146,10 @@ impl Pending {
             return Err(claim.refused(refusal, claim.report(), &marker.name, marker.terms));
         }
         let limit = progress.round_timeout(masters, ttl.as_duration());
-        Ok(Self { claim, limit })
+        Ok(Self {
+            claim,
+            commit_timeout: limit,
+        })
     }
 
     /// Commits the marker. The caller must then start the run without another `.await`, even if no
@@ -154,18 +157,21 @@ impl Pending {
     /// marker is removed if the future is dropped, the lock is lost, or the masters reject the
     /// commit with a permanent fault.
     pub(crate) async fn commit(self, marker: &Marker, job: &LeaseState) -> Result<(), LockError> {
-        let Self { claim, limit } = self;
+        let Self {
+            claim,
+            commit_timeout,
+        } = self;
         let masters = claim.masters();
         let key = marker.key.clone();
         let value = claim.token().min_hold_value();
         let life = marker.life(masters);
-        let until = masters.clock.now().after(life);
+        let expires_at = masters.clock.now().after(life);
         claim.restart_min_hold();
         claim.keep_taken_for(life);
-        let undo = Undo::new(&claim, &key, Token::stored(&value, false));
+        let undo = UndoCommit::new(&claim, &key, Token::stored(&value, false));
         let mut commit = claim.release();
         // The commit goes on in the background where it is not confirmed by then.
-        let _ = timeout(limit, job.unless_ended(commit.confirm())).await;
+        let _ = timeout(commit_timeout, job.unless_ended(commit.confirm())).await;
         if job.loss().is_some() {
             let claim = job.claim();
             return Err(claim.refused(
@@ -189,9 +195,9 @@ impl Pending {
         }
         undo.cancel();
 
-        let copy_to = move |masters: &Arc<Masters>, some| {
-            let life = until.since(masters.clock.now());
-            restore(masters, some, &key, &value, life);
+        let copy_to = move |masters: &Arc<Masters>, recipients| {
+            let life = expires_at.since(masters.clock.now());
+            restore(masters, recipients, &key, &value, life);
         };
         copy_to(masters, masters.every().without(commit.replies().agreed()));
         // Wherever the job's lock is repaired from now on, the marker is restored with it.
@@ -203,7 +209,7 @@ impl Pending {
 
 /// When dropped, takes back a commit in two steps, as `unlock` does: a request copies the marker to
 /// any master that lacks it, so all copies are replaced before any is deleted.
-struct Undo {
+struct UndoCommit {
     coordinator: Arc<Coordinator>,
     masters: Arc<Masters>,
     /// For the pending value and then the committed one. The commit may still be on its way over
@@ -213,17 +219,21 @@ struct Undo {
     removals: Option<[Cleanup; 3]>,
 }
 
-impl Undo {
+impl UndoCommit {
     fn new(claim: &Claim, key: &Arc<[u8]>, committed: Token) -> Self {
-        let stand_in = TicketId::random();
+        let placeholder = TicketId::random();
         let ttl = Ttl::new(2 * ADMIN_COMMAND_TIMEOUT).expect("a valid TTL");
-        let replace = Action::Swap(ttl, Swap::Detach(stand_in));
-        let values = [claim.token().clone(), committed.clone(), stand_in.token()];
+        let swap = Action::Swap(ttl, Swap::Detach(placeholder));
+        let values = [
+            claim.token().clone(),
+            committed.clone(),
+            placeholder.token(),
+        ];
         Self {
             coordinator: claim.coordinator.clone(),
             masters: claim.live_masters(),
             swaps: [claim.token().clone(), committed]
-                .map(|value| Command::new(replace, key.clone(), value)),
+                .map(|value| Command::new(swap, key.clone(), value)),
             removals: Some(values.map(|value| Cleanup::new(claim, key, value, claim.ttl()))),
         }
     }
@@ -237,19 +247,19 @@ impl Undo {
     }
 }
 
-impl Drop for Undo {
+impl Drop for UndoCommit {
     fn drop(&mut self) {
         let Some(removals) = self.removals.take().filter(|_| !self.masters.is_forked()) else {
             return;
         };
-        let replacing = replace(&self.masters, &self.swaps);
+        let replacing = replace_copies(&self.masters, &self.swaps);
         // The caller's runtime may be ending.
         let background = self.coordinator.background_masters(&self.masters);
         let swaps = self.swaps.clone();
-        let has_two_sets = !Arc::ptr_eq(&background, &self.masters);
+        let has_other_connections = !Arc::ptr_eq(&background, &self.masters);
         background.clone().spawn_unsettled(async move {
-            if !replacing.await && has_two_sets {
-                replace(&background, &swaps).await;
+            if !replacing.await && has_other_connections {
+                replace_copies(&background, &swaps).await;
             }
             drop(removals);
         });
@@ -258,7 +268,7 @@ impl Drop for Undo {
 
 /// Sends the swaps at once. The future waits for all reachable masters, and returns whether every
 /// master has answered.
-fn replace(
+fn replace_copies(
     masters: &Arc<Masters>,
     swaps: &[Arc<Command>; 2],
 ) -> impl Future<Output = bool> + use<> {
@@ -288,12 +298,12 @@ pub(crate) async fn record(marker: &Marker, job: &LeaseState) -> Result<(), Roun
         let masters = claim.live_masters();
         let quorum = masters.settings.quorum;
         let limit = masters.long_timeout(ttl);
-        let mut sets = set(&masters, masters.every(), &marker.key, &value, life);
-        let mut round = AcquireRound::new(quorum, marker.terms, sets.started());
-        let verdict = round::run(&mut round, &mut sets, limit, &mut Replies::vote).await;
-        sets.log_verdict("record the run", &marker.key, verdict);
-        let failure = (!quorum.is_met_by(sets.agreed().len())).then(|| sets.report());
-        sets.settle_in_background();
+        let mut writes = set(&masters, masters.every(), &marker.key, &value, life);
+        let mut round = AcquireRound::new(quorum, marker.terms, writes.started());
+        let verdict = round::run(&mut round, &mut writes, limit, &mut Replies::vote).await;
+        writes.log_verdict("record the run", &marker.key, verdict);
+        let failure = (!quorum.is_met_by(writes.agreed().len())).then(|| writes.report());
+        writes.settle_in_background();
         let Some(report) = failure else { break };
         // A master refuses if it has the marker from an earlier try, or from a client that restored
         // it.

@@ -36,11 +36,11 @@ pub(crate) async fn acquire(
     }
     let mut order: Vec<usize> = (0..locks.len()).collect();
     order.sort_unstable_by_key(|index| &locks[*index].target.key);
-    let mut partial = Progress {
+    let mut partial = PartialLocks {
         locks: order.iter().map(|index| &locks[*index]).collect(),
         held: vec![None; locks.len()],
-        hold_limit: PARTIAL_HOLD,
-        renewed: Instant::now(),
+        max_partial_hold: PARTIAL_HOLD,
+        last_age_check: Instant::now(),
     };
     // Only the first run defers to waiters. A retry tries all locks at once, which leaves the
     // leases the most time.
@@ -72,15 +72,15 @@ pub(crate) async fn acquire(
 type Refused = (usize, Box<LockError>);
 
 /// The locks in the order of their keys, and those that are held so far. Dropping it releases them.
-struct Progress<'a> {
+struct PartialLocks<'a> {
     locks: Vec<&'a Exclusive<'a>>,
     held: Vec<Option<Arc<LeaseState>>>,
-    hold_limit: Duration,
+    max_partial_hold: Duration,
     /// When `renew` last checked the age of the leases.
-    renewed: Instant,
+    last_age_check: Instant,
 }
 
-impl Progress<'_> {
+impl PartialLocks<'_> {
     /// Acquires each lock that is not held yet. With `defers_to_waiters`, queues for a contended
     /// lock without trying it first.
     async fn collect(
@@ -89,13 +89,13 @@ impl Progress<'_> {
         progress: &WaitProgress,
     ) -> Result<(), Refused> {
         let count = self.locks.len();
-        let mut width = MAX_CONCURRENT_ROUNDS;
-        let mut next = 0;
+        let mut batch_size = MAX_CONCURRENT_ROUNDS;
+        let mut search_from = 0;
         let mut steps = 0;
         let mut tie = None;
         let mut undecided = UndecidedRetries::default();
-        while let Some(first) = (next..count).find(|index| self.held[*index].is_none()) {
-            let end = count.min(first + width);
+        while let Some(first) = (search_from..count).find(|index| self.held[*index].is_none()) {
+            let end = count.min(first + batch_size);
             let contended =
                 (first..end).find(|index| defers_to_waiters && self.is_contended(*index));
             let batch = first..contended.unwrap_or(end);
@@ -103,11 +103,11 @@ impl Progress<'_> {
                 Ok(()) => contended.map(|index| (index, None)),
                 Err((index, error)) => Some((index, Some(*error))),
             };
-            (next, steps) = (first, steps + 1);
+            (search_from, steps) = (first, steps + 1);
             match blocked {
-                None => width = MAX_CONCURRENT_ROUNDS.min(2 * width),
+                None => batch_size = MAX_CONCURRENT_ROUNDS.min(2 * batch_size),
                 Some((index, Some(error))) if progress.limits.is_single_attempt() => {
-                    match self.pause_in_tie(index, &error, &mut tie) {
+                    match self.pause_before_tie_retry(index, &error, &mut tie) {
                         Some(pause) => sleep(pause).await,
                         None if undecided
                             .back_off_if_undecided(self.locks[index], &error, progress)
@@ -119,17 +119,17 @@ impl Progress<'_> {
                     if refused.is_some() {
                         // Shrink the batch. Otherwise many busy locks would cost a quadratic number
                         // of attempts.
-                        width = width.div_ceil(4);
+                        batch_size = batch_size.div_ceil(4);
                     }
                     Box::pin(self.wait_for(index, refused, progress)).await?;
                     steps += 1;
                     if self.held[0].is_none() {
-                        next = 0;
+                        search_from = 0;
                     }
                 }
             }
             if steps > 1 {
-                self.renew().await;
+                self.extend_aged_leases().await;
             }
         }
         Ok(())
@@ -174,7 +174,7 @@ impl Progress<'_> {
     /// If two `try_once` requests split the locks between them, the one with the first lock retries
     /// while the other releases its part. Returns the pause before that retry, or `None` if this is
     /// no tie, or has lasted for the master timeout.
-    fn pause_in_tie(
+    fn pause_before_tie_retry(
         &self,
         index: usize,
         error: &LockError,
@@ -209,9 +209,9 @@ impl Progress<'_> {
         let won = tokio::select! {
             biased;
             won = &mut waiting => won,
-            () = self.keep_others(index) => waiting.await,
+            () = self.keep_others_for_a_while(index) => waiting.await,
         };
-        self.hold_limit = self.hold_limit.max(2 * began.elapsed());
+        self.max_partial_hold = self.max_partial_hold.max(2 * began.elapsed());
         for earlier in self.held.iter().flatten() {
             earlier.claim().restart_min_hold();
         }
@@ -221,28 +221,29 @@ impl Progress<'_> {
 
     /// Keeps the other locks while the request waits for this one. Releases later ones after
     /// [`OUT_OF_ORDER_HOLD`], and earlier ones after `hold_limit`.
-    async fn keep_others(&mut self, index: usize) {
+    async fn keep_others_for_a_while(&mut self, index: usize) {
         // The jitter keeps two requests from giving up together.
-        let hold_limit = self.hold_limit - self.hold_limit / 1024 * (random::number() % 256) as u32;
+        let max_partial_hold =
+            self.max_partial_hold - self.max_partial_hold / 1024 * (random::number() % 256) as u32;
         let period = self.locks[index].target.terms.window() / 4;
         sleep(OUT_OF_ORDER_HOLD).await;
         self.release(index..self.locks.len());
-        let renewing = async {
+        let extending = async {
             loop {
                 sleep(period.max(Duration::from_millis(1))).await;
-                self.renew().await;
+                self.extend_aged_leases().await;
             }
         };
-        let _ = timeout(hold_limit - OUT_OF_ORDER_HOLD, renewing).await;
+        let _ = timeout(max_partial_hold - OUT_OF_ORDER_HOLD, extending).await;
         self.release(0..index);
     }
 
     /// Extends the leases that have aged, so that they outlast the next wait and the caller gets
     /// most of the TTL.
-    async fn renew(&mut self) {
+    async fn extend_aged_leases(&mut self) {
         let target = &self.locks[0].target;
         let step = target.terms.window() / 20;
-        if self.renewed.elapsed() < step {
+        if self.last_age_check.elapsed() < step {
             return;
         }
         let is_aged = |lease: &&Arc<LeaseState>| lease.remaining() < target.terms.window() - step;
@@ -254,17 +255,17 @@ impl Progress<'_> {
             .cloned()
             .collect();
         target.extend_all(&aged).await;
-        self.renewed = Instant::now();
+        self.last_age_check = Instant::now();
     }
 
-    fn release(&mut self, some: Range<usize>) {
-        for lease in self.held[some].iter_mut().filter_map(Option::take) {
+    fn release(&mut self, positions: Range<usize>) {
+        for lease in self.held[positions].iter_mut().filter_map(Option::take) {
             lease.abandon();
         }
     }
 }
 
-impl Drop for Progress<'_> {
+impl Drop for PartialLocks<'_> {
     fn drop(&mut self) {
         self.release(0..self.held.len());
     }
