@@ -1,4 +1,5 @@
-//! Leader election: a fenced lock that is awaited and extended without a time limit.
+//! Leader election. The leader is the holder of a fenced lock. Candidates wait for the lock without
+//! a time limit, and the leader extends it for as long as it leads.
 
 use std::future::Future;
 use std::ops::Deref;
@@ -13,8 +14,9 @@ use crate::{
 };
 
 impl Redlock {
-    /// The election with this name. The leader is the holder of the [lock](Self::lock) of that
-    /// name, and observers know it by its [label](crate::Builder::owner). Nothing is sent yet.
+    /// Returns the election with this name, without sending anything yet. The leader is the holder
+    /// of the [lock](Self::lock) of the same name. Observers identify the leader by its [owner
+    /// label](crate::Builder::owner).
     #[doc(alias = "leader")]
     pub fn election(&self, name: impl AsRef<[u8]>) -> Election {
         let mut retry = self.coordinator.settings.retry;
@@ -32,28 +34,29 @@ impl Redlock {
 /// Elects one leader among any number of candidates; see [`Redlock::election`]. A worker usually
 /// needs only [`repeat`](Self::repeat).
 ///
-/// The builder's limits on waiting, attempts and `max_hold` don't apply. All futures must be polled
-/// in a tokio runtime.
+/// The builder's limits on waiting, attempts and `max_hold` don't apply to an election. All futures
+/// must be polled in a tokio runtime.
 #[derive(Clone, Debug)]
 #[must_use = "an election does nothing until you campaign or watch"]
 pub struct Election {
     redlock: Redlock,
+    /// The request for the leader's lock. Each campaign uses a clone.
     request: Request<Fenced>,
     /// The leader's heartbeat timeout, or [`Duration::MAX`] if it needs no heartbeat.
     heartbeat: Duration,
 }
 
 impl Election {
-    /// How long a dead leader blocks its successor. The default is the builder's, plus the margin
-    /// of [`survive_failover`](crate::Builder::survive_failover); see [`Request::ttl`].
+    /// Sets how long a dead leader blocks its successor. The default is the builder's TTL, plus the
+    /// margin of [`survive_failover`](crate::Builder::survive_failover); see [`Request::ttl`].
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.request = self.request.ttl(ttl);
         self
     }
 
     /// Keeps the leadership only while the leader calls [`beat`](Guard::beat) at least once per
-    /// `timeout`; see [`Request::heartbeat`]. Without it, a leader that hangs leads for as long as
-    /// its process lives.
+    /// `timeout`; see [`Request::heartbeat`]. Without a heartbeat, a leader that hangs leads for as
+    /// long as its process lives.
     pub fn heartbeat(mut self, timeout: Duration) -> Self {
         self.request = self.request.heartbeat(timeout);
         self.heartbeat = timeout;
@@ -63,22 +66,26 @@ impl Election {
     /// Runs `step` again and again whenever this candidate leads, until a [drain](Redlock::drain)
     /// or [shutdown](Redlock::shutdown).
     ///
-    /// The first step of a term starts at once, and each further one `pause` after the last has
-    /// ended. A step may take longer than the TTL. The term is the handle's
-    /// [`fencing_token`](LeaseHandle::fencing_token). Let an async closure borrow what it needs,
-    /// without `move`, and keep what it changes in a mutex or an atomic.
+    /// A *term* is one unbroken period of leadership, and its number is the handle's
+    /// [`fencing_token`](LeaseHandle::fencing_token). The first step of a term starts at once. Each
+    /// further step starts `pause` after the previous step has ended. A step may take longer than
+    /// the TTL.
+    ///
+    /// If `step` is an async closure, let the closure borrow what it needs, without `move`. Keep
+    /// any state that the step changes in a mutex or an atomic.
     ///
     /// | event | result |
     /// |---|---|
     /// | the leadership is lost | the step is dropped at its next `.await`, and the candidate campaigns again |
-    /// | the masters are down | it campaigns until they are back |
-    /// | a drain begins | no step starts. A running one may finish within the drain's limit. Then it resigns, and returns `Ok` |
-    /// | a shutdown begins, or the drain nears its limit | the step is dropped, and it returns `Ok`. The drain reports that as its error |
+    /// | the masters are down | the candidate campaigns until the masters are back |
+    /// | a drain begins | no new step starts. A running step may finish within the drain's limit. Then the leader resigns, and `repeat` returns `Ok` |
+    /// | a shutdown begins, or the drain nears its limit | the step is dropped, and `repeat` returns `Ok`. The drain reports the dropped step as an error |
     ///
-    /// A step handles its own errors, so that none ends the worker. Code between two awaits can't
-    /// be stopped, so call [`reserve`](LeaseHandle::reserve) before a write. With a
-    /// [`heartbeat`](Self::heartbeat), this beats at the start of each step and during the pause; a
-    /// step that can take longer than the timeout must [`beat`](LeaseHandle::beat) itself.
+    /// A step must handle its own errors, so that no error ends the worker. Code between two awaits
+    /// can't be stopped, so call [`reserve`](LeaseHandle::reserve) before a write. With a
+    /// [`heartbeat`](Self::heartbeat), `repeat` beats at the start of each step and during the
+    /// pause. A step that can take longer than the heartbeat timeout must call
+    /// [`beat`](LeaseHandle::beat) itself.
     ///
     /// # Errors
     ///
@@ -87,9 +94,10 @@ impl Election {
     /// # Cancel safety
     ///
     /// Dropping the future stops the step halfway, and resigns. To let the step finish, keep
-    /// polling the future during a drain. A whole term is one section, so dropping it between two
-    /// steps is reported too.
-    // With `AsyncFnMut`, the compiler can't prove the future `Send` if the step borrows anything.
+    /// polling the future during a drain. A whole term runs as one [section](Request::run), so the
+    /// dropped section is reported even if the future is dropped between two steps.
+    // `step` is not an `AsyncFnMut`, because the compiler then can't prove that the future is
+    // `Send` if the step borrows anything.
     pub async fn repeat<F, S>(&self, pause: Duration, mut step: F) -> Result<(), LockError>
     where
         F: FnMut(LeaseHandle) -> S,
@@ -97,10 +105,11 @@ impl Election {
     {
         let closing = &self.redlock.coordinator.activity().closing;
         while !closing.is_cancelled() {
+            // Borrow the step, so that the `async move` block leaves it for the next term.
             let step = &mut step;
             let leading = self.lead(|lease| async move {
-                // A step that blocks its thread can return after the loss, before `lead` has had a
-                // chance to notice.
+                // Check for a loss here too: a step that blocks its thread can return after the
+                // lock is lost, before `lead` has had a chance to notice.
                 while lease.loss().is_none() && !closing.is_cancelled() {
                     lease.beat();
                     step(lease.clone()).await;
@@ -112,15 +121,16 @@ impl Election {
             match leading.await {
                 Err(HoldError::Lock(LockError::Shutdown)) => break,
                 Err(HoldError::Lock(error)) => return Err(error),
-                // No error is returned: the lease has logged any loss, and a drain reports any step
-                // that it dropped.
+                // The other errors need not be returned: a lost lock has been logged already, and a
+                // drain reports any step that it has dropped.
                 _ => {}
             }
         }
         Ok(())
     }
 
-    /// Waits between two steps, and keeps up the heartbeat.
+    /// Sleeps for `pause` between two steps. Beats meanwhile, because the pause may be longer than
+    /// the heartbeat timeout.
     async fn pause_with_beats(&self, lease: &LeaseHandle, pause: Duration) {
         let beating = async {
             loop {
@@ -135,13 +145,16 @@ impl Election {
         }
     }
 
-    /// Waits until this candidate leads, however long others lead or the masters are down. A
-    /// [`Leadership`] does not stop your code when it is lost, as [`repeat`](Self::repeat) and
-    /// [`lead`](Self::lead) do.
+    /// Waits until this candidate leads, however long other candidates lead or the masters are
+    /// down.
+    ///
+    /// Unlike [`repeat`](Self::repeat) and [`lead`](Self::lead), the returned [`Leadership`] does
+    /// not stop your code when the leadership is lost. Your code must watch for the loss.
     ///
     /// # Errors
     ///
-    /// Only those that [waiting can't cure](LockError::is_permanent), such as a missing permission.
+    /// Only errors that [waiting can't cure](LockError::is_permanent), such as a missing
+    /// permission.
     ///
     /// # Cancel safety
     ///
@@ -150,12 +163,13 @@ impl Election {
         self.request.clone().await.map(Leadership)
     }
 
-    /// Campaigns, runs `work` as the leader, then resigns. If the leadership is lost, `work` is
-    /// dropped. The term is the handle's [`fencing_token`](LeaseHandle::fencing_token).
+    /// Campaigns, runs `work` as the leader for one term, and then resigns. If the leadership is
+    /// lost, `work` is dropped. The number of the term is the handle's
+    /// [`fencing_token`](LeaseHandle::fencing_token).
     ///
-    /// A [drain](Redlock::drain) lets `work` go on, so that it can finish its current step. It
-    /// should then return: watch [`shutting_down`](Redlock::shutting_down). Otherwise it leads
-    /// until the drain drops it near its limit.
+    /// A [drain](Redlock::drain) does not stop `work` at once, so `work` can finish its current
+    /// step. `work` should watch [`shutting_down`](Redlock::shutting_down), and then return.
+    /// Otherwise this candidate leads until the drain nears its time limit and drops `work`.
     ///
     /// # Errors
     ///
@@ -168,8 +182,9 @@ impl Election {
         self.request.clone().hold(work).await
     }
 
-    /// The current leader; `None` if no quorum of voting masters names one. Use it for routing and
-    /// display. Only a valid [`Leadership`] entitles a process to act as the leader.
+    /// Returns the current leader, or `None` if no quorum of voting masters names a leader. Use the
+    /// result for routing and display. Only a valid [`Leadership`] entitles a process to act as the
+    /// leader.
     ///
     /// # Cancel safety
     ///
@@ -182,7 +197,7 @@ impl Election {
         self.redlock.inspect(&self.request.resource).await
     }
 
-    /// Follows who leads, without being a candidate.
+    /// Returns an observer that reports each change of leader. The observer is not a candidate.
     pub fn watch(&self) -> LeaderWatch {
         LeaderWatch {
             election: self.clone(),
@@ -198,15 +213,15 @@ fn leader_of(inspection: Inspection) -> Option<Holder> {
     }
 }
 
-/// The leader's [`Guard`]. Stop leading when it is [`expiring`](Guard::expiring), or at the latest
-/// when it is [`lost`](Guard::lost).
+/// The leader's [`Guard`]. Stop leading when the guard is [`expiring`](Guard::expiring), or at the
+/// latest when the lock is [`lost`](Guard::lost).
 #[derive(Debug)]
 #[must_use = "dropping the leadership resigns"]
 pub struct Leadership(FencedGuard);
 
 impl Leadership {
-    /// A number that is greater for each later leader: the [fencing
-    /// token](FencedGuard::fencing_token).
+    /// The number of this term, which is greater for each later leader. The number is the [fencing
+    /// token](FencedGuard::fencing_token) of the lock.
     pub fn term(&self) -> u64 {
         self.0.fencing_token()
     }
@@ -227,7 +242,7 @@ impl Leadership {
     }
 }
 
-/// The lock, without its term.
+/// Keeps the leader's lock, and discards the number of the term.
 impl From<Leadership> for Guard {
     fn from(leadership: Leadership) -> Self {
         leadership.0.into()
@@ -246,15 +261,18 @@ impl Deref for Leadership {
 #[derive(Debug)]
 pub struct LeaderWatch {
     election: Election,
-    /// The leader's token in the last result. The outer `None` means that there has been no result
-    /// yet.
+    /// The token of the leader that `changed` last returned. `Some(None)` means that `changed`
+    /// reported no leader, and `None` that `changed` has not returned yet.
     reported: Option<Option<String>>,
 }
 
 impl LeaderWatch {
-    /// Returns the [leader](Election::leader): at once on the first call, and then whenever it
-    /// differs from the last result. It polls every 250 ms, so it can miss a shorter term. While no
-    /// quorum can say who leads, as during a restart and its quarantine, the last result stands.
+    /// Returns the [leader](Election::leader). The first call returns at once, and each later call
+    /// waits until the leader differs from the previous result.
+    ///
+    /// The observer polls the masters every 250 ms, so it can miss a shorter term. No change is
+    /// reported while no quorum can say who leads, for example during a restart of the masters and
+    /// the quarantine that follows.
     ///
     /// # Cancel safety
     ///
@@ -264,6 +282,7 @@ impl LeaderWatch {
             let inspection = self.election.inspect().await;
             let is_reportable = inspection != Inspection::Unclear || self.reported.is_none();
             let leader = leader_of(inspection);
+            // Compare tokens, because the holder's remaining time differs at each poll.
             let token = Some(leader.as_ref().map(|leader| leader.token.clone()));
             if is_reportable && self.reported != token {
                 self.reported = token;

@@ -1,12 +1,12 @@
 //! Several permits of a semaphore in one request: all or none.
 //!
-//! Requests that each hold some of the permits that they need could deadlock. So a request holds
-//! the semaphore's *turnstile*, an ordinary lock, while it collects its permits. Only that request
-//! has a partial set; every other holder has all it needs. The turnstile ensures progress, not
-//! safety: each permit is still a lock of its own (S18).
+//! Requests that each hold only some of the permits that they need could deadlock. So a request
+//! holds the semaphore's *turnstile*, an ordinary lock, while it collects permits. Only the holder
+//! of the turnstile has a partial set of permits; every other request has all of its permits or
+//! none. The turnstile ensures progress, not safety: each permit is still a separate lock (S18).
 //!
-//! The request's own future extends the permits collected so far. If it is no longer polled, it
-//! blocks others for one TTL at most.
+//! The request's own future extends the turnstile and the permits collected so far. So a request
+//! that is no longer polled blocks other requests for one TTL at most.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -42,20 +42,22 @@ pub struct SomeOf {
 }
 
 impl Request {
-    /// Asks for `wanted` of `permits` permits: all of them or none. They are the same permits as
-    /// those of [`one_of`](Self::one_of). All clients must use the same `permits`, which may be 1
-    /// to 1 024; `wanted` may be 1 to `permits`.
+    /// Asks for `wanted` permits of a semaphore that has `permits` permits. The request gets all
+    /// the wanted permits or none. [`one_of`](Self::one_of) draws from the same permits. All
+    /// clients must use the same `permits`, which may be 1 to 1 024; `wanted` may be 1 to
+    /// `permits`.
     ///
-    /// Requests for several permits take turns, so they can't deadlock. The one whose turn it is
-    /// queues for each permit beside the requests for one, and keeps those that it has until it has
-    /// all, or its [wait](Self::wait) is over. It extends them meanwhile, and replaces any that is
-    /// lost. If its process dies, its turn and its permits expire. [`try_once`](Self::try_once)
-    /// succeeds if enough permits are free and it is nobody else's turn.
+    /// Requests for several permits take turns, so they can't deadlock. During its turn, a request
+    /// queues for each permit alongside the requests for a single permit. The request keeps the
+    /// permits collected so far until the set is complete, or the [wait](Self::wait) is over.
+    /// Meanwhile the request extends these permits, and replaces any permit that is lost. If the
+    /// process dies, its turn and its permits expire. [`try_once`](Self::try_once) succeeds if
+    /// enough permits are free and no other request has the turn.
     ///
-    /// The wait and the [attempts](Self::retry) are for the whole request. The TTL,
-    /// [`min_hold`](Self::min_hold) and [`max_hold`](Self::max_hold) count from when it has all
-    /// permits. Don't ask while you hold permits of the same resource: the request whose turn it is
-    /// may be waiting for those.
+    /// The wait and the number of [attempts](Self::retry) apply to the whole request. The TTL,
+    /// [`min_hold`](Self::min_hold) and [`max_hold`](Self::max_hold) count from when the request
+    /// has all its permits. Don't ask while you hold permits of the same resource: the request that
+    /// has the turn may be waiting for your permits.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), Box<dyn std::error::Error>> {
@@ -68,8 +70,8 @@ impl Request {
     /// # }
     /// ```
     ///
-    /// Errors and cancel safety are those of any [request](Request). Numbers that are out of range
-    /// give [`InvalidRequest::Permits`] or [`InvalidRequest::WantedPermits`].
+    /// Errors and cancel safety are the same as for any [request](Request). Numbers that are out of
+    /// range give [`InvalidRequest::Permits`] or [`InvalidRequest::WantedPermits`].
     #[doc(alias("semaphore", "acquire_many"))]
     pub fn some_of(self, wanted: usize, permits: usize) -> Request<SomeOf> {
         self.of_kind(SomeOf { wanted, permits })
@@ -104,10 +106,10 @@ impl Kind for SomeOf {
     }
 }
 
-/// Several permits that are held. Dropping them releases them all in the background.
+/// Several permits that are held. Dropping this value releases all the permits in the background.
 ///
-/// The methods for leases and their loss are those of [`Guards`], which has the [`Guard`] of each
-/// permit in the order of the [numbers](Self::numbers).
+/// `Permits` dereferences to [`Guards`], which has the methods to check, extend and watch the
+/// leases. The [`Guard`]s of the permits are in the order of the [numbers](Self::numbers).
 #[must_use = "permits that are dropped are given up"]
 pub struct Permits {
     guards: Guards,
@@ -123,8 +125,8 @@ impl Permits {
         }
     }
 
-    /// The numbers of the permits, from 0, in ascending order. Nobody else has one of them as long
-    /// as these are valid.
+    /// The numbers of the permits, counted from 0, in ascending order. No other holder has any of
+    /// these numbers as long as the permits are valid.
     pub fn numbers(&self) -> &[usize] {
         &self.numbers
     }
@@ -135,7 +137,7 @@ impl Permits {
     }
 }
 
-/// The locks of the permits, without their numbers.
+/// Keeps the locks of the permits, and discards their numbers.
 impl From<Permits> for Guards {
     fn from(permits: Permits) -> Self {
         permits.guards
@@ -177,7 +179,8 @@ struct PermitCollector<'a> {
     turnstile: Exclusive<'a>,
 }
 
-/// The permits acquired so far. `collect` adds to them while `keep_extending` reads them.
+/// The permits acquired so far. The mutex lets `collect` add permits while `keep_all_extended`
+/// reads the list.
 type CollectedPermits = Mutex<Vec<Guard>>;
 
 impl<'a> PermitCollector<'a> {
@@ -191,7 +194,8 @@ impl<'a> PermitCollector<'a> {
             return Err(InvalidRequest::EmptyResource.into());
         }
         let mut target = request.target(&permits::turnstile(&request.resource))?;
-        // No work depends on the turnstile, so a dead holder's key need not outlast the usual TTL.
+        // No work depends on the turnstile, so the key of a dead holder should expire soon. The key
+        // gets at most the builder's TTL, and no margin for failovers.
         let settings = &request.coordinator.settings;
         let terms = settings.terms(request.options.ttl.min(settings.ttl));
         target.terms = terms.map_err(InvalidRequest::from)?;
@@ -203,16 +207,16 @@ impl<'a> PermitCollector<'a> {
         })
     }
 
-    /// Collects the permits under the turnstile. On failure the permits are released first, so the
-    /// next request finds them free.
+    /// Acquires the turnstile, collects the permits, and releases the turnstile. On failure the
+    /// permits are released before the turnstile, so that the next request finds the permits free.
     async fn collect_under_turnstile(
         &self,
         progress: &WaitProgress,
     ) -> Result<Vec<Guard>, Failure> {
         let turnstile = match waiting::acquire(&self.turnstile, progress).await {
             Ok(lease) => Guard::new(lease),
-            // The turnstile's holder is just another waiter, so the error names a holder of the
-            // permits instead.
+            // The turnstile's holder is just another waiter, so the error names a holder of a
+            // permit instead.
             Err(error) if !progress.limits.is_immediate() => {
                 return Err(explain_refusal(&self.semaphore, progress, error)
                     .await
@@ -224,6 +228,7 @@ impl<'a> PermitCollector<'a> {
                     .into());
             }
         };
+        // Declared after `turnstile`, so that an early return drops the permits first.
         let held = CollectedPermits::default();
         tokio::select! {
             biased;
@@ -256,7 +261,7 @@ impl<'a> PermitCollector<'a> {
         Ok(guards)
     }
 
-    /// Acquires permits until it has enough that are valid.
+    /// Acquires permits until `held` has the wanted number of valid permits.
     async fn collect(
         &self,
         held: &CollectedPermits,
@@ -266,7 +271,8 @@ impl<'a> PermitCollector<'a> {
         let may_queue = !progress.limits.is_immediate() && !progress.limits.counts_attempts();
         let mut has_waited = false;
         while missing() > 0 {
-            // A permit that looks free may have been offered to a waiter.
+            // A permit that looks free may have been offered to a waiter. So if others wait, queue
+            // behind them instead of trying the free permits.
             let defers_to_waiters = may_queue && self.semaphore.has_waiters().await;
             if !defers_to_waiters && missing() > 1 {
                 self.try_free_permits(held, missing(), progress).await;
@@ -293,6 +299,8 @@ impl<'a> PermitCollector<'a> {
                 )
                 .await;
             }
+            // Remove the permits that were lost meanwhile, so that the loop replaces them. A loss
+            // counts as a refusal, which ends the request if its wait or attempts are used up.
             let lost: Vec<_> = lock(held)
                 .extract_if(.., |guard| !guard.is_valid())
                 .collect();
@@ -303,8 +311,9 @@ impl<'a> PermitCollector<'a> {
         Ok(())
     }
 
-    /// Tries up to `most` free permits at once. Refusals don't count against the request's
-    /// attempts, because the ordinary attempt that follows meets the same cause, and counts it.
+    /// Tries to acquire up to `most` free permits in parallel. Refusals don't count against the
+    /// request's attempts, because the ordinary attempt that follows fails for the same reason, and
+    /// is counted.
     async fn try_free_permits(
         &self,
         held: &CollectedPermits,
@@ -329,18 +338,20 @@ impl<'a> PermitCollector<'a> {
         }
     }
 
+    /// Adds a newly acquired permit to `held`.
     fn add(&self, held: &CollectedPermits, lease: Arc<LeaseState>) {
         monitor::start_if_long(&lease, self.request.options.ttl);
         let guard = Guard::new(lease);
         let mut held = lock(held);
-        // The masters grant a number again only if the earlier permit is lost, which may not have
-        // been noticed yet.
+        // `held` may already have a permit with this number. The masters grant a number again only
+        // if the earlier permit is lost, so drop the earlier permit even if it still looks valid.
         held.retain(|earlier| permit_number(earlier) != permit_number(&guard));
         held.push(guard);
     }
 
-    /// Restarts the TTL and the minimum hold of all permits but the last. That also detects any
-    /// that were lost.
+    /// Restarts the TTL and the minimum hold of the permits that were acquired before the last
+    /// permit, so that both times count from when the set is complete. The extension also detects
+    /// permits that were lost.
     async fn restart_earlier_leases(&self, held: &CollectedPermits) {
         let mut earlier = leases(held);
         earlier.pop();
@@ -350,10 +361,12 @@ impl<'a> PermitCollector<'a> {
         self.semaphore.target.extend_all(&earlier).await;
     }
 
+    /// How long one more round of this request may wait for the masters.
     fn round_limit(&self, progress: &WaitProgress) -> Duration {
         progress.round_timeout(&self.semaphore.target.masters, self.request.options.ttl)
     }
 
+    /// Extends the turnstile and the collected permits until the future is dropped.
     async fn keep_all_extended(&self, turnstile: &Guard, held: &CollectedPermits) -> Infallible {
         let turnstile_lease = || vec![turnstile.state().clone()];
         tokio::select! {
@@ -364,7 +377,8 @@ impl<'a> PermitCollector<'a> {
     }
 }
 
-/// Extends each lease when a quarter of it is over.
+/// Extends each lease that `leases` returns once a quarter of the lease is over. Runs until the
+/// future is dropped.
 async fn keep_extending(
     target: &Target<'_>,
     leases: impl Fn() -> Vec<Arc<LeaseState>>,

@@ -1,5 +1,6 @@
-//! Checks a ticket before it is resumed. A failed swap would spend the ticket, and a swap alone
-//! can't detect that a master has forgotten an earlier resume (S26).
+//! Checks a ticket before the swap that resumes it. The check is needed for two reasons. A failed
+//! swap would use up the ticket. And a swap alone can't detect that a restarted master has
+//! forgotten an earlier resume (S26).
 
 use std::slice;
 use std::time::Duration;
@@ -30,8 +31,9 @@ pub(super) struct TicketCheck<'a> {
 }
 
 impl TicketCheck<'_> {
-    /// A master's vote on the swap. It counts only if the master was out of quarantine before the
-    /// check began: any resume that it has forgotten was over by then, so the check has seen it.
+    /// Returns a master's vote on the swap. The vote counts only if the master was out of
+    /// quarantine before the resume lock was requested. Any resume that the master has forgotten
+    /// was over by then, so the check has seen the effects of that resume on the other masters.
     pub(super) fn vote_on_swap(&self, replies: &Replies, master: usize) -> Vote {
         let now = replies.now();
         let quarantine = self.target.masters.settings.quarantine();
@@ -47,8 +49,8 @@ impl TicketCheck<'_> {
         }
     }
 
-    /// A master's vote on the check. It counts only if the master granted the resume lock, which
-    /// shows that it accepts writes.
+    /// Returns a master's vote on the check. In addition to the condition of `vote_on_swap`, the
+    /// master must have granted the resume lock, which shows that the master accepts writes.
     fn vote_on_check(&self, replies: &Replies, master: usize) -> Vote {
         if self.resume_lock.granted_by().contains(master) {
             self.vote_on_swap(replies, master)
@@ -57,14 +59,16 @@ impl TicketCheck<'_> {
         }
     }
 
-    /// Whether the master has had the same data for `time`, and has finished its full quarantine.
+    /// Whether the master has neither restarted nor failed over for at least `time`, and has
+    /// finished its full quarantine, which `max_pause` does not shorten.
     fn has_kept_data_for(&self, master: usize, time: Duration) -> bool {
+        // `Ttl::new` refuses less than 1 ms, and such a time must not fall back to `Ttl::MAX`.
         let time = Ttl::new(time.max(Duration::from_millis(1))).unwrap_or(Ttl::MAX);
         self.target.masters.all[master].full_quarantine(time) == Some(Duration::ZERO)
     }
 
-    /// Succeeds if a quorum has the ticket, and it is unused. After any error but `TicketGone`, the
-    /// request may try again.
+    /// Succeeds if a quorum has the ticket, and the ticket is unused. After any error but
+    /// `TicketGone`, the request may try again.
     pub(super) async fn run(&self) -> Result<(), LockError> {
         let Target {
             masters,
@@ -88,6 +92,7 @@ impl TicketCheck<'_> {
         )
         .await;
         if decided.is_err() {
+            // Wait for the remaining replies, which may show that the ticket is gone for good.
             replies.settle().await;
             return Err(if quorum.is_blocked_by(replies.refused().len()) {
                 self.delete_and_report_gone(&replies)
@@ -97,15 +102,19 @@ impl TicketCheck<'_> {
         }
         match self.ticket.ttl_and_copies() {
             Some((ttl, written)) => self.verify_unused(replies, ttl, written).await,
-            // An older client wrote the ticket without a count of its copies, so only the
-            // quarantine protects it.
+            // An older version of this library wrote the ticket without the number of copies, so
+            // only the quarantine guards against a second resume.
             None => Ok(()),
         }
     }
 
-    /// Checks by [`TicketCopies::allow_resume`] that the ticket was not resumed before. Only if the
-    /// replies so far don't show that, it reads the age of each copy, and then waits for slow
-    /// masters.
+    /// Checks with [`TicketCopies::allow_resume`] that the ticket was not resumed before. `ttl` is
+    /// the ticket's original TTL, and `written` is the number of masters that were sent the ticket.
+    /// A copy is *intact* if its master has neither restarted nor failed over since it got the
+    /// copy.
+    ///
+    /// If the replies so far are not enough, this reads the age of each doubtful copy. Only if the
+    /// ages are not enough either, it waits for slow masters and checks again.
     async fn verify_unused(
         &self,
         mut replies: Replies,
@@ -134,6 +143,8 @@ impl TicketCheck<'_> {
                 replies.settle_within(limit()).await;
             }
             let found = replies.agreed();
+            // No copy is older than the ticket's TTL. So if a master has kept its data for that
+            // long, its copy is intact, and the copy's age need not be read.
             let older_than_ticket =
                 masters.select(|master| self.has_kept_data_for(master, ttl.as_duration()));
             intact = intact.union(found.intersection(older_than_ticket));
@@ -148,6 +159,8 @@ impl TicketCheck<'_> {
                 if self.has_kept_data_for(master, age) {
                     intact.insert(master);
                 } else if self.vote_on_check(&replies, master) == Vote::Yes {
+                    // Only a master that may vote counts as restarted. `has_kept_data_for` is false
+                    // throughout a quarantine, even if the copy is intact.
                     restarted.insert(master);
                 }
             }
@@ -155,6 +168,8 @@ impl TicketCheck<'_> {
                 return Ok(());
             }
         }
+        // Keep the ticket if the masters that have not answered, or are in quarantine, could still
+        // prove it unused. A later attempt may then succeed.
         let may_have_ticket = masters.every().without(replies.refused());
         if allows_resume(may_have_ticket, may_have_ticket.without(restarted)) {
             return Err(self.no_quorum_error(&replies, written));
@@ -162,8 +177,8 @@ impl TicketCheck<'_> {
         Err(self.delete_and_report_gone(&replies))
     }
 
-    /// An upper bound on how long this master has had the ticket, from its remaining TTL. `None` if
-    /// the ticket can't be read there.
+    /// Returns an upper bound on how long this master has had the ticket, computed from the key's
+    /// remaining TTL. Returns `None` if the ticket can't be read on this master.
     async fn read_ticket_age(&self, master: usize, ttl: Ttl, limit: Duration) -> Option<Duration> {
         let masters = &self.target.masters;
         let query = Query {
@@ -202,8 +217,9 @@ impl TicketCheck<'_> {
     fn no_quorum_error(&self, replies: &Replies, needed: usize) -> LockError {
         let Target { masters, terms, .. } = self.target;
         let mut report = replies.report().with_faults_of(&self.resume_lock.report());
-        // With `max_pause`, a master may grant the resume lock while it is still in the full
-        // quarantine that tickets need. Report that quarantine as its fault.
+        // With `max_pause`, a master may grant the resume lock while the master is still in the
+        // full quarantine that applies to tickets. Report the quarantine as the reason why the
+        // master has no vote.
         for master in replies.agreed().iter() {
             let remaining = masters.all[master].full_quarantine(terms.ttl());
             if let Some(fault) = remaining.and_then(Fault::quarantine) {

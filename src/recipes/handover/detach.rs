@@ -24,10 +24,10 @@ use crate::{FencedGuard, Guard, InvalidTime, LossReason, Permit, RoundReport};
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum DetachError {
-    /// Shares can't be handed over. Nothing was sent.
+    /// A [shared](crate::Request::shared) lock can't be handed over. Nothing was sent.
     #[error("a shared lock can't be detached; let the other process acquire a share of its own")]
     Shared {
-        /// The share, still held.
+        /// The shared lock, which is still held.
         guard: Guard,
     },
     /// The TTL can't be used. Nothing was sent.
@@ -35,43 +35,48 @@ pub enum DetachError {
     Invalid {
         /// What is wrong with the TTL.
         cause: InvalidTime,
-        /// The lock, still held.
+        /// The lock, which is still held.
         guard: Guard,
     },
-    /// The lock was already lost, or no quorum confirmed the ticket in time. What was left of it is
-    /// released.
+    /// The lock was already lost, or no quorum confirmed the ticket in time. The lock's remaining
+    /// keys are released.
     #[error("the lock was lost before a quorum confirmed its ticket{}; acquire it again", report.faults_suffix())]
     Lost {
-        /// What each master said; empty if the lease had ended before.
+        /// What each master replied. The report is empty if the lease had ended before the first
+        /// swap.
         report: RoundReport,
     },
 }
 
 impl Guard {
     /// Gives up the guard but keeps the lock taken for `ttl`, so that another process can
-    /// [resume](crate::Redlock::resume) it with the ticket. Plain locks, fenced locks and permits
-    /// support this.
+    /// [resume](crate::Redlock::resume) the lock with the returned ticket. Plain locks, fenced
+    /// locks and permits can be detached.
     ///
     /// `ttl` has the bounds of [`Request::ttl`](crate::Request::ttl), but may exceed
-    /// [`max_ttl`](crate::Builder::max_ttl), and does not lengthen the quarantine. Automatic
-    /// extension and a minimum hold end here, and the [handles](Self::lease) of this guard report
-    /// [`LossReason::Released`].
+    /// [`max_ttl`](crate::Builder::max_ttl), and does not lengthen the quarantine of a restarted
+    /// master. Detaching ends automatic extension and any minimum hold, and the
+    /// [handles](Self::lease) of this guard then report [`LossReason::Released`].
     ///
     /// A master that restarts or fails over takes part in a resume only after its quarantine, so
-    /// `ttl` must cover that. In return, a ticket that outlasts the quarantine can be resumed a
-    /// second time if *all* masters that executed the resume return to a state from before it. No
-    /// client can tell that from a clean restart. It never gives two holders at once.
+    /// `ttl` must cover the quarantine. The price is that a ticket which outlasts the quarantine
+    /// can be resumed a second time, if *all* masters that executed the first resume go back to
+    /// data from before that resume. No client can tell such a rollback from a clean restart. Even
+    /// then, the lock never has two holders at once.
     ///
     /// # Errors
     ///
-    /// See [`DetachError`]. Masters have two seconds to confirm the lock, and two to replace its
-    /// value, or the master timeout if that is longer. The quorum that takes the first swap must
-    /// also take the second. Nobody repairs a ticket, so each step also waits for slow masters
-    /// beyond the quorum, for up to 1 s of silence with default settings.
+    /// See [`DetachError`]. `detach` first spends up to two seconds on confirming the lock. Then
+    /// two swaps replace the lock's value: first with a pending value, and then with the ticket.
+    /// The masters have two seconds for the swaps, or the master timeout if that is longer. A
+    /// quorum must execute both swaps. Nobody restores a ticket on a master that missed it, so each
+    /// step also waits for slow masters beyond the quorum. With default settings, a step gives up
+    /// on a master after at most 1 s of silence.
     ///
     /// # Panics
     ///
-    /// If it has to wait outside of a tokio runtime, or in one without its timer.
+    /// If the future has to wait outside of a tokio runtime, or in a runtime whose timer is not
+    /// enabled.
     ///
     /// # Cancel safety
     ///
@@ -87,8 +92,8 @@ impl Guard {
             Err(cause) => return Err(DetachError::Invalid { cause, guard: self }),
         };
         let masters = claim.live_masters();
-        // A failed swap loses the lock. So first confirm that a quorum answers and has the token,
-        // which may take a repair (S9).
+        // A failed swap loses the lock. So first confirm that a quorum answers and has the token.
+        // The repair also puts the key back on masters that lack it (S9).
         let confirming = async {
             let mut pause = REPAIR_PAUSE;
             while self.is_valid() && !repair(lease, &masters).await {
@@ -97,25 +102,31 @@ impl Guard {
             }
         };
         let _ = timeout(SWAP_TIMEOUT, confirming).await;
-        // Nobody repairs a ticket, so it should reach every master that works.
+        // Only masters that have the token can get the ticket, and nobody restores a ticket later.
+        // So put the token on every master that works, but leave most of the lease for the first
+        // swap.
         let grace = masters.long_timeout(claim.ttl().as_duration());
         self.repair_everywhere(&masters, grace.min(self.remaining() / 4))
             .await;
         let holder_lease = lease.lease();
-        // The lease ends first, because the swap may shorten the key.
+        // End the lease before the swap, because the swap may shorten the key's TTL. If the lock
+        // was lost before, `lose` returns the earlier reason.
         if !self.is_valid() || lease.end(LossReason::Released) != LossReason::Released {
             let report = RoundReport::default();
             return Err(DetachError::Lost { report });
         }
         lease.telemetry.set_detached();
-        // Dropping the guard then deletes the old token from masters that missed the swap.
+        // Clear the minimum hold, so that dropping the guard deletes the old token from masters
+        // that missed the swap.
         claim.keep_taken_for(Duration::ZERO);
         let key = &claim.key;
         let pending_id = TicketId::random();
+        // Returns the replies, and a `Cleanup` that deletes the new value when it is dropped.
         let send_swap = |recipients, from: &Token, to, terms: Terms| {
             let action = Action::Swap(terms.ttl(), Swap::Detach(to));
             let command = Command::new(action, key.clone(), from.clone());
             let mut swaps = Replies::send_to(recipients, &masters, &command);
+            // Ask silent masters too, because a master that is only slow should get the ticket.
             swaps.ask_skipped(swaps.silent());
             (swaps, Cleanup::new(claim, key, to.token(), terms.ttl()))
         };
@@ -124,18 +135,20 @@ impl Guard {
             let report = swaps.report();
             DetachError::Lost { report }
         };
-        // Slow masters get a grace period, counted from the quorum's verdict. Counted from the
-        // send, it could be over within one round trip, as it is at most a tenth of the ticket's
-        // TTL.
+        // Slow masters get a grace period, counted from the quorum's verdict. The grace period is
+        // at most a tenth of the ticket's TTL, so if it counted from the send, it could be over
+        // within one round trip.
         let limit_with_grace =
             |swaps: &Replies| (swaps.elapsed() + grace.min(ttl / 10)).min(SWAP_TIMEOUT / 2);
 
-        // If this process dies between the swaps, nobody has a ticket. So the pending value gets a
-        // short TTL, not the ticket's.
+        // If this process dies between the swaps, nobody has a ticket, and the pending value blocks
+        // the lock until it expires. So the pending value gets a short TTL, not the ticket's TTL.
         let time_for_both_swaps = 2 * SWAP_TIMEOUT.max(masters.short_timeout());
         let pending_ttl = ttl.min(masters.settings.ttl.max(time_for_both_swaps));
         let pending_terms = ticket_terms(&masters.settings, pending_ttl).unwrap_or(terms);
 
+        // The first swap replaces the holder's token with the pending value. Its cleanup is never
+        // cancelled, so the pending value is also deleted from masters that miss the second swap.
         let (mut first_swap, _pending_cleanup) =
             send_swap(masters.every(), claim.token(), pending_id, pending_terms);
         let decided = await_verdict(
@@ -148,7 +161,8 @@ impl Guard {
             Replies::vote,
         )
         .await;
-        // After the old deadline, another client may have held the lock in between.
+        // The quorum must confirm the swap before the holder's lease would have ended. After that
+        // deadline, another client may have held the lock in between (S26).
         let Some(pending_lease) = decided
             .ok()
             .filter(|_| holder_lease.is_valid(first_swap.now()))
@@ -160,10 +174,14 @@ impl Guard {
             .await;
         first_swap.cancel_as_timed_out();
         let confirmed = first_swap.agreed();
+        // The slower masters' confirmations count only if the pending value still held the lock on
+        // a quorum when they arrived (S26).
         if !pending_lease.is_valid(first_swap.now()) {
             return Err(report_lost(&first_swap));
         }
 
+        // The second swap replaces the pending value with the ticket. The ticket's id records the
+        // TTL and the number of copies, which a resumer needs to detect an earlier resume.
         let id = TicketId::new(terms.ttl(), confirmed.len());
         let (mut second_swap, ticket_cleanup) =
             send_swap(confirmed, &pending_id.token(), id, terms);
@@ -194,8 +212,8 @@ impl Guard {
         })
     }
 
-    /// Repairs the lock until all reachable masters have it, for at most `limit`. Retries, as a
-    /// rival's attempt may briefly occupy the key.
+    /// Puts the token back on every reachable master that lacks it, and gives up after `limit`. The
+    /// repair is retried, because another client's attempt may briefly occupy the key.
     async fn repair_everywhere(&self, masters: &Arc<Masters>, limit: Duration) {
         let lease = self.state();
         let began = Instant::now();
@@ -215,8 +233,8 @@ impl Guard {
     }
 }
 
-/// The terms of a ticket. `max_ttl` does not apply, because no work relies on the lock while it is
-/// detached.
+/// Validates a ticket's TTL, and returns the terms for a swap with this TTL. `max_ttl` does not
+/// apply, because no work relies on a detached lock.
 fn ticket_terms(settings: &Settings, ttl: Duration) -> Result<Terms, InvalidTime> {
     Ok(Terms::new(
         Ttl::new(ttl)?,
@@ -226,16 +244,16 @@ fn ticket_terms(settings: &Settings, ttl: Duration) -> Result<Terms, InvalidTime
 }
 
 impl FencedGuard {
-    /// See [`Guard::detach`], also for errors, panics and cancel safety. The ticket carries the
-    /// fencing token.
+    /// See [`Guard::detach`], also for an example, errors, panics and cancel safety. The ticket
+    /// carries the fencing token.
     pub async fn detach(self, ttl: Duration) -> Result<Ticket, DetachError> {
         Guard::from(self).detach(ttl).await
     }
 }
 
 impl Permit {
-    /// See [`Guard::detach`], also for errors, panics and cancel safety. The ticket carries the
-    /// number.
+    /// See [`Guard::detach`], also for an example, errors, panics and cancel safety. The ticket
+    /// carries the permit's number.
     pub async fn detach(self, ttl: Duration) -> Result<Ticket, DetachError> {
         Guard::from(self).detach(ttl).await
     }

@@ -1,17 +1,19 @@
-//! Hands a lock to another process, by three compare-and-swap rounds:
+//! Hands a lock to another process. Three compare-and-swap rounds change the value of the lock's
+//! key:
 //!
 //! ```text
 //! the holder's token ──detach──► a pending value ──detach──► the ticket's value ──resume──► a fresh token
 //! ```
 //!
-//! Nobody extends or restores the two values in the middle, so each master has the ticket at most
-//! once, and at most one resumer gets a quorum. Late commands of the old holder carry the old
-//! token, and can't touch any later value.
+//! Nobody extends or restores the pending value or the ticket's value. So each master has the
+//! ticket at most once, and at most one resumer gets a quorum. Late commands of the old holder
+//! carry the old token, and can't touch any later value.
 //!
-//! A late `SET` can put the holder's token on a master after another client has had that master's
-//! vote, and the first swap can follow it. So the ticket goes only to masters that confirmed the
-//! pending value while the lock was still held. A master that has the ticket has been occupied ever
-//! since, and nobody can have held the lock in between.
+//! `detach` needs two swaps because of delayed commands. A delayed `SET` can put the holder's token
+//! on a master after another client has held the lock there, and the first swap then succeeds on
+//! that master. So the ticket goes only to masters that confirmed the pending value while the lock
+//! was still held. On a master that has the ticket, the key has been occupied ever since, so nobody
+//! can have held the lock in between.
 
 mod check;
 mod detach;
@@ -26,9 +28,10 @@ pub use self::ticket::{InvalidTicket, Ticket};
 use crate::core::{AcquireRound, Lease, MasterSet, Refusal, Terms, Vote};
 use crate::round::replies::Replies;
 
-/// Waits for the verdict on a command that was sent to the `asked` masters. The timeout is `limit`,
-/// but at least the short master timeout and at most the validity. `count` turns each master's
-/// reply into its vote.
+/// Waits until a quorum has agreed to a command that was sent to the `asked` masters, or until the
+/// round has failed. The timeout is `limit`, but at least the short master timeout and at most the
+/// validity that `terms` allow. `vote_of` turns each master's reply into a vote. `purpose` and
+/// `key` are for the log.
 async fn await_verdict(
     purpose: &str,
     key: &[u8],
@@ -40,6 +43,7 @@ async fn await_verdict(
 ) -> Result<Lease, Refusal> {
     let masters = replies.masters();
     let mut round = AcquireRound::new(masters.settings.quorum, terms, replies.started());
+    // Masters that were not asked will never reply, so the round must not wait for them.
     for master in masters.every().without(asked).iter() {
         round.vote(master, Vote::Absent, replies.started());
     }

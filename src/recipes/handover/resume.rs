@@ -27,33 +27,34 @@ impl Redlock {
     /// Takes over a lock that was [detached](Guard::detach) on the same masters, with the same key
     /// prefix.
     ///
-    /// The request has the usual options, and the lease starts anew. The fencing token and the
-    /// permit number stay the same; read them from [`Guard::lease`].
+    /// The request has the usual options, and the lock gets a new lease. The fencing token and the
+    /// permit number stay the same; read both from [`Guard::lease`].
     ///
     /// At most one request for a ticket succeeds, and only if nobody has held the lock since the
-    /// detach; see [`Guard::detach`] for the one exception. The [wait](Request::wait) is for
-    /// masters, and for other resumers to finish.
+    /// detach; see [`Guard::detach`] for the one exception. The request [waits](Request::wait) for
+    /// a quorum of masters, and for other requests with the same ticket to finish.
     ///
-    /// A ticket resumes only while a quorum has it. If a crash leaves copies that block the lock,
-    /// [`list`](Self::list) shows them, and you can [`unlock`](Self::unlock) them.
+    /// A ticket can be resumed only while a quorum of masters stores it. If a crash leaves copies
+    /// of the ticket that block the lock, [`list`](Self::list) shows the copies, and
+    /// [`unlock`](Self::unlock) removes them.
     ///
     /// # Errors
     ///
-    /// [`LockError::TicketGone`] if the ticket has expired or is spent, or the quorum failed during
-    /// the swap itself. After any other error of a [request](Request) the ticket stays usable,
-    /// except that a shutdown acts like dropping the request. A [drain](Self::drain) grants a
-    /// request whose swap has begun.
+    /// [`LockError::TicketGone`] if the ticket has expired or was used, or if the quorum failed
+    /// during the swap that replaces the ticket with the new holder's token. After any other error
+    /// of a [request](Request), the ticket stays usable, except that a shutdown acts like dropping
+    /// the request. A [drain](Self::drain) lets a request finish once the swap has begun.
     ///
     /// # Cancel safety
     ///
-    /// Dropping the request leaves the ticket as it was, or else releases the lock on all masters,
-    /// as dropping its guard would.
+    /// Dropping the request before the swap leaves the ticket usable. From the swap on, dropping
+    /// the request releases the lock on all masters, as dropping the guard would.
     pub fn resume(&self, ticket: &Ticket) -> Request<Resume> {
         self.lock(ticket.resource()).of_kind(Resume(ticket.clone()))
     }
 }
 
-/// The lock of a ticket; see [`Redlock::resume`].
+/// The kind of request that takes over the lock of a ticket; see [`Redlock::resume`].
 #[derive(Clone, Debug)]
 pub struct Resume(Ticket);
 
@@ -75,7 +76,7 @@ impl Kind for Resume {
             min_hold: Ttl::new(request.options.min_hold).ok(),
             drain_must_wait: watch::Sender::new(false),
         };
-        // A swap spends the ticket, so a drain lets it finish.
+        // A swap uses up the ticket, so a drain must let a request finish once the swap has begun.
         let drained = async {
             request.coordinator.activity().closing.cancelled().await;
             let _ = resumer
@@ -94,21 +95,25 @@ impl Kind for Resume {
     }
 }
 
-/// A request to resume a ticket. It queues for `resume_lock`, not behind the waiters for the lock
-/// itself.
+/// A request to resume a ticket. The request queues for `resume_lock`, so it does not wait behind
+/// the requests for the detached lock.
 struct Resumer<'a> {
     ticket: &'a Ticket,
+    /// The detached lock.
     target: Target<'a>,
-    /// A lock among the resumers of this ticket. Without it, two of them could each swap two of
-    /// four masters, and nobody would run the job.
+    /// A lock that admits one resumer of this ticket at a time. Without this lock, two resumers
+    /// could each swap the ticket on two of four masters. The ticket would be used up, and neither
+    /// resumer would have a quorum.
     resume_lock: Exclusive<'a>,
+    /// The request's minimum hold, if any, which the swap itself applies.
     min_hold: Option<Ttl>,
+    /// True during a swap, and after a swap has succeeded.
     drain_must_wait: watch::Sender<bool>,
 }
 
 impl Resumer<'_> {
-    /// Replaces the ticket by a fresh token. Once any master may have done that, the ticket is
-    /// spent.
+    /// Replaces the ticket with a fresh token. The ticket counts as used as soon as any master may
+    /// have executed the swap.
     async fn swap(&self, check: &TicketCheck<'_>) -> Result<Arc<LeaseState>, LockError> {
         let ticket = self.ticket;
         let target = &self.target;
@@ -121,9 +126,9 @@ impl Resumer<'_> {
         } = target;
         let swap = Swap::Resume(ticket.id, self.min_hold);
         let mut claim = attempt::send_to_all(target, Action::Swap(terms.ttl(), swap));
-        // Deletes the ticket from masters that miss the swap, which would otherwise refuse this
-        // lock until the ticket expires. It is dropped before the claim, whose release wakes the
-        // next waiter.
+        // The cleanup deletes the ticket from masters that miss the swap, which would otherwise
+        // refuse this lock until the ticket expires. The cleanup must be dropped before the claim,
+        // because the claim's release wakes the next waiter.
         let cleanup = Cleanup::new(&claim, key, ticket.id.token(), terms.ttl());
         let swaps = claim.takes();
         let vote_of = |swaps: &Replies, master| check.vote_on_swap(swaps, master);
@@ -139,6 +144,7 @@ impl Resumer<'_> {
         .await
         {
             Ok(lease) => lease,
+            // No master can have executed the swap, so the ticket is still usable.
             Err(refusal) if swaps.may_have_agreed().union(swaps.refused()).is_empty() => {
                 cleanup.cancel();
                 return Err(claim.refused(refusal, claim.report(), resource, *terms));
@@ -183,6 +189,8 @@ impl Contender for Resumer<'_> {
         check.run().await?;
         self.drain_must_wait.send_replace(true);
         let swapped = self.swap(&check).await;
+        // After a successful swap the ticket is used up, so a drain must also wait until the
+        // request has returned the guard.
         self.drain_must_wait.send_replace(swapped.is_ok());
         swapped
     }

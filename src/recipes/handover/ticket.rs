@@ -1,7 +1,7 @@
 //! A ticket and its text: `rq1.<resource in hex>.<id>.<fencing token>.<permit>.<checksum>`.
 //!
-//! Absent numbers are empty. The checksum is the 64-bit FNV-1a of the text before the last dot, in
-//! 16 hex digits.
+//! The fencing token and the permit number are empty if the lock has none. The checksum is the
+//! 64-bit FNV-1a hash of the text before the last dot, in 16 hex digits.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,15 +13,17 @@ use crate::format::swap::TicketId;
 
 /// The right to [resume](crate::Redlock::resume) a [detached](crate::Guard::detach) lock, once.
 ///
-/// `to_string` gives lower-case letters, digits and dots, and `parse` reads them back. The text has
-/// a checksum against damage. It is not signed, so don't accept tickets from clients that you don't
-/// trust.
+/// `to_string` gives a text of lower-case letters, digits and dots, and `parse` turns the text back
+/// into a ticket. A checksum detects damage to the text. The text is not signed, so don't accept
+/// tickets from clients that you don't trust.
 #[derive(Clone, PartialEq, Eq)]
 #[must_use = "the lock stays taken until the ticket is resumed or expires"]
 pub struct Ticket {
     pub(super) resource: Vec<u8>,
     pub(super) id: TicketId,
+    /// The lock's fencing token, if the lock is fenced.
     pub(super) fence: Option<u64>,
+    /// The permit's number, if the lock is a permit of a semaphore.
     pub(super) permit: Option<usize>,
 }
 
@@ -34,12 +36,13 @@ pub struct Ticket {
 pub struct InvalidTicket;
 
 impl Ticket {
-    /// What is locked, without the key prefix. For a permit it is the name of that permit's lock,
-    /// such as `{gpu}:permit:0`.
+    /// The name of the locked resource, without the key prefix. For a permit, this is the name of
+    /// the permit's own lock, such as `{gpu}:permit:0`.
     pub fn resource(&self) -> &[u8] {
         &self.resource
     }
 
+    /// Parses the fields of a ticket's text, without checking the version or the checksum.
     fn parse_unchecked(text: &str) -> Option<Self> {
         let mut fields = text.split('.').skip(1);
         let hex_byte = |digits| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
@@ -63,7 +66,8 @@ impl FromStr for Ticket {
     /// White space around the text is ignored.
     fn from_str(text: &str) -> Result<Self, InvalidTicket> {
         let text = text.trim();
-        // Printing it again checks the version, the form of each field, and the checksum.
+        // Printing the parsed ticket and comparing the two texts checks the version, the form of
+        // each field, and the checksum.
         let ticket = Self::parse_unchecked(text).filter(|ticket| ticket.to_string() == text);
         ticket.ok_or(InvalidTicket)
     }

@@ -1,4 +1,5 @@
-//! The deprecated `once_per`. A caller that ignores its `None` runs the job on every host.
+//! The deprecated `once_per`. It is easy to misuse: a caller that ignores a `None` result runs the
+//! job on every host.
 
 #![allow(deprecated)]
 
@@ -10,8 +11,8 @@ use crate::api::section::hold;
 use crate::{Fenced, Guard, HoldError, Kind, LeaseHandle, LockError, Plain, Request, Wait};
 
 impl Request<Plain> {
-    /// Like [`once_every`](Self::once_every), with which it shares its markers. Awaiting it gives
-    /// `None` if the period already has its run.
+    /// Like [`once_every`](Self::once_every), and uses the same markers on the masters. Awaiting
+    /// the request gives `None` if the job has already run in this period.
     #[deprecated(
         note = "use `once_every(period).run(..)`: here a job runs on every host if the `None` is ignored"
     )]
@@ -21,7 +22,7 @@ impl Request<Plain> {
 }
 
 impl Request<Fenced> {
-    /// Like `once_per` of a plain request, with a fencing token.
+    /// Like `once_per` on a plain request, but the lock has a fencing token.
     #[deprecated(
         note = "use `once_every(period).run(..)`: here a job runs on every host if the `None` is ignored"
     )]
@@ -36,8 +37,9 @@ impl Request<Fenced> {
 /// # Errors
 ///
 /// As for a [`Request`]. The cause [`LockError::Taken`] means that an earlier run still holds the
-/// lock or, if the request does not wait, that another client is just starting this one. If a
-/// client stopped halfway through that, the cause is [`LockError::HalfWritten`].
+/// lock. If the request does not wait, `Taken` can also mean that another client is just starting
+/// this period's run. If a client stopped halfway through starting the run, the cause is
+/// [`LockError::HalfWritten`].
 ///
 /// # Cancel safety
 ///
@@ -53,12 +55,12 @@ pub struct OncePer<K = Plain>(Once<K>);
 #[must_use = "the lock is released as soon as the run is dropped"]
 #[deprecated(note = "use `Once::run`: a closure that captures only some fields releases the lock")]
 pub struct Run<G = Guard> {
-    /// The job's lock. Keep it until the job ends.
+    /// The job's lock. Keep the guard until the job ends.
     pub guard: G,
     /// The nominal start of the period: a multiple of the period after the Unix epoch.
     pub period_start: SystemTime,
-    /// The name of the period's marker. [Unlock](crate::Redlock::unlock) it to allow another run in
-    /// this period.
+    /// The name of the marker, the key that records this period's run.
+    /// [Unlock](crate::Redlock::unlock) the marker to allow another run in this period.
     pub marker: Vec<u8>,
 }
 
@@ -78,7 +80,8 @@ impl<K: Kind> OncePer<K> {
         self.0.until_success()
     }
 
-    /// Runs the section under the lock, or returns `None` if this period already has its run.
+    /// Runs the section under the lock, or returns `None` if the job has already run in this
+    /// period.
     ///
     /// # Errors
     ///

@@ -1,9 +1,10 @@
 //! Runs a job once for a name, or once in each period.
 //!
-//! The job's own lock keeps runs from overlapping. Its holder reads the run's
-//! [marker](crate::round::marker), and skips the run if any master has it committed (S25).
-//! Otherwise it [commits](crate::kinds::marker) the marker before the run, or after the run has
-//! succeeded. All of this is one request, with one wait and one place in the lock's queue.
+//! The job's lock keeps runs from overlapping, and a key called the [marker](crate::round::marker)
+//! records that a run has happened. The holder of the lock reads the marker, and skips the run if
+//! any master has a committed marker (S25). Otherwise the holder [commits](crate::kinds::marker)
+//! the marker: by default before the run, and with `until_success` after the run has succeeded. All
+//! these steps are one request, with one wait and one place in the lock's queue.
 
 mod deprecated;
 mod schedule;
@@ -23,21 +24,25 @@ use crate::round::marker::Marker;
 use crate::{Fenced, Guard, HoldError, Kind, LeaseHandle, Plain, Request, Wait};
 
 impl Request<Plain> {
-    /// Runs a section under this lock once for `name`, among all clients: for an order, a message,
-    /// or a month such as `2027-03`.
+    /// Makes a job that runs under this lock once for `name`, among all clients. The name can stand
+    /// for an order, a message, or a month such as `2027-03`. Call [`Once::run`] to run the job.
     ///
-    /// Runs under one lock don't overlap, so give independent work different locks:
-    /// `lock("order:42").once("charge", ..)`. The name must not be empty, and the locks `j` and
-    /// `{j}` share their names.
+    /// Runs under one lock don't overlap, so give independent work different locks, such as one
+    /// lock for each order. The name must not be empty. The locks `j` and `{j}` share their record
+    /// of runs, so a name that has run under one of these locks has also run under the other.
     ///
-    /// The masters remember the run for `remember_for` from when it [counts](Once::until_success),
-    /// unless they [lose their data](crate::guide::jobs#how-long-the-masters-remember). It must be
-    /// at least 100 ms and less than 2^62 ms, and should be longer than the run.
+    /// The masters remember the run for `remember_for`, unless they [lose their
+    /// data](crate::guide::jobs#how-long-the-masters-remember). The time counts from the start of
+    /// the run, or with [`until_success`](Once::until_success) from the run's success.
+    /// `remember_for` must be at least 100 ms and less than 2^62 ms, and should be longer than the
+    /// run.
     pub fn once(self, name: impl AsRef<[u8]>, remember_for: Duration) -> Once {
         Once::new(self, Schedule::named(name.as_ref(), remember_for))
     }
 
-    /// Like [`once`](Self::once), with the current period as the name.
+    /// Makes a job that runs once in each period, among all clients. This is like
+    /// [`once`](Self::once), with the current period as the name. No timer is started: each request
+    /// runs the job at most once.
     ///
     /// The period is 100 ms to 366 days, in whole milliseconds. Periods count from the Unix epoch
     /// on the caller's wall clock, and begin early by the [skew](Once::skew). For calendar weeks,
@@ -51,12 +56,14 @@ impl Request<Plain> {
 }
 
 impl Request<Fenced> {
-    /// Like `once` of a plain request, with a [fencing token](LeaseHandle::fencing_token).
+    /// Like `once` on a plain request, but the lock has a [fencing
+    /// token](LeaseHandle::fencing_token).
     pub fn once(self, name: impl AsRef<[u8]>, remember_for: Duration) -> Once<Fenced> {
         Once::new(self, Schedule::named(name.as_ref(), remember_for))
     }
 
-    /// Like `once_every` of a plain request, with a [fencing token](LeaseHandle::fencing_token).
+    /// Like `once_every` on a plain request, but the lock has a [fencing
+    /// token](LeaseHandle::fencing_token).
     pub fn once_every(self, period: Duration) -> Once<Fenced> {
         Once::new(self, Schedule::periodic(period))
     }
@@ -64,7 +71,8 @@ impl Request<Fenced> {
 
 /// A job that must not repeat; see [`Request::once`] and [`Request::once_every`].
 ///
-/// By default a run counts from its start, even if it fails: the job runs at most once.
+/// By default a run counts as soon as it starts, even if the run then fails. So the job runs at
+/// most once. The masters record the run in a key called the *marker*.
 #[derive(Clone, Debug)]
 #[must_use = "nothing happens until you call `run`"]
 pub struct Once<K = Plain> {
@@ -73,14 +81,15 @@ pub struct Once<K = Plain> {
     until_success: bool,
 }
 
-/// What [`Once::run`] did. A job that was blocked is an error, not an outcome.
+/// What [`Once::run`] did. If the job was blocked, for example by a busy lock, `run` returns an
+/// error instead of an outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use = "the section may not have run here"]
 pub enum Outcome<T> {
-    /// The section ran here, and returned this.
+    /// The section ran in this call, and returned this value.
     Ran(T),
-    /// Another run has started, and may still be going or have failed. With
-    /// [`until_success`](Once::until_success) in all clients, it has succeeded.
+    /// Another run has started, and may still be running or may have failed. If all clients use
+    /// [`until_success`](Once::until_success), the other run has succeeded.
     AlreadyRan,
 }
 
@@ -93,33 +102,34 @@ impl<K: Kind> Once<K> {
         }
     }
 
-    /// Counts a run only if its section returns `Ok`. If it fails, is dropped or its process dies,
-    /// the next request for the same name runs the job. So the job may run again after a part of
-    /// its work is done, or all of it.
+    /// Counts a run only if its section returns `Ok`. If the section fails or is dropped, or the
+    /// process dies, the next request for the same name runs the job. So the job may run again
+    /// after some or all of its work is done.
     ///
-    /// Other requests [wait](Self::wait) for the result of a run. Nothing is retried without
-    /// another request.
+    /// Other requests [wait](Self::wait) for the result of a run. A failed run is retried only if
+    /// there is another request.
     pub fn until_success(mut self) -> Self {
         self.until_success = true;
         self
     }
 
-    /// How long to wait for the lock while another run has it, or for a quorum of masters; see
-    /// [`Request::wait`].
+    /// Sets how long to wait while another run holds the lock, or while no quorum of masters is
+    /// available; see [`Request::wait`].
     ///
     /// A single master may have the last copy of the marker. So a request that has the lock also
-    /// waits for each slow master, however short its wait is, until that has been silent for one
-    /// second or the [master timeout](crate::Builder::master_timeout). If the connection is
-    /// replaced meanwhile, it waits for the new one, and asks once more.
+    /// waits for each slow master, however short the request's wait is. The request gives up on a
+    /// master that has been silent for one second, or for the [master
+    /// timeout](crate::Builder::master_timeout). If the connection to the master is replaced
+    /// meanwhile, the request waits for the new connection, and asks once more.
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
         self.request = self.request.wait(wait);
         self
     }
 
-    /// How long before its nominal start a [period](Request::once_every) begins, so that a host
-    /// that starts early counts for the right one. The default is 30 s, or half the period if that
-    /// is less. It must be less than the period, and the same in all clients. It has no effect on a
-    /// named run.
+    /// Sets how long before its nominal start each [period](Request::once_every) begins, so that a
+    /// host that starts the job a little early still runs it for the intended period. The default
+    /// skew is 30 s, or half the period if that is less. The skew must be less than the period, and
+    /// the same in all clients. The skew has no effect on a named run.
     pub fn skew(mut self, skew: Duration) -> Self {
         self.schedule.set_skew(skew);
         self
@@ -129,26 +139,31 @@ impl<K: Kind> Once<K> {
     ///
     /// # Errors
     ///
-    /// The section's own error, or else a [`HoldError`] converted to that type:
+    /// The section's own error, or else a [`HoldError`] converted to the section's error type:
     ///
     /// | error | when |
     /// |---|---|
-    /// | one that [`is_busy`](HoldError::is_busy) | another client has the lock. The section did not start |
-    /// | one whose cause is [`HalfWritten`](crate::LockError::HalfWritten) | a client stopped halfway through writing the marker. The section did not start |
+    /// | an error that [`is_busy`](HoldError::is_busy) | another client has the lock. The section did not start |
+    /// | an error whose cause is [`HalfWritten`](crate::LockError::HalfWritten) | a client stopped halfway through writing the marker. The section did not start |
     /// | any other [`HoldError::Lock`] | as for a [`Request`]. The section did not start |
     /// | [`HoldError::Lost`], [`HoldError::Shutdown`] | as for [`Request::hold`] |
     /// | [`HoldError::Unrecorded`] | with `until_success`: the section succeeded, but the job may run again |
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future drops the section and releases the lock. Before the section starts, that
-    /// does not count as a run. But by default the marker is committed in the last round trip
-    /// before the section. If the future is dropped just then, the marker is removed again, and a
-    /// duplicate that arrives meanwhile gets `AlreadyRan`. That duplicate may also copy the marker
-    /// back, so that the job counts as run. Once the section has succeeded, that is recorded in the
-    /// background. Web handlers should use [`run_spawned`](Self::run_spawned): if that is dropped
-    /// before the commit, nothing has happened, and from the commit on the request goes on without
-    /// its caller.
+    /// Dropping the future drops the section and releases the lock. If the section has not started,
+    /// the request does not count as a run, with one exception. By default, the marker is committed
+    /// in the last round trip before the section starts. If the future is dropped during this round
+    /// trip, the marker is removed again, but a duplicate request that arrives before the removal
+    /// gets `AlreadyRan`. The duplicate may also copy the marker back, so that the job counts as
+    /// run.
+    ///
+    /// With `until_success`, a section that has already succeeded is still recorded, in the
+    /// background.
+    ///
+    /// Web handlers should use [`run_spawned`](Self::run_spawned). If the future of `run_spawned`
+    /// is dropped before the commit, nothing has happened. From the commit on, the request
+    /// continues without its caller.
     pub async fn run<F, S, T, E>(self, section: F) -> Result<Outcome<T>, E>
     where
         F: FnOnce(RunHandle) -> S,
@@ -156,14 +171,15 @@ impl<K: Kind> Once<K> {
         E: From<HoldError>,
     {
         match self.prepare_run().await.map_err(HoldError::Lock)? {
-            // Boxed, so that a request is small while it waits.
+            // Boxed, so that the request's future is small while it waits for the lock.
             Some(prepared) => Box::pin(self.run_prepared(prepared, section)).await,
             None => Ok(Outcome::AlreadyRan),
         }
     }
 
-    /// Like [`run`](Self::run), also for errors, but a section that has started finishes even if
-    /// the caller is dropped. Panics and cancel safety are those of [`Request::run_spawned`].
+    /// Like [`run`](Self::run), with the same errors, but a section that has started finishes even
+    /// if the caller's future is dropped. Panics and cancel safety are the same as for
+    /// [`Request::run_spawned`].
     pub async fn run_spawned<F, S, T, E>(self, section: F) -> Result<Outcome<T>, E>
     where
         F: FnOnce(RunHandle) -> S + Send + 'static,
@@ -173,6 +189,8 @@ impl<K: Kind> Once<K> {
     {
         match self.prepare_run().await.map_err(HoldError::Lock)? {
             Some(prepared) => {
+                // The spawned task also commits the marker, so that a dropped caller can't stop the
+                // request between the commit and the section.
                 let lease = prepared.lease().clone();
                 spawn(lease, Box::pin(self.run_prepared(prepared, section))).await
             }
@@ -180,8 +198,8 @@ impl<K: Kind> Once<K> {
         }
     }
 
-    /// Runs the section, and releases the lock. The marker is committed before the section, or with
-    /// `until_success` after it has succeeded.
+    /// Runs the section, and releases the lock. The marker is committed before the section starts,
+    /// or with `until_success` after the section has succeeded.
     async fn run_prepared<F, S, T, E>(
         self,
         prepared: PreparedRun<K::Guard>,
@@ -202,6 +220,8 @@ impl<K: Kind> Once<K> {
             })
         };
         let ended = supervise(&guards, section, self.request.options.finish_on_loss).await;
+        // A section that returned `Ok` has done the job's work, even if the lock was lost
+        // meanwhile.
         let has_succeeded = matches!(
             ended,
             Ok(Ok(_))
@@ -210,6 +230,7 @@ impl<K: Kind> Once<K> {
                     ..
                 })
         );
+        // Commit before the release, so that the next holder of the lock finds the marker (S25).
         if self.until_success && has_succeeded {
             guards = commit_success(marker, guards).await?;
         }
@@ -220,10 +241,13 @@ impl<K: Kind> Once<K> {
 /// Commits the marker of a successful run, and returns the job's guards. If the future is dropped,
 /// the commit continues in the background.
 async fn commit_success(marker: Marker, guards: Vec<Guard>) -> Result<Vec<Guard>, HoldError> {
+    /// Moves an unfinished commit to a background task. The task owns the guards, so the lock is
+    /// released only after the commit.
     struct CommitOnDrop(Option<(Marker, Vec<Guard>)>);
 
     impl Drop for CommitOnDrop {
         fn drop(&mut self) {
+            // A forked child must not act on its parent's lock (S17).
             if let Some((marker, guards)) = self.0.take()
                 && !guards[0].state().masters().is_forked()
             {
@@ -241,8 +265,8 @@ async fn commit_success(marker: Marker, guards: Vec<Guard>) -> Result<Vec<Guard>
     Ok(guards)
 }
 
-/// What the section of [`Once::run`] sees: the [`LeaseHandle`] of the job's lock, and which run
-/// this is.
+/// The argument of the section of [`Once::run`]. The handle says which run this is, and
+/// dereferences to the [`LeaseHandle`] of the job's lock.
 #[derive(Clone)]
 pub struct RunHandle {
     lease: LeaseHandle,
@@ -251,13 +275,14 @@ pub struct RunHandle {
 }
 
 impl RunHandle {
-    /// The name of the run's marker. [Unlock](crate::Redlock::unlock) it to allow another run.
+    /// The name of the marker, the key that records this run. [Unlock](crate::Redlock::unlock) the
+    /// marker to allow another run.
     pub fn marker(&self) -> &[u8] {
         &self.marker
     }
 
-    /// The nominal start of the [period](Request::once_every), a multiple of it after the Unix
-    /// epoch. `None` for a named run.
+    /// The nominal start of the [period](Request::once_every): a multiple of the period after the
+    /// Unix epoch. `None` for a named run.
     pub fn period_start(&self) -> Option<SystemTime> {
         self.period_start
     }

@@ -1,4 +1,5 @@
-//! Which run a request is for: the name of its marker, and how long that lives.
+//! Works out which run a request is for. The run determines the name and the lifetime of the
+//! marker, the key that records the run.
 
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -20,6 +21,7 @@ pub(super) enum Schedule {
     },
     Periodic {
         period: Duration,
+        /// How long before its nominal start each period begins.
         skew: Duration,
     },
 }
@@ -31,6 +33,7 @@ impl Schedule {
     }
 
     pub(super) fn periodic(period: Duration) -> Self {
+        // A marker's name has the period in whole milliseconds, so cut off the rest.
         let sub_millis = Duration::from_nanos((period.subsec_nanos() % 1_000_000).into());
         Self::Periodic {
             period: period - sub_millis,
@@ -61,9 +64,9 @@ impl Schedule {
         }
     }
 
-    /// Returns a function that computes which marker a request that began at `requested` competes
-    /// for. For a periodic job, the answer changes if the request waits beyond the end of the next
-    /// period.
+    /// Returns a function that computes the *due* marker: the marker of the run that the request
+    /// competes for at the time of the call. `requested` is when the request began. For a periodic
+    /// job, the due marker changes if the request waits beyond the end of the next period.
     pub(super) fn due_marker_fn(
         &self,
         lock: &Target<'_>,
@@ -82,8 +85,8 @@ impl Schedule {
                 Self::Periodic { period, skew } => {
                     let start =
                         marker::period_start(period, skew, requested, coordinator.wall_time());
-                    // The marker outlives its period by two more: one for requests that had to
-                    // wait, and one for hosts whose clocks are behind.
+                    // The marker outlives its period by two more periods: one period for requests
+                    // that had to wait, and one for hosts whose clocks are behind.
                     let life = Life::Until(start + 3 * period - skew);
                     (
                         marker::periodic(&job, period, start),
@@ -103,7 +106,7 @@ impl Schedule {
         }
     }
 
-    /// The minimum time for which a run prevents a repeat.
+    /// The minimum time for which a marker keeps the job from running again.
     pub(super) fn min_repeat_interval(&self) -> Duration {
         match *self {
             Self::Named { remember_for, .. } => remember_for,

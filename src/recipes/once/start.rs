@@ -1,4 +1,4 @@
-//! Decides whether a request runs its job.
+//! Acquires a job's lock, and decides from the run's marker whether the job runs or is skipped.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,18 +14,20 @@ use crate::waiting::marker::until_job_has_run;
 use crate::waiting::progress::{Failure, WaitProgress};
 use crate::{Kind, LockError};
 
-/// How often one attempt may decide whether to run, if the period keeps changing meanwhile. The
-/// first decision may be delayed by a hung master, and the second may begin just before its period
-/// ends. The third has a whole period.
+/// How many times one attempt may decide whether the job runs. The decision is repeated if a later
+/// period has become due meanwhile. The first decision may be delayed by a hung master, and the
+/// second decision may begin just before its period ends. The third decision has a whole period of
+/// time.
 const MAX_DECISIONS_PER_ATTEMPT: usize = 3;
 
 /// A run that may start: the job's lock is held, and the marker shows no earlier run.
 pub(super) struct PreparedRun<G> {
-    /// The uncommitted marker; `None` with `until_success`. Declared first, so that a drop removes
-    /// it before the lock is released.
+    /// The marker that is written but not committed yet; `None` with `until_success`. This field is
+    /// declared before `guard`, so that a drop removes the marker before the lock is released.
     pending: Option<Pending>,
     guard: G,
     marker: Marker,
+    /// The request's minimum hold, which applies only if the run starts.
     min_hold: Duration,
 }
 
@@ -35,7 +37,8 @@ impl<G: Held> PreparedRun<G> {
     }
 
     /// Commits any pending marker, and returns the job's lock and the marker. The caller must start
-    /// the run without another `.await`.
+    /// the run without another `.await`, where a cancellation would leave a committed marker
+    /// without a run.
     pub(super) async fn commit(mut self) -> Result<(G, Marker), LockError> {
         let job = self.guard.first().state();
         if let Some(pending) = self.pending.take() {
@@ -55,13 +58,15 @@ impl<K: Kind> Once<K> {
             let requested = request.coordinator.wall_time();
             let progress = request.begin_wait()?;
             hang::wait_out(&request.coordinator, activity, &progress).await;
-            // Boxed, so that a request is small while it waits for the end of a hang.
+            // Boxed, so that the request's future is small while it waits for hung masters above.
             Box::pin(self.lock_and_decide(requested, &progress)).await
         });
         prepared.await
     }
 
-    /// `requested` is when the request began, as time since the Unix epoch.
+    /// Acquires the lock and decides whether the job runs, with retries until the request reaches
+    /// its limits. Returns `None` if the job has already run. `requested` is when the request
+    /// began, as time since the Unix epoch.
     async fn lock_and_decide(
         &self,
         requested: Duration,
@@ -71,16 +76,18 @@ impl<K: Kind> Once<K> {
         let schedule = &self.schedule;
         let lock = &request.target(&request.resource)?;
         let due_marker = &schedule.due_marker_fn(lock, requested);
+        // The marker's key is longer than the lock's key, so it needs a check of its own.
         request.check(&due_marker().name)?;
         let attempt = || async move {
             let interval = schedule.min_repeat_interval();
+            // A waiting request needs no lock once another client has committed the marker.
             let guard = tokio::select! {
                 biased;
                 acquired = K::acquire(request, progress) => acquired?,
                 () = until_job_has_run(lock, due_marker.clone(), interval, progress) => return Ok(None),
             };
-            // After a failure the lock is released, since another client may have better luck with
-            // the masters.
+            // If the decision fails, the lock is released before the retry, because another client
+            // may be able to reach the masters.
             let decided = self.decide_under_lock(guard, due_marker, progress).await;
             decided.map_err(Failure::Retry)
         };
@@ -114,8 +121,8 @@ impl<K: Kind> Once<K> {
             if job.loss().is_some() {
                 break;
             }
-            // If a later period is due by now, decide again: the marker that we found missing may
-            // just have expired.
+            // If a later period is due by now, decide again: the marker of the earlier period may
+            // be missing only because it has just expired.
             if marker.period_start.is_none() || due_marker().name == marker.name {
                 let min_hold = self.request.options.min_hold;
                 return Ok(Some(PreparedRun {
@@ -130,8 +137,9 @@ impl<K: Kind> Once<K> {
     }
 }
 
-/// If the request failed on another client's lock or half-written marker, reads the marker once
-/// more. Returns `Ok` if it shows that the job has already run, and otherwise the error.
+/// Reads the marker once more if the request failed because of another client's lock or
+/// half-written marker. Returns `Ok` if the marker shows that the job has already run, and
+/// otherwise returns the request's error.
 async fn fail_unless_already_ran(
     mut error: LockError,
     lock: &Target<'_>,
