@@ -10,8 +10,10 @@ use crate::master::{Action, FencedParams};
 use crate::waiting::progress::WaitProgress;
 use crate::waiting::{Access, Contender, Place, Trigger};
 
+/// A request for one plain or fenced lock.
 pub(crate) struct Exclusive<'a> {
     pub(super) target: Target<'a>,
+    /// The command that asks each master for the lock.
     take: Action,
 }
 
@@ -21,7 +23,7 @@ impl<'a> Exclusive<'a> {
         Self { target, take }
     }
 
-    /// A lock with a fencing token: the masters count its acquisitions (S16).
+    /// A request for a lock with a fencing token. The masters count the lock's acquisitions (S16).
     pub(crate) fn fenced(target: Target<'a>) -> Result<Self, InvalidRequest> {
         let ttl = target.terms.ttl();
         let life = target.masters.settings.counter_life(ttl)?;
@@ -29,8 +31,9 @@ impl<'a> Exclusive<'a> {
         Ok(Self { target, take })
     }
 
-    /// Makes [one attempt](attempt::run). The winner is the head of the lock's local queue until it
-    /// releases the lock.
+    /// Makes [one attempt](attempt::run), and calls `on_sent` once the command is queued for the
+    /// masters. A winner takes `place` along, and stays at the head of this process's queue for the
+    /// lock until the release.
     pub(super) async fn try_acquire(
         &self,
         place: &mut Option<Place>,

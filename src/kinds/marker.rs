@@ -1,5 +1,9 @@
-//! Decides whether a job runs, and writes the marker that prevents a repeat. Only the holder of the
-//! job's lock does this (S25).
+//! Decides whether a job runs, and writes the *marker*, the key that prevents a second run. Only
+//! the holder of the job's lock decides and writes (S25).
+//!
+//! By default, the marker is first acquired on a quorum like a lock, and is then *pending*. Just
+//! before the run, the marker is *committed*. With `until_success`, a committed marker is written
+//! after the run instead. In this file, `job` is the lease of the job's lock.
 
 use std::slice;
 use std::sync::Arc;
@@ -27,17 +31,21 @@ use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, URGENT_RECONNECT_DELAY};
 use crate::waiting::progress::WaitProgress;
 use crate::{attempt, round};
 
+/// Whether the job runs.
 pub(crate) enum Decision {
+    /// The job has already run: a master has the committed marker.
     Skip,
-    /// `None` with `until_success`, where the marker is written after the run.
+    /// The job runs. There is no pending marker with `until_success`, because the marker is then
+    /// written after the run.
     Run(Option<Pending>),
 }
 
-/// Reads the marker, and acquires it unless `until_success` is set.
+/// Reads the marker. If the job has not run, also writes a pending marker, unless `until_success`
+/// is set.
 ///
-/// The read can't be pipelined with the lock's `SET`. On a master that had not granted the previous
-/// holder's lock, it could arrive before that holder's commit, and the other masters that reply
-/// might have no copy.
+/// The read can't be pipelined with the `SET` of the job's lock. On a master that had not granted
+/// the previous holder's lock, the read could arrive before the previous holder's commit. The other
+/// masters that reply might have no copy of the marker, and the job would run twice.
 pub(crate) async fn decide(
     marker: &Marker,
     job: &LeaseState,
@@ -62,7 +70,8 @@ pub(crate) async fn decide(
     let is_broken =
         |error: &LockError| error.is_due_to(|fault| matches!(fault, Fault::Broken { .. }));
     let decided = match attempt().await {
-        // Retry here, because a request that does not wait makes only one attempt.
+        // Retry after a broken connection here, because a request that does not wait makes only one
+        // attempt.
         Err(error) if is_broken(&error) => Box::pin(attempt()).await,
         decided => decided,
     };
@@ -72,8 +81,9 @@ pub(crate) async fn decide(
     }
 }
 
-/// Replaces `Taken` with what is at the marker's key. Nobody works under that key, so a caller
-/// must not take it for a busy lock, and skip the job.
+/// Replaces a `Taken` error with an error that says what is stored at the marker's key. No job runs
+/// under the marker's key, so a caller must not mistake the refusal for a busy lock and skip the
+/// job.
 pub(crate) async fn explain_refusal(
     marker: &Marker,
     masters: &Masters,
@@ -100,7 +110,8 @@ pub(crate) async fn explain_refusal(
             report,
         }
     } else if quorum.is_blocked_by(report.count(Vote::No)) {
-        // A foreign value at a marker's key can't be another library's lock.
+        // No other library keeps a lock at a marker's key, so a value of another format must be an
+        // application's data.
         LockError::NotALock { resource, report }
     } else {
         LockError::NoQuorum {
@@ -112,16 +123,17 @@ pub(crate) async fn explain_refusal(
     }
 }
 
-/// A marker that is pending on a quorum. It is set with its full lifetime, so no other run can
-/// start even if the commit is lost. Dropping this removes the marker.
+/// A marker that is pending on a quorum. The pending marker already has the full lifetime, so no
+/// other run can start even if the commit is lost. Dropping this value removes the marker.
 pub(crate) struct Pending {
     claim: Box<Claim>,
-    /// How long the run waits for the commit.
+    /// How long the run waits for the masters to confirm the commit.
     commit_timeout: Duration,
 }
 
 impl Pending {
-    /// A master in quarantine counts, because a marker is no lease.
+    /// Sets the pending marker on a quorum, for the marker's lifetime but at least for the lock's
+    /// TTL. The vote of a master in quarantine counts, because a marker grants no lease.
     async fn acquire(
         marker: &Marker,
         job: &LeaseState,
@@ -153,9 +165,11 @@ impl Pending {
     }
 
     /// Commits the marker. The caller must then start the run without another `.await`, even if no
-    /// quorum has confirmed the commit: others skip the job as soon as one master has it. The
-    /// marker is removed if the future is dropped, the lock is lost, or the masters reject the
-    /// commit with a permanent fault.
+    /// quorum has confirmed the commit: other clients skip the job as soon as one master has the
+    /// committed marker.
+    ///
+    /// The marker is removed if the future is dropped, the job's lock is lost, or the masters
+    /// reject the commit with a permanent fault.
     pub(crate) async fn commit(self, marker: &Marker, job: &LeaseState) -> Result<(), LockError> {
         let Self {
             claim,
@@ -166,11 +180,14 @@ impl Pending {
         let value = claim.token().min_hold_value();
         let life = marker.life(masters);
         let expires_at = masters.clock.now().after(life);
+        // The commit is a release with a minimum hold. Such a release keeps the key for `life`, and
+        // changes the key's value to `value`, which marks the marker as committed.
         claim.restart_min_hold();
         claim.keep_taken_for(life);
         let undo = UndoCommit::new(&claim, &key, Token::stored(&value, false));
         let mut commit = claim.release();
-        // The commit goes on in the background where it is not confirmed by then.
+        // On masters that have not confirmed the commit by the timeout, the commit goes on in the
+        // background.
         let _ = timeout(commit_timeout, job.unless_ended(commit.confirm())).await;
         if job.loss().is_some() {
             let claim = job.claim();
@@ -188,7 +205,8 @@ impl Pending {
                 job.resource(),
                 marker.terms,
             );
-            // The marker would stay pending, and each duplicate would wait until it expires.
+            // Fail after a permanent fault. Otherwise the marker would stay pending, and each
+            // duplicate request would wait until the marker expires.
             if refused.is_permanent() {
                 return Err(refused);
             }
@@ -199,23 +217,29 @@ impl Pending {
             let life = expires_at.since(masters.clock.now());
             restore(masters, recipients, &key, &value, life);
         };
+        // A commit changes only masters that have the pending marker. So send a committed copy to
+        // each master that has not confirmed the commit.
         copy_to(masters, masters.every().without(commit.replies().agreed()));
-        // Wherever the job's lock is repaired from now on, the marker is restored with it.
+        // From now on, whenever the job's lock is put back on a master, for example after a
+        // restart, the marker is put back too.
         let hook = move |masters: &_, master| copy_to(masters, MasterSet::only(master));
         job.set_repair_hook(hook);
         Ok(())
     }
 }
 
-/// When dropped, takes back a commit in two steps, as `unlock` does: a request copies the marker to
-/// any master that lacks it, so all copies are replaced before any is deleted.
+/// Takes back a commit when dropped, unless `cancel` was called. A request that finds a committed
+/// marker copies the marker to any master that lacks it. So, as in `unlock`, all copies are first
+/// replaced with a placeholder, and only then deleted.
 struct UndoCommit {
     coordinator: Arc<Coordinator>,
     masters: Arc<Masters>,
-    /// For the pending value and then the committed one. The commit may still be on its way over
-    /// another connection, or be retried, and then finds nothing.
+    /// The commands that put the placeholder in place of the pending value, and then of the
+    /// committed value. The pending value is replaced too, so that a commit finds nothing to change
+    /// if it is retried, or is still on its way over another connection.
     swaps: [Arc<Command>; 2],
-    /// For the pending value, the committed one, and its replacement.
+    /// The deletions of the pending value, the committed value and the placeholder. `None` after
+    /// `cancel`.
     removals: Option<[Cleanup; 3]>,
 }
 
@@ -249,11 +273,14 @@ impl UndoCommit {
 
 impl Drop for UndoCommit {
     fn drop(&mut self) {
+        // A forked child must not remove its parent's marker (S17).
         let Some(removals) = self.removals.take().filter(|_| !self.masters.is_forked()) else {
             return;
         };
         let replacing = replace_copies(&self.masters, &self.swaps);
-        // The caller's runtime may be ending.
+        // The caller's runtime may be ending, and its connections with it. So finish on the
+        // library's thread, and repeat the swaps over that thread's connections if a master has not
+        // answered.
         let background = self.coordinator.background_masters(&self.masters);
         let swaps = self.swaps.clone();
         let has_other_connections = !Arc::ptr_eq(&background, &self.masters);
@@ -266,8 +293,8 @@ impl Drop for UndoCommit {
     }
 }
 
-/// Sends the swaps at once. The future waits for all reachable masters, and returns whether every
-/// master has answered.
+/// Sends the swaps immediately, before the returned future is polled. The future waits for all
+/// reachable masters, and returns whether every master has answered.
 fn replace_copies(
     masters: &Arc<Masters>,
     swaps: &[Arc<Command>; 2],
@@ -286,14 +313,15 @@ fn replace_copies(
     }
 }
 
-/// Commits the marker of a successful run on a quorum. Retries for one TTL, or until the lock is
-/// lost.
+/// Writes the committed marker of a successful run on a quorum. Retries for one TTL of the job's
+/// lock, or until the lock is lost.
 pub(crate) async fn record(marker: &Marker, job: &LeaseState) -> Result<(), RoundReport> {
     let claim = job.claim();
     let began = Instant::now();
     let value = claim.token().min_hold_value();
     let ttl = claim.ttl().as_duration();
-    // Nobody competes for a period whose marker has expired.
+    // If the marker's lifetime is already over, no request competes for its period any more, and
+    // nothing needs to be written.
     while let Ok(life) = Ttl::new(marker.life(claim.masters())) {
         let masters = claim.live_masters();
         let quorum = masters.settings.quorum;
@@ -305,8 +333,8 @@ pub(crate) async fn record(marker: &Marker, job: &LeaseState) -> Result<(), Roun
         let failure = (!quorum.is_met_by(writes.agreed().len())).then(|| writes.report());
         writes.settle_in_background();
         let Some(report) = failure else { break };
-        // A master refuses if it has the marker from an earlier try, or from a client that restored
-        // it.
+        // A master refuses the write if it already has the marker, from an earlier try or from a
+        // client that restored the marker. So read whether a quorum has a committed copy anyway.
         let is_recorded = |reads: &Replies| quorum.is_met_by(reads.committed().len());
         let read = marker.read();
         let mut reads = Replies::send(&masters, &read);

@@ -1,5 +1,5 @@
-//! The kinds of locks, one file each. A kind says how one attempt is made;
-//! [`waiting`](crate::waiting) says when.
+//! The kinds of locks, one file each. A kind defines how one attempt is made, and
+//! [`waiting`](crate::waiting) decides when attempts are made.
 
 pub(crate) mod exclusive;
 pub(crate) mod marker;

@@ -1,12 +1,14 @@
-//! The semaphore: k exclusive locks with one queue.
+//! The semaphore: one exclusive lock for each permit, and one queue for all the permits.
 //!
-//! Each permit is a lock of its own (S18). Counting permits by majority would be wrong: with two
-//! permits, three clients could each hold one on two of three masters.
+//! Each permit is a separate lock (S18). A counter of holders on each master would be wrong: with
+//! two permits and three masters, three clients could each get a permit on two masters, which is a
+//! majority.
 //!
-//! A new request tries a random permit. If that is taken, the join script names free permits or
-//! queues the process. A release offers its permit to the first process that can use it, and moves
-//! that process to the back, so that simultaneous releases go to different processes. The queue
-//! stays on one master, because two queues would offer each permit twice.
+//! A new request tries a random permit. If the permit is taken, the request runs the script that
+//! joins the queue, which either names free permits or queues the process. A release offers the
+//! freed permit to the first queued process that can use it. The release also moves that process to
+//! the back of the queue, so that simultaneous releases go to different processes. The queue stays
+//! on one master, because two queues would offer each permit twice.
 
 use std::sync::Arc;
 
@@ -24,9 +26,11 @@ use crate::runtime::random;
 use crate::waiting::progress::WaitProgress;
 use crate::waiting::{Access, Contender, Place, Trigger};
 
+/// A request for any one permit of a semaphore.
 pub(crate) struct Semaphore<'a> {
-    /// Its resource is the [name of the semaphore](permits::semaphore).
+    /// The target's resource is the [name of the semaphore](permits::semaphore), not of a permit.
     pub(crate) target: Target<'a>,
+    /// How many permits the semaphore has.
     pub(crate) permits: u16,
 }
 
@@ -39,9 +43,10 @@ impl Contender for Semaphore<'_> {
         Access::OneOf(self.permits)
     }
 
-    /// Tries the offered permit, or a random one. If that is taken, joining the queue normally
-    /// finds a free one. A request that will not join searches here instead, so that it never fails
-    /// while a permit is free.
+    /// Tries the permit that was offered to the request, or else a random permit. If the permit is
+    /// taken, joining the queue normally finds a free permit. A request that will not join the
+    /// queue searches for a free permit here instead, so that the request never fails while a
+    /// permit is free.
     async fn attempt(
         &self,
         trigger: Trigger,
@@ -49,9 +54,9 @@ impl Contender for Semaphore<'_> {
         progress: &WaitProgress,
     ) -> Result<Arc<LeaseState>, LockError> {
         let mut result = match trigger {
-            // When many permits are released at once, two processes may try the same one. A request
-            // that keeps losing stays at the head of its local queue. Otherwise the requests behind
-            // it would take the offers that arrive meanwhile.
+            // When many permits are released at once, two processes may try the same permit. A
+            // request that keeps losing such races keeps its place at the head of this process's
+            // queue. Otherwise the requests behind it would take the offers that arrive meanwhile.
             Trigger::Permit(number) if progress.attempts() > 1 => {
                 self.try_permit(number, None, progress).await
             }
@@ -61,10 +66,12 @@ impl Contender for Semaphore<'_> {
                     .await
             }
         };
-        // Each refusal means that another client got a permit.
+        // Each refusal means that another client got a permit, so one search for each permit is
+        // enough.
         for searches in 0..self.permits {
-            // A poll searches only once. More searches would compete for permits that were offered
-            // to others, and delay the local queue.
+            // A queued request that polls for a permit searches only once. More searches would
+            // compete for permits that were offered to other processes, and would delay the
+            // requests of this process that wait behind it.
             let is_poll = searches == 0 && matches!(trigger, Trigger::Retry | Trigger::Unopposed);
             if !matches!(result, Err(LockError::Taken { .. }))
                 || !is_poll && self.will_join(progress)
@@ -81,6 +88,8 @@ impl Contender for Semaphore<'_> {
 }
 
 impl Semaphore<'_> {
+    /// Makes one attempt to acquire the permit with this number. Gives up `place`, the request's
+    /// place in this process's queue, as soon as the command is sent.
     pub(crate) async fn try_permit(
         &self,
         number: u16,
@@ -89,17 +98,17 @@ impl Semaphore<'_> {
     ) -> Result<Arc<LeaseState>, LockError> {
         let resource = permits::permit(&self.target.resource, number);
         let lock = Exclusive::new(self.target.with_resource(resource));
-        // The next task need not wait for the verdict. Its join follows this round on the
-        // connection, and sees the permit taken.
+        // The next task need not wait for this attempt's result. That task's command to join the
+        // queue follows this attempt on the same connection, and so sees the permit as taken.
         let leave_queue = || drop(place);
         let lease = lock.try_acquire(&mut None, progress, leave_queue).await?;
         lease.set_permit(number.into());
         Ok(lease)
     }
 
-    /// Picks the permit to try first, normally at random. A refused round waits for masters that
-    /// are still connecting, because they may break a tie. So while any master is connecting, it is
-    /// faster to read which permits are free.
+    /// Picks the permit to try first, normally at random. While any master is still connecting, a
+    /// wrong guess is slow: a refused attempt waits for the connecting masters, because their votes
+    /// may break a tie. It is then faster to read which permits are free.
     async fn guess(&self, progress: &WaitProgress) -> u16 {
         let free = if self
             .target
@@ -115,6 +124,7 @@ impl Semaphore<'_> {
         free.unwrap_or_else(|| random_below(self.permits.into()) as u16)
     }
 
+    /// Whether the request will join the semaphore's queue on a master if this attempt is refused.
     fn will_join(&self, progress: &WaitProgress) -> bool {
         let all = MasterSet::first(self.target.masters.all.len());
         !progress.limits.counts_attempts()
@@ -126,9 +136,9 @@ impl Semaphore<'_> {
                 .is_some()
     }
 
-    /// Whether tasks of this process or other processes wait for a permit. It is only a hint for
-    /// fairness (S19). If the queue's master is slow, the result depends on which of two equal
-    /// timeouts fires first, and is usually `false`.
+    /// Whether any task of this process, or any other process, waits for a permit. The answer is
+    /// only a hint for fairness (S19). If the master that keeps the queue is slow, the answer
+    /// depends on which of two equal timeouts fires first, and is usually `false`.
     pub(crate) async fn has_waiters(&self) -> bool {
         let masters = &self.target.masters;
         if masters.local_queues.is_contended(&self.target.key) {
@@ -149,13 +159,16 @@ impl Semaphore<'_> {
         }
     }
 
+    /// Picks a random permit among the permits that look free.
     async fn find_free(&self, progress: &WaitProgress) -> Option<u16> {
         let free = self.free_permits(1, progress).await;
         (!free.is_empty()).then(|| free[random_below(free.len())])
     }
 
-    /// The permits that are free on a quorum. Returns as soon as the replies show `wanted` of them,
-    /// or that there are no more, so a silent minority costs no time.
+    /// Returns the permits that look free: a quorum reports the permit as free, or no master that
+    /// has answered reports it as taken. Stops reading as soon as `wanted` permits are free on a
+    /// quorum, or the replies show that no more are free. So a silent minority of masters costs no
+    /// time.
     pub(crate) async fn free_permits(&self, wanted: usize, progress: &WaitProgress) -> Vec<u16> {
         let Target {
             masters,
@@ -180,8 +193,8 @@ impl Semaphore<'_> {
                     .all(|view| view.is_blocked() || is_free(&view))
         });
         let _ = timeout(query.timeout, decided).await;
-        // Masters without scripts can't answer the read. If too few answered, try any permit that
-        // none of them reported as held.
+        // Masters that don't allow scripts can't answer the read. So if too few masters have
+        // answered for a quorum, accept any permit that no master has reported as held.
         let free = (0..)
             .zip(reading.views())
             .filter(|(_, view)| view.verdict() == Verdict::Free || view.free == view.answers);

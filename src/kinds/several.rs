@@ -1,12 +1,12 @@
 //! Several exclusive locks: all or none.
 //!
-//! Free locks are acquired in one round trip. Busy ones are waited for in the order of their keys,
-//! and the earlier ones are kept meanwhile. So two such requests never deadlock, and neither
-//! starves.
+//! Free locks are acquired in parallel, a whole batch in one round trip. A request waits for busy
+//! locks in the order of their keys, and meanwhile keeps the locks that are earlier in the order.
+//! So two such requests never deadlock, and neither request starves.
 //!
 //! A program that holds `b` and then asks for `a` can still deadlock with a request that holds `a`
-//! and waits for `b`. So a request that makes no progress releases what it holds, and goes on
-//! waiting for `b` alone.
+//! and waits for `b`. So a request that makes no progress releases the locks that it holds, and
+//! goes on waiting for `b` alone.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -25,7 +25,7 @@ use crate::settings::timing::{OUT_OF_ORDER_HOLD, PARTIAL_HOLD, TIE_PAUSE};
 use crate::waiting::progress::{Failure, WaitProgress};
 use crate::waiting::{self, UndecidedRetries, admission, explain_refusal};
 
-/// Acquires all `locks`, which must not be empty. The leases are in the same order.
+/// Acquires all `locks`, which must not be empty. Returns the leases in the order of `locks`.
 pub(crate) async fn acquire(
     locks: &[Exclusive<'_>],
     progress: &WaitProgress,
@@ -35,6 +35,7 @@ pub(crate) async fn acquire(
         admission::enter(&target.masters, progress).await?;
     }
     let mut order: Vec<usize> = (0..locks.len()).collect();
+    // All requests acquire their locks in the order of the keys, which prevents deadlocks.
     order.sort_unstable_by_key(|index| &locks[*index].target.key);
     let mut partial = PartialLocks {
         locks: order.iter().map(|index| &locks[*index]).collect(),
@@ -42,11 +43,12 @@ pub(crate) async fn acquire(
         max_partial_hold: PARTIAL_HOLD,
         last_age_check: Instant::now(),
     };
-    // Only the first run defers to waiters. A retry tries all locks at once, which leaves the
-    // leases the most time.
+    // Only a request's first pass over its locks lets earlier waiters go first. If the request has
+    // to start again, it tries all locks at once, which leaves the most time on the leases.
     let may_queue = !progress.limits.is_single_attempt() && !progress.limits.counts_attempts();
     let defers_to_waiters = may_queue && progress.attempts() == 0;
     if let Err((index, error)) = partial.collect(defers_to_waiters, progress).await {
+        // Release the held locks now, because explaining the refusal may take another round trip.
         drop(partial);
         return Err(explain_refusal(&locks[order[index]], progress, *error)
             .await
@@ -68,21 +70,24 @@ pub(crate) async fn acquire(
     Ok(leases.into_iter().flatten().collect())
 }
 
-/// The position of a lock that was not acquired, and why.
+/// The position in key order of a lock that was not acquired, and the reason.
 type Refused = (usize, Box<LockError>);
 
-/// The locks in the order of their keys, and those that are held so far. Dropping it releases them.
+/// A request's locks in the order of their keys, and the leases acquired so far. Dropping this
+/// value releases the leases.
 struct PartialLocks<'a> {
     locks: Vec<&'a Exclusive<'a>>,
+    /// The lease of each lock in `locks`, or `None` if the lock is not held.
     held: Vec<Option<Arc<LeaseState>>>,
+    /// How long the request keeps earlier locks while it waits for one busy lock.
     max_partial_hold: Duration,
-    /// When `renew` last checked the age of the leases.
+    /// When `extend_aged_leases` last checked the age of the leases.
     last_age_check: Instant,
 }
 
 impl PartialLocks<'_> {
-    /// Acquires each lock that is not held yet. With `defers_to_waiters`, queues for a contended
-    /// lock without trying it first.
+    /// Acquires each lock that is not held yet. With `defers_to_waiters`, the request does not try
+    /// a lock that other requests hold or wait for, but queues for that lock at once.
     async fn collect(
         &mut self,
         defers_to_waiters: bool,
@@ -99,6 +104,7 @@ impl PartialLocks<'_> {
             let contended =
                 (first..end).find(|index| defers_to_waiters && self.is_contended(*index));
             let batch = first..contended.unwrap_or(end);
+            // The first lock that the request must wait for, with the error if that lock was tried.
             let blocked = match self.try_batch(batch, progress).await {
                 Ok(()) => contended.map(|index| (index, None)),
                 Err((index, error)) => Some((index, Some(*error))),
@@ -106,6 +112,8 @@ impl PartialLocks<'_> {
             (search_from, steps) = (first, steps + 1);
             match blocked {
                 None => batch_size = MAX_CONCURRENT_ROUNDS.min(2 * batch_size),
+                // A `try_once` request never queues. It retries only in a tie with another request,
+                // or if the attempt decided nothing, as after a broken connection.
                 Some((index, Some(error))) if progress.limits.is_single_attempt() => {
                     match self.pause_before_tie_retry(index, &error, &mut tie) {
                         Some(pause) => sleep(pause).await,
@@ -123,11 +131,13 @@ impl PartialLocks<'_> {
                     }
                     Box::pin(self.wait_for(index, refused, progress)).await?;
                     steps += 1;
+                    // If a long wait has released the earlier locks, start again at the first lock.
                     if self.held[0].is_none() {
                         search_from = 0;
                     }
                 }
             }
+            // If one batch has acquired all the locks, the leases are as fresh as they can be.
             if steps > 1 {
                 self.extend_aged_leases().await;
             }
@@ -135,6 +145,8 @@ impl PartialLocks<'_> {
         Ok(())
     }
 
+    /// Whether this request lacks the lock, and would have to queue behind other tasks or
+    /// processes.
     fn is_contended(&self, index: usize) -> bool {
         let lock = self.locks[index];
         self.held[index].is_none()
@@ -145,7 +157,8 @@ impl PartialLocks<'_> {
                 .is_contended(&lock.target.key)
     }
 
-    /// Tries these locks at once, and keeps those before the first that is refused.
+    /// Tries the locks of `batch` in parallel. If a lock is refused, keeps the earlier locks, and
+    /// releases the later locks that this call has acquired.
     async fn try_batch(
         &mut self,
         batch: Range<usize>,
@@ -171,9 +184,13 @@ impl PartialLocks<'_> {
         outcome
     }
 
-    /// If two `try_once` requests split the locks between them, the one with the first lock retries
-    /// while the other releases its part. Returns the pause before that retry, or `None` if this is
-    /// no tie, or has lasted for the master timeout.
+    /// Returns the pause before a `try_once` request retries a busy lock, or `None` if the request
+    /// should not retry.
+    ///
+    /// Two such requests are in a *tie* if each has acquired some of the locks. The request that
+    /// has the first lock retries, while the other request releases its locks. The retries end
+    /// after a few round trips, and at the latest after the long master timeout. `tie` stores when
+    /// the tie began, and how long it may last.
     fn pause_before_tie_retry(
         &self,
         index: usize,
@@ -193,8 +210,9 @@ impl PartialLocks<'_> {
         (index > 0 && !left.is_zero()).then(|| lasted.max(TIE_PAUSE).min(left))
     }
 
-    /// Waits for one lock in its queue. Other locks are released if that takes too long, but the
-    /// place in the queue is kept.
+    /// Waits in the queue of the lock at `index`, and acquires that lock. If the wait takes too
+    /// long, the request releases its other locks, but keeps its place in the queue. `refused` is
+    /// the error of the previous attempt on this lock, if there was one.
     async fn wait_for(
         &mut self,
         index: usize,
@@ -211,7 +229,10 @@ impl PartialLocks<'_> {
             won = &mut waiting => won,
             () = self.keep_others_for_a_while(index) => waiting.await,
         };
+        // Keep the locks for longer in the next wait. With a fixed limit, holders with long
+        // critical sections would starve this request.
         self.max_partial_hold = self.max_partial_hold.max(2 * began.elapsed());
+        // The minimum hold of the other locks counts from the end of this wait.
         for earlier in self.held.iter().flatten() {
             earlier.claim().restart_min_hold();
         }
@@ -219,10 +240,12 @@ impl PartialLocks<'_> {
         Ok(())
     }
 
-    /// Keeps the other locks while the request waits for this one. Releases later ones after
-    /// [`OUT_OF_ORDER_HOLD`], and earlier ones after `hold_limit`.
+    /// Keeps the other locks for a limited time while the request waits for the lock at `index`.
+    /// Releases the later locks after [`OUT_OF_ORDER_HOLD`], because holding them breaks the lock
+    /// order. Extends the earlier locks, and releases them after at most `max_partial_hold`.
     async fn keep_others_for_a_while(&mut self, index: usize) {
-        // The jitter keeps two requests from giving up together.
+        // Shorten the limit by a random amount of up to a quarter, so that two requests don't give
+        // up their locks at the same moment.
         let max_partial_hold =
             self.max_partial_hold - self.max_partial_hold / 1024 * (random::number() % 256) as u32;
         let period = self.locks[index].target.terms.window() / 4;
@@ -238,8 +261,8 @@ impl PartialLocks<'_> {
         self.release(0..index);
     }
 
-    /// Extends the leases that have aged, so that they outlast the next wait and the caller gets
-    /// most of the TTL.
+    /// Extends each lease of which more than a twentieth is over, so that the leases outlast the
+    /// next wait and the caller gets most of the TTL.
     async fn extend_aged_leases(&mut self) {
         let target = &self.locks[0].target;
         let step = target.terms.window() / 20;

@@ -1,8 +1,9 @@
 //! The read lock: any number of holders. Readers wait behind writers that came first.
 //!
-//! A reader gives up its grants if somebody else is at the head of the queue on the first-ranked
-//! master. Only that master counts, because otherwise waiters on two masters would give way to each
-//! other. A reader that acquires the lock from the queue wakes the next waiter.
+//! A reader gives up its grants if another process is first in the lock's queue on the *queue
+//! master*, the master that all clients rank first for this lock. Only the queue master counts,
+//! because otherwise waiters on two masters would give way to each other. A reader that acquires
+//! the lock after queueing wakes the next waiter, which may be a reader too.
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use crate::master::Action;
 use crate::waiting::progress::WaitProgress;
 use crate::waiting::{Access, Contender, Place, Trigger};
 
+/// A request for a read lock.
 pub(crate) struct Reader<'a>(pub(crate) Target<'a>);
 
 impl Contender for Reader<'_> {
@@ -34,10 +36,12 @@ impl Contender for Reader<'_> {
     ) -> Result<Arc<LeaseState>, LockError> {
         let Self(target) = self;
         let arrival = place.as_ref().map(Place::arrival);
+        // A master refuses the reader if the first process in its queue has another name than
+        // `queued_as`. With `None`, the master ignores the queue.
         let queued_as = match trigger {
             Trigger::Unopposed => None,
-            // This process's entry in the master's queue belongs to a local writer, so the reader
-            // must not use it to get ahead.
+            // This process's entry in the master's queue belongs to a writer of this process, so
+            // the reader must not use the entry to get ahead.
             _ if target
                 .masters
                 .local_queues
