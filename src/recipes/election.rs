@@ -17,6 +17,17 @@ impl Redlock {
     /// Returns the election with this name, without sending anything yet. The leader is the holder
     /// of the [lock](Self::lock) of the same name. Observers identify the leader by its [owner
     /// label](crate::Builder::owner).
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn clean_up(_: &redquorum::LeaseHandle) {}
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// // Every process runs this code, and only the leader cleans up.
+    /// let election = redlock.election("janitor");
+    /// election.repeat(Duration::from_secs(60), async |lease| clean_up(&lease).await).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias = "leader")]
     pub fn election(&self, name: impl AsRef<[u8]>) -> Election {
         let mut retry = self.coordinator.settings.retry;
@@ -73,6 +84,29 @@ impl Election {
     ///
     /// If `step` is an async closure, let the closure borrow what it needs, without `move`. Keep
     /// any state that the step changes in a mutex or an atomic.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use anyhow::Context;
+    /// # use redquorum::{LeaseHandle, Redlock};
+    /// # async fn write_batch(_term: u64) -> anyhow::Result<()> { Ok(()) }
+    /// async fn work(redlock: &Redlock) -> anyhow::Result<()> {
+    ///     // The heartbeat replaces a leader whose step hangs.
+    ///     let election = redlock.election("worker").heartbeat(Duration::from_secs(30));
+    ///     let working = election.repeat(Duration::from_secs(1), async |lease| {
+    ///         if let Err(error) = process_batch(&lease).await {
+    ///             eprintln!("the batch failed, and is tried again: {error}");
+    ///         }
+    ///     });
+    ///     Ok(working.await?)
+    /// }
+    ///
+    /// async fn process_batch(lease: &LeaseHandle) -> anyhow::Result<()> {
+    ///     let term = lease.fencing_token().context("a leader has a term")?;
+    ///     lease.reserve(Duration::from_secs(2)).await?; // the longest that the write takes
+    ///     write_batch(term).await // the store refuses a term below the highest that it has seen
+    /// }
+    /// ```
     ///
     /// | event | result |
     /// |---|---|
@@ -151,6 +185,24 @@ impl Election {
     /// Unlike [`repeat`](Self::repeat) and [`lead`](Self::lead), the returned [`Leadership`] does
     /// not stop your code when the leadership is lost. Your code must watch for the loss.
     ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn coordinate(_term: u64) {}
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let leadership = redlock.election("coordinator").campaign().await?;
+    /// tokio::select! {
+    ///     biased; // after a pause of the process, notice the loss before doing more work
+    ///     () = leadership.expiring(Duration::from_secs(2)) => eprintln!("the term is ending"),
+    ///     () = redlock.shutting_down() => {}
+    ///     () = coordinate(leadership.term()) => {}
+    /// }
+    /// if let Err(error) = leadership.resign().await {
+    ///     eprintln!("this process has stopped leading, but: {error}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// Only errors that [waiting can't cure](LockError::is_permanent), such as a missing
@@ -171,6 +223,27 @@ impl Election {
     /// step. `work` should watch [`shutting_down`](Redlock::shutting_down), and then return.
     /// Otherwise this candidate leads until the drain nears its time limit and drops `work`.
     ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn assign_shards(_term: u64) {}
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let election = redlock.election("coordinator");
+    /// let leading = election.lead(async |lease| {
+    ///     let term = lease.fencing_token().expect("a leader has a term");
+    ///     loop {
+    ///         assign_shards(term).await; // send the term with each write
+    ///         tokio::select! {
+    ///             biased;
+    ///             () = redlock.shutting_down() => break,
+    ///             () = tokio::time::sleep(Duration::from_secs(5)) => {}
+    ///         }
+    ///     }
+    /// });
+    /// leading.await?; // an error if the leadership was lost
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// As for [`Request::hold`], which also describes cancel safety.
@@ -186,6 +259,15 @@ impl Election {
     /// result for routing and display. Only a valid [`Leadership`] entitles a process to act as the
     /// leader.
     ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) {
+    /// match redlock.election("worker").leader().await {
+    ///     Some(leader) => println!("the leader is {:?}", leader.owner),
+    ///     None => println!("no leader is known"),
+    /// }
+    /// # }
+    /// ```
+    ///
     /// # Cancel safety
     ///
     /// Dropping the future changes nothing.
@@ -198,6 +280,18 @@ impl Election {
     }
 
     /// Returns an observer that reports each change of leader. The observer is not a candidate.
+    ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) {
+    /// let mut watch = redlock.election("worker").watch();
+    /// loop {
+    ///     match watch.changed().await {
+    ///         Some(leader) => println!("the leader is now {:?}", leader.owner),
+    ///         None => println!("no leader is known"),
+    ///     }
+    /// }
+    /// # }
+    /// ```
     pub fn watch(&self) -> LeaderWatch {
         LeaderWatch {
             election: self.clone(),

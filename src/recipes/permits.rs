@@ -60,9 +60,14 @@ impl Request {
     /// has the turn may be waiting for your permits.
     ///
     /// ```no_run
-    /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), Box<dyn std::error::Error>> {
-    /// let gpus = redlock.lock("gpu").some_of(2, 4).await?;
-    /// println!("training on GPUs {:?}", gpus.numbers());
+    /// # async fn train(_gpus: &[usize]) {}
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let gpus = redlock.lock("gpu").some_of(2, 4).auto_extend().await?;
+    /// tokio::select! {
+    ///     biased; // after a pause of the process, notice the loss before doing more work
+    ///     reason = gpus.lost() => anyhow::bail!("the training was stopped: {reason}"),
+    ///     () = train(gpus.numbers()) => {}
+    /// }
     /// if let Err(error) = gpus.release().await {
     ///     eprintln!("the work is done, but: {error}");
     /// }

@@ -53,6 +53,19 @@ impl Guard {
     /// [resume](crate::Redlock::resume) the lock with the returned ticket. Plain locks, fenced
     /// locks and permits can be detached.
     ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn enqueue_export(_ticket: String) -> anyhow::Result<()> { Ok(()) }
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let guard = redlock.lock("export:7").await?;
+    /// // Nobody extends a ticket, so its TTL must cover the job's time in the queue.
+    /// let ticket = guard.detach(Duration::from_secs(3600)).await?;
+    /// // If the ticket never reaches a worker, the lock stays taken for the whole hour.
+    /// enqueue_export(ticket.to_string()).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// `ttl` has the bounds of [`Request::ttl`](crate::Request::ttl), but may exceed
     /// [`max_ttl`](crate::Builder::max_ttl), and does not lengthen the quarantine of a restarted
     /// master. Detaching ends automatic extension and any minimum hold, and the

@@ -30,6 +30,17 @@ impl Redlock {
     /// The request has the usual options, and the lock gets a new lease. The fencing token and the
     /// permit number stay the same; read both from [`Guard::lease`].
     ///
+    /// ```no_run
+    /// # use redquorum::{Redlock, Ticket};
+    /// # async fn export() -> anyhow::Result<()> { Ok(()) }
+    /// /// `message` is the text of a ticket, from a queue that only your own services write to.
+    /// async fn work(redlock: &Redlock, message: &str) -> anyhow::Result<()> {
+    ///     let ticket: Ticket = message.parse()?;
+    ///     // If the ticket has expired or was used, this fails and the export does not start.
+    ///     redlock.resume(&ticket).run(async |_lease| export().await).await
+    /// }
+    /// ```
+    ///
     /// At most one request for a ticket succeeds, and only if nobody has held the lock since the
     /// detach; see [`Guard::detach`] for the one exception. The request [waits](Request::wait) for
     /// a quorum of masters, and for other requests with the same ticket to finish.

@@ -27,6 +27,23 @@ impl Request<Plain> {
     /// Makes a job that runs under this lock once for `name`, among all clients. The name can stand
     /// for an order, a message, or a month such as `2027-03`. Call [`Once::run`] to run the job.
     ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn send_reminder(_order: u64) -> anyhow::Result<()> { Ok(()) }
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// use redquorum::Outcome;
+    ///
+    /// // At most one reminder a week: a run counts even if it fails.
+    /// let week = Duration::from_secs(7 * 24 * 3600);
+    /// let job = redlock.lock("order:42").once("reminder", week);
+    /// match job.run(async |_run| send_reminder(42).await).await? {
+    ///     Outcome::Ran(()) => println!("the reminder is sent"),
+    ///     Outcome::AlreadyRan => println!("an earlier run has sent it, or has tried to"),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// Runs under one lock don't overlap, so give independent work different locks, such as one
     /// lock for each order. The name must not be empty. The locks `j` and `{j}` share their record
     /// of runs, so a name that has run under one of these locks has also run under the other.
@@ -44,6 +61,22 @@ impl Request<Plain> {
     /// [`once`](Self::once), with the current period as the name. No timer is started: each request
     /// runs the job at most once.
     ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn send_digest() -> anyhow::Result<()> { Ok(()) }
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// use redquorum::Outcome;
+    ///
+    /// // Cron starts this program on every host, at each full hour.
+    /// let job = redlock.lock("digest").once_every(Duration::from_secs(3600));
+    /// match job.run(async |_run| send_digest().await).await? {
+    ///     Outcome::Ran(()) => println!("the digest is sent"),
+    ///     Outcome::AlreadyRan => println!("this hour's run has started elsewhere"),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// The period is 100 ms to 366 days, in whole milliseconds. Periods count from the Unix epoch
     /// on the caller's wall clock, and begin early by the [skew](Once::skew). For calendar weeks,
     /// months or local days, pass the date to `once`.
@@ -58,12 +91,41 @@ impl Request<Plain> {
 impl Request<Fenced> {
     /// Like `once` on a plain request, but the lock has a [fencing
     /// token](LeaseHandle::fencing_token).
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn close_books(_token: u64) -> anyhow::Result<()> { Ok(()) }
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let year = Duration::from_secs(365 * 24 * 3600);
+    /// let job = redlock.lock("ledger").fenced().once("2027-03", year);
+    /// let closing = job.run(async |run| {
+    ///     let token = run.fencing_token().expect("the lock is fenced");
+    ///     close_books(token).await // send the token with each write
+    /// });
+    /// println!("{:?}", closing.await?);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn once(self, name: impl AsRef<[u8]>, remember_for: Duration) -> Once<Fenced> {
         Once::new(self, Schedule::named(name.as_ref(), remember_for))
     }
 
     /// Like `once_every` on a plain request, but the lock has a [fencing
     /// token](LeaseHandle::fencing_token).
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn save_snapshot(_token: u64) -> anyhow::Result<()> { Ok(()) }
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let job = redlock.lock("snapshot").fenced().once_every(Duration::from_secs(3600));
+    /// let saving = job.run(async |run| {
+    ///     let token = run.fencing_token().expect("the lock is fenced");
+    ///     save_snapshot(token).await // send the token with each write
+    /// });
+    /// println!("{:?}", saving.await?);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn once_every(self, period: Duration) -> Once<Fenced> {
         Once::new(self, Schedule::periodic(period))
     }
@@ -108,6 +170,27 @@ impl<K: Kind> Once<K> {
     ///
     /// Other requests [wait](Self::wait) for the result of a run. A failed run is retried only if
     /// there is another request.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn replace_report() -> anyhow::Result<()> { Ok(()) }
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// use redquorum::Outcome;
+    ///
+    /// let hour = Duration::from_secs(3600);
+    /// // The wait outlasts another host's run, so that this host can take over if that run fails.
+    /// let job = redlock.lock("report").once_every(24 * hour).until_success().wait(hour);
+    /// let writing = job.run(async |run| {
+    ///     run.reserve(Duration::from_secs(5)).await?; // the longest that the write takes
+    ///     replace_report().await // must be safe to repeat
+    /// });
+    /// match writing.await? {
+    ///     Outcome::Ran(()) => println!("the report is written"),
+    ///     Outcome::AlreadyRan => println!("today's report was written before"),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn until_success(mut self) -> Self {
         self.until_success = true;
         self
@@ -136,6 +219,7 @@ impl<K: Kind> Once<K> {
     }
 
     /// Runs the section under the lock, as [`Request::run`] does, unless the job has already run.
+    /// [`Request::once`] and [`until_success`](Self::until_success) have examples.
     ///
     /// # Errors
     ///
@@ -180,6 +264,21 @@ impl<K: Kind> Once<K> {
     /// Like [`run`](Self::run), with the same errors, but a section that has started finishes even
     /// if the caller's future is dropped. Panics and cancel safety are the same as for
     /// [`Request::run_spawned`].
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use redquorum::{Outcome, Redlock};
+    /// # async fn apply_event(_id: u64) -> anyhow::Result<()> { Ok(()) }
+    /// /// Handles a webhook. The sender delivers the event again after an error.
+    /// async fn webhook(redlock: &Redlock, id: u64) -> anyhow::Result<()> {
+    ///     let week = Duration::from_secs(7 * 24 * 3600);
+    ///     let job = redlock.lock(format!("event:{id}")).once("apply", week).until_success();
+    ///     // A failed or unrecorded run is repeated, so `apply_event` must be safe to repeat.
+    ///     match job.run_spawned(async move |_run| apply_event(id).await).await? {
+    ///         Outcome::Ran(()) | Outcome::AlreadyRan => Ok(()),
+    ///     }
+    /// }
+    /// ```
     pub async fn run_spawned<F, S, T, E>(self, section: F) -> Result<Outcome<T>, E>
     where
         F: FnOnce(RunHandle) -> S + Send + 'static,
