@@ -113,8 +113,8 @@ impl TicketCheck<'_> {
     /// A copy is *intact* if its master has neither restarted nor failed over since it got the
     /// copy.
     ///
-    /// If the replies so far are not enough, this reads the age of each doubtful copy. Only if the
-    /// ages are not enough either, it waits for slow masters and checks again.
+    /// If the replies so far are not enough, the check reads the age of each doubtful copy. Only if
+    /// the ages are not enough either does the check wait for slow masters, and count again.
     async fn verify_unused(
         &self,
         mut replies: Replies,

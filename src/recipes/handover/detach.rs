@@ -149,8 +149,8 @@ impl Guard {
             DetachError::Lost { report }
         };
         // Slow masters get a grace period, counted from the quorum's verdict. The grace period is
-        // at most a tenth of the ticket's TTL, so if it counted from the send, it could be over
-        // within one round trip.
+        // at most a tenth of the ticket's TTL, which may be less than one round trip. Counted from
+        // the send, the grace period could be over before the first reply.
         let limit_with_grace =
             |swaps: &Replies| (swaps.elapsed() + grace.min(ttl / 10)).min(SWAP_TIMEOUT / 2);
 
