@@ -81,7 +81,7 @@ impl<K: Kind> Request<K> {
     /// As for the [request](Self).
     #[doc(alias("try_lock", "try_acquire"))]
     pub async fn try_once(self) -> Result<K::Guard, LockError> {
-        self.wait(Wait::No).get().await
+        self.wait(Wait::No).execute().await
     }
 
     /// Like [`run`](Self::run), also for errors, but once the lock is acquired, the section is a
@@ -169,7 +169,7 @@ impl<K: Kind> Request<K> {
     /// Acquires the locks for a section. Also returns the request's `finish_on_loss`.
     async fn acquire_for_section<T>(self) -> Result<(Vec<Guard>, bool), HoldError<T>> {
         let finish_on_loss = self.options.finish_on_loss;
-        let guard = self.auto_extend().get().await?;
+        let guard = self.auto_extend().execute().await?;
         Ok((K::into_guards(guard), finish_on_loss))
     }
 }

@@ -70,16 +70,16 @@ pub fn block_on<F: IntoFuture>(future: F) -> F::Output {
         runtime.enter()
     });
     let mut future = pin!(future.into_future());
-    let signal = Arc::new(ThreadWaker {
+    let thread_waker = Arc::new(ThreadWaker {
         thread: thread::current(),
         is_woken: AtomicBool::new(false),
     });
-    let waker = signal.clone().into();
+    let waker = thread_waker.clone().into();
     loop {
         if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return output;
         }
-        while !signal.is_woken.swap(false, Ordering::Acquire) {
+        while !thread_waker.is_woken.swap(false, Ordering::Acquire) {
             thread::park();
         }
     }

@@ -108,27 +108,29 @@ async fn wait_for_quorum(redlock: &Redlock, masters: &Masters) -> Result<(), Con
     let needed = settings.quorum.needed();
     let mut states = vec![None; masters.all.len()];
     // Each master is checked at its own pace, so that one that hangs delays no other.
-    let checks = (0..states.len()).map(|master| Box::pin(check_often(redlock, masters, master)));
+    let checks =
+        (0..states.len()).map(|master| Box::pin(poll_master_state(redlock, masters, master)));
     let mut checks = stream::select_all(checks);
     loop {
         if let Ok(Some((master, state))) = timeout(CONNECT_POLL, checks.next()).await {
             states[master] = Some(state);
         }
         let waited = began.elapsed();
-        let report = report(masters, &states, waited);
+        let report = report_from_states(masters, &states, waited);
         if report.count(Vote::Yes) >= needed {
             return Ok(());
         }
         // A server that has started late has used up some of the wait before its quarantine, so
         // that gets as long again.
-        let wait = longest_wait(settings);
+        let wait = connect_wait(settings);
         let has_only_quarantines = report.has_quorum_despite(needed, is_quarantine);
-        let is_over = waited >= if has_only_quarantines { 2 * wait } else { wait };
-        let ends_too_late = waited.saturating_add(report.min_time_until_quorum(needed)) > 2 * wait;
-        if is_over || ends_too_late || is_misconfigured(&report, needed) {
+        let is_wait_over = waited >= if has_only_quarantines { 2 * wait } else { wait };
+        let quarantine_ends_too_late =
+            waited.saturating_add(report.min_time_until_quorum(needed)) > 2 * wait;
+        if is_wait_over || quarantine_ends_too_late || is_misconfigured(&report, needed) {
             return Err(ConnectError::NoQuorum {
                 needed,
-                waited: is_over.then_some(waited),
+                waited: is_wait_over.then_some(waited),
                 report,
             });
         }
@@ -136,7 +138,7 @@ async fn wait_for_quorum(redlock: &Redlock, masters: &Masters) -> Result<(), Con
 }
 
 /// Yields the master's number and state at once, then at intervals, and when its quarantine ends.
-fn check_often<'a>(
+fn poll_master_state<'a>(
     redlock: &'a Redlock,
     masters: &'a Masters,
     master: usize,
@@ -153,7 +155,11 @@ fn check_often<'a>(
 }
 
 /// The latest states as votes. `None` stands for a master whose first check has not ended.
-fn report(masters: &Masters, states: &[Option<MasterState>], waited: Duration) -> RoundReport {
+fn report_from_states(
+    masters: &Masters,
+    states: &[Option<MasterState>],
+    waited: Duration,
+) -> RoundReport {
     let entries = masters.all.iter().zip(states).map(|(master, state)| {
         let (vote, fault) = match state.as_ref().map(|state| state.fault.clone()) {
             Some(None) => (Some(Vote::Yes), None),
@@ -172,10 +178,12 @@ fn report(masters: &Masters, states: &[Option<MasterState>], waited: Duration) -
     report.is_clock_paused =
         report.has_fault(Fault::may_only_need_time) && masters.clock.is_tokio_paused();
     let settings = &masters.settings;
-    let rest = report.min_time_until_quorum(settings.quorum.needed());
+    let time_until_quorum = report.min_time_until_quorum(settings.quorum.needed());
     let note = match settings.max_pause {
         _ if !report.has_fault(is_quarantine) => None,
-        Some(limit) if rest > limit.max(CONNECT_POLL) => Some(QuarantineNote::PauseNotLimited),
+        Some(limit) if time_until_quorum > limit.max(CONNECT_POLL) => {
+            Some(QuarantineNote::PauseNotLimited)
+        }
         _ => settings.long_ttl(settings.ttl).map(QuarantineNote::LongTtl),
     };
     report.quarantine_note = note.map(Box::new);
@@ -183,7 +191,7 @@ fn report(masters: &Masters, states: &[Option<MasterState>], waited: Duration) -
 }
 
 /// A short `wait` is meant for requests, so it does not shorten this one.
-fn longest_wait(settings: &Settings) -> Duration {
+fn connect_wait(settings: &Settings) -> Duration {
     let default = settings.longest_overlap.default_wait();
     match settings.wait {
         Some(Wait::Forever) => FOR_EVER,

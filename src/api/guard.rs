@@ -31,10 +31,10 @@ use crate::runtime::log::HoldersSpan;
 pub struct Guard {
     lease: Arc<LeaseState>,
     /// Makes a shutdown wait until this guard is dropped.
-    _active: TaskTrackerToken,
+    _shutdown_blocker: TaskTrackerToken,
     /// `release` has sent the release, so the drop need not check for a fork and send one.
     is_released: bool,
-    _span: Option<Arc<HoldersSpan>>,
+    _holders_span: Option<Arc<HoldersSpan>>,
 }
 
 /// A lock that was held until it was released.
@@ -52,8 +52,8 @@ pub struct Released {
 impl Guard {
     pub(crate) fn new(lease: Arc<LeaseState>) -> Self {
         Self {
-            _active: lease.masters().users.token(),
-            _span: lease.telemetry.capture_span(),
+            _shutdown_blocker: lease.masters().users.token(),
+            _holders_span: lease.telemetry.capture_span(),
             lease,
             is_released: false,
         }
@@ -156,19 +156,19 @@ impl Guard {
         let masters = self.lease.claim().live_masters();
         let terms = masters.settings.terms(ttl)?;
         monitor::start_if_long(&self.lease, ttl);
-        let limit = masters.long_timeout(self.lease.claim().ttl().as_duration());
+        let timeout = masters.long_timeout(self.lease.claim().ttl().as_duration());
         let reclaimable = || {
             self.lease
                 .with_record(|record, now| record.reclaimable(&*masters, now))
         };
-        let known = reclaimable();
-        let mut extended = extend(&self.lease, &masters, terms, limit).await;
+        let reclaimable_before = reclaimable();
+        let mut extended = extend(&self.lease, &masters, terms, timeout).await;
         // The round may have waited for a connection, and only then found that the server has
         // restarted.
         if matches!(extended, Err(ExtendError::Unknown { .. }))
-            && !reclaimable().without(known).is_empty()
+            && !reclaimable().without(reclaimable_before).is_empty()
         {
-            extended = extend(&self.lease, &masters, terms, limit).await;
+            extended = extend(&self.lease, &masters, terms, timeout).await;
         }
         #[cfg(feature = "metrics")]
         telemetry::count_extension(&extended);
@@ -300,13 +300,13 @@ impl Guard {
     /// the background.
     #[doc(alias = "unlock")]
     pub async fn release(mut self) -> Result<Released, ReleaseError> {
-        let was_over = !self.is_valid();
-        if was_over && self.lease.masters().is_forked() {
+        let lease_was_over = !self.is_valid();
+        if lease_was_over && self.lease.masters().is_forked() {
             // The lock belongs to the parent process.
             let report = RoundReport::default();
             return Err(ReleaseError::NotHeld { report });
         }
-        let loss = was_over.then(|| self.lease.loss()).flatten();
+        let loss = lease_was_over.then(|| self.lease.loss()).flatten();
         let mut release = self.lease.release();
         self.is_released = true;
         let verdict = release.confirm().await;
@@ -314,7 +314,13 @@ impl Guard {
         let replies = release.replies();
         let outcome = self.lease.with_record(|record, _| {
             let times = (replies.started(), |master| replies.arrived(master));
-            record.timed_release_outcome(&**replies.masters(), times, &pending, verdict, !was_over)
+            record.timed_release_outcome(
+                &**replies.masters(),
+                times,
+                &pending,
+                verdict,
+                !lease_was_over,
+            )
         });
         let is_gone = outcome == ReleaseOutcome::Gone;
         telemetry::report_release(&self.lease, is_gone.then(|| replies.report()));
@@ -337,7 +343,7 @@ impl Guard {
                 report: replies.report(),
             }),
         };
-        if was_over || is_gone {
+        if lease_was_over || is_gone {
             // A shutdown waits for the guard, and must not wait for the log.
             let coordinator = self.lease.claim().coordinator.clone();
             drop((release, self));

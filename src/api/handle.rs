@@ -48,7 +48,7 @@ impl LeaseHandle {
         }
     }
 
-    pub(super) fn of_all(guards: &[Guard]) -> Self {
+    pub(super) fn from_guards(guards: &[Guard]) -> Self {
         let group = || LeaseGroup {
             leases: guards.iter().map(Guard::state).cloned().collect(),
             lost_token: OnceLock::new(),
@@ -199,8 +199,8 @@ impl LeaseHandle {
             let token = CancellationToken::new();
             // The library's thread brings the news of a deletion while the caller's runtime is
             // blocked. The other task meets the deadline without that thread.
-            let library = self.lease.claim().background_runtime();
-            for runtime in [library, deadline::deadline_runtime(&self.lease)] {
+            let library_runtime = self.lease.claim().background_runtime();
+            for runtime in [library_runtime, deadline::deadline_runtime(&self.lease)] {
                 let lost = self.lost();
                 let cancelled = token.clone();
                 runtime.spawn(async move {

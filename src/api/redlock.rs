@@ -55,13 +55,13 @@ impl Redlock {
         Builder::new()
     }
 
-    pub(super) fn assemble(
-        sources: Vec<(Arc<str>, Opener)>,
+    pub(super) fn from_parts(
+        openers: Vec<(Arc<str>, Opener)>,
         settings: Settings,
         observer: Observer,
         clock: Clock,
     ) -> Self {
-        let coordinator = Arc::new(Coordinator::new(sources, settings, observer, clock));
+        let coordinator = Arc::new(Coordinator::new(openers, settings, observer, clock));
         #[cfg(feature = "metrics")]
         crate::metrics::start(matches!(clock, Clock::System).then_some(&coordinator.settings));
         #[cfg(feature = "testing")]
@@ -267,13 +267,13 @@ impl Redlock {
     /// Checks one master over the connection of `masters`, and over the one that extends locks.
     pub(super) async fn master_state(&self, masters: &Masters, master: usize) -> MasterState {
         let ttl = self.default_terms().ttl();
-        let own = &masters.all[master];
+        let foreground = &masters.all[master];
         let background = &self.coordinator.background_masters(masters).all[master];
-        if Arc::ptr_eq(own, background) {
-            return own.state(ttl).await;
+        if Arc::ptr_eq(foreground, background) {
+            return foreground.state(ttl).await;
         }
-        let (own, background) = tokio::join!(own.state(ttl), background.state(ttl));
-        own.worse(background)
+        let (foreground, background) = tokio::join!(foreground.state(ttl), background.state(ttl));
+        foreground.worse(background)
     }
 
     fn default_terms(&self) -> Terms {

@@ -312,7 +312,7 @@ impl<K: Kind> Request<K> {
     }
 
     /// Acquires the lock within the request's limits.
-    pub(super) async fn get(&self) -> Result<K::Guard, LockError> {
+    pub(super) async fn execute(&self) -> Result<K::Guard, LockError> {
         self.run_tracked(|activity| async {
             let progress = self.begin_wait()?;
             hang::wait_out(&self.coordinator, activity, &progress).await;
@@ -333,18 +333,18 @@ impl<K: Kind> Request<K> {
     {
         #[cfg(feature = "metrics")]
         let began = std::time::Instant::now();
-        // `_active` is dropped after the acquisition's future, so that a shutdown also waits for
+        // `_shutdown_blocker` is dropped after the acquisition's future, so that a shutdown also waits for
         // the releases of an attempt that it cancels.
         let activity = self.coordinator.activity();
-        let _active = activity.users.token();
-        let ending = if K::HANDLES_DRAIN {
+        let _shutdown_blocker = activity.users.token();
+        let cancellation = if K::HANDLES_DRAIN {
             &activity.stopping
         } else {
             &activity.closing
         };
         let result = tokio::select! {
             biased;
-            () = ending.cancelled() => Err(LockError::Shutdown),
+            () = cancellation.cancelled() => Err(LockError::Shutdown),
             result = in_span!(
                 "lock",
                 resource = as_text(&self.resource),
@@ -513,7 +513,7 @@ impl<K: Kind> IntoFuture for Request<K> {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { self.get().await })
+        Box::pin(async move { self.execute().await })
     }
 }
 

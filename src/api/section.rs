@@ -29,7 +29,7 @@ where
 {
     let section = section.map(|result| UnreadResult::new(lease, result));
     match run_as_task(section).await {
-        Some(result) => result.read(),
+        Some(result) => result.into_result(),
         None => Err(HoldError::Shutdown.into()),
     }
 }
@@ -62,8 +62,8 @@ where
     F: FnOnce(LeaseHandle) -> S,
     S: Future,
 {
-    let ended = supervise(&guards, section, finish_on_loss).await;
-    finish(guards, ended).await
+    let outcome = supervise(&guards, section, finish_on_loss).await;
+    finish(guards, outcome).await
 }
 
 /// Runs the section until it ends, a lock is lost, or a shutdown or drain stops it.
@@ -76,10 +76,10 @@ where
     F: FnOnce(LeaseHandle) -> S,
     S: Future,
 {
-    let lease = LeaseHandle::of_all(guards);
+    let lease = LeaseHandle::from_guards(guards);
     let activity = guards[0].state().claim().coordinator.activity();
     let unfinished = UnfinishedSection::new(&guards[0]);
-    let ended = {
+    let outcome = {
         let mut section = pin!(section(lease.clone()));
         tokio::select! {
             biased;
@@ -93,13 +93,13 @@ where
                 None => Ok(value),
             },
             () = activity.stopping.cancelled(), if !finish_on_loss => {
-                unfinished.stop();
+                unfinished.report_shutdown();
                 return Err(HoldError::Shutdown);
             }
         }
     };
-    unfinished.dismiss();
-    ended.map_err(|(reason, value)| HoldError::Lost { reason, value })
+    unfinished.disarm();
+    outcome.map_err(|(reason, value)| HoldError::Lost { reason, value })
 }
 
 /// Merges the lock's error into the section's. If both have failed, the section's error wins; the
@@ -121,15 +121,15 @@ pub(crate) fn flatten<T, E: From<HoldError>>(
 /// that one was lost before. After a known loss or a shutdown, they are released in the background.
 pub(crate) async fn finish<T>(
     guards: Vec<Guard>,
-    ended: Result<T, HoldError<T>>,
+    outcome: Result<T, HoldError<T>>,
 ) -> Result<T, HoldError<T>> {
-    if matches!(ended, Err(HoldError::Lost { .. })) {
+    if matches!(outcome, Err(HoldError::Lost { .. })) {
         let coordinator = guards[0].state().claim().coordinator.clone();
         drop(guards);
         coordinator.wait_until_logged().await;
-        return ended;
+        return outcome;
     }
-    let value = ended?;
+    let value = outcome?;
     for error in release_all(guards).await {
         match error {
             ReleaseError::NotHeld { report } => {

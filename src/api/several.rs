@@ -127,7 +127,7 @@ pub struct Guards {
 impl Guards {
     /// `guards` must not be empty.
     pub(crate) fn new(guards: Vec<Guard>) -> Self {
-        let lease = LeaseHandle::of_all(&guards);
+        let lease = LeaseHandle::from_guards(&guards);
         Self { guards, lease }
     }
 

@@ -102,7 +102,7 @@ impl Redlock {
         activity.close();
         activity.stopping.cancel();
         let began = Instant::now();
-        let released = unless_late(limit, self.wait_until_released()).await;
+        let released = timeout_unless_ready(limit, self.wait_until_released()).await;
         self.flush_reports(limit, began).await;
         released.map_err(|_| ShutdownError {
             limit,
@@ -148,24 +148,27 @@ impl Redlock {
     pub async fn drain(&self, limit: Duration) -> Result<(), ShutdownError> {
         let activity = self.coordinator.activity();
         let stopped_before = activity.stopped.load(Ordering::SeqCst);
-        let reported = activity.abandoned_reported.load(Ordering::SeqCst);
+        let already_reported = activity.abandoned_reported.load(Ordering::SeqCst);
         activity.close();
         let drained = async {
-            let grace = limit - drain_reserve(limit);
-            if unless_late(grace, activity.users.wait()).await.is_err() {
+            let time_for_sections = limit - drain_reserve(limit);
+            if timeout_unless_ready(time_for_sections, activity.users.wait())
+                .await
+                .is_err()
+            {
                 activity.stopping.cancel();
             }
             self.wait_until_released().await;
         };
         let began = Instant::now();
-        let is_released = unless_late(limit, drained).await.is_ok();
+        let is_released = timeout_unless_ready(limit, drained).await.is_ok();
         self.flush_reports(limit, began).await;
         let stopped = activity.stopped.load(Ordering::SeqCst) - stopped_before;
         let all_abandoned = activity.abandoned.load(Ordering::SeqCst);
         activity
             .abandoned_reported
             .fetch_max(all_abandoned, Ordering::SeqCst);
-        let abandoned = all_abandoned - reported;
+        let abandoned = all_abandoned - already_reported;
         if is_released && stopped == 0 && abandoned == 0 {
             return Ok(());
         }
@@ -190,7 +193,7 @@ impl Redlock {
     async fn flush_reports(&self, limit: Duration, began: Instant) {
         self.coordinator.flush_warnings();
         let left = limit.saturating_sub(began.elapsed());
-        let _ = unless_late(left, self.coordinator.wait_until_reported()).await;
+        let _ = timeout_unless_ready(left, self.coordinator.wait_until_reported()).await;
     }
 
     /// Waits until a [`shutdown`](Self::shutdown) or [`drain`](Self::drain) begins. Race it with
@@ -206,7 +209,10 @@ impl Redlock {
 
 /// A timeout that needs no timer if `future` is ready. A program that got no thread for
 /// [`blocking`](crate::blocking) can then still drain.
-async fn unless_late(limit: Duration, future: impl Future<Output = ()>) -> Result<(), Elapsed> {
+async fn timeout_unless_ready(
+    limit: Duration,
+    future: impl Future<Output = ()>,
+) -> Result<(), Elapsed> {
     let mut future = pin!(future);
     match poll_immediate(&mut future).await {
         Some(()) => Ok(()),

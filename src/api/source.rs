@@ -26,7 +26,7 @@ impl MasterSource {
     }
 
     /// `None` for an in-memory master, which no other process can share.
-    pub(super) fn configured(&self) -> Option<ConfiguredMaster> {
+    pub(super) fn as_configured_master(&self) -> Option<ConfiguredMaster> {
         match self {
             MasterSource::Redis(route) => Some(ConfiguredMaster {
                 identity: route.identity(),

@@ -24,12 +24,12 @@ impl<'a> UnfinishedSection<'a> {
 
     /// Disarms the report, because the section has returned or the loss of its lock is already
     /// logged.
-    pub(super) fn dismiss(self) {
+    pub(super) fn disarm(self) {
         mem::forget(self);
     }
 
     /// Counts and logs a section that a shutdown or a drain has stopped.
-    pub(super) fn stop(self) {
+    pub(super) fn report_shutdown(self) {
         let activity = self.0.state().claim().coordinator.activity();
         activity.stopped.fetch_add(1, Ordering::SeqCst);
         log!(
@@ -37,7 +37,7 @@ impl<'a> UnfinishedSection<'a> {
             resource = as_text(self.0.resource()),
             "a shutdown stopped a section halfway; to let it finish, drain for long enough"
         );
-        self.dismiss();
+        self.disarm();
     }
 }
 
@@ -85,7 +85,7 @@ impl<T, E> UnreadResult<T, E> {
         }
     }
 
-    pub(super) fn read(mut self) -> Result<T, E> {
+    pub(super) fn into_result(mut self) -> Result<T, E> {
         self.result.take().expect("only this method takes it")
     }
 }

@@ -48,7 +48,7 @@ impl Redlock {
         on_progress: impl Fn(Progress) + Sync,
     ) -> Result<Overview, AdminError> {
         let prefix = prefix.as_ref();
-        let matches = |name: &[u8]| match key::semaphore_of(name) {
+        let has_prefix = |name: &[u8]| match key::semaphore_of(name) {
             Some((semaphore, _)) => semaphore.starts_with(prefix),
             None => {
                 name.starts_with(prefix)
@@ -58,11 +58,11 @@ impl Redlock {
         let masters = self.coordinator.masters(&Handle::current());
         let search = Search {
             name_prefix: &[],
-            filter: &matches,
+            filter: &has_prefix,
             markers,
         };
-        let mut reader = LockLister::new(&masters).with_progress(&on_progress);
-        reader.list(search).await
+        let mut lister = LockLister::new(&masters).with_progress(&on_progress);
+        lister.list(search).await
     }
 
     /// The markers that [`once`](crate::Request::once) and `once_every` have left for this job: one
@@ -85,17 +85,17 @@ impl Redlock {
     ) -> Result<Vec<LockInfo>, AdminError> {
         let name_prefix = marker::common_prefix(job);
         // Another job's name may start with the stem too.
-        let is_own = |name: &[u8]| {
+        let is_marker_of_job = |name: &[u8]| {
             marker::job_of(name).is_some_and(|job| marker::common_prefix(job) == name_prefix)
         };
         let masters = self.coordinator.masters(&Handle::current());
         let search = Search {
             name_prefix: &name_prefix,
-            filter: &is_own,
+            filter: &is_marker_of_job,
             markers: Markers::Listed,
         };
-        let mut reader = LockLister::new(&masters).with_progress(&on_progress);
-        Ok(reader.list(search).await?.locks)
+        let mut lister = LockLister::new(&masters).with_progress(&on_progress);
+        Ok(lister.list(search).await?.locks)
     }
 
     /// Like [`list`](Self::list) for one exact name, and without `SCAN`. The result is empty if the
@@ -114,7 +114,7 @@ impl Redlock {
             .map(|name| self.coordinator.key(&name))
             .collect();
         let masters = self.coordinator.masters(&Handle::current());
-        LockLister::new(&masters).locks(&keys).await
+        LockLister::new(&masters).read_locks(&keys).await
     }
 
     /// For the polls of the `redquorum` command: like `find`, but reads one key, and none of the
@@ -123,15 +123,15 @@ impl Redlock {
     pub async fn find_without_permits(&self, resource: &[u8]) -> Result<Vec<LockInfo>, AdminError> {
         let masters = self.coordinator.masters(&Handle::current());
         let key = self.coordinator.key(&resource.into());
-        LockLister::new(&masters).locks(&[key]).await
+        LockLister::new(&masters).read_locks(&[key]).await
     }
 
     /// For the `redquorum` command: whether a request of this client on the current runtime wrote
     /// the holder's token.
     #[doc(hidden)]
     pub fn is_own(&self, holder: &HolderInfo) -> bool {
-        let own = self.coordinator.masters(&Handle::current()).name;
+        let own_name = self.coordinator.masters(&Handle::current()).name;
         let writer = Value::parse(&holder.token).and_then(|value| value.client_name);
-        writer == Some(&own.to_string())
+        writer == Some(&own_name.to_string())
     }
 }

@@ -22,12 +22,12 @@ use crate::round::read::{Copies, Reading, Verdict, View};
 use crate::settings::timing::ADMIN_COMMAND_TIMEOUT;
 
 /// Keys that are read at a time in the second pass.
-const BATCH: usize = 512;
+const KEYS_PER_READ: usize = 512;
 
 pub(super) type OnProgress<'a> = &'a (dyn Fn(Progress) + Sync);
 
 /// The processes in each queue, on any master.
-type Queues = BTreeMap<Arc<[u8]>, BTreeSet<String>>;
+type ChannelsByQueue = BTreeMap<Arc<[u8]>, BTreeSet<String>>;
 
 /// Reads from the masters. A master that fails is not asked again.
 pub(super) struct LockLister<'a> {
@@ -52,15 +52,18 @@ impl<'a> LockLister<'a> {
         }
     }
 
-    fn name<'k>(&self, key: &'k [u8]) -> &'k [u8] {
+    fn without_key_prefix<'k>(&self, key: &'k [u8]) -> &'k [u8] {
         let prefix = &self.masters.settings.key_prefix[..];
         key.strip_prefix(prefix).unwrap_or(key)
     }
 
     pub(super) async fn list(&mut self, search: Search<'_>) -> Result<Overview, AdminError> {
         let found = self.scan(search).await?;
-        let locks = self.locks(&found.to_read).await?;
-        let markers = found.to_count.iter().map(|key| self.name(key));
+        let locks = self.read_locks(&found.to_read).await?;
+        let markers = found
+            .to_count
+            .iter()
+            .map(|key| self.without_key_prefix(key));
         let jobs = JobMarkers::count(markers.filter_map(marker::job_of).collect());
         Ok(Overview { locks, jobs })
     }
@@ -70,39 +73,42 @@ impl<'a> LockLister<'a> {
             search,
             key_prefix: &self.masters.settings.key_prefix,
             on_progress: self.on_progress,
-            pages: AtomicUsize::new(0),
+            pages_scanned: AtomicUsize::new(0),
         };
         let scans = self.masters.all.iter().map(|master| scan.run(&**master));
-        let mut complete = Vec::new();
+        let mut found_by_master = Vec::new();
         for (master, result) in join_all(scans).await.into_iter().enumerate() {
             match result {
-                Ok(found) => complete.push(found),
+                Ok(found) => found_by_master.push(found),
                 Err(fault) => drop(self.faults.insert(master, fault)),
             }
         }
         self.require_quorum()?;
-        Ok(FoundKeys::merge(complete))
+        Ok(FoundKeys::merge(found_by_master))
     }
 
-    pub(super) async fn locks(&mut self, keys: &[Arc<[u8]>]) -> Result<Vec<LockInfo>, AdminError> {
+    pub(super) async fn read_locks(
+        &mut self,
+        keys: &[Arc<[u8]>],
+    ) -> Result<Vec<LockInfo>, AdminError> {
         let mut holders: BTreeMap<_, Vec<HolderInfo>> = BTreeMap::new();
-        for (number, batch) in keys.chunks(BATCH).enumerate() {
+        for (number, batch) in keys.chunks(KEYS_PER_READ).enumerate() {
             if number > 0 {
                 (self.on_progress)(Progress::Reading {
-                    done: number * BATCH,
+                    done: number * KEYS_PER_READ,
                     total: keys.len(),
                 });
             }
-            let reading = self.read(batch).await?;
+            let reading = self.read_keys(batch).await?;
             for (key, view) in batch.iter().zip(reading.views()) {
-                let name = self.name(key);
+                let name = self.without_key_prefix(key);
                 for copies in &view.tokens {
                     let (name, kind, permit) = match (copies.is_shared, key::semaphore_of(name)) {
                         (true, _) => (name, LockKind::Shared, None),
                         (false, Some((name, number))) => (name, LockKind::Permits, Some(number)),
                         (false, None) => (name, LockKind::Exclusive, None),
                     };
-                    if let Some(holder) = self.holder(key, permit, &view, copies) {
+                    if let Some(holder) = self.holder_info(key, permit, &view, copies) {
                         holders
                             .entry((name.to_vec(), kind))
                             .or_default()
@@ -112,7 +118,7 @@ impl<'a> LockLister<'a> {
             }
         }
         let queues: BTreeSet<_> = holders.values().flatten().map(queue_key).collect();
-        let queues = self.queues(&Vec::from_iter(queues)).await?;
+        let queues = self.read_queues(&Vec::from_iter(queues)).await?;
         let locks = holders.into_iter().map(|((resource, kind), mut holders)| {
             holders.sort_by_key(|holder| holder.permit);
             let waiters = count_waiters(&holders, &queues);
@@ -128,7 +134,7 @@ impl<'a> LockLister<'a> {
 
     /// The holder with this token, if the token may be on a quorum or keeps others from getting
     /// one.
-    fn holder(
+    fn holder_info(
         &self,
         key: &Arc<[u8]>,
         permit: Option<usize>,
@@ -141,9 +147,10 @@ impl<'a> LockLister<'a> {
             .filter(|value| !value.is_bare_uuid() || copies.count() > 1)?;
         // Assume that masters which did not answer have the token too. A committed marker needs no
         // quorum: one copy proves the run (S25).
-        let counts = copies.has_quorum(self.faults.len())
-            || value.state == ValueState::MinHold && marker::job_of(self.name(key)).is_some();
-        let state = match (counts, value.state) {
+        let is_in_force = copies.has_quorum(self.faults.len())
+            || value.state == ValueState::MinHold
+                && marker::job_of(self.without_key_prefix(key)).is_some();
+        let state = match (is_in_force, value.state) {
             (true, ValueState::Held) => HolderState::Held,
             (true, ValueState::MinHold) => HolderState::MinHold,
             (true, ValueState::Detached) => HolderState::Detached,
@@ -160,12 +167,15 @@ impl<'a> LockLister<'a> {
         })
     }
 
-    async fn queues(&mut self, keys: &[Arc<[u8]>]) -> Result<Queues, AdminError> {
-        let mut queues = Queues::new();
-        for batch in keys.chunks(BATCH) {
+    async fn read_queues(&mut self, keys: &[Arc<[u8]>]) -> Result<ChannelsByQueue, AdminError> {
+        let mut queues = ChannelsByQueue::new();
+        for batch in keys.chunks(KEYS_PER_READ) {
             // Permanent faults are ignored: if an ACL forbids the queues, they are empty.
-            let mut reading =
-                Reading::new(self.masters, self.working_masters(), query(batch, true));
+            let mut reading = Reading::new(
+                self.masters,
+                self.working_masters(),
+                admin_query(batch, true),
+            );
             reading.until(|_| false).await;
             let faults = reading.faults.drain(..);
             self.faults
@@ -185,11 +195,15 @@ impl<'a> LockLister<'a> {
         Ok(queues)
     }
 
-    async fn read<'k>(&mut self, keys: &'k [Arc<[u8]>]) -> Result<Reading<'k>, AdminError>
+    async fn read_keys<'k>(&mut self, keys: &'k [Arc<[u8]>]) -> Result<Reading<'k>, AdminError>
     where
         'a: 'k,
     {
-        let mut reading = Reading::new(self.masters, self.working_masters(), query(keys, true));
+        let mut reading = Reading::new(
+            self.masters,
+            self.working_masters(),
+            admin_query(keys, true),
+        );
         reading.until(|_| false).await;
         self.faults.extend(reading.faults.drain(..));
         self.require_quorum().map(|()| reading)
@@ -221,7 +235,7 @@ impl<'a> LockLister<'a> {
 }
 
 /// A query that masters in quarantine answer too.
-pub(super) fn query(keys: &[Arc<[u8]>], all_members: bool) -> Query<'_> {
+pub(super) fn admin_query(keys: &[Arc<[u8]>], all_members: bool) -> Query<'_> {
     Query {
         keys,
         all_members,
@@ -239,7 +253,7 @@ fn queue_key(holder: &HolderInfo) -> Arc<[u8]> {
 
 /// Counts the processes in the queues. A process stays in a lock's queue until it releases, so
 /// holders are subtracted, except those of permits.
-fn count_waiters(holders: &[HolderInfo], queues: &Queues) -> usize {
+fn count_waiters(holders: &[HolderInfo], queues: &ChannelsByQueue) -> usize {
     let keys: BTreeSet<_> = holders.iter().map(queue_key).collect();
     let channels = keys.iter().filter_map(|key| queues.get(key)).flatten();
     let mut processes: BTreeSet<&str> = channels

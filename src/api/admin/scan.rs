@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::overview::{Markers, Progress};
-use super::reader::{OnProgress, query};
+use super::reader::{OnProgress, admin_query};
 use crate::core::is_helper_key;
 use crate::format::marker;
 use crate::format::value::{Value, ValueState};
@@ -26,7 +26,7 @@ pub(super) struct Scan<'a> {
     pub(super) search: Search<'a>,
     pub(super) key_prefix: &'a [u8],
     pub(super) on_progress: OnProgress<'a>,
-    pub(super) pages: AtomicUsize,
+    pub(super) pages_scanned: AtomicUsize,
 }
 
 /// Keys that were found. They repeat, because masters have the same keys and `SCAN` may return one
@@ -65,10 +65,10 @@ impl Scan<'_> {
         let mut cursor = 0;
         loop {
             let page = master.scan(&prefix, cursor).await?;
-            let undecided = self.classify_by_name(page.keys, &mut found);
-            let contents = master.read(query(&undecided, false)).await?;
-            for (key, content) in undecided.into_iter().zip(contents) {
-                match state(&content) {
+            let unclassified = self.classify_by_name(page.keys, &mut found);
+            let contents = master.read(admin_query(&unclassified, false)).await?;
+            for (key, content) in unclassified.into_iter().zip(contents) {
+                match token_state(&content) {
                     Some(ValueState::MinHold) if self.is_marker(&key) => found.to_count.push(key),
                     Some(_) => found.to_read.push(key),
                     None => {}
@@ -78,8 +78,8 @@ impl Scan<'_> {
             if cursor == 0 {
                 return Ok(found);
             }
-            let pages = self.pages.fetch_add(1, Ordering::Relaxed) + 1;
-            let keys = pages * KEYS_PER_SCAN;
+            let pages_scanned = self.pages_scanned.fetch_add(1, Ordering::Relaxed) + 1;
+            let keys = pages_scanned * KEYS_PER_SCAN;
             (self.on_progress)(Progress::Scanning { keys });
         }
     }
@@ -87,29 +87,30 @@ impl Scan<'_> {
     /// Adds to `found` the keys that can be classified by name alone. Returns the other wanted
     /// keys, whose values must be read.
     fn classify_by_name(&self, keys: Vec<Arc<[u8]>>, found: &mut FoundKeys) -> Vec<Arc<[u8]>> {
-        let is_wanted = |key: &[u8]| !is_helper_key(key) && (self.search.filter)(self.name(key));
-        let mut undecided = Vec::new();
+        let is_wanted =
+            |key: &[u8]| !is_helper_key(key) && (self.search.filter)(self.without_key_prefix(key));
+        let mut unclassified = Vec::new();
         for key in keys.into_iter().filter(|key| is_wanted(key)) {
             match self.search.markers {
                 Markers::Listed if self.is_marker(&key) => found.to_read.push(key),
                 Markers::CountedByName if self.is_marker(&key) => found.to_count.push(key),
-                _ => undecided.push(key),
+                _ => unclassified.push(key),
             }
         }
-        undecided
+        unclassified
     }
 
     fn is_marker(&self, key: &[u8]) -> bool {
-        marker::job_of(self.name(key)).is_some()
+        marker::job_of(self.without_key_prefix(key)).is_some()
     }
 
-    fn name<'k>(&self, key: &'k [u8]) -> &'k [u8] {
+    fn without_key_prefix<'k>(&self, key: &'k [u8]) -> &'k [u8] {
         key.strip_prefix(self.key_prefix).unwrap_or(key)
     }
 }
 
 /// `None` unless the key holds a token of this library.
-fn state(content: &Content) -> Option<ValueState> {
+fn token_state(content: &Content) -> Option<ValueState> {
     match content {
         Content::Exclusive(share) => Value::parse(&share.token).map(|value| value.state),
         Content::Shared(_) => Some(ValueState::Held),

@@ -51,14 +51,14 @@ impl Redlock {
         let removals = lock
             .holders
             .iter()
-            .map(|holder| remove(&masters, lock, holder));
+            .map(|holder| remove_holder(&masters, lock, holder));
         let removed = join_all(removals).await.into_iter();
         removed.map(|removed| removed.map(usize::from)).sum()
     }
 }
 
 /// Returns whether any master still had the holder.
-async fn remove(
+async fn remove_holder(
     masters: &Arc<Masters>,
     lock: &LockInfo,
     holder: &HolderInfo,
@@ -74,17 +74,19 @@ async fn remove(
         if holder.state == HolderState::MinHold && marker::job_of(&lock.resource).is_some() {
             // A request restores a missing marker from another master's copy (S25). So replace all
             // copies before deleting any.
-            let stand_in = TicketId::random();
+            let placeholder = TicketId::random();
             let ttl = Ttl::new(2 * ADMIN_COMMAND_TIMEOUT).expect("a valid TTL");
-            let swap = command(Action::Swap(ttl, Swap::Detach(stand_in)), token.clone());
-            was_held = !send(masters, &swap).await.agreed().is_empty();
-            let releases = [release(token), release(stand_in.token())];
-            let (missed, replies) =
-                tokio::join!(send(masters, &releases[0]), send(masters, &releases[1]));
-            was_held |= !missed.agreed().is_empty();
+            let swap = command(Action::Swap(ttl, Swap::Detach(placeholder)), token.clone());
+            was_held = !send_to_all(masters, &swap).await.agreed().is_empty();
+            let releases = [release(token), release(placeholder.token())];
+            let (original_token_replies, replies) = tokio::join!(
+                send_to_all(masters, &releases[0]),
+                send_to_all(masters, &releases[1])
+            );
+            was_held |= !original_token_replies.agreed().is_empty();
             replies
         } else {
-            send(masters, &release(token)).await
+            send_to_all(masters, &release(token)).await
         };
     was_held |= !replies.agreed().is_empty();
     if was_held {
@@ -105,7 +107,7 @@ async fn remove(
 
 /// Sends the command to all masters, and waits for their replies. A master whose connection breaks
 /// gets it once more, which is harmless: the command changes only a key that has the token.
-async fn send(masters: &Arc<Masters>, command: &Arc<Command>) -> Replies {
+async fn send_to_all(masters: &Arc<Masters>, command: &Arc<Command>) -> Replies {
     let mut replies = Replies::send(masters, command);
     let mut down = MasterSet::EMPTY;
     let mut repeated = MasterSet::EMPTY;

@@ -58,7 +58,7 @@ impl Builder {
         settings.longest_overlap = LongestOverlap::default();
         settings.masters = sources
             .iter()
-            .filter_map(MasterSource::configured)
+            .filter_map(MasterSource::as_configured_master)
             .collect();
         settings.masters.sort();
         let eligibility = Eligibility {
@@ -87,7 +87,7 @@ impl Builder {
             (address, source.opener(master, &mut network, &eligibility))
         };
         let sources = sources.into_iter().enumerate().map(open).collect();
-        Ok(Redlock::assemble(sources, settings, self.observer, clock))
+        Ok(Redlock::from_parts(sources, settings, self.observer, clock))
     }
 }
 

@@ -35,10 +35,10 @@ pub struct Config {
     #[serde(deserialize_with = "value::urls")]
     pub masters: Vec<String>,
     /// See [`Builder::sentinel`].
-    #[serde(deserialize_with = "without_secrets")]
+    #[serde(deserialize_with = "with_redacted_error")]
     pub sentinel: Vec<Sentinel>,
     /// See [`Builder::cluster`].
-    #[serde(deserialize_with = "without_secrets")]
+    #[serde(deserialize_with = "with_redacted_error")]
     pub cluster: Option<Cluster>,
     /// See [`Builder::quorum`].
     #[serde(deserialize_with = "value::count")]
@@ -51,10 +51,10 @@ pub struct Config {
     #[serde(alias = "max_ttl", deserialize_with = "value::duration")]
     pub max_ttl: Option<Duration>,
     /// See [`Builder::wait`]. `"forever"` is read as [`Duration::MAX`].
-    #[serde(deserialize_with = "value::limit")]
+    #[serde(deserialize_with = "value::duration_or_forever")]
     pub wait: Option<Duration>,
     /// See [`Builder::max_hold`]. `"forever"` is read as [`Duration::MAX`].
-    #[serde(alias = "max_hold", deserialize_with = "value::limit")]
+    #[serde(alias = "max_hold", deserialize_with = "value::duration_or_forever")]
     pub max_hold: Option<Duration>,
     /// See [`Builder::master_timeout`].
     #[serde(alias = "master_timeout", deserialize_with = "value::duration")]
@@ -63,16 +63,16 @@ pub struct Config {
     #[serde(alias = "connect_timeout", deserialize_with = "value::duration")]
     pub connect_timeout: Option<Duration>,
     /// See [`Builder::restart_quarantine`].
-    #[serde(alias = "restart_quarantine", deserialize_with = "value::switch")]
+    #[serde(alias = "restart_quarantine", deserialize_with = "value::boolean")]
     pub restart_quarantine: Option<bool>,
     /// See [`Builder::max_pause`]. `"forever"` is read as [`Duration::MAX`].
-    #[serde(alias = "max_pause", deserialize_with = "value::limit")]
+    #[serde(alias = "max_pause", deserialize_with = "value::duration_or_forever")]
     pub max_pause: Option<Duration>,
     /// See [`Builder::survive_failover`].
-    #[serde(alias = "survive_failover", deserialize_with = "value::switch")]
+    #[serde(alias = "survive_failover", deserialize_with = "value::boolean")]
     pub survive_failover: Option<bool>,
     /// See [`Builder::owner`].
-    #[serde(deserialize_with = "value::label")]
+    #[serde(deserialize_with = "value::string_or_path")]
     pub owner: Option<String>,
     /// See [`Builder::key_prefix`].
     #[serde(alias = "key_prefix")]
@@ -99,20 +99,23 @@ pub struct Config {
     #[serde(alias = "retry_attempts", deserialize_with = "value::count")]
     pub retry_attempts: Option<u32>,
     /// See [`Builder::password_file`].
-    #[serde(alias = "password_file", deserialize_with = "value::label")]
+    #[serde(alias = "password_file", deserialize_with = "value::string_or_path")]
     pub password_file: Option<PathBuf>,
     /// See [`Builder::sentinel_password_file`].
-    #[serde(alias = "sentinel_password_file", deserialize_with = "value::label")]
+    #[serde(
+        alias = "sentinel_password_file",
+        deserialize_with = "value::string_or_path"
+    )]
     pub sentinel_password_file: Option<PathBuf>,
     /// See [`Builder::tls_ca_file`].
-    #[serde(alias = "tls_ca_file", deserialize_with = "value::label")]
+    #[serde(alias = "tls_ca_file", deserialize_with = "value::string_or_path")]
     pub tls_ca_file: Option<PathBuf>,
     /// See [`Builder::tls_client_certificate`]. Without `tls_key_file`, it must contain the key
     /// too.
-    #[serde(alias = "tls_cert_file", deserialize_with = "value::label")]
+    #[serde(alias = "tls_cert_file", deserialize_with = "value::string_or_path")]
     pub tls_cert_file: Option<PathBuf>,
     /// The private key for `tls_cert_file`.
-    #[serde(alias = "tls_key_file", deserialize_with = "value::label")]
+    #[serde(alias = "tls_key_file", deserialize_with = "value::string_or_path")]
     pub tls_key_file: Option<PathBuf>,
     /// The [risks](crate::guide::cli#accepting-a-risk) that the `redquorum` command does not warn
     /// of. The library ignores them; the key is here so that both can read the same file.
@@ -196,19 +199,21 @@ impl Config {
 }
 
 /// Replaces `serde`'s error, which would quote the invalid input, such as a URL with a password.
-fn without_secrets<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<T, D::Error> {
+fn with_redacted_error<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    input: D,
+) -> Result<T, D::Error> {
     let unreadable = |_| {
         D::Error::custom(
             "expected cluster = { nodes = [URLs], masters = 3 }, \
              or sentinel = [{ master = URL, sentinels = [URLs] }]",
         )
     };
-    T::deserialize(from).map_err(unreadable)
+    T::deserialize(input).map_err(unreadable)
 }
 
-fn set_if_some<B, T>(builder: B, value: Option<T>, option: fn(B, T) -> B) -> B {
+fn set_if_some<B, T>(builder: B, value: Option<T>, setter: fn(B, T) -> B) -> B {
     match value {
-        Some(value) => option(builder, value),
+        Some(value) => setter(builder, value),
         None => builder,
     }
 }

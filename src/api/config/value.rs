@@ -23,85 +23,87 @@ enum TypedOrText<T> {
 
 /// Reads a typed value, or parses it from a string. An empty string counts as unset.
 fn typed_or_parsed<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
-    from: D,
+    input: D,
     expected: &str,
     parse: impl FnOnce(&str) -> Option<T>,
 ) -> Result<Option<T>, D::Error> {
-    let refused = || D::Error::custom(expected);
-    match Option::deserialize(from).map_err(|_| refused())? {
+    let error = || D::Error::custom(expected);
+    match Option::deserialize(input).map_err(|_| error())? {
         None => Ok(None),
         Some(TypedOrText::Typed(value)) => Ok(Some(value)),
         Some(TypedOrText::Text(text)) if text.trim().is_empty() => Ok(None),
-        Some(TypedOrText::Text(text)) => parse(text.trim()).map(Some).ok_or_else(refused),
+        Some(TypedOrText::Text(text)) => parse(text.trim()).map(Some).ok_or_else(error),
     }
 }
 
-pub(super) fn urls<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+pub(super) fn urls<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
     let expected = r#"expected a list of URLs, such as ["redis://a", "redis://b"]"#;
-    Ok(typed_or_parsed(from, expected, |list| Some(Route::split([list])))?.unwrap_or_default())
+    Ok(typed_or_parsed(input, expected, |list| Some(Route::split([list])))?.unwrap_or_default())
 }
 
-pub(super) fn names<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+pub(super) fn names<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
     let split = |list: &str| {
         let names = list.split(',').flat_map(str::split_whitespace);
         Some(names.map(str::to_owned).collect())
     };
-    Ok(typed_or_parsed(from, "expected a list of names", split)?.unwrap_or_default())
+    Ok(typed_or_parsed(input, "expected a list of names", split)?.unwrap_or_default())
 }
 
 pub(super) fn count<'de, D: Deserializer<'de>, T: Deserialize<'de> + FromStr>(
-    from: D,
+    input: D,
 ) -> Result<Option<T>, D::Error> {
-    typed_or_parsed(from, "expected a positive whole number", |text| {
+    typed_or_parsed(input, "expected a positive whole number", |text| {
         text.parse().ok()
     })
 }
 
-pub(super) fn required_count<'de, D: Deserializer<'de>>(from: D) -> Result<usize, D::Error> {
-    count(from)?.ok_or_else(|| D::Error::custom("expected a number"))
+pub(super) fn required_count<'de, D: Deserializer<'de>>(input: D) -> Result<usize, D::Error> {
+    count(input)?.ok_or_else(|| D::Error::custom("expected a number"))
 }
 
-pub(super) fn fraction<'de, D: Deserializer<'de>>(from: D) -> Result<Option<f64>, D::Error> {
-    typed_or_parsed(from, "expected a number such as 0.01", |text| {
+pub(super) fn fraction<'de, D: Deserializer<'de>>(input: D) -> Result<Option<f64>, D::Error> {
+    typed_or_parsed(input, "expected a number such as 0.01", |text| {
         text.parse().ok()
     })
 }
 
-pub(super) fn switch<'de, D: Deserializer<'de>>(from: D) -> Result<Option<bool>, D::Error> {
+pub(super) fn boolean<'de, D: Deserializer<'de>>(input: D) -> Result<Option<bool>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
-    enum Switch {
+    enum BooleanOrNumber {
         Boolean(bool),
         Number(i64),
     }
-    let switch = typed_or_parsed(from, "expected true or false", |text| {
+    let value = typed_or_parsed(input, "expected true or false", |text| {
         match &*text.to_ascii_lowercase() {
-            "true" | "yes" | "on" | "1" => Some(Switch::Boolean(true)),
-            "false" | "no" | "off" | "0" => Some(Switch::Boolean(false)),
+            "true" | "yes" | "on" | "1" => Some(BooleanOrNumber::Boolean(true)),
+            "false" | "no" | "off" | "0" => Some(BooleanOrNumber::Boolean(false)),
             _ => None,
         }
     })?;
-    Ok(switch.map(|switch| match switch {
-        Switch::Boolean(on) => on,
-        Switch::Number(number) => number != 0,
+    Ok(value.map(|value| match value {
+        BooleanOrNumber::Boolean(on) => on,
+        BooleanOrNumber::Number(number) => number != 0,
     }))
 }
 
 /// A label or a path.
-pub(super) fn label<'de, D: Deserializer<'de>, T: From<String>>(
-    from: D,
+pub(super) fn string_or_path<'de, D: Deserializer<'de>, T: From<String>>(
+    input: D,
 ) -> Result<Option<T>, D::Error> {
-    Ok(text(from, "expected a string")?.map(T::from))
+    Ok(non_empty_string(input, "expected a string")?.map(T::from))
 }
 
-pub(super) fn duration<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
-    text(from, EXPECTED_DURATION)?
+pub(super) fn duration<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Duration>, D::Error> {
+    non_empty_string(input, EXPECTED_DURATION)?
         .map(|text| parse_duration(&text))
         .transpose()
 }
 
 /// A duration, or "forever".
-pub(super) fn limit<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
+pub(super) fn duration_or_forever<'de, D: Deserializer<'de>>(
+    input: D,
+) -> Result<Option<Duration>, D::Error> {
     let parse = |text: String| {
         if text.trim().eq_ignore_ascii_case("forever") {
             Ok(Duration::MAX)
@@ -109,11 +111,16 @@ pub(super) fn limit<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duratio
             parse_duration(&text)
         }
     };
-    text(from, EXPECTED_DURATION)?.map(parse).transpose()
+    non_empty_string(input, EXPECTED_DURATION)?
+        .map(parse)
+        .transpose()
 }
 
-fn text<'de, D: Deserializer<'de>>(from: D, expected: &str) -> Result<Option<String>, D::Error> {
-    let text = Option::<String>::deserialize(from).map_err(|_| D::Error::custom(expected))?;
+fn non_empty_string<'de, D: Deserializer<'de>>(
+    input: D,
+    expected: &str,
+) -> Result<Option<String>, D::Error> {
+    let text = Option::<String>::deserialize(input).map_err(|_| D::Error::custom(expected))?;
     Ok(text.filter(|text| !text.is_empty()))
 }
 
