@@ -49,13 +49,13 @@ impl LeaseHandle {
     }
 
     pub(super) fn from_guards(guards: &[Guard]) -> Self {
-        let group = || LeaseGroup {
+        let group = (guards.len() > 1).then(|| LeaseGroup {
             leases: guards.iter().map(Guard::state).cloned().collect(),
             lost_token: OnceLock::new(),
-        };
+        });
         Self {
             lease: guards[0].state().clone(),
-            group: (guards.len() > 1).then(group).map(Arc::new),
+            group: group.map(Arc::new),
             uses_first_fencing_token: false,
         }
     }

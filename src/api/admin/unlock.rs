@@ -119,14 +119,18 @@ async fn send_to_all(masters: &Arc<Masters>, command: &Arc<Command>) -> Replies 
             .settings
             .quorum
             .is_blocked_by(replies.unanswered().len());
-        let is_awaited = |master| lacks_quorum || !down.contains(master);
+        let awaited = if lacks_quorum {
+            replies.awaited()
+        } else {
+            replies.awaited().without(down)
+        };
         if !skipped.is_empty() {
             down = down.union(skipped);
             replies.ask_skipped(skipped);
         } else if !broken.is_empty() {
             repeated = repeated.union(broken);
             replies.ask_again(broken, command);
-        } else if replies.awaited().iter().any(is_awaited) {
+        } else if !awaited.is_empty() {
             replies.next_or_time_out(ADMIN_COMMAND_TIMEOUT).await;
         } else {
             replies.settle_within(SHORT_TIMEOUT).await;

@@ -82,12 +82,12 @@ impl Builder {
             path: error.path,
             reason: error.reason,
         })?;
-        let open = |(master, source): (usize, MasterSource)| {
+        let mut openers = Vec::with_capacity(sources.len());
+        for (master, source) in sources.into_iter().enumerate() {
             let address = source.address().clone();
-            (address, source.opener(master, &mut network, &eligibility))
-        };
-        let sources = sources.into_iter().enumerate().map(open).collect();
-        Ok(Redlock::from_parts(sources, settings, self.observer, clock))
+            openers.push((address, source.opener(master, &mut network, &eligibility)));
+        }
+        Ok(Redlock::from_parts(openers, settings, self.observer, clock))
     }
 }
 

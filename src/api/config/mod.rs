@@ -202,13 +202,12 @@ impl Config {
 fn with_redacted_error<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     input: D,
 ) -> Result<T, D::Error> {
-    let unreadable = |_| {
+    T::deserialize(input).map_err(|_| {
         D::Error::custom(
             "expected cluster = { nodes = [URLs], masters = 3 }, \
              or sentinel = [{ master = URL, sentinels = [URLs] }]",
         )
-    };
-    T::deserialize(input).map_err(unreadable)
+    })
 }
 
 fn set_if_some<B, T>(builder: B, value: Option<T>, setter: fn(B, T) -> B) -> B {

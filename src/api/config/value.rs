@@ -104,16 +104,11 @@ pub(super) fn duration<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Dur
 pub(super) fn duration_or_forever<'de, D: Deserializer<'de>>(
     input: D,
 ) -> Result<Option<Duration>, D::Error> {
-    let parse = |text: String| {
-        if text.trim().eq_ignore_ascii_case("forever") {
-            Ok(Duration::MAX)
-        } else {
-            parse_duration(&text)
-        }
-    };
-    non_empty_string(input, EXPECTED_DURATION)?
-        .map(parse)
-        .transpose()
+    match non_empty_string(input, EXPECTED_DURATION)? {
+        None => Ok(None),
+        Some(text) if text.trim().eq_ignore_ascii_case("forever") => Ok(Some(Duration::MAX)),
+        Some(text) => parse_duration(&text).map(Some),
+    }
 }
 
 fn non_empty_string<'de, D: Deserializer<'de>>(
