@@ -1,4 +1,4 @@
-//! The calls that send a request, and how long they wait for the lock.
+//! The calls that carry out a request, and the option that limits the wait for the lock.
 
 use crate::api::guard::Guard;
 use crate::api::handle::LeaseHandle;
@@ -9,13 +9,13 @@ use crate::error::LockError;
 use crate::settings::Wait;
 
 impl<K: Kind> Request<K> {
-    /// Acquires the lock, runs the section under it, and releases it. The lock is
-    /// [extended](Self::auto_extend) meanwhile, on the library's own thread, so the section may
-    /// block its thread.
+    /// Acquires the lock, runs the closure `section`, and releases the lock. While the section
+    /// runs, the library's own thread [extends](Self::auto_extend) the lock, so the section may
+    /// block the caller's thread.
     ///
     /// The section's error type must convert from [`HoldError`]: `anyhow::Error`, `Box<dyn Error>`,
-    /// or your own with `#[from] HoldError`. For any other type, and for a section that can't fail,
-    /// there is [`hold`](Self::hold). If a section does not compile, see
+    /// or your own type with `#[from] HoldError`. For any other error type, and for a section that
+    /// can't fail, use [`hold`](Self::hold). If a section does not compile, see
     /// [Troubleshooting](crate::guide::troubleshooting#a-section-does-not-compile).
     ///
     /// ```no_run
@@ -28,19 +28,19 @@ impl<K: Kind> Request<K> {
     /// ```
     ///
     /// If a lock is lost, the section is dropped at its next `.await`, unless
-    /// [`finish_on_loss`](Self::finish_on_loss) lets it go on. Code between two awaits can't be
-    /// stopped, so call [`reserve`](LeaseHandle::reserve) before a step that matters. That includes
-    /// [a log line of your own](crate#what-your-own-threads-can-still-do) that blocks.
+    /// [`finish_on_loss`](Self::finish_on_loss) is set. Code between two awaits can't be stopped,
+    /// so call [`reserve`](LeaseHandle::reserve) before a step that matters. Even [a log line of
+    /// your own](crate#what-your-own-threads-can-still-do) can block between two awaits.
     ///
     /// # Errors
     ///
-    /// The section's own error, or else one of [`hold`](Self::hold). A release that is not
-    /// confirmed is no error.
+    /// The section's own error, or else one of the errors of [`hold`](Self::hold). An unconfirmed
+    /// release is not an error.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future **stops the section halfway**, logs a warning, and releases the lock. A
-    /// web framework does that when a client disconnects, so handlers should use
+    /// web framework drops a handler's future when a client disconnects, so handlers should use
     /// [`run_spawned`](Self::run_spawned).
     #[doc(alias("using", "with_lock"))]
     pub async fn run<F, S, T, E>(self, section: F) -> Result<T, E>
@@ -53,24 +53,32 @@ impl<K: Kind> Request<K> {
         flatten(hold(guards, section, finish_on_loss).await)
     }
 
-    /// How long to wait for the lock; the default is the [builder's](crate::Builder::wait).
+    /// Sets how long the request waits for the lock. The default is the [builder's
+    /// wait](crate::Builder::wait).
     #[doc(alias("timeout", "acquire_timeout", "lock_timeout"))]
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
         self.options.wait = Some(wait.into());
         self
     }
 
-    /// Makes one attempt, without waiting for others to release the lock. If several
-    /// clients ask for a free lock at the same moment, one of them gets it.
+    /// Makes one attempt, without waiting for others to release the lock. If several clients ask
+    /// for a free lock at the same moment, one client gets the lock.
     ///
-    /// Each round waits for masters within the long [master
-    /// timeout](crate::Builder::master_timeout). If nobody wins a split vote, or a connection
-    /// breaks, it tries again for one such timeout, and once more if a hung master used that up. A
-    /// new client also waits for its first connections, whose steps have the [connect
-    /// timeout](crate::Builder::connect_timeout) each. A permit takes two more round trips for each
-    /// one that turns out to be taken. If only some of several resources are free, that may be a
-    /// tie, so it tries again for a few round trips, within one master timeout. A refusal takes one
-    /// more, to find out whether the key is a lock; that is remembered for a second.
+    /// The call can still take more than one round trip:
+    ///
+    /// - Each command waits for the masters within the long [master
+    ///   timeout](crate::Builder::master_timeout).
+    /// - If clients split the votes so that nobody wins, or a connection breaks, the call tries
+    ///   again for one master timeout. If a hung master has used up that time, the call tries once
+    ///   more.
+    /// - A new client also waits for its first connections. Each step of connecting is limited by
+    ///   the [connect timeout](crate::Builder::connect_timeout).
+    /// - A request for a permit takes two more round trips for each permit that turns out to be
+    ///   taken.
+    /// - If only some of several resources are free, another client may be trying at the same
+    ///   moment. The call then tries again for a few round trips, within one master timeout.
+    /// - A refusal takes one more round trip, to find out whether the key holds a lock or other
+    ///   data. The answer is remembered for a second.
     ///
     /// # Errors
     ///
@@ -84,13 +92,13 @@ impl<K: Kind> Request<K> {
         self.wait(Wait::No).execute().await
     }
 
-    /// Like [`run`](Self::run), also for errors, but once the lock is acquired, the section is a
-    /// task of its own. It finishes under the lock even if the caller is dropped.
-    /// [`drain`](crate::Redlock::drain) waits for it. The loss of the lock and a
-    /// [`shutdown`](crate::Redlock::shutdown) stop it like any other section.
+    /// Like [`run`](Self::run), with the same errors, but spawns the section as a task once the
+    /// lock is acquired. The section finishes under the lock even if the caller's future is
+    /// dropped, and [`drain`](crate::Redlock::drain) waits for the section. The loss of the lock or
+    /// a [`shutdown`](crate::Redlock::shutdown) still stops the section.
     ///
     /// The task ends with the caller's runtime. **Under actix-web, call `drain` before you stop the
-    /// server**, whose workers take their runtimes with them; see the
+    /// server**, because the runtimes end with the server's workers; see the
     /// [recipe](crate::guide::jobs#stop-without-losing-a-charge).
     ///
     /// # Panics
@@ -99,9 +107,9 @@ impl<K: Kind> Request<K> {
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future while it waits for the lock withdraws the request. After that it only
-    /// discards the result. A discarded error is logged without its text, so log that inside the
-    /// section.
+    /// Dropping the future before the lock is acquired withdraws the request. Dropping the future
+    /// later only discards the section's result. A discarded error is logged without its text, so
+    /// log errors inside the section.
     pub async fn run_spawned<F, S, T, E>(self, section: F) -> Result<T, E>
     where
         F: FnOnce(LeaseHandle) -> S + Send + 'static,
@@ -115,28 +123,33 @@ impl<K: Kind> Request<K> {
         spawn(lease, holding).await
     }
 
-    /// Like [`run`](Self::run), also for cancel safety, for a section that returns any value.
+    /// Like [`run`](Self::run), with the same cancel safety, but the section may return any type.
     ///
     /// # Errors
     ///
-    /// [`HoldError::Lock`] if the lock was not acquired: the section did not start.
-    /// [`HoldError::Lost`] if the lock was lost before the section had ended, or if masters said at
-    /// the release that it had been; with the section's value if it has one.
-    /// [`HoldError::Shutdown`] if a shutdown, or a drain near its limit, dropped the section. A
-    /// release that too few masters confirmed is no error: it goes on in the background.
+    /// - [`HoldError::Lock`] if the lock was not acquired, so the section did not start.
+    /// - [`HoldError::Lost`] if the lock was lost before the section ended, even if only the
+    ///   replies to the release show the loss. If the section has returned a value, the error
+    ///   contains the value.
+    /// - [`HoldError::Shutdown`] if a shutdown, or a drain near its time limit, dropped the
+    ///   section.
+    ///
+    /// A release that too few masters confirmed is not an error. The release goes on in the
+    /// background.
     pub async fn hold<F, S>(self, section: F) -> Result<S::Output, HoldError<S::Output>>
     where
         F: FnOnce(LeaseHandle) -> S,
         S: Future,
     {
         let (guards, finish_on_loss) = self.acquire_for_section().await?;
+        // Existing programs rely on `hold` to give them the first fencing token of several locks.
         let section = |lease: LeaseHandle| section(lease.with_first_fencing_token());
         hold(guards, section, finish_on_loss).await
     }
 
-    /// Like [`run_spawned`](Self::run_spawned), also for panics and cancel safety, for a section
-    /// that returns any value. Use it in a handler whose error can't convert from [`HoldError`],
-    /// such as `tonic::Status` or axum's `StatusCode`:
+    /// Like [`run_spawned`](Self::run_spawned), with the same panics and cancel safety, but the
+    /// section may return any type. Use `hold_spawned` in a handler whose error can't convert from
+    /// [`HoldError`], such as `tonic::Status` or axum's `StatusCode`:
     ///
     /// ```no_run
     /// # use axum::http::StatusCode;
@@ -150,7 +163,7 @@ impl<K: Kind> Request<K> {
     /// }
     /// ```
     ///
-    /// If the caller is gone, the value is dropped and nothing is logged of it.
+    /// If the caller's future was dropped, the section's value is discarded without a log line.
     ///
     /// # Errors
     ///
@@ -166,7 +179,8 @@ impl<K: Kind> Request<K> {
         held.unwrap_or(Err(HoldError::Shutdown))
     }
 
-    /// Acquires the locks for a section. Also returns the request's `finish_on_loss`.
+    /// Acquires the locks for a section, with automatic extension. Returns the guards, and the
+    /// request's `finish_on_loss` option.
     async fn acquire_for_section<T>(self) -> Result<(Vec<Guard>, bool), HoldError<T>> {
         let finish_on_loss = self.options.finish_on_loss;
         let guard = self.auto_extend().execute().await?;

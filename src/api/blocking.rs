@@ -1,4 +1,4 @@
-//! For programs that are not async.
+//! Locks for programs that are not async.
 //!
 //! ```no_run
 //! use std::error::Error;
@@ -26,8 +26,9 @@ use std::thread::{self, Thread};
 use crate::runtime::background;
 use crate::{HoldError, Kind, LeaseHandle, Request};
 
-/// [`Request::run`] with a plain closure, with the same errors. A closure can't be stopped when its
-/// lock is lost, so call [`ensure`](LeaseHandle::ensure) before each step that matters.
+/// Like [`Request::run`], with the same errors, but the section is a plain closure. A closure can't
+/// be stopped when the lock is lost, so call [`ensure`](LeaseHandle::ensure) before each step that
+/// matters.
 ///
 /// # Panics
 ///
@@ -39,7 +40,7 @@ pub fn run<K: Kind, T, E: From<HoldError>>(
     block_on(request.run(|lease| async { section(lease) }))
 }
 
-/// [`Request::hold`] with a plain closure, with the same errors; otherwise like [`run`].
+/// Like [`run`], but the closure may return any type. The errors are those of [`Request::hold`].
 pub fn hold<K: Kind, T>(
     request: Request<K>,
     section: impl FnOnce(LeaseHandle) -> T,
@@ -47,25 +48,25 @@ pub fn hold<K: Kind, T>(
     block_on(request.hold(|lease| async { section(lease) }))
 }
 
-/// Waits for a request, a release, or anything else that this library has you await. It needs no
-/// runtime of yours.
+/// Blocks the calling thread until a request, a release or any other future of this library is
+/// ready. You need no runtime of your own.
 ///
-/// The future is polled on the calling thread, so a section in it may block, call this again, or
-/// use a runtime of its own. Its timers, and tasks that it spawns, run on one more thread, which
-/// all callers share.
+/// The future is polled on the calling thread, so a section inside the future may block, call
+/// `block_on` again, or use its own runtime. The future's timers and spawned tasks run on one extra
+/// thread, which all callers share.
 ///
 /// # Panics
 ///
-/// In a task of a runtime: await it there.
+/// If called from a task of a tokio runtime. Use `.await` there.
 ///
-/// If the system has no room for that thread, the future is polled outside of any runtime. A request
-/// then fails with [`LockError::NoThread`](crate::LockError::NoThread), which names the limit. Calls
-/// that are documented to panic outside of a runtime do so.
+/// If the system refuses to start the extra thread, the future is polled outside of any runtime. A
+/// request then fails with [`LockError::NoThread`](crate::LockError::NoThread), which names the
+/// system's limit. Calls that are documented to panic outside of a runtime then panic.
 pub fn block_on<F: IntoFuture>(future: F) -> F::Output {
     let runtime = background::second_runtime();
     let _entered = runtime.as_ref().map(|runtime| {
-        // Panics if called from a task. The future itself must run outside this `block_on`, or
-        // tokio would forbid its sections to block.
+        // This empty `block_on` makes tokio panic if the caller is a task. The real future must run
+        // outside tokio's `block_on`, or tokio would forbid a section to block.
         runtime.block_on(async {});
         runtime.enter()
     });
@@ -86,7 +87,7 @@ pub fn block_on<F: IntoFuture>(future: F) -> F::Output {
 }
 
 /// Wakes one call of [`block_on`]. `unpark` alone is not enough: other code that parks the thread
-/// during a poll would consume it.
+/// during a poll would consume the wake-up.
 struct ThreadWaker {
     thread: Thread,
     is_woken: AtomicBool,

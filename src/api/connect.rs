@@ -1,4 +1,4 @@
-//! Builds a `Redlock`, and waits until its masters can grant locks.
+//! `Builder::connect`, which builds a `Redlock` and waits until the masters can grant locks.
 
 use std::time::Duration;
 
@@ -31,14 +31,15 @@ pub enum ConnectError {
     NoQuorum {
         /// How many masters must grant a lock.
         needed: usize,
-        /// How long it has waited. `None` if it has failed early, because the rest of the wait could
-        /// not help.
+        /// How long `connect` has waited. `None` if `connect` failed early, because waiting longer
+        /// could not help.
         waited: Option<Duration>,
         /// The last state of each master.
         report: RoundReport,
     },
-    /// It was polled outside of a tokio runtime ([`LockError::NoRuntime`]), or
-    /// [`blocking`](crate::blocking) got no thread ([`LockError::NoThread`]); nothing was sent.
+    /// `connect` was polled outside of a tokio runtime ([`LockError::NoRuntime`]), or
+    /// [`blocking`](crate::blocking) could not start its thread ([`LockError::NoThread`]). Nothing
+    /// was sent.
     #[error(transparent)]
     Runtime(LockError),
 }
@@ -57,7 +58,7 @@ impl ConnectError {
 
 impl Builder {
     /// Builds the [`Redlock`], connects, and returns as soon as a quorum of masters can grant,
-    /// extend and release locks. It takes no lock. A service that must start while Redis is down
+    /// extend and release locks. No lock is acquired. A service that must start while Redis is down
     /// calls [`build`](Self::build) instead.
     ///
     /// ```no_run
@@ -67,27 +68,30 @@ impl Builder {
     /// # }
     /// ```
     ///
-    /// **On servers that have just started, this takes about 11 s**, because of their
-    /// [quarantine](Self::restart_quarantine). It waits for as long as a request does by default,
-    /// which is 15 s unless a master can fail over, or for the builder's [`wait`](Self::wait) if that
-    /// is longer. If only a quarantine is left, it waits up to twice as long.
+    /// **On servers that have just started, `connect` takes about 11 s**, because a new server is
+    /// in [quarantine](Self::restart_quarantine) and grants no locks. The time limit is the default
+    /// wait of a request, which is 15 s unless a master can fail over. If the builder's
+    /// [`wait`](Self::wait) is longer, that wait is the limit. The limit doubles if only a
+    /// quarantine still prevents a quorum.
     ///
     /// The check is for plain locks with the builder's [`ttl`](Self::ttl). A request with a longer
-    /// TTL can still meet a quarantine. An ACL that allows only some keys passes, because the names
-    /// of your locks are not known yet. [`Redlock::masters`] warns of such an ACL, and of what other
-    /// kinds of lock lack.
+    /// TTL can still find the masters in quarantine. An ACL that allows only some keys passes,
+    /// because the names of your locks are not known yet. [`Redlock::masters`] warns of such an
+    /// ACL, and of anything that the masters lack for other kinds of lock.
     ///
     /// # Errors
     ///
-    /// [`ConnectError`] names the cause. It fails at once if waiting can't help: after an invalid
-    /// setting, a refused password or certificate, a forbidden command, a renamed one that has no
-    /// substitute, or a quarantine that would outlast the wait. It can't always tell a refused client
-    /// certificate from a broken connection, nor a login that only some sentinels refuse from an
-    /// outage. Those use up the wait.
+    /// [`ConnectError`] names the cause. The call fails at once if waiting can't help: after an
+    /// invalid setting, a refused password or certificate, a forbidden command, a renamed command
+    /// that has no substitute, or a quarantine that would outlast the wait.
+    ///
+    /// Two permanent faults may still use up the whole wait. A refused client certificate can look
+    /// like a broken connection, and a login that only some sentinels refuse can look like an
+    /// outage.
     ///
     /// # Panics
     ///
-    /// In a tokio runtime without its timer and I/O.
+    /// If the tokio runtime's timer or I/O is not enabled.
     ///
     /// # Cancel safety
     ///
@@ -107,11 +111,12 @@ async fn wait_for_quorum(redlock: &Redlock, masters: &Masters) -> Result<(), Con
     let settings = &redlock.coordinator.settings;
     let needed = settings.quorum.needed();
     let mut states = vec![None; masters.all.len()];
-    // Each master is checked at its own pace, so that one that hangs delays no other.
+    // The masters are checked independently, so that a hung master does not delay the other checks.
     let checks =
         (0..states.len()).map(|master| Box::pin(poll_master_state(redlock, masters, master)));
     let mut checks = stream::select_all(checks);
     loop {
+        // The timeout lets the loop check its time limit even while no master answers.
         if let Ok(Some((master, state))) = timeout(CONNECT_POLL, checks.next()).await {
             states[master] = Some(state);
         }
@@ -120,8 +125,8 @@ async fn wait_for_quorum(redlock: &Redlock, masters: &Masters) -> Result<(), Con
         if report.count(Vote::Yes) >= needed {
             return Ok(());
         }
-        // A server that has started late has used up some of the wait before its quarantine, so
-        // that gets as long again.
+        // A server that starts late has used up some of the wait before its quarantine begins. So
+        // the wait doubles if only quarantines prevent a quorum.
         let wait = connect_wait(settings);
         let has_only_quarantines = report.has_quorum_despite(needed, is_quarantine);
         let is_wait_over = waited >= if has_only_quarantines { 2 * wait } else { wait };
@@ -137,7 +142,8 @@ async fn wait_for_quorum(redlock: &Redlock, masters: &Masters) -> Result<(), Con
     }
 }
 
-/// Yields the master's number and state at once, then at intervals, and when its quarantine ends.
+/// Yields the master's index and state: at once, then every `CONNECT_POLL`, and also when the
+/// master's quarantine ends.
 fn poll_master_state<'a>(
     redlock: &'a Redlock,
     masters: &'a Masters,
@@ -154,7 +160,8 @@ fn poll_master_state<'a>(
     })
 }
 
-/// The latest states as votes. `None` stands for a master whose first check has not ended.
+/// Builds a report in which each master that can grant locks votes yes. In `states`, `None` stands
+/// for a master whose first check has not ended.
 fn report_from_states(
     masters: &Masters,
     states: &[Option<MasterState>],
@@ -181,6 +188,7 @@ fn report_from_states(
     let time_until_quorum = report.min_time_until_quorum(settings.quorum.needed());
     let note = match settings.max_pause {
         _ if !report.has_fault(is_quarantine) => None,
+        // A quarantine outlasts `max_pause` if the ACL forbids the keys that `max_pause` needs.
         Some(limit) if time_until_quorum > limit.max(CONNECT_POLL) => {
             Some(QuarantineNote::PauseNotLimited)
         }
@@ -190,7 +198,8 @@ fn report_from_states(
     report
 }
 
-/// A short `wait` is meant for requests, so it does not shorten this one.
+/// How long `connect` waits for a quorum. A short `wait` on the builder is meant for requests, so
+/// the result is never less than the default wait.
 fn connect_wait(settings: &Settings) -> Duration {
     let default = settings.longest_overlap.default_wait();
     match settings.wait {
@@ -204,11 +213,13 @@ fn is_quarantine(fault: &Fault) -> bool {
     matches!(fault, Fault::Quarantined { .. })
 }
 
+/// Whether the masters with a configuration fault are enough to prevent a quorum.
 fn is_misconfigured(report: &RoundReport, needed: usize) -> bool {
     !report.has_quorum_despite(needed, |fault| !fault.is_misconfiguration())
 }
 
-/// A quarantine would hide the fault that needs the operator.
+/// Describes why there is no quorum. Misconfigured masters get the plain list of faults, because a
+/// message about a quarantine would hide the fault that the operator must correct.
 fn describe_cause(report: &RoundReport, needed: usize) -> String {
     if is_misconfigured(report, needed) {
         report.faults()

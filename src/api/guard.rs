@@ -1,4 +1,4 @@
-//! A lock that is held.
+//! `Guard`, the value that holds an acquired lock.
 
 use std::fmt;
 use std::future::Future;
@@ -18,32 +18,35 @@ use crate::lease::{
 };
 use crate::runtime::log::HoldersSpan;
 
-/// A lock that is held, until it is released or its lease ends.
+/// Holds a lock until the lock is released or the *lease* ends. The lease is the time for which the
+/// holder may rely on the lock.
 ///
 /// Dropping the guard releases the lock on all masters in the background. To learn whether the lock
 /// was still held, call [`release`](Self::release) instead.
 ///
-/// A guard that outlives its lease does nothing by itself: call
-/// [`reserve`](Self::reserve) before each step that matters, or wait for
-/// [`lost`](Self::lost).
+/// A guard does not stop your code when the lease ends. Call [`reserve`](Self::reserve) before each
+/// step that matters, or wait for [`lost`](Self::lost).
 #[doc(alias("Lock", "LockGuard", "MutexGuard"))]
 #[must_use = "the lock is released as soon as its guard is dropped"]
 pub struct Guard {
     lease: Arc<LeaseState>,
     /// Makes a shutdown wait until this guard is dropped.
     _shutdown_blocker: TaskTrackerToken,
-    /// `release` has sent the release, so the drop need not check for a fork and send one.
+    /// Whether `release` has sent the release. If so, `drop` skips its check for a fork and sends
+    /// nothing.
     is_released: bool,
+    /// Keeps the caller's tracing span open, so that later warnings about the lock are logged
+    /// inside the span.
     _holders_span: Option<Arc<HoldersSpan>>,
 }
 
-/// A lock that was held until it was released.
+/// The result of a successful release: the lock was held until then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Released {
-    /// On how many masters the lock was removed. This is less than all if some had
-    /// not granted the lock, or have not answered yet. Then the release goes on in
-    /// the background.
+    /// The number of masters that have removed the lock. The number is less than `masters` if some
+    /// masters had not granted the lock, or have not answered yet. The release goes on in the
+    /// background until they answer.
     pub removed: usize,
     /// The total number of masters.
     pub masters: usize,
@@ -59,46 +62,46 @@ impl Guard {
         }
     }
 
-    /// What is locked, as it was asked for: without the key prefix.
+    /// The name of the locked resource, without the key prefix.
     pub fn resource(&self) -> &[u8] {
         self.lease.resource()
     }
 
-    /// The value that the lock has on its masters: unique to this owner.
+    /// The value of the lock's key on the masters, which is unique to this holder.
     #[doc(alias = "val")]
     pub fn token(&self) -> &str {
         self.lease.claim().token().as_str()
     }
 
-    /// How much is left of the lease; zero when it has ended. Time during which the machine is
-    /// suspended counts, if the platform's clock includes it.
+    /// The time that is left of the lease, or zero if the lease has ended. Time during which the
+    /// machine is suspended counts, if the platform's clock includes that time.
     #[doc(alias = "validity_time")]
     pub fn remaining(&self) -> Duration {
         self.lease.remaining()
     }
 
-    /// Whether any of the lease is left, and the lock was not found lost. By the time
-    /// the caller acts on the answer, less is left: see [`ensure`](Self::ensure).
+    /// Whether the lease has time left, and no loss of the lock is known. The lease may end right
+    /// after the call, so use [`ensure`](Self::ensure) before a step that matters.
     pub fn is_valid(&self) -> bool {
         !self.remaining().is_zero()
     }
 
-    /// Makes sure that at least this much is left of the lease. Call it right before a step that
-    /// matters, with the longest time that the step can take.
+    /// Makes sure that at least `wanted` is left of the lease. Call `reserve` right before a step
+    /// that matters, with the longest time that the step can take.
     ///
-    /// If enough is left, it returns at once and sends nothing. Otherwise the lock is extended to
-    /// its [TTL](crate::Request::ttl) now, with or without
-    /// [`auto_extend`](crate::Request::auto_extend). So you can get the TTL, less the drift and the
-    /// time that the extension takes: up to about 9.8 s by default. While too few masters answer,
-    /// the extension is retried until the lease ends.
+    /// If enough time is left, the call returns at once and sends nothing. Otherwise the lock is
+    /// extended to its [TTL](crate::Request::ttl) now, with or without
+    /// [`auto_extend`](crate::Request::auto_extend). So the most that you can reserve is the TTL,
+    /// minus the drift and the time that the extension takes: about 9.8 s by default. While too few
+    /// masters answer, the extension is retried until the lease ends.
     ///
-    /// The library's own thread sends the extension, so this needs no runtime. It does not count as
-    /// a [`beat`](Self::beat).
+    /// The library's own thread sends the extension, so the call needs no runtime. The call does
+    /// not count as a [`beat`](Self::beat).
     ///
     /// # Errors
     ///
     /// [`LeaseTooShort`] if the lock is lost, or the extension took so long that too little is
-    /// left. It fails at once, and sends nothing, if the TTL can't give that much,
+    /// left. The call fails at once, and sends nothing, if the TTL is too short for `wanted`,
     /// [`max_hold`](crate::Request::max_hold) is over, or the
     /// [heartbeat](crate::Request::heartbeat) is overdue.
     ///
@@ -109,7 +112,7 @@ impl Guard {
         reserve(slice::from_ref(&self.lease), wanted).await
     }
 
-    /// Checks that at least this much is left of the lease, without extending it.
+    /// Checks that at least `wanted` is left of the lease, without extending the lock.
     ///
     /// Even on healthy masters, an [auto-extended](crate::Request::auto_extend) lease falls to
     /// about two thirds of its TTL before each extension. So for more than half the TTL, use
@@ -117,54 +120,58 @@ impl Guard {
     ///
     /// # Errors
     ///
-    /// [`LeaseTooShort`] if less is left.
+    /// [`LeaseTooShort`] if less than `wanted` is left.
     pub fn ensure(&self, wanted: Duration) -> Result<(), LeaseTooShort> {
         self.lease.ensure(wanted)
     }
 
-    /// On how many masters the lock was granted, late answers included.
+    /// The number of masters that granted the lock, including late replies.
     pub fn granted(&self) -> usize {
         self.lease.claim().granted_by().len()
     }
 
-    /// Extends the lease to this TTL from now, if a quorum of masters still has
-    /// the token. Returns how much is then left of the lease. For a TTL that is longer
-    /// than the builder's, see [`Request::ttl`](crate::Request::ttl).
+    /// Extends the lease to `ttl` from now, if a quorum of masters still has the lock's token.
+    /// Returns the time that is then left of the lease. For a TTL that is longer than the
+    /// builder's, see [`Request::ttl`](crate::Request::ttl).
     ///
-    /// If `ttl` is less than what is left, only this guard's lease is shortened. The keys keep
-    /// their expiry, so other clients don't get the lock sooner. For that, [release](Self::release)
-    /// it.
+    /// If `ttl` is less than the remaining lease, only this guard's lease is shortened. The keys
+    /// keep their expiry, so other clients don't get the lock sooner. To free the lock, call
+    /// [`release`](Self::release).
     ///
-    /// It waits for masters within the long [master timeout](crate::Builder::master_timeout) (1 s
-    /// by default), twice if it finds them restarted, and never longer than what is left of the
-    /// lease.
+    /// The call waits for the masters within the long [master
+    /// timeout](crate::Builder::master_timeout), 1 s by default, and once more if it finds that
+    /// masters have restarted. The call never waits beyond the end of the lease.
     ///
     /// # Errors
     ///
-    /// See [`ExtendError`]: lost for good, undecided, or refused.
+    /// [`ExtendError`] says whether the lock is lost, too few masters answered, or `ttl` is
+    /// invalid.
     ///
     /// # Panics
     ///
-    /// If it has to wait outside of a tokio runtime, or in one without its timer.
+    /// If the call has to wait outside of a tokio runtime, or in a runtime whose timer is not
+    /// enabled.
     ///
     /// # Cancel safety
     ///
-    /// If the future is dropped, the lease is what it was. Masters may have
-    /// extended their keys; a later release removes them all the same.
+    /// If the future is dropped, the lease is unchanged. Some masters may have extended the key,
+    /// but a later release still removes the key.
     #[doc(alias("renew", "refresh"))]
     pub async fn extend(&self, ttl: Duration) -> Result<Duration, ExtendError> {
         let masters = self.lease.claim().live_masters();
         let terms = masters.settings.terms(ttl)?;
         monitor::start_if_long(&self.lease, ttl);
         let timeout = masters.long_timeout(self.lease.claim().ttl().as_duration());
+        // The masters that have restarted or failed over, and where this holder may put its key
+        // back (S20).
         let reclaimable = || {
             self.lease
                 .with_record(|record, now| record.reclaimable(&*masters, now))
         };
         let reclaimable_before = reclaimable();
         let mut extended = extend(&self.lease, &masters, terms, timeout).await;
-        // The round may have waited for a connection, and only then found that the server has
-        // restarted.
+        // The extension may have waited for a connection, and only then found that the server has
+        // restarted. A second extension puts the key back on that server.
         if matches!(extended, Err(ExtendError::Unknown { .. }))
             && !reclaimable().without(reclaimable_before).is_empty()
         {
@@ -175,23 +182,22 @@ impl Guard {
         extended
     }
 
-    /// Waits until the lock is not held any more, and says why. From then on,
+    /// Waits until the lock is not held any more, and returns the reason. From then on,
     /// [`is_valid`](Self::is_valid) is false.
     ///
     /// A loss is reported at least 5 ms before the deadline, to allow for a late timer. If the key
-    /// is deleted, expires or is overwritten on so many masters that no quorum has it, the loss is
-    /// reported within a few round trips, once this future has been polled. For a read lock, and on
-    /// masters that can't report such changes (see [permissions](crate::guide::permissions)), it is
-    /// detected at the next extension. If this guard is released or dropped, the reason is
-    /// [`LossReason::Released`].
+    /// is deleted, expires or is overwritten on so many masters that no quorum has the key, the
+    /// loss is reported within a few round trips, once this future has been polled. For a read
+    /// lock, and on masters that can't report such changes (see
+    /// [permissions](crate::guide::permissions)), the loss is detected at the next extension. If
+    /// this guard is released or dropped, the reason is [`LossReason::Released`].
     ///
-    /// The future is independent of the guard: move it to another task, or race
-    /// it with the critical section. From the first poll, the
-    /// library's own thread watches the lock until its end. So it makes no
-    /// difference how often the future is polled, or in which runtime. The future also has a timer
-    /// of its own, and is ready by the deadline whatever has become of that thread. After the
-    /// machine was suspended, or the process stopped, it is ready within a
-    /// second, and at once if it is polled.
+    /// The future does not borrow the guard, so you can move the future to another task, or race it
+    /// with your work. From the first poll, the library's own thread watches the lock until the
+    /// lock ends. So it does not matter how often the future is polled, or in which runtime. The
+    /// future also has its own timer, and is ready by the deadline even if the library's thread is
+    /// stuck. After the machine was suspended or the process was stopped, the future is ready
+    /// within a second, or at once if it is polled.
     ///
     /// In a `select!`, all of the work must be the other branch's future. Code in a branch's body
     /// is not stopped.
@@ -209,20 +215,20 @@ impl Guard {
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future changes nothing; any number of them can wait.
+    /// Dropping the future changes nothing; any number of these futures can wait.
     pub fn lost(&self) -> impl Future<Output = LossReason> + Send + use<> {
         deadline::lost(self.lease.clone())
     }
 
-    /// Waits until no more than `margin` is left of the lease, or the lock is [lost](Self::lost): a
-    /// warning that leaves time to stop in good order. [`loss`](Self::loss) tells the two apart. A
-    /// lock that is deleted on the masters gets no warning.
+    /// Waits until no more than `margin` is left of the lease, or the lock is [lost](Self::lost).
+    /// Use this as an early warning, which leaves time to stop cleanly. [`loss`](Self::loss) tells
+    /// the two cases apart. There is no early warning if the key is deleted on the masters.
     ///
-    /// While [automatic extensions](crate::Request::auto_extend) succeed, a lease stays above two
-    /// thirds of its TTL, less the drift and a round trip; with a TTL under 340 ms, above about two
-    /// fifths. A larger margin is reached before each extension, and one above the TTL at once. The
-    /// margin does not change when the lock is extended, so a quarter or a third of the TTL is a
-    /// good choice.
+    /// While [automatic extensions](crate::Request::auto_extend) succeed, the remaining lease stays
+    /// above two thirds of the TTL, minus the drift and a round trip. With a TTL under 340 ms, the
+    /// lease stays above about two fifths of the TTL. A larger margin is reached before each
+    /// extension, and a margin above the TTL is reached at once. The margin has no effect on the
+    /// schedule of extensions, so a quarter or a third of the TTL is a good choice.
     ///
     /// The warning does not end the lease: an extension may still succeed, and then a new future
     /// waits again. Like `lost`, the future is independent of the guard and of the runtime, starts
@@ -230,69 +236,73 @@ impl Guard {
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future changes nothing; any number of them can wait, each with its own margin.
+    /// Dropping the future changes nothing; any number of these futures can wait, each with its own
+    /// margin.
     pub fn expiring(&self, margin: Duration) -> impl Future<Output = ()> + Send + use<> {
         deadline::expiring(vec![self.lease.clone()], margin)
     }
 
     /// Shows that the holder is making progress; see
-    /// [`Request::heartbeat`](crate::Request::heartbeat). It does no I/O, and can be called from
-    /// any thread. Without a heartbeat, or after the lease has ended, it has no effect.
+    /// [`Request::heartbeat`](crate::Request::heartbeat). A beat does no I/O, and can come from any
+    /// thread. Without a heartbeat, or after the lease has ended, a beat has no effect.
     pub fn beat(&self) {
         self.lease.beat();
     }
 
-    /// A token that is cancelled when the lock is not held any more, at the same
-    /// time as [`lost`](Self::lost) is ready: for code that passes such tokens
-    /// on. [`loss`](Self::loss) says why it was cancelled.
+    /// Returns a cancellation token that is cancelled when the lock is not held any more, at the
+    /// moment when [`lost`](Self::lost) is ready. Pass the token to code that accepts one.
+    /// [`loss`](Self::loss) says why the token was cancelled.
     ///
-    /// All calls return clones of one token. Cancelling it yourself cancels all clones, but does
-    /// not affect the lock. Like [`lost`](Self::lost), the first call starts watching the lock.
+    /// All calls return clones of one token. Cancelling the token yourself cancels all clones, but
+    /// does not affect the lock. Like [`lost`](Self::lost), the first call starts watching the
+    /// lock.
     pub fn lost_token(&self) -> CancellationToken {
         deadline::lost_token(&self.lease)
     }
 
-    /// A handle that shows the lease and can't release the lock, for parts of a
-    /// section that run elsewhere.
+    /// Returns a handle that can check the lease but can't release the lock. Give the handle to
+    /// other tasks or threads that work under the lock.
     pub fn lease(&self) -> LeaseHandle {
         LeaseHandle::new(self.lease.clone())
     }
 
-    /// Why the lock is not held any more; `None` while it is. It asks no master, so a deleted key
-    /// may go unnoticed unless the lock is auto-extended or watched: see [`lost`](Self::lost).
+    /// Why the lock is not held any more; `None` while the lock is held. The call asks no master,
+    /// so a deleted key may go unnoticed unless the lock is auto-extended or watched: see
+    /// [`lost`](Self::lost).
     pub fn loss(&self) -> Option<LossReason> {
         self.lease.loss()
     }
 
-    /// The last fault that kept an extension from each master, since the lease was last renewed.
-    /// It says why a lock is [expiring](Self::expiring) or has [expired](LossReason::Expired).
+    /// For each master, the last fault that made an extension fail there since the lease was last
+    /// renewed. The faults explain why a lock is [expiring](Self::expiring) or has
+    /// [expired](LossReason::Expired).
     ///
-    /// It asks no master. `None` means that no master has failed since then: a lease that ran out
-    /// all the same was not extended, or its process was paused.
+    /// The call asks no master. `None` means that no master has failed since the last renewal. If
+    /// the lease ran out anyway, nobody tried to extend the lock, or the process was paused.
     pub fn extension_faults(&self) -> Option<ExtensionFaults> {
         self.lease.extension_faults()
     }
 
-    /// Releases the lock on all masters, and returns on how many it was removed.
+    /// Releases the lock on all masters, and returns how many masters have removed the key.
     ///
-    /// It waits for a quorum within the long [master timeout](crate::Builder::master_timeout), 1 s
-    /// by default. The other masters then get as long again as the quorum took, within the short
-    /// timeout. If a master has not answered by then, the release is repeated in the background
-    /// until it has.
+    /// The call waits for a quorum within the long [master
+    /// timeout](crate::Builder::master_timeout), 1 s by default. The other masters then get as long
+    /// again as the quorum took, within the short timeout. If a master has not answered by then,
+    /// the release is repeated in the background until the master answers.
     ///
-    /// If the lock was lost, it then waits up to 1 s until the warning is
-    /// [in the log](crate#logs-and-metrics).
+    /// If the lock was lost, the call then waits up to 1 s until the warning is [in the
+    /// log](crate#logs-and-metrics).
     ///
     /// # Errors
     ///
     /// [`ReleaseError::NotHeld`] if the lock had been lost before, and
     /// [`ReleaseError::Unconfirmed`] if too many replies were late or lost. A lease that has run
-    /// out is no error if a quorum still had the token.
+    /// out is not an error if a quorum still had the token.
     ///
     /// # Panics
     ///
-    /// If it has to wait outside of a tokio runtime, or in one without its timer. The
-    /// release is sent all the same.
+    /// If the call has to wait outside of a tokio runtime, or in a runtime whose timer is not
+    /// enabled. The release is still sent.
     ///
     /// # Cancel safety
     ///
@@ -302,10 +312,11 @@ impl Guard {
     pub async fn release(mut self) -> Result<Released, ReleaseError> {
         let lease_was_over = !self.is_valid();
         if lease_was_over && self.lease.masters().is_forked() {
-            // The lock belongs to the parent process.
+            // This is a forked child. The lock belongs to the parent process, so nothing is sent.
             let report = RoundReport::default();
             return Err(ReleaseError::NotHeld { report });
         }
+        // Read the reason for the loss first, because the release ends the lease too.
         let loss = lease_was_over.then(|| self.lease.loss()).flatten();
         let mut release = self.lease.release();
         self.is_released = true;
@@ -344,7 +355,8 @@ impl Guard {
             }),
         };
         if lease_was_over || is_gone {
-            // A shutdown waits for the guard, and must not wait for the log.
+            // Drop the guard before waiting for the log. A shutdown waits for the guard, and must
+            // not be delayed by a slow log.
             let coordinator = self.lease.claim().coordinator.clone();
             drop((release, self));
             coordinator.wait_until_logged().await;
@@ -358,6 +370,7 @@ impl Guard {
         &self.lease
     }
 
+    /// The fencing token, if the lock is fenced.
     pub(crate) fn fence(&self) -> Option<u64> {
         self.lease.fence()
     }

@@ -1,4 +1,4 @@
-//! A view of held locks that can't release them.
+//! `LeaseHandle`, which can check held locks but can't release them.
 
 use std::fmt;
 use std::slice;
@@ -15,21 +15,21 @@ use crate::error::LeaseTooShort;
 use crate::lease::{ExtensionFaults, LeaseState, LossReason, deadline, reserve};
 use crate::runtime::log::log;
 
-/// What a section sees of its lock: how long it may rely on it. A handle can't release
-/// the lock.
+/// A handle to the *lease* of a lock: the time for which the holder may rely on the lock. Each
+/// section gets a handle as its argument. A handle can't release the lock.
 ///
-/// Clones see the same lease. A handle can outlive the lock, and then says that
-/// it was [released](LossReason::Released).
+/// Clones see the same lease. A handle can outlive the lock, and then says that the lock was
+/// [released](LossReason::Released).
 ///
-/// Under [several locks](crate::Redlock::lock_all), it is valid while all of them are. Its resource
-/// and token are those of the first; [`each`](Self::each) gives the others. Ask for a fencing token
-/// [by resource](Self::fencing_token_of).
+/// Under [several locks](crate::Redlock::lock_all), the handle is valid while all the locks are
+/// valid. `resource` and `token` describe the first lock, and [`each`](Self::each) gives a handle
+/// for every lock. Ask for a fencing token [by resource](Self::fencing_token_of).
 #[derive(Clone)]
 pub struct LeaseHandle {
     lease: Arc<LeaseState>,
     group: Option<Arc<LeaseGroup>>,
-    /// Whether `fencing_token` returns the first lock's token for a group, as it does under
-    /// [`hold`](crate::Request::hold).
+    /// Whether `fencing_token` returns the first lock's token if there are several locks. Only
+    /// [`hold`](crate::Request::hold) sets this flag.
     uses_first_fencing_token: bool,
 }
 
@@ -48,6 +48,7 @@ impl LeaseHandle {
         }
     }
 
+    /// One handle for all these locks. `guards` must not be empty.
     pub(super) fn from_guards(guards: &[Guard]) -> Self {
         let group = (guards.len() > 1).then(|| LeaseGroup {
             leases: guards.iter().map(Guard::state).cloned().collect(),
@@ -77,23 +78,23 @@ impl LeaseHandle {
         self.leases().cloned().map(Self::new)
     }
 
-    /// What is locked, as it was asked for: without the key prefix.
+    /// The name of the locked resource, without the key prefix.
     pub fn resource(&self) -> &[u8] {
         self.lease.resource()
     }
 
-    /// The value that the lock has on its masters: unique to this owner.
+    /// The value of the lock's key on the masters, which is unique to this holder.
     pub fn token(&self) -> &str {
         self.lease.claim().token().as_str()
     }
 
-    /// The fencing token, of a lock that was asked for as
-    /// [`fenced`](crate::Request::fenced); see
+    /// The fencing token, if the lock was requested with [`fenced`](crate::Request::fenced); see
     /// [`FencedGuard::fencing_token`](crate::FencedGuard::fencing_token).
     ///
-    /// Several locks have no common token, so this is `None` for them: use
-    /// [`fencing_token_of`](Self::fencing_token_of). Only under [`hold`](crate::Request::hold) is
-    /// it that of the first resource, and logs a warning.
+    /// Several locks have no common fencing token, so use
+    /// [`fencing_token_of`](Self::fencing_token_of) for them. With several fenced locks, this call
+    /// logs a warning once per process, and returns `None`. Only under
+    /// [`hold`](crate::Request::hold) does the call return the first resource's token instead.
     pub fn fencing_token(&self) -> Option<u64> {
         static WARNING: Once = Once::new();
         let token = self.lease.fence()?;
@@ -118,13 +119,13 @@ impl LeaseHandle {
             .fence()
     }
 
-    /// The number of the permit, if the lock is one of [some permits](crate::Request::one_of).
+    /// The number of the permit, if the lock is a permit of a [semaphore](crate::Request::one_of).
     pub fn permit(&self) -> Option<usize> {
         self.lease.permit()
     }
 
-    /// How much is left of the lease; zero when it is over. An extension may
-    /// make it more.
+    /// The time that is left of the lease, or zero if the lease has ended. An extension may
+    /// increase this time.
     #[doc(alias = "validity_time")]
     pub fn remaining(&self) -> Duration {
         self.leases()
@@ -133,35 +134,34 @@ impl LeaseHandle {
             .unwrap_or_default()
     }
 
-    /// Whether any of the lease is left, and the lock was not found lost.
+    /// Whether the lease has time left, and no loss of the lock is known.
     pub fn is_valid(&self) -> bool {
         !self.remaining().is_zero()
     }
 
-    /// Makes sure that at least this much is left of the lease, and extends it at once if less is.
-    /// Call it right before a step that matters, with the longest time that the step can take; see
-    /// [`Guard::reserve`], also for errors and cancel safety.
+    /// Makes sure that at least `wanted` is left of the lease, and extends the lock at once if
+    /// necessary. Call `reserve` right before a step that matters, with the longest time that the
+    /// step can take; see [`Guard::reserve`], also for errors and cancel safety.
     #[doc(alias = "renew")]
     pub async fn reserve(&self, wanted: Duration) -> Result<(), LeaseTooShort> {
         reserve(self.leases().as_slice(), wanted).await
     }
 
-    /// Checks that at least this much is left of the lease, without extending it; see
+    /// Checks that at least `wanted` is left of the lease, without extending the lock; see
     /// [`Guard::ensure`]. For more than half the TTL, use [`reserve`](Self::reserve).
     ///
     /// # Errors
     ///
-    /// [`LeaseTooShort`] if less is left.
+    /// [`LeaseTooShort`] if less than `wanted` is left.
     pub fn ensure(&self, wanted: Duration) -> Result<(), LeaseTooShort> {
         self.leases().try_for_each(|lease| lease.ensure(wanted))
     }
 
-    /// Waits until the lock is not held any more, and says why; see
-    /// [`Guard::lost`].
+    /// Waits until the lock is not held any more, and returns the reason; see [`Guard::lost`].
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future changes nothing; any number of them can wait.
+    /// Dropping the future changes nothing; any number of these futures can wait.
     pub fn lost(&self) -> impl Future<Output = LossReason> + Send + use<> {
         if self.group.is_none() {
             return Either::Left(deadline::lost(self.lease.clone()));
@@ -169,8 +169,8 @@ impl LeaseHandle {
         let mut losses: FuturesUnordered<_> = self.leases().cloned().map(deadline::lost).collect();
         let handle = self.clone();
         Either::Right(std::future::poll_fn(move |context| match handle.loss() {
-            // After a pause of the process, the clock shows the expiry before any timer task has
-            // run.
+            // Check the clock on each poll. After a pause of the process, the clock shows the
+            // expiry before any timer has fired.
             Some(reason) => std::task::Poll::Ready(reason),
             None => losses
                 .poll_next_unpin(context)
@@ -189,7 +189,7 @@ impl LeaseHandle {
         self.leases().for_each(|lease| lease.beat());
     }
 
-    /// A token that is cancelled when the lock is not held any more; see
+    /// Returns a cancellation token that is cancelled when the lock is not held any more; see
     /// [`Guard::lost_token`].
     pub fn lost_token(&self) -> CancellationToken {
         let Some(group) = &self.group else {
@@ -197,8 +197,9 @@ impl LeaseHandle {
         };
         let token = group.lost_token.get_or_init(|| {
             let token = CancellationToken::new();
-            // The library's thread brings the news of a deletion while the caller's runtime is
-            // blocked. The other task meets the deadline without that thread.
+            // Two tasks wait for the loss. The task on the library's thread reports a deleted key
+            // even while the caller's runtime is blocked. The other task reports the deadline even
+            // if the library's thread is stuck.
             let library_runtime = self.lease.claim().background_runtime();
             for runtime in [library_runtime, deadline::deadline_runtime(&self.lease)] {
                 let lost = self.lost();
@@ -210,19 +211,20 @@ impl LeaseHandle {
             }
             token
         });
+        // If a lock is already lost, the token must be cancelled before the tasks get to run.
         if self.loss().is_some() {
             token.cancel();
         }
         token.clone()
     }
 
-    /// Why the lock is not held any more; `None` while it is.
+    /// Why the lock is not held any more; `None` while the lock is held.
     pub fn loss(&self) -> Option<LossReason> {
         self.leases().find_map(|lease| lease.loss())
     }
 
-    /// What has kept the masters from extending the lock; see [`Guard::extension_faults`]. Of
-    /// several locks, it is the first that has any faults.
+    /// The faults that kept masters from extending the lock; see [`Guard::extension_faults`]. With
+    /// several locks, returns the faults of the first lock that has any.
     pub fn extension_faults(&self) -> Option<ExtensionFaults> {
         self.leases().find_map(|lease| lease.extension_faults())
     }

@@ -1,4 +1,4 @@
-//! Who has a lock.
+//! Asks the masters who holds a lock.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,32 +11,37 @@ use crate::format::value::Value;
 use crate::master::read::Query;
 use crate::round::read::{Copies, Reading, Verdict};
 
-/// What the masters say of a lock; see [`Redlock::inspect`](crate::Redlock::inspect).
+/// The state of a lock, according to a quorum of masters; see
+/// [`Redlock::inspect`](crate::Redlock::inspect).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Inspection {
-    /// Nobody has it.
+    /// Nobody holds the lock.
     Free,
-    /// This owner has it, or these owners share it.
+    /// The lock is held. The list has the one holder of an exclusive lock, or the holders of a read
+    /// lock.
     Held(Vec<Holder>),
-    /// No quorum of masters agrees: it is being taken or released just now, or masters have no vote
-    /// (see [`Redlock::masters`](crate::Redlock::masters)).
+    /// No quorum of masters agrees: the lock is being acquired or released just now, or too few
+    /// masters can vote (see [`Redlock::masters`](crate::Redlock::masters)).
     Unclear,
     /// The key holds an application's data; see
     /// [`LockError::NotALock`](crate::LockError::NotALock).
     NotALock,
 }
 
-/// Somebody who has a lock.
+/// One holder of a lock.
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holder {
-    /// The owner's label, if the owner has one; see [`Builder::owner`](crate::Builder::owner).
+    /// The holder's label, if the holder has set one; see
+    /// [`Builder::owner`](crate::Builder::owner).
     pub owner: Option<String>,
-    /// The value that the lock has on its masters; that of its [guard](crate::Guard::token). Don't
-    /// display a [foreign](Self::is_foreign) one; `Debug` hides it.
+    /// The value of the lock's key on the masters, which is the [token of the holder's
+    /// guard](crate::Guard::token). Don't display a [foreign](Self::is_foreign) value, which may be
+    /// an application's data. `Debug` hides such a value.
     pub token: String,
-    /// For how long a quorum of masters will have the lock at least, unless it is released.
+    /// The least time for which a quorum of masters will keep the lock, unless the holder releases
+    /// it.
     pub remaining: Duration,
 }
 
@@ -75,8 +80,9 @@ impl Holder {
         }
     }
 
-    /// Whether the value may not be this library's. Another library's lock, a token of the first
-    /// release, and an application's short string with an expiry all look alike.
+    /// Whether another program may have written the value. Another library's lock, a token from
+    /// this library's first release, and an application's short string with an expiry all look
+    /// alike.
     pub fn is_foreign(&self) -> bool {
         Value::is_foreign(&self.token)
     }

@@ -11,14 +11,15 @@ use crate::kinds::exclusive::Exclusive;
 use crate::kinds::shared::Reader;
 use crate::waiting::progress::WaitProgress;
 
-/// What a request asks for: [`Plain`], [`Fenced`], [`Shared`], [`OneOf`](crate::OneOf),
-/// [`SomeOf`](crate::SomeOf), [`Resume`](crate::Resume) or [`AllOf`](crate::AllOf), and nothing
-/// else.
+/// The kind of lock that a request asks for: [`Plain`], [`Fenced`], [`Shared`],
+/// [`OneOf`](crate::OneOf), [`SomeOf`](crate::SomeOf), [`Resume`](crate::Resume) or
+/// [`AllOf`](crate::AllOf). Other crates can't implement this trait.
 pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'static {
     /// The guard that the request returns.
     type Guard: sealed::Held;
 
-    /// Whether `acquire` decides by itself when a drain ends it.
+    /// Whether `acquire` watches for a drain itself. Otherwise the request is cancelled as soon as
+    /// a drain begins.
     #[doc(hidden)]
     const HANDLES_DRAIN: bool = false;
 
@@ -46,7 +47,7 @@ pub trait Fenceable: Kind {
 pub(crate) mod sealed {
     pub trait Sealed {}
 
-    /// One lock or several.
+    /// A guard type, which holds one lock or several.
     pub trait Held: Send {
         fn into_guards(self) -> Vec<super::Guard>;
         fn first(&self) -> &super::Guard;
@@ -73,15 +74,15 @@ impl<T: Deref<Target = Guard> + Into<Guard> + Send> sealed::Held for T {
     }
 }
 
-/// A lock for one owner at a time: the usual one.
+/// The kind of an ordinary exclusive lock, which has one holder at a time.
 #[derive(Clone, Copy, Debug)]
 pub struct Plain;
 
-/// A plain lock with a fencing token; see [`Request::fenced`].
+/// The kind of an exclusive lock with a fencing token; see [`Request::fenced`].
 #[derive(Clone, Copy, Debug)]
 pub struct Fenced;
 
-/// A share of a lock; see [`Request::shared`].
+/// The kind of a read lock; see [`Request::shared`].
 #[derive(Clone, Copy, Debug)]
 pub struct Shared;
 
@@ -127,6 +128,8 @@ impl Kind for Shared {
     type Guard = Guard;
 
     async fn acquire(request: &Request<Self>, progress: &WaitProgress) -> Result<Guard, LockError> {
+        // A minimum hold is meant to keep others out, but a read lock does not exclude other
+        // readers.
         if !request.options.min_hold.is_zero() {
             return Err(InvalidRequest::SharedMinHold.into());
         }
@@ -135,8 +138,8 @@ impl Kind for Shared {
     }
 }
 
-/// A lock that is held, with a token that orders its owners: a [`Guard`] that has one
-/// more method.
+/// The guard of a [fenced](Request::fenced) lock: a [`Guard`] that also has a [fencing
+/// token](Self::fencing_token).
 #[must_use = "a guard that is dropped releases its lock"]
 pub struct FencedGuard {
     guard: Guard,
@@ -144,13 +147,13 @@ pub struct FencedGuard {
 }
 
 impl FencedGuard {
-    /// The fencing token: greater than that of each earlier fenced acquisition
-    /// of this resource, by whatever client. It is no time and no count of
-    /// anything, and stays below 2^53, so that it is exact in JSON and Lua.
+    /// The fencing token, which is greater than the token of every earlier fenced acquisition of
+    /// this resource by any client. Don't read the token as a time or a count. Tokens stay below
+    /// 2^53, so they are exact in JSON and Lua.
     ///
-    /// Send it with each write, and with each read that a write depends on. Have the protected
-    /// resource refuse a write whose token is lower than the highest that it has seen: then an
-    /// owner that slept through its lease can't overwrite what a later owner wrote.
+    /// Send the token with each write, and with each read that a write depends on. The protected
+    /// resource must refuse a write whose token is lower than the highest token seen so far. Then a
+    /// holder that was paused beyond its lease can't overwrite what a later holder wrote.
     pub fn fencing_token(&self) -> u64 {
         self.fence
     }
@@ -162,7 +165,7 @@ impl FencedGuard {
     }
 }
 
-/// The lock without its token.
+/// Keeps the lock, as a plain guard without the method `fencing_token`.
 impl From<FencedGuard> for Guard {
     fn from(fenced: FencedGuard) -> Self {
         fenced.guard

@@ -1,4 +1,4 @@
-//! What users call: from the configuration to the lock that is held.
+//! The public types that users call, from the builder to the guard of a held lock.
 
 // rustdoc shows a type's methods in the order of the modules that define them, so the common calls
 // come first and those for operators last. The blank lines keep rustfmt from sorting the groups

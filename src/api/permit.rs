@@ -11,7 +11,7 @@ use crate::format::permits::{self, MAX_PERMITS};
 use crate::kinds::permit::Semaphore;
 use crate::waiting::progress::WaitProgress;
 
-/// One of some permits; see [`Request::one_of`].
+/// The kind of a request for one permit of a semaphore; see [`Request::one_of`].
 #[derive(Clone, Copy, Debug)]
 pub struct OneOf {
     pub(crate) permits: usize,
@@ -35,16 +35,17 @@ impl Kind for OneOf {
     }
 }
 
-/// Checks the request for a semaphore with at least one permit.
+/// Validates the request, and returns the semaphore to wait for. `permits` must be at least 1.
 pub(crate) fn semaphore<K>(request: &Request<K>, permits: u16) -> Result<Semaphore<'_>, LockError> {
     let name = permits::semaphore(&request.resource);
-    // The last permit has the longest key.
+    // Validate the key of the last permit, because no other permit has a longer key.
     let target = request
         .target(&permits::permit(&name, permits - 1))?
         .with_resource(name);
     Ok(Semaphore { target, permits })
 }
 
+/// Returns the number of permits as a `u16`, or an error if the number is out of range.
 pub(crate) fn check_permit_count(permits: usize) -> Result<u16, InvalidRequest> {
     match permits {
         1..=MAX_PERMITS => Ok(permits as u16),
@@ -55,7 +56,7 @@ pub(crate) fn check_permit_count(permits: usize) -> Result<u16, InvalidRequest> 
     }
 }
 
-/// A permit that is held: a [`Guard`] with a number.
+/// A held permit of a semaphore: a [`Guard`] that also has the permit's number.
 #[must_use = "a permit that is dropped is given up"]
 pub struct Permit {
     guard: Guard,
@@ -64,19 +65,19 @@ pub struct Permit {
 
 impl Permit {
     /// The number of the permit, from 0. Nobody else has a permit with this number as long as this
-    /// one is valid.
+    /// permit is valid.
     pub fn number(&self) -> usize {
         self.number
     }
 
-    /// Gives up the permit on all masters: see [`Guard::release`], also for errors,
-    /// panics and cancel safety.
+    /// Releases the permit on all masters: see [`Guard::release`], also for errors, panics and
+    /// cancel safety.
     pub async fn release(self) -> Result<Released, ReleaseError> {
         self.guard.release().await
     }
 }
 
-/// The lock of the permit, without its number.
+/// Keeps the permit, as a plain guard without the method `number`.
 impl From<Permit> for Guard {
     fn from(permit: Permit) -> Self {
         permit.guard

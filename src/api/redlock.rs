@@ -1,4 +1,5 @@
-//! `Redlock`, the entry point: a handle to what all locks on one set of masters share.
+//! `Redlock`, the library's entry point. A `Redlock` is a handle to the connections and settings
+//! that all locks on one set of masters share.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,15 +26,15 @@ use crate::settings::Settings;
 use crate::settings::shared::ConnectionName;
 use crate::settings::timing::SECOND_LOOK_AFTER;
 
-/// A coordinator of locks over N independent masters. Make one with the [`builder`](Self::builder)
-/// at start-up, and request locks with [`lock`](Self::lock).
+/// A client for distributed locks on independent Redis servers, the *masters*. Make one `Redlock`
+/// with the [`builder`](Self::builder) at start-up, and request locks with [`lock`](Self::lock).
 ///
-/// You need no connection pool: clones are cheap, and all their tasks share the same few
-/// connections to each master, which are reopened when they break.
+/// You need no connection pool. Clones are cheap, and all clones share the same few connections to
+/// each master. A connection that breaks is reopened.
 ///
-/// It can't use your own pool either. A release must reach the server after the `SET` that it
-/// undoes, so both need the same connection. Extensions must also go on while your pool is
-/// exhausted or your runtime is blocked.
+/// A `Redlock` can't use your own pool either. A release must reach the server after the `SET` that
+/// acquired the lock, so both commands need the same connection. Extensions must also go on while
+/// your pool is exhausted or your runtime is blocked.
 #[doc(alias("LockManager", "pool"))]
 #[derive(Clone)]
 pub struct Redlock {
@@ -41,8 +42,8 @@ pub struct Redlock {
 }
 
 impl Redlock {
-    /// Begins a configuration, which [`connect`](Builder::connect) or [`build`](Builder::build)
-    /// ends.
+    /// Returns a builder with the default settings. Add the masters, and then call
+    /// [`connect`](Builder::connect) or [`build`](Builder::build).
     ///
     /// ```no_run
     /// # async fn doc() -> Result<(), redquorum::ConnectError> {
@@ -55,6 +56,7 @@ impl Redlock {
         Builder::new()
     }
 
+    /// `openers` has each master's address, and the function that opens a connection to the master.
     pub(super) fn from_parts(
         openers: Vec<(Arc<str>, Opener)>,
         settings: Settings,
@@ -62,6 +64,7 @@ impl Redlock {
         clock: Clock,
     ) -> Self {
         let coordinator = Arc::new(Coordinator::new(openers, settings, observer, clock));
+        // Only a `Redlock` with real masters, which has the system's clock, reports its settings.
         #[cfg(feature = "metrics")]
         crate::metrics::start(matches!(clock, Clock::System).then_some(&coordinator.settings));
         #[cfg(feature = "testing")]
@@ -69,32 +72,34 @@ impl Redlock {
         Self { coordinator }
     }
 
-    /// Asks for the lock of a resource. Its bytes become the key on the masters as
-    /// they are, after the configured prefix.
+    /// Creates a request for the exclusive lock of a resource. The lock's key on the masters is the
+    /// [key prefix](Builder::key_prefix), followed by the unchanged bytes of `resource`.
     ///
-    /// **Pass an id as text**, as in `lock(format!("order:{id}"))`. A `Uuid` is accepted too, but as
-    /// its 16 raw bytes, so `lock(id)` and `lock(id.to_string())` don't exclude each other.
+    /// **Pass an id as text**, as in `lock(format!("order:{id}"))`. A `Uuid` is accepted too, but
+    /// as 16 raw bytes, so `lock(id)` and `lock(id.to_string())` don't exclude each other.
     ///
-    /// The resource must not be empty, and the key must not be longer than 8 KiB. Keys
-    /// with a hash tag that end with `:fence`, `:queue` or `:since`
-    /// (`{orders:42}:fence`) are reserved for what the library keeps beside the locks.
-    /// Other requests are refused ([`InvalidRequest`](crate::InvalidRequest)).
+    /// The resource must not be empty, and the key must not be longer than 8 KiB. Keys that have a
+    /// hash tag and end with `:fence`, `:queue` or `:since`, such as `{orders:42}:fence`, are
+    /// reserved for the library's own data. A request that breaks these rules fails with
+    /// [`InvalidRequest`](crate::InvalidRequest).
     ///
-    /// Does nothing until the request is awaited. That must be in a tokio runtime.
+    /// Nothing is sent until you await the request, which you must do in a tokio runtime.
     #[doc(alias("acquire", "acquire_no_guard", "mutex", "write_lock", "rwlock"))]
     pub fn lock(&self, resource: impl AsRef<[u8]>) -> Request {
         Request::new(self.coordinator.clone(), resource.as_ref())
     }
 
-    /// Asks for the locks of several resources: for all of them or none. A resource that is named
-    /// twice counts once. As for [`lock`](Self::lock), pass ids as text.
+    /// Creates a request that acquires the locks of all these resources, or of none. A resource
+    /// that is named twice counts once. As for [`lock`](Self::lock), pass ids as text.
     ///
     /// There may be 1 to 10 000 resources; otherwise the request is
     /// [invalid](InvalidRequest::TooManyResources).
     ///
-    /// Each is an ordinary lock. Busy ones are waited for in sorted order, and the earlier ones are
-    /// kept meanwhile. After half a second without progress (later twice the longest wait) those
-    /// are released, so there is no deadlock, whatever order others use.
+    /// Each resource gets an ordinary lock. The request waits for busy locks in sorted order, and
+    /// meanwhile keeps the locks that come earlier in that order. After half a second without
+    /// progress, the request releases the locks that it has, so there is no deadlock, whatever
+    /// order other clients use. The half second grows to twice the request's longest wait for one
+    /// lock so far.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
@@ -112,14 +117,16 @@ impl Redlock {
         resources: impl IntoIterator<Item = R>,
     ) -> Request<AllOf> {
         let names = resources.into_iter().map(|name| name.as_ref().into());
+        // `AllOf` has the list of resources, so the request's own resource stays empty.
         self.lock([]).of_kind(AllOf::new(names))
     }
 
-    /// Who has the lock of a resource just now, and for how long at least: for people who look for
-    /// the reason why something waits. All masters are asked, and only what a quorum says counts.
-    /// Connections that are being made are awaited, as by [`masters`](Self::masters).
+    /// Returns who holds the lock of a resource, and the least time until the lock expires. Use
+    /// this to find out why a request waits. All masters are asked, and only what a quorum agrees
+    /// on counts. Like [`masters`](Self::masters), the call waits for connections that are still
+    /// being opened.
     ///
-    /// Don't base decisions on it: by the time you read the answer, somebody else may have the
+    /// Don't base decisions on the answer: by the time you read it, somebody else may have the
     /// lock.
     ///
     /// ```no_run
@@ -134,7 +141,7 @@ impl Redlock {
     ///
     /// # Panics
     ///
-    /// Outside of a tokio runtime, or in one without its timer and I/O.
+    /// Outside of a tokio runtime, or if the runtime's timer or I/O is not enabled.
     ///
     /// # Cancel safety
     ///
@@ -146,7 +153,7 @@ impl Redlock {
     }
 
     /// [Inspects](Self::inspect) each of several resources, in the given order. Panics and cancel
-    /// safety are the same.
+    /// safety are as for `inspect`.
     pub async fn inspect_all<R: AsRef<[u8]>>(
         &self,
         resources: impl IntoIterator<Item = R>,
@@ -156,15 +163,16 @@ impl Redlock {
             .map(|name| name.as_ref().into())
             .collect();
         let mut found = Vec::with_capacity(names.len());
-        // One script for very many keys would block the masters.
+        // The keys are read in batches, because one script for very many keys would block the
+        // masters.
         for batch in names.chunks(1_024) {
             found.extend(self.coordinator.inspect(batch).await);
         }
         found
     }
 
-    /// [Inspects](Self::inspect) each [permit](Request::one_of) of a resource, by number. Panics
-    /// and cancel safety are the same.
+    /// [Inspects](Self::inspect) each [permit](Request::one_of) of a semaphore, in the order of the
+    /// permits' numbers. Panics and cancel safety are as for `inspect`.
     ///
     /// # Errors
     ///
@@ -180,19 +188,18 @@ impl Redlock {
         Ok(self.inspect_all(names).await)
     }
 
-    /// Waits until no release goes on in the background: of guards and requests that
-    /// were dropped, and of attempts that failed. It does not wait for a master whose
-    /// connection broke, or that did not answer within the short
-    /// [master timeout](Builder::master_timeout): the release is repeated there
-    /// when the master can be reached again.
+    /// Waits for the releases that run in the background, after a guard or request was dropped or
+    /// an attempt has failed. The call does not wait for a master whose connection broke, or that
+    /// did not answer within the short [master timeout](Builder::master_timeout). The release is
+    /// repeated there when the master can be reached again.
     ///
-    /// Call it at the end of the program, in the runtime that took the locks. A release
-    /// that was not sent yet is lost with the process, and its key stays until the TTL
+    /// Call `settled` at the end of the program, in the runtime that acquired the locks. A release
+    /// that was not sent yet is lost with the process, and the lock's key then stays until the TTL
     /// ends.
     ///
-    /// It then waits up to 1 s until the subscriber and the recorder have the
-    /// [log lines and metrics](crate#logs-and-metrics) so far. So call it before a test reads them,
-    /// and before a fork.
+    /// `settled` also waits up to 1 s until your subscriber and recorder have received the queued
+    /// [log lines and metrics](crate#logs-and-metrics). So call it before a test reads the log or
+    /// the metrics, and before a fork.
     ///
     /// # Cancel safety
     ///
@@ -202,11 +209,13 @@ impl Redlock {
         self.coordinator.wait_until_reported().await;
     }
 
-    /// How each master is just now: whether it is connected, whether it would have a vote on a lock
-    /// with the default TTL and why not, and how long it takes to answer. Each is sent a write that
-    /// changes nothing, over this runtime's connection and over the one that extends locks.
-    /// Connections that are being made are awaited, for six connect timeouts at most. It displays
-    /// as a table, followed by what locks [survive](MasterStates::forecast) there:
+    /// Checks the health of each master: whether the master is connected, whether it could vote on
+    /// a lock with the default TTL (and if not, why), and how long it takes to answer.
+    ///
+    /// Each master is sent a write that changes nothing, over this runtime's connection and over
+    /// the connection that extends locks. The call waits for connections that are still being
+    /// opened, for six connect timeouts at most. The result displays as a table, followed by the
+    /// incidents that locks would [survive](MasterStates::forecast):
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) {
@@ -218,7 +227,7 @@ impl Redlock {
     ///
     /// # Panics
     ///
-    /// Outside of a tokio runtime, or in one without its timer and I/O.
+    /// Outside of a tokio runtime, or if the runtime's timer or I/O is not enabled.
     ///
     /// # Cancel safety
     ///
@@ -240,13 +249,15 @@ impl Redlock {
         MasterStates::new(states, settings.quorum.needed(), forecast_settings)
     }
 
-    /// For the `redquorum` command; see [`clients`](crate::health::clients).
+    /// Lists the clients that are connected to the masters, for the `redquorum` command; see
+    /// [`clients`](crate::health::clients).
     #[doc(hidden)]
     pub async fn clients(&self) -> Clients {
         let clients = self.list_clients().await;
         if !clients.needs_second_look() {
             return clients;
         }
+        // A warning may only be due to a client that is still reconnecting to a restarted server.
         sleep(SECOND_LOOK_AFTER).await;
         self.list_clients().await
     }
@@ -264,7 +275,8 @@ impl Redlock {
         )
     }
 
-    /// Checks one master over the connection of `masters`, and over the one that extends locks.
+    /// Checks one master over two connections, and returns the worse state. The connection in
+    /// `masters` acquires locks, and the background connection extends them.
     pub(super) async fn master_state(&self, masters: &Masters, master: usize) -> MasterState {
         let ttl = self.default_terms().ttl();
         let foreground = &masters.all[master];
@@ -283,8 +295,7 @@ impl Redlock {
             .expect("it was checked when this was built")
     }
 
-    /// The masters' addresses, without credentials, in the order of the
-    /// configuration.
+    /// The masters' addresses, without credentials, in the configured order.
     pub fn addresses(&self) -> impl Iterator<Item = &str> {
         self.coordinator.addresses()
     }

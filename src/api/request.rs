@@ -1,4 +1,4 @@
-//! A request for a lock: its options, their validation, and the setup of the acquired lock.
+//! A request for a lock: the options, their validation, and the setup of the acquired lock.
 
 use std::fmt;
 use std::future::{Future, IntoFuture};
@@ -25,36 +25,39 @@ use crate::settings::{InvalidTime, Retry, SurviveFailover, Wait};
 use crate::waiting::progress::{Failure, WaitProgress};
 use crate::waiting::{self, Contender, WaitLimits, explain_refusal, hang};
 
-/// The maximum length of a key in bytes. All commands to a master share one connection, so a name
-/// of 16 MiB makes nine of ten other locks fail for seconds.
+/// The maximum length of a key in bytes. All commands to a master share one connection, so a huge
+/// key delays the other locks. With a key of 16 MiB, nine of ten other requests fail for several
+/// seconds.
 const LONGEST_KEY: usize = 8 * 1024;
 
 /// A request for a lock, made by [`Redlock::lock`](crate::Redlock::lock).
 ///
-/// Call [`run`](Self::run) or [`run_spawned`](Self::run_spawned) with a section, or await it for a
-/// guard. It waits for the lock within its [wait](Self::wait) and [retry](Self::retry);
+/// Call [`run`](Self::run) or [`run_spawned`](Self::run_spawned) with a *section*, which is the
+/// closure to run under the lock. Or await the request to get a [`Guard`]. The options
+/// [`wait`](Self::wait) and [`retry`](Self::retry) limit how long the request waits for the lock.
 /// [`try_once`](Self::try_once) does not wait.
 ///
 /// # Errors
 ///
-/// [`LockError::is_busy`] tells a lock that others hold from every other failure.
+/// [`LockError::is_busy`] distinguishes a lock that another client holds from every other failure.
 ///
 /// | variant of [`LockError`] | when |
 /// |---|---|
-/// | `Taken` | others hold it, and there is no waiting or no attempt left |
-/// | `NoQuorum` | so many masters have no vote that no quorum is left, and there is no waiting or no attempt left; or they came up too lately to vote within the wait; or that has lasted for [`max_outage`](Self::max_outage); or [waiting can't help](LockError::is_permanent) |
-/// | `ValidityUsedUp` | the masters took so long that nothing is left of the TTL, and there is no waiting or no attempt left |
-/// | `WaitedTooLong` | the wait is over; its [cause](LockError::cause) is what the last attempt came to, or `Taken` if the wait ended before the masters had answered that attempt, and the lock was busy until then |
+/// | `Taken` | another client holds the lock, and the request does not wait or has no attempt left |
+/// | `NoQuorum` | too few masters can vote, and one of these is true: the request does not wait or has no attempt left; the masters are in quarantine until after the wait; the outage has lasted for [`max_outage`](Self::max_outage); [waiting can't help](LockError::is_permanent) |
+/// | `ValidityUsedUp` | the masters took so long that nothing is left of the TTL, and the request does not wait or has no attempt left |
+/// | `WaitedTooLong` | the wait is over. The [cause](LockError::cause) is the last attempt's error. If the wait ended before the masters answered the last attempt, and the lock was busy until then, the cause is `Taken` |
+/// | `TicketGone` | the ticket to [resume](crate::Redlock::resume) has expired, was already used, or is for other masters |
 /// | `NotALock` | the key holds an application's data |
-/// | `Overloaded` | the process asks for more than the masters can serve; nothing was sent |
-/// | `Invalid` | the request can't be served by any attempt; nothing was sent |
+/// | `Overloaded` | the process makes more requests than the masters can serve; nothing was sent |
+/// | `Invalid` | the resource or an option is invalid; nothing was sent |
 /// | `Shutdown` | a [shutdown](crate::Redlock::shutdown) or [drain](crate::Redlock::drain) has begun |
-/// | `NoRuntime` | it was polled outside of a tokio runtime; nothing was sent |
-/// | `NoThread` | the system has no thread or file to spare for [`blocking`](crate::blocking); nothing was sent |
+/// | `NoRuntime` | the request was polled outside of a tokio runtime; nothing was sent |
+/// | `NoThread` | the system has no thread or file descriptor to spare for [`blocking`](crate::blocking); nothing was sent |
 ///
 /// # Cancel safety
 ///
-/// The future can be dropped at any time: what it may have set is released on
+/// The future can be dropped at any time. Any key that the request may have set is then released on
 /// all masters in the background.
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Request<K = Plain> {
@@ -77,7 +80,8 @@ pub(crate) struct Options {
     heartbeat: Duration,
     pub(crate) min_hold: Duration,
     pub(crate) finish_on_loss: bool,
-    /// A leader holds for ever on purpose, so its age is not reported, and its token is marked.
+    /// Whether this is the lock of a leader election. A leader holds its lock indefinitely on
+    /// purpose, so the lock's age is not reported, and the token marks the holder as a leader.
     pub(crate) is_leader: bool,
 }
 
@@ -104,33 +108,34 @@ impl Request {
         }
     }
 
-    /// Asks for a share of the lock: any number of clients can have one at the same time, and
-    /// nobody can have the lock [alone](crate::Redlock::lock) meanwhile. It is the read side of a
-    /// read-write lock; a plain lock is the write side.
+    /// Requests a read lock, also called a *share*. Any number of clients can hold a read lock at
+    /// the same time, and meanwhile nobody can hold the [plain lock](crate::Redlock::lock), which
+    /// is the write lock.
     ///
-    /// A share is a lock of its own: it has its own TTL, and is extended, lost and released by
-    /// itself. If others wait for the lock, new requests for a share wait behind them. So nobody
-    /// has to wait for ever while shares come and go.
+    /// Each read lock has its own TTL, and is extended, lost and released independently of the
+    /// others. New readers wait behind the requests that are already waiting, so a stream of
+    /// readers can't starve a writer.
     ///
-    /// Before the deadline, the loss of a share is noticed only when it is next extended. A share
-    /// can't be turned into a lock of one's own. A task that has a share and asks for another one
-    /// may wait for ever, if somebody who wants the lock alone waits in between.
+    /// Before the deadline, the loss of a read lock is noticed only at the next extension. A read
+    /// lock can't be upgraded to a write lock. A task that holds a read lock and requests another
+    /// can deadlock, if a writer has begun to wait in between.
     ///
-    /// Other Redlock libraries know no shares. They exclude them and are excluded, because both use
-    /// the same key.
+    /// Other Redlock libraries have no read locks. Their locks use the same key, and so act as
+    /// write locks.
     #[doc(alias("rwlock", "read_lock"))]
     pub fn shared(self) -> Request<Shared> {
         self.of_kind(Shared)
     }
 
-    /// Asks for one of `permits` permits: at most that many clients have one at the same time. The
-    /// [`Permit`](crate::Permit) has a number, which nobody else has meanwhile.
+    /// Requests one permit of a semaphore that has `permits` permits, so that at most that many
+    /// clients hold a permit at the same time. Each [`Permit`](crate::Permit) has a number, which
+    /// no other holder has meanwhile.
     ///
-    /// Each permit is a lock of its own. Permit 3 of `gpu` is the lock `{gpu}:permit:3`. All
-    /// clients must ask for the same number of permits. There may be 1 to 1 024.
+    /// Each permit is a separate lock. Permit 3 of `gpu` is the lock `{gpu}:permit:3`. All clients
+    /// must ask for the same number of permits, which may be 1 to 1 024.
     ///
     /// If all permits are taken, requests wait in order of arrival, and any release wakes the first
-    /// of them.
+    /// request.
     #[doc(alias = "semaphore")]
     pub fn one_of(self, permits: usize) -> Request<OneOf> {
         self.of_kind(OneOf { permits })
@@ -138,25 +143,24 @@ impl Request {
 }
 
 impl<K: Fenceable> Request<K> {
-    /// Asks for a lock with a [fencing token](crate::FencedGuard::fencing_token): a
-    /// number that is greater for each later owner. With it, the protected resource
-    /// can refuse the late write of a former owner.
+    /// Requests a lock with a [fencing token](crate::FencedGuard::fencing_token): a number that is
+    /// greater for each later holder. With the token, the protected resource can refuse the late
+    /// write of a former holder.
     ///
-    /// Each master counts the acquisitions of the resource, in the command that takes
-    /// the lock. That takes one round trip if the counters of a quorum agree, as they
-    /// do while masters are healthy, and otherwise two. The counters are keys beside
-    /// the lock's (`{orders:42}:fence`), and live for
-    /// [`counter_life`](crate::Builder::counter_life) after their last use. A counter
-    /// that is lost, or rolled back, continues from its server's clock.
+    /// Each master counts the acquisitions of the resource, in the command that acquires the lock.
+    /// The request takes one round trip if the counters of a quorum agree, as they do on healthy
+    /// masters, and otherwise two round trips. Each counter has its own key (`{orders:42}:fence`),
+    /// which lives for [`counter_life`](crate::Builder::counter_life) after the last use. A counter
+    /// that is lost or rolled back continues from the server's clock.
     ///
-    /// All clients that write to the resource must ask for it: a lock that is not
-    /// fenced is not counted.
+    /// All clients that write to the resource must use `fenced`, because the masters don't count
+    /// other acquisitions.
     ///
-    /// Of [several resources](crate::Redlock::lock_all), each has a [token of its
-    /// own](crate::Guards::fencing_token).
+    /// With [several resources](crate::Redlock::lock_all), each resource has [its own fencing
+    /// token](crate::Guards::fencing_token).
     ///
-    /// On a sharded server under [`masters`](crate::Builder::masters), a name with a `}` but no
-    /// hash tag can't be fenced.
+    /// On a sharded server that was added with [`masters`](crate::Builder::masters), a resource
+    /// name with a `}` but no hash tag can't be fenced.
     pub fn fenced(self) -> Request<K::Fenced> {
         let kind = self.kind.fenced();
         self.of_kind(kind)
@@ -164,18 +168,19 @@ impl<K: Fenceable> Request<K> {
 }
 
 impl<K: Kind> Request<K> {
-    /// The time to live of the lock's keys, in whole milliseconds; the rest is
-    /// cut off. The lock is valid for this time, less the time that it took to take
-    /// the lock, less the drift.
+    /// Sets the time to live (TTL) of the lock's keys, rounded down to whole milliseconds. The lock
+    /// is valid for the TTL, minus the time that the acquisition took, minus an allowance for
+    /// [clock drift](crate::Builder::drift_factor).
     ///
     /// **For "my work may take this long", use [`auto_extend`](Self::auto_extend) with
     /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks
     /// others for an hour, and so does a server that has just started. For work that can't be
-    /// stopped, [set the long TTL on the builder](crate::guide::one_server#work-that-cant-be-stopped).
+    /// stopped, [set the long TTL on the
+    /// builder](crate::guide::one_server#work-that-cant-be-stopped).
     ///
-    /// If it is longer than the TTL of any client's builder, [set
+    /// If this TTL is longer than the TTL of any client's builder, [set
     /// `max_ttl`](crate::guide::operations#different-ttls). A lock with a TTL above 10 s is watched
-    /// on the library's thread after 250 ms, so that it is reclaimed after a master's restart.
+    /// by the library's thread from 250 ms on, so that the key is put back if a master restarts.
     ///
     /// Setting a TTL turns the default of [`survive_failover`](Self::survive_failover) off.
     #[doc(alias("expiry", "lease_time"))]
@@ -192,21 +197,21 @@ impl<K: Kind> Request<K> {
     }
 
     /// Gives up with [`LockError::NoQuorum`] once no quorum of masters has voted for this long. The
-    /// request still waits for a holder within its [wait](Self::wait). By default it waits through
-    /// an outage too.
+    /// request still waits for a holder within its [wait](Self::wait). By default a request waits
+    /// through an outage too.
     ///
     /// In an outage, too many masters are unreachable, don't answer, refuse writes, or are in
-    /// quarantine. It lasts from the start of an attempt that finds no quorum until one finds a
-    /// quorum, so outages less than 2 s apart may count as one. If a quarantine will outlast the
-    /// limit, the request fails at once.
+    /// quarantine. The outage lasts from the start of an attempt that finds no quorum until an
+    /// attempt finds a quorum, so outages less than 2 s apart may count as one. If a quarantine
+    /// will outlast the limit, the request fails at once.
     ///
-    /// Any time is allowed. Even with zero, an attempt waits for slow masters within the long
+    /// Any duration is allowed. Even with zero, an attempt waits for slow masters within the long
     /// [master timeout](crate::Builder::master_timeout), 1 s by default, and is repeated once if
     /// its connection breaks.
     ///
     /// The attempt that is under way at the limit is finished. A request that is waiting for a
-    /// holder may take 2 s and another attempt to notice the outage. For that, a process makes one
-    /// more attempt a second for each lock that such requests wait for.
+    /// holder may take 2 s and another attempt to notice the outage. To notice outages, a process
+    /// makes one more attempt a second for each lock that such requests wait for.
     ///
     /// **Work without the lock can overlap with a holder's**, because other clients may still reach
     /// the masters.
@@ -229,42 +234,40 @@ impl<K: Kind> Request<K> {
         self
     }
 
-    /// How many attempts there may be, and how to pause between them; see [`Retry`].
+    /// Sets the maximum number of attempts, and the pauses between attempts; see [`Retry`].
     #[doc(alias = "set_retry")]
     pub fn retry(mut self, retry: Retry) -> Self {
         self.options.retry = retry;
         self
     }
 
-    /// Extends the lock to its [TTL](Self::ttl) again and again, in the
-    /// background, until it is released, dropped, lost, or held for
-    /// [`max_hold`](Self::max_hold), **which is one hour by default**.
+    /// Keeps extending the lock to its [TTL](Self::ttl) in the background, until the lock is
+    /// released, dropped, lost, or held for [`max_hold`](Self::max_hold), **which is one hour by
+    /// default**.
     ///
-    /// The lock is extended after each third of the TTL, but at most nine times a
-    /// second. With a TTL under 200 ms or so, it is extended when four sevenths of the
-    /// lease are over. If too few masters answer, the extension is tried again after
-    /// short random pauses, until the old deadline. If the lock is lost all the same,
-    /// [`Guard::lost`] reports it.
+    /// The lock is extended after each third of the TTL, but at most nine times a second. With a
+    /// TTL under 200 ms or so, the lock is extended when four sevenths of the lease are over. If
+    /// too few masters answer, the extension is tried again after short random pauses, until the
+    /// old deadline. If no extension succeeds, [`Guard::lost`] reports the loss.
     ///
-    /// The library's own thread does this. So the lock
-    /// is kept while the caller's runtime is idle, or a section blocks its thread.
+    /// The library's own thread sends the extensions. So the lock is kept while the caller's
+    /// runtime is idle, or a section blocks its thread.
     #[doc(alias("watchdog", "auto_renew", "keep_alive"))]
     pub fn auto_extend(mut self) -> Self {
         self.options.auto_extend = true;
         self
     }
 
-    /// For how long the lock is extended [automatically](Self::auto_extend); the
-    /// default is the builder's, an hour. **A lease for the life of a process needs
-    /// [`Duration::MAX`]**, which is for ever.
+    /// Sets for how long the lock is extended [automatically](Self::auto_extend). The default is
+    /// the builder's `max_hold`, which is an hour unless you change it. **A lease for the life of a
+    /// process needs [`Duration::MAX`]**, which means no limit.
     ///
-    /// After this time no extension is sent. The lock ends up to one TTL later, with
-    /// the reason [`MaxHold`](crate::LossReason::MaxHold). So a section that hangs does
-    /// not keep the others waiting for ever. Without automatic extension this has no
-    /// effect.
+    /// After this time no extension is sent. The lock ends up to one TTL later, with the reason
+    /// [`MaxHold`](crate::LossReason::MaxHold). So a section that hangs does not keep other clients
+    /// waiting for ever. Without automatic extension, `max_hold` has no effect.
     ///
-    /// **It is no time limit: with `max_hold` of 1 s, the lock still lasts for its TTL of 10 s.** For
-    /// a lock that ends sooner, set a short [`ttl`](Self::ttl) too.
+    /// **`max_hold` does not cut a lease short: with a `max_hold` of 1 s, the lock still lasts for
+    /// the default TTL of 10 s.** For a lock that ends sooner, set a short [`ttl`](Self::ttl) too.
     pub fn max_hold(mut self, longest: Duration) -> Self {
         self.options.max_hold = longest;
         self
@@ -275,7 +278,7 @@ impl<K: Kind> Request<K> {
     /// timeout must be at least 10 ms; by default no beat is needed.
     ///
     /// Extensions run on the library's own thread, so a holder that hangs, or whose whole runtime
-    /// is blocked, would keep its lock until [`max_hold`](Self::max_hold). With a heartbeat, its
+    /// is blocked, would keep its lock until [`max_hold`](Self::max_hold). With a heartbeat, the
     /// lease ends within `timeout` plus one TTL of the last beat, with the reason
     /// [`MissedHeartbeat`](crate::LossReason::MissedHeartbeat). Beat from the work itself, not from
     /// a separate timer.
@@ -287,43 +290,45 @@ impl<K: Kind> Request<K> {
         self.auto_extend()
     }
 
-    /// Keeps the lock taken for at least this time, even if it is released earlier. Use it for a
-    /// job that ten hosts start at the same time and only one should run. By default there is no
-    /// minimum hold.
+    /// Keeps the lock taken for at least this time, even if the holder releases the lock earlier.
+    /// Use a minimum hold if ten hosts start a job at the same time, and only one host should run
+    /// the job. By default there is no minimum hold.
     ///
-    /// It may be longer than the TTL and `max_ttl`, up to 2^62 ms. That costs one more round trip,
-    /// which waits up to the short master timeout for slow masters, and the attempt fails if no
-    /// quorum confirms it. It does not lengthen the lease or the quarantine. So masters that
-    /// restart without persistence after the release forget the hold.
+    /// The minimum hold may be longer than the TTL and `max_ttl`, up to 2^62 ms. A hold above the
+    /// TTL costs one more round trip, which waits up to the short master timeout for slow masters.
+    /// The attempt fails if no quorum confirms the hold. A minimum hold lengthens neither the lease
+    /// nor the quarantine. So a master that restarts without persistence after the release forgets
+    /// the hold.
     ///
-    /// The release says that the lock is given up, as usual, and the masters keep it until the time
-    /// is over. The first waiter retries then. With [`once`](Request::once), only a run that starts
-    /// has the hold.
+    /// A release returns as usual, but the masters keep the key until the minimum hold is over. The
+    /// first waiter retries then. With [`once`](Request::once), the hold applies only if the run
+    /// starts. A [read lock](Request::shared) can't have a minimum hold.
     pub fn min_hold(mut self, least: Duration) -> Self {
         self.options.min_hold = least;
         self
     }
 
-    /// Lets a [section](Self::run) run to its end even if the lock
-    /// is lost before. The default is to drop it then.
+    /// Lets a [section](Self::run) run to its end even if the lock is lost. By default, the section
+    /// is dropped when the lock is lost.
     pub fn finish_on_loss(mut self) -> Self {
         self.options.finish_on_loss = true;
         self
     }
 
-    /// Acquires the lock within the request's limits.
+    /// Carries out the request: acquires the lock within the request's limits, and returns the
+    /// guard.
     pub(super) async fn execute(&self) -> Result<K::Guard, LockError> {
         self.run_tracked(|activity| async {
             let progress = self.begin_wait()?;
             hang::wait_out(&self.coordinator, activity, &progress).await;
-            // Boxed, so that a request is small while it waits for the end of a hang.
+            // Boxed, so that the request's future is small while `wait_out` holds it back.
             Box::pin(K::acquire(self, &progress)).await
         })
         .await
     }
 
-    /// Runs one request under one tracing span, cancels it at a shutdown, and records its outcome
-    /// in the metrics.
+    /// Runs `acquire` inside a tracing span, cancels `acquire` at a shutdown, and records the
+    /// outcome in the log and the metrics.
     pub(crate) async fn run_tracked<'a, T, F>(
         &'a self,
         acquire: impl FnOnce(&'a Activity) -> F,
@@ -333,10 +338,12 @@ impl<K: Kind> Request<K> {
     {
         #[cfg(feature = "metrics")]
         let began = std::time::Instant::now();
-        // `_shutdown_blocker` is dropped after the acquisition's future, so that a shutdown also waits for
-        // the releases of an attempt that it cancels.
+        // `_shutdown_blocker` is dropped after the acquisition's future, so that a shutdown also
+        // waits for the releases of a cancelled attempt.
         let activity = self.coordinator.activity();
         let _shutdown_blocker = activity.users.token();
+        // `closing` fires when a drain or shutdown begins, and `stopping` only when sections must
+        // stop too. A kind that handles drains watches `closing` itself.
         let cancellation = if K::HANDLES_DRAIN {
             &activity.stopping
         } else {
@@ -359,12 +366,15 @@ impl<K: Kind> Request<K> {
             outcome: LockError::label(&result),
             waited: began.elapsed(),
         });
+        // If the log could not start its thread, queued lines are written here, in the program's
+        // own call.
         log::write_if_without_thread();
         result
     }
 }
 
 impl<K> Request<K> {
+    /// Converts the request to another kind of lock, and keeps the resource and the options.
     pub(crate) fn of_kind<L>(self, kind: L) -> Request<L> {
         Request {
             coordinator: self.coordinator,
@@ -374,7 +384,8 @@ impl<K> Request<K> {
         }
     }
 
-    /// Checks the request for this resource, and finds the masters for the caller's runtime.
+    /// Validates the request for this resource. Returns the lock's key and terms, with the
+    /// connections of the caller's runtime.
     pub(crate) fn target(&self, resource: &Arc<[u8]>) -> Result<Target<'_>, LockError> {
         let (key, terms) = self.check(resource)?;
         let runtime = Handle::try_current().map_err(|_| LockError::outside_runtime())?;
@@ -389,7 +400,7 @@ impl<K> Request<K> {
         })
     }
 
-    /// Waits for one lock, applies the request's options to it, and returns its guard.
+    /// Waits for one lock, applies the request's options, and returns the lock's guard.
     pub(crate) async fn acquire(
         &self,
         contender: &impl Contender,
@@ -410,7 +421,8 @@ impl<K> Request<K> {
         progress.run_with_restarts(run).await
     }
 
-    /// Whether its keys outlive their lease on masters that can fail over (S22).
+    /// Whether the lock's keys get extra time to live on masters that can fail over, so that the
+    /// lock survives a failover (S22).
     pub(crate) fn has_margin(&self) -> bool {
         self.options.auto_extend && self.options.survive_failover.is_on()
     }
@@ -427,8 +439,8 @@ impl<K> Request<K> {
         Ok(WaitProgress::begin(limits, &self.coordinator))
     }
 
-    /// Applies the minimum hold to newly acquired locks, and starts their automatic extension or
-    /// monitoring. After an error the caller drops the guards, which leaves no key.
+    /// Applies the minimum hold to newly acquired locks, and starts automatic extension or
+    /// monitoring. After an error the caller drops the guards, which deletes the keys.
     pub(crate) async fn apply_hold_options(
         &self,
         guards: &[Guard],
@@ -449,12 +461,14 @@ impl<K> Request<K> {
             } else {
                 monitor::start_if_long(lease, ttl.max(min_hold));
             }
-            // Starting the monitor ends a lease that was granted just before its deadline. The
-            // caller must not get such a lock, so retry (S2).
+            // A lease that was granted just before its deadline ends as soon as monitoring starts.
+            // The caller must not get an expired lock, so the request tries again (S2).
             if lease.validity().is_zero() {
                 return Err(Failure::Retry(lease.refuse_as_too_late()));
             }
         }
+        // The minimum hold takes effect only after all steps that can fail. Until then a release
+        // deletes the key, so a failed request leaves no long-lived key behind.
         for guard in guards {
             guard.state().claim().keep_taken_for(min_hold);
             if !self.options.is_leader {
@@ -464,7 +478,7 @@ impl<K> Request<K> {
         Ok(())
     }
 
-    /// Validates the request. Returns the key and the terms of the lock.
+    /// Validates the request. Returns the lock's key and terms (TTL, drift and minimum validity).
     pub(crate) fn check(&self, resource: &Arc<[u8]>) -> Result<(Arc<[u8]>, Terms), InvalidRequest> {
         let key = self.coordinator.key(resource);
         if resource.is_empty() {
@@ -481,6 +495,7 @@ impl<K> Request<K> {
         }
         let Options { ttl, min_hold, .. } = self.options;
         if min_hold > ttl {
+            // A minimum hold above the TTL becomes the key's TTL, so Redis must accept it.
             Ttl::new(min_hold).map_err(InvalidTime::from)?;
         }
         if self.options.heartbeat < SHORTEST_HEARTBEAT {

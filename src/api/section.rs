@@ -1,4 +1,4 @@
-//! A section that runs under a lock.
+//! Runs a *section*, the user's closure, under locks that are already acquired.
 
 use std::fmt;
 use std::panic::resume_unwind;
@@ -18,7 +18,9 @@ use crate::error::{LockError, ReleaseError};
 use crate::lease::{LeaseState, LossReason};
 use crate::runtime::log::{log, text};
 
-/// Spawns a section whose locks are already held on the caller's runtime, and awaits it.
+/// Spawns a section on the caller's runtime, and awaits the result. The section's locks must
+/// already be held. If the section fails after the caller has gone, a warning is logged for
+/// `lease`.
 pub(crate) async fn spawn<T, E>(
     lease: Arc<LeaseState>,
     section: impl Future<Output = Result<T, E>> + Send + 'static,
@@ -34,12 +36,13 @@ where
     }
 }
 
-/// Spawns a section, and returns its output. `None` means that the runtime is shutting down, because
-/// nobody else can abort the task.
+/// Spawns a section, and returns the section's output. Returns `None` if the task was cancelled.
+/// Nobody else can abort the task, so `None` means that the runtime is shutting down.
 pub(crate) async fn run_as_task<T: Send + 'static>(
     section: impl Future<Output = T> + Send + 'static,
 ) -> Option<T> {
-    // The task is the program's own code, and enters its caller's span as the caller would.
+    // The library must not call the subscriber on its own threads (S28). But this task is the
+    // program's code, so the task may enter the caller's span.
     #[allow(clippy::disallowed_methods)]
     let section = section.in_current_span();
     match tokio::spawn(section).await {
@@ -49,10 +52,10 @@ pub(crate) async fn run_as_task<T: Send + 'static>(
     }
 }
 
-/// Runs the section while the lock is held, then releases it.
+/// Runs the section while the locks are held, and then releases the locks.
 ///
-/// On every exit path the section is dropped before the guards, so none of its code runs after the
-/// release.
+/// On every exit path the section is dropped before the guards, so none of the section's code runs
+/// after the release.
 pub(crate) async fn hold<F, S>(
     guards: Vec<Guard>,
     section: F,
@@ -66,7 +69,8 @@ where
     finish(guards, outcome).await
 }
 
-/// Runs the section until it ends, a lock is lost, or a shutdown or drain stops it.
+/// Runs the section until the section returns, a lock is lost, or a shutdown or drain stops the
+/// section. Does not release the locks.
 pub(crate) async fn supervise<F, S>(
     guards: &[Guard],
     section: F,
@@ -82,12 +86,15 @@ where
     let outcome = {
         let mut section = pin!(section(lease.clone()));
         tokio::select! {
+            // The loss is checked first, so that a section does no more work after a pause of the
+            // process has outlasted the lease.
             biased;
             reason = lease.lost() => if finish_on_loss {
                 Err((reason, Some(section.await)))
             } else {
                 Err((reason, None))
             },
+            // The lock may have been lost during the section's last poll, so check again.
             value = &mut section => match lease.loss() {
                 Some(reason) => Err((reason, Some(value))),
                 None => Ok(value),
@@ -102,8 +109,8 @@ where
     outcome.map_err(|(reason, value)| HoldError::Lost { reason, value })
 }
 
-/// Merges the lock's error into the section's. If both have failed, the section's error wins; the
-/// loss is logged anyway.
+/// Converts an error of the lock into the section's error type. If the section has failed and the
+/// lock was lost too, returns the section's error. The loss is logged anyway.
 pub(crate) fn flatten<T, E: From<HoldError>>(
     held: Result<Result<T, E>, HoldError<Result<T, E>>>,
 ) -> Result<T, E> {
@@ -118,7 +125,8 @@ pub(crate) fn flatten<T, E: From<HoldError>>(
 }
 
 /// Releases the locks of a section that has ended. Returns `HoldError::Lost` if the replies show
-/// that one was lost before. After a known loss or a shutdown, they are released in the background.
+/// that a lock was lost before the release. After a known loss or a shutdown, the locks are
+/// released in the background.
 pub(crate) async fn finish<T>(
     guards: Vec<Guard>,
     outcome: Result<T, HoldError<T>>,
@@ -126,6 +134,8 @@ pub(crate) async fn finish<T>(
     if matches!(outcome, Err(HoldError::Lost { .. })) {
         let coordinator = guards[0].state().claim().coordinator.clone();
         drop(guards);
+        // The program may exit on this error, so let the warning about the loss reach the log
+        // first.
         coordinator.wait_until_logged().await;
         return outcome;
     }
@@ -148,41 +158,42 @@ pub(crate) async fn finish<T>(
     Ok(value)
 }
 
-/// Why a section did not run to its end under its lock. `T` is the value of a section of
-/// [`Request::hold`](crate::Request::hold).
+/// Why a section did not run to its end under its lock. `T` is the return type of a section passed
+/// to [`Request::hold`](crate::Request::hold).
 ///
-/// To get it back from an `anyhow::Error` or a `Box<dyn Error>`, name that type: after a `hold`
-/// that returns a `u64`, only `downcast_ref::<HoldError<u64>>()` finds it. The error of
-/// [`run`](crate::Request::run) is always a plain `HoldError`.
+/// To downcast an `anyhow::Error` or a `Box<dyn Error>` to a `HoldError`, name the right `T`: after
+/// a `hold` that returns a `u64`, only `downcast_ref::<HoldError<u64>>()` finds the error. The
+/// error of [`run`](crate::Request::run) is always a plain `HoldError`.
 #[derive(Error)]
 #[non_exhaustive]
 pub enum HoldError<T = ()> {
-    /// The lock was not taken; the section was not begun.
+    /// The lock was not acquired, so the section did not start.
     #[error(transparent)]
     Lock(#[from] LockError),
-    /// The lock was lost before the section had ended. Another owner may have
-    /// begun meanwhile.
+    /// The lock was lost before the section had ended. Another holder may have started to work
+    /// meanwhile.
     #[error("{}: {reason}", match value {
         Some(_) => "the lock was lost before the section ended",
         None => "the lock was lost, so the section was stopped",
     })]
     Lost {
-        /// Why.
+        /// Why the lock was lost.
         reason: LossReason,
-        /// What the section returned; `None` if it was dropped. From
-        /// [`Request::run`](crate::Request::run), `Some(())` means that it returned `Ok`.
+        /// What the section returned; `None` if the section was dropped. From
+        /// [`Request::run`](crate::Request::run), `Some(())` means that the section returned `Ok`.
         value: Option<T>,
     },
-    /// A [shutdown](crate::Redlock::shutdown), or a [drain](crate::Redlock::drain) near its limit,
-    /// dropped the section, and then released its lock.
+    /// A [shutdown](crate::Redlock::shutdown), or a [drain](crate::Redlock::drain) near its time
+    /// limit, dropped the section, and then released the lock.
     #[error("the section was stopped by a shutdown")]
     Shutdown,
-    /// A run [`until_success`](crate::Once::until_success) has succeeded, but no quorum confirmed
-    /// its marker within one TTL, or before the lock was lost.
+    /// A job with [`until_success`](crate::Once::until_success) has succeeded, but no quorum
+    /// confirmed the *marker*, the key that records the run, within one TTL or before the lock was
+    /// lost.
     #[error("the job has succeeded, but no quorum recorded that, so it may run again: {}", report.faults())]
     #[non_exhaustive]
     Unrecorded {
-        /// What each master said to the last attempt.
+        /// Each master's reply to the last attempt to write the marker.
         report: RoundReport,
     },
 }
@@ -199,7 +210,7 @@ impl<T> HoldError<T> {
     }
 
     /// Drops the section's value, so that the error is a plain `HoldError`. Your own error type can
-    /// then convert from it, whatever the section of [`hold`](crate::Request::hold) returns:
+    /// then convert from the error, whatever the section of [`hold`](crate::Request::hold) returns:
     ///
     /// ```no_run
     /// # use redquorum::{HoldError, Redlock};
@@ -220,7 +231,7 @@ impl<T> HoldError<T> {
         }
     }
 
-    /// What the section returned, if it ended.
+    /// The section's value, if the error is [`Lost`](Self::Lost) and the section has returned.
     pub fn into_value(self) -> Option<T> {
         match self {
             HoldError::Lock(_) | HoldError::Shutdown | HoldError::Unrecorded { .. } => None,

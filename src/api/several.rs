@@ -1,4 +1,4 @@
-//! Several locks at once: all of them or none.
+//! The types of `lock_all`, which acquires all of several locks or none.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -21,11 +21,11 @@ use crate::lease::LossReason;
 use crate::lease::target::MAX_CONCURRENT_ROUNDS;
 use crate::waiting::progress::WaitProgress;
 
-/// The most resources of one request. Acquiring many more would use up a good part of the default
-/// TTL.
+/// The maximum number of resources in one request. Acquiring many more would use up a good part of
+/// the default TTL.
 const MAX_RESOURCES: usize = 10_000;
 
-/// Several locks at once; see [`Redlock::lock_all`](crate::Redlock::lock_all).
+/// The kind of a request for several locks; see [`Redlock::lock_all`](crate::Redlock::lock_all).
 #[derive(Clone, Debug)]
 pub struct AllOf {
     resources: Arc<[Arc<[u8]>]>,
@@ -33,7 +33,8 @@ pub struct AllOf {
 }
 
 impl AllOf {
-    /// Drops duplicates, and stops reading as soon as there are too many.
+    /// Drops duplicate resources. Keeps at most one resource more than the maximum, which is enough
+    /// for `acquire` to refuse the request.
     pub(super) fn new(resources: impl Iterator<Item = Arc<[u8]>>) -> Self {
         let mut seen = HashSet::new();
         let distinct = resources.filter(|name| seen.insert(name.clone()));
@@ -98,6 +99,7 @@ impl Kind for AllOf {
     }
 }
 
+/// Releases the locks in batches, and returns the errors in the order of the guards.
 pub(super) async fn release_all(guards: Vec<Guard>) -> Vec<ReleaseError> {
     let mut guards = guards.into_iter();
     let mut errors = Vec::new();
@@ -114,10 +116,10 @@ pub(super) async fn release_all(guards: Vec<Guard>) -> Vec<ReleaseError> {
     errors
 }
 
-/// Several locks that are held. Dropping them releases them all in the background.
+/// The guards of several locks. Dropping this value releases all the locks in the background.
 ///
-/// It gives access to the [`Guard`] of each lock, in the order in which the resources were named,
-/// each once.
+/// `Guards` dereferences to a slice with one [`Guard`] for each lock, in the order in which the
+/// resources were first named.
 #[must_use = "the locks are released as soon as their guards are dropped"]
 pub struct Guards {
     guards: Vec<Guard>,
@@ -131,18 +133,19 @@ impl Guards {
         Self { guards, lease }
     }
 
-    /// A handle that shows all leases and can't release the locks: see [`Guard::lease`].
+    /// Returns a handle that can check all the leases but can't release the locks: see
+    /// [`Guard::lease`].
     pub fn lease(&self) -> LeaseHandle {
         self.lease.clone()
     }
 
-    /// Why one of the locks is not held any more; `None` while all are.
+    /// Why one of the locks is not held any more; `None` while all the locks are held.
     pub fn loss(&self) -> Option<LossReason> {
         self.lease.loss()
     }
 
-    /// A token that is cancelled when one of the locks is not held any more: see
-    /// [`Guard::lost_token`].
+    /// Returns a cancellation token that is cancelled when one of the locks is not held any more:
+    /// see [`Guard::lost_token`].
     pub fn lost_token(&self) -> CancellationToken {
         self.lease.lost_token()
     }
@@ -153,13 +156,13 @@ impl Guards {
         self.lease.fencing_token_of(resource)
     }
 
-    /// An alias of [`fencing_token`](Self::fencing_token), named as in a
-    /// [section](LeaseHandle::fencing_token_of).
+    /// An alias of [`fencing_token`](Self::fencing_token), with the same name as
+    /// [`LeaseHandle::fencing_token_of`].
     pub fn fencing_token_of(&self, resource: impl AsRef<[u8]>) -> Option<u64> {
         self.fencing_token(resource)
     }
 
-    /// How much is left of the lease that ends first.
+    /// The time that is left of the lease that ends first.
     pub fn remaining(&self) -> Duration {
         self.lease.remaining()
     }
@@ -169,48 +172,49 @@ impl Guards {
         !self.remaining().is_zero()
     }
 
-    /// Makes sure that at least this much is left of each lease, and extends all if one has less:
-    /// see [`Guard::reserve`], also for errors and cancel safety.
+    /// Makes sure that at least `wanted` is left of each lease, and extends all the locks if any
+    /// lease is too short: see [`Guard::reserve`], also for errors and cancel safety.
     pub async fn reserve(&self, wanted: Duration) -> Result<(), LeaseTooShort> {
         self.lease.reserve(wanted).await
     }
 
-    /// Checks that at least this much is left of each lease, without extending it: see
+    /// Checks that at least `wanted` is left of each lease, without extending the locks: see
     /// [`Guard::ensure`].
     ///
     /// # Errors
     ///
-    /// [`LeaseTooShort`] if less is left of one of them.
+    /// [`LeaseTooShort`] if less than `wanted` is left of any lease.
     pub fn ensure(&self, wanted: Duration) -> Result<(), LeaseTooShort> {
         self.lease.ensure(wanted)
     }
 
-    /// Waits until one of the locks is not held any more, and says why: see [`Guard::lost`].
+    /// Waits until one of the locks is not held any more, and returns the reason: see
+    /// [`Guard::lost`].
     ///
     /// # Cancel safety
     ///
-    /// Dropping the future changes nothing; any number of them can wait.
+    /// Dropping the future changes nothing; any number of these futures can wait.
     pub fn lost(&self) -> impl Future<Output = LossReason> + Send + use<> {
         self.lease.lost()
     }
 
-    /// Waits until no more than `margin` is left of one of the leases, or one is lost: see
+    /// Waits until no more than `margin` is left of any lease, or any lock is lost: see
     /// [`Guard::expiring`], also for cancel safety.
     pub fn expiring(&self, margin: Duration) -> impl Future<Output = ()> + Send + use<> {
         self.lease.expiring(margin)
     }
 
-    /// A heartbeat for all of the locks: see [`Guard::beat`].
+    /// Records a heartbeat for all of the locks: see [`Guard::beat`].
     pub fn beat(&self) {
         self.lease.beat();
     }
 
-    /// Extends all leases to this TTL from now: see [`Guard::extend`], also for panics and cancel
-    /// safety. Returns how much is then left of the one that ends first.
+    /// Extends all leases to `ttl` from now: see [`Guard::extend`], also for panics and cancel
+    /// safety. Returns the time that is then left of the lease that ends first.
     ///
     /// # Errors
     ///
-    /// The error of the first lock that was not extended. Others may have been.
+    /// The error of the first lock that was not extended. The other locks may have been extended.
     pub async fn extend(&self, ttl: Duration) -> Result<Duration, ExtendError> {
         let mut extended = Vec::new();
         for batch in self.guards.chunks(MAX_CONCURRENT_ROUNDS) {
@@ -224,7 +228,7 @@ impl Guards {
     ///
     /// # Errors
     ///
-    /// The error of the first lock whose release has one. All locks are released regardless.
+    /// The error of the first lock whose release failed. All locks are released regardless.
     pub async fn release(self) -> Result<(), ReleaseError> {
         let errors = release_all(self.guards).await;
         errors.into_iter().next().map_or(Ok(()), Err)

@@ -1,5 +1,7 @@
-//! An orderly end of the program. Only the owner of a guard ever releases its lock; a shutdown
-//! makes requests and sections drop theirs, and waits for the rest.
+//! Shutdown and drain, which end all locking before the program exits.
+//!
+//! Only the owner of a guard ever releases the lock. So a shutdown makes requests and sections drop
+//! their guards, and waits until the program has dropped the other guards.
 
 use std::fmt;
 use std::pin::pin;
@@ -22,13 +24,14 @@ use crate::settings::timing::drain_reserve;
 pub struct ShutdownError {
     /// The time limit.
     pub limit: Duration,
-    /// The guards that were not dropped, and the requests that were not polled.
+    /// The number of guards that were not dropped, plus the requests that have not ended because
+    /// nobody polled them.
     pub active: usize,
-    /// The sections that were dropped unfinished during a drain. Always 0 from `shutdown`, which is
-    /// meant to drop them.
+    /// The number of sections that were dropped unfinished during a drain. Always 0 from
+    /// `shutdown`, which is meant to drop sections.
     pub stopped: usize,
-    /// The sections that were dropped unfinished because their runtime ended, before or during a
-    /// drain. A later drain does not count them again. Always 0 from `shutdown`.
+    /// The number of sections that were dropped unfinished because their runtime ended, before or
+    /// during a drain. A later drain does not count these sections again. Always 0 from `shutdown`.
     pub abandoned: usize,
     /// Whether all locks were released in time, so that dropped sections are the only failure.
     pub is_released: bool,
@@ -76,23 +79,25 @@ impl Redlock {
     /// 1. New and waiting requests fail with [`LockError::Shutdown`](crate::LockError::Shutdown).
     /// 2. Each [section](crate::Request::run) is dropped at its next `.await`, and then its lock is
     ///    released. A section with [`finish_on_loss`](crate::Request::finish_on_loss) may finish.
-    /// 3. It waits until all guards are released or dropped, and then until a quorum has confirmed
-    ///    each release, or the key's TTL has passed. An extension that was held up in the network
-    ///    can keep such a key for one more TTL.
+    /// 3. The call waits until all guards are released or dropped, and then until a quorum has
+    ///    confirmed each release, or the key's TTL has passed. An extension that was held up in the
+    ///    network can keep such a key for one more TTL.
     ///
-    /// It never takes a lock from a guard, whose owner may be in the middle of a write. Such owners
-    /// can watch [`shutting_down`](Self::shutting_down). In a forked child, the guards and requests
-    /// that the parent had at the fork don't count.
+    /// A shutdown never takes a lock from a guard, because the guard's owner may be in the middle
+    /// of a write. Code that holds a guard can watch [`shutting_down`](Self::shutting_down). In a
+    /// forked child, the guards and requests that the parent had at the fork don't count.
     ///
-    /// Within `limit`, it then waits up to 1 s for the [log and the metrics](crate#logs-and-metrics).
+    /// Within `limit`, the call then waits up to 1 s for the [log and the
+    /// metrics](crate#logs-and-metrics).
     ///
     /// # Errors
     ///
-    /// [`ShutdownError`] at the limit. The remaining guards stay valid, and you can call it again.
+    /// [`ShutdownError`] if the limit is reached. The remaining guards stay valid, and you can call
+    /// `shutdown` again.
     ///
     /// # Panics
     ///
-    /// Outside of a tokio runtime, or in one without its timer.
+    /// Outside of a tokio runtime, or if the runtime's timer is not enabled.
     ///
     /// # Cancel safety
     ///
@@ -113,33 +118,38 @@ impl Redlock {
         })
     }
 
-    /// Like [`shutdown`](Self::shutdown), but running sections keep their locks and may finish. It
-    /// returns as soon as all have, and after `limit` at the latest.
+    /// Like [`shutdown`](Self::shutdown), but running sections keep their locks and may finish. The
+    /// call returns as soon as all sections have finished and all locks are released, and after
+    /// `limit` at the latest.
     ///
     /// 1. New and waiting requests fail with [`LockError::Shutdown`](crate::LockError::Shutdown),
-    ///    also those that a running section makes, and [`shutting_down`](Self::shutting_down) is
-    ///    ready. A [job](crate::Once) whose marker is being committed still starts.
-    /// 2. [Sections](crate::Request::run), also those of [`lead`](crate::Election::lead) and
-    ///    [`Once::run`](crate::Once::run), go on. Work that never ends by itself, such as a
-    ///    leader's, should watch `shutting_down` and return.
+    ///    even if a running section makes the request. [`shutting_down`](Self::shutting_down)
+    ///    becomes ready. A [job](crate::Once) still starts if its run is already being committed on
+    ///    the masters.
+    /// 2. [Sections](crate::Request::run), including the sections of
+    ///    [`lead`](crate::Election::lead) and [`Once::run`](crate::Once::run), go on. Work that
+    ///    never ends by itself, such as a leader's, should watch `shutting_down` and return.
     /// 3. One second before the limit, or a quarter of the limit if that is less, the remaining
-    ///    sections are dropped as by `shutdown`. The rest of the time is for their releases. A call
-    ///    of `shutdown` drops them at once.
+    ///    sections are dropped as by `shutdown`. The rest of the time is for the releases. A call
+    ///    of `shutdown` drops the sections at once.
     ///
-    /// Call it while the runtimes of your sections and guards still run. **Under actix-web, that is
-    /// before you stop the server**; see the
+    /// Call `drain` while the runtimes of your sections and guards still run. **Under actix-web,
+    /// call `drain` before you stop the server**; see the
     /// [recipe](crate::guide::jobs#stop-without-losing-a-charge).
     ///
     /// # Errors
     ///
-    /// [`ShutdownError`] if step 3 dropped a section, or not everything was released at the limit.
-    /// Also if a runtime has ended with an unfinished section, even before this call. A section
-    /// that your own code cancels, by a timeout or an abort that it awaits, is only logged. So is
-    /// one whose `LocalSet` is dropped in the context of a runtime that has not ended.
+    /// [`ShutdownError`] if step 3 dropped a section, or some locks were not released within the
+    /// limit. The call also fails if a runtime has ended with an unfinished section, even before
+    /// the call.
+    ///
+    /// Two kinds of unfinished section are only logged: a section that your own code cancels, by a
+    /// timeout or an awaited abort, and a section whose `LocalSet` is dropped in the context of a
+    /// runtime that has not ended.
     ///
     /// # Panics
     ///
-    /// Outside of a tokio runtime, or in one without its timer.
+    /// Outside of a tokio runtime, or if the runtime's timer is not enabled.
     ///
     /// # Cancel safety
     ///
@@ -148,6 +158,8 @@ impl Redlock {
     pub async fn drain(&self, limit: Duration) -> Result<(), ShutdownError> {
         let activity = self.coordinator.activity();
         let stopped_before = activity.stopped.load(Ordering::SeqCst);
+        // Sections that a runtime dropped before this drain count too, unless an earlier drain has
+        // reported them.
         let already_reported = activity.abandoned_reported.load(Ordering::SeqCst);
         activity.close();
         let drained = async {
@@ -185,19 +197,22 @@ impl Redlock {
     async fn wait_until_released(&self) {
         self.coordinator.activity().users.wait().await;
         let background = self.coordinator.background();
+        // Each pending release holds a receiver of these channels, so `closed` returns when none is
+        // left.
         background.unsettled.closed().await;
         background.unconfirmed.closed().await;
     }
 
-    /// Gives the log and the metrics what is left of `limit`, because the process is about to end.
+    /// Waits for the queued log lines and metrics within the rest of `limit`, because the process
+    /// is about to end.
     async fn flush_reports(&self, limit: Duration, began: Instant) {
         self.coordinator.flush_warnings();
         let left = limit.saturating_sub(began.elapsed());
         let _ = timeout_unless_ready(left, self.coordinator.wait_until_reported()).await;
     }
 
-    /// Waits until a [`shutdown`](Self::shutdown) or [`drain`](Self::drain) begins. Race it with
-    /// work that holds a guard, or that should end early in a drain.
+    /// Waits until a [`shutdown`](Self::shutdown) or [`drain`](Self::drain) begins. Race this
+    /// future with work that holds a guard, or that should end early in a drain.
     ///
     /// # Cancel safety
     ///
@@ -207,8 +222,8 @@ impl Redlock {
     }
 }
 
-/// A timeout that needs no timer if `future` is ready. A program that got no thread for
-/// [`blocking`](crate::blocking) can then still drain.
+/// Like tokio's `timeout`, but needs no timer if `future` is ready at once. So a program can still
+/// drain if [`blocking`](crate::blocking) could not start the thread that runs its timers.
 async fn timeout_unless_ready(
     limit: Duration,
     future: impl Future<Output = ()>,

@@ -1,4 +1,4 @@
-//! The masters that a configuration names.
+//! The masters that were added to a builder, and the checks of that list.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use crate::master::{Eligibility, Network, Opener, Route};
 use crate::runtime::clock::Clock;
 use crate::settings::shared::ConfiguredMaster;
 
-/// A master that is yet to be built.
+/// A master as the builder stores it, before any connection is opened.
 #[derive(Clone)]
 pub(super) enum MasterSource {
     Redis(Route),
@@ -25,7 +25,8 @@ impl MasterSource {
         }
     }
 
-    /// `None` for an in-memory master, which no other process can share.
+    /// Describes the master, for the comparison with other clients' settings. `None` for an
+    /// in-memory master, which no other process can share.
     pub(super) fn as_configured_master(&self) -> Option<ConfiguredMaster> {
         match self {
             MasterSource::Redis(route) => Some(ConfiguredMaster {
@@ -50,7 +51,8 @@ impl MasterSource {
         matches!(self, MasterSource::Redis(route) if route.uses_tls())
     }
 
-    /// Returns the function that opens this master for each runtime.
+    /// Returns the function that opens a connection to this master for each runtime. `master` is
+    /// the index in the builder's list.
     pub(super) fn opener(
         self,
         master: usize,
@@ -71,8 +73,8 @@ impl MasterSource {
     }
 }
 
-/// In-process and simulated masters expire their keys by tokio's clock, so that
-/// leases must be measured by it too.
+/// Chooses the clock that measures leases. In-memory and simulated masters expire their keys by
+/// tokio's clock, so leases on such masters must follow tokio's clock too.
 #[cfg(feature = "testing")]
 pub(super) fn clock_for(sources: &[MasterSource]) -> Result<Clock, ConfigError> {
     let in_process = sources.iter().filter_map(|source| match source {
@@ -97,6 +99,7 @@ pub(super) fn clock_for(_sources: &[MasterSource]) -> Result<Clock, ConfigError>
     Ok(Clock::System)
 }
 
+/// Refuses an address that was given twice, because the server would have two votes.
 pub(super) fn check_distinct(sources: &[MasterSource]) -> Result<(), ConfigError> {
     let mut seen = HashSet::new();
     for source in sources {
@@ -108,9 +111,9 @@ pub(super) fn check_distinct(sources: &[MasterSource]) -> Result<(), ConfigError
     Ok(())
 }
 
-/// Gives Sentinel groups with the same name different addresses. If two of them share a sentinel,
-/// they are the same group, which is an error. Other duplicates are detected when they connect, and
-/// get one vote (S14).
+/// Adds a sentinel to the address of each Sentinel group that has the same name as another group.
+/// Two groups with the same name and a common sentinel are really one group, which is an error.
+/// Other duplicates are detected on connecting, and get one vote (S14).
 pub(super) fn disambiguate_sentinel_groups(
     sources: &mut [MasterSource],
 ) -> Result<(), ConfigError> {

@@ -12,17 +12,19 @@ use crate::runtime::ending;
 use crate::runtime::incident::IncidentKind;
 use crate::runtime::log::log;
 
-/// Reports a section that is dropped halfway. It borrows the guard, so a drain, which waits for
-/// guards, can't miss the report.
+/// Logs a section that is dropped halfway, unless `disarm` is called first. This value borrows the
+/// section's guard, so the report is made before the guard is dropped. A drain waits for all
+/// guards, and therefore can't miss the report.
 pub(super) struct UnfinishedSection<'a>(&'a Guard);
 
 impl<'a> UnfinishedSection<'a> {
     pub(super) fn new(guard: &'a Guard) -> Self {
+        // `drop` can recognise the end of the thread only if this was called beforehand.
         ending::detect_thread_end();
         Self(guard)
     }
 
-    /// Disarms the report, because the section has returned or the loss of its lock is already
+    /// Prevents the report, because the section has returned or the loss of the lock is already
     /// logged.
     pub(super) fn disarm(self) {
         mem::forget(self);
@@ -71,7 +73,8 @@ impl Drop for UnfinishedSection<'_> {
     }
 }
 
-/// The result of a spawned section. Reports an error that its caller never reads.
+/// The result of a spawned section. If the result is an error and the caller never reads it, `drop`
+/// logs a warning.
 pub(super) struct UnreadResult<T, E> {
     lease: Arc<LeaseState>,
     result: Option<Result<T, E>>,

@@ -1,4 +1,4 @@
-//! What a listing shows.
+//! The result types of `Redlock::list`.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,14 +13,16 @@ use crate::format::value::Value;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LockInfo {
-    /// Its name, without the key prefix. It comes from the masters: escape it before you print it.
+    /// The lock's name, without the key prefix. The name comes from the masters, so escape it
+    /// before printing.
     pub resource: Vec<u8>,
-    /// How it is held.
+    /// Whether this is an exclusive lock, a read lock or a semaphore.
     pub kind: LockKind,
-    /// Its holders: one for each share, or for each permit in use.
+    /// The lock's holders. A read lock has an entry for each reader, and a semaphore has an entry
+    /// for each permit in use.
     pub holders: Vec<HolderInfo>,
-    /// The number of processes in its queue. The tasks of one process count once, and waiters that
-    /// only poll are not counted.
+    /// The number of processes in the lock's queue. The tasks of one process count once, and
+    /// waiters that only poll are not counted.
     pub waiters: usize,
 }
 
@@ -28,11 +30,11 @@ pub struct LockInfo {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum LockKind {
-    /// By one holder, with or without a fencing token.
+    /// An exclusive lock, with or without a fencing token.
     Exclusive,
-    /// By [readers](crate::Request::shared).
+    /// A [read lock](crate::Request::shared).
     Shared,
-    /// As the [permits](crate::Request::one_of) of a semaphore.
+    /// The [permits](crate::Request::one_of) of a semaphore.
     Permits,
 }
 
@@ -40,13 +42,13 @@ pub enum LockKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HolderInfo {
-    /// Its [label](crate::Builder::owner), if it has one. Escape it before you print it.
+    /// The holder's [label](crate::Builder::owner), if any. Escape the label before printing.
     pub owner: Option<String>,
-    /// The value on the masters.
+    /// The value of the lock's key on the masters.
     pub token: String,
-    /// The time until the lock expires, unless it is extended.
+    /// The time until the lock expires, unless the holder extends it.
     pub remaining: Duration,
-    /// The number of its permit.
+    /// The number of the holder's permit, if the lock is a semaphore.
     pub permit: Option<usize>,
     /// Whether anybody works under the lock.
     pub state: HolderState,
@@ -54,17 +56,17 @@ pub struct HolderInfo {
 }
 
 impl HolderInfo {
-    /// Whether the token is a bare UUID. The first release wrote those, but so do applications, so
-    /// don't display it.
+    /// Whether the token is a bare UUID. This library's first release wrote such tokens, but
+    /// applications store UUIDs too, so don't display the token.
     pub fn is_foreign(&self) -> bool {
         Value::is_foreign(&self.token)
     }
 
-    /// Whether it leads an [election](crate::Redlock::election), and so holds the lock for ever on
-    /// purpose.
+    /// Whether the holder leads an [election](crate::Redlock::election), and so holds the lock
+    /// indefinitely on purpose.
     ///
-    /// Use it only for display. It is false for leaders of version 0.1.5 and older, and true by
-    /// chance for one in 16 million other holders.
+    /// Use the result only for display. The result is false for leaders of version 0.1.5 and older,
+    /// and true by chance for one in 16 million other holders.
     pub fn is_leader(&self) -> bool {
         self.state == HolderState::Held && Value::is_leader(&self.token)
     }
@@ -74,14 +76,16 @@ impl HolderInfo {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HolderState {
-    /// It has not been released. The holder is working, or has died.
+    /// The lock has not been released. The holder is working, or has died.
     Held,
-    /// It was released, and stays for its [minimum hold](crate::Request::min_hold).
+    /// The lock was released, but the key stays for the [minimum hold](crate::Request::min_hold).
     MinHold,
-    /// It was detached, and its ticket has not been resumed yet.
+    /// The lock was [detached](crate::Guard::detach) for another process, which has not resumed the
+    /// lock yet.
     Detached,
-    /// It is on too few masters to be a lock, but together with other keys it keeps the lock from
-    /// being free. An attempt is under way, or its client died.
+    /// The key is on too few masters to be a lock, but together with other keys it keeps the lock
+    /// from being free. Either an attempt is under way, or the client that made the attempt has
+    /// died.
     Leftover,
 }
 

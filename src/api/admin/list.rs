@@ -1,4 +1,4 @@
-//! The ways to list locks.
+//! The methods of `Redlock` that list locks.
 
 use tokio::runtime::Handle;
 
@@ -14,13 +14,13 @@ impl Redlock {
     /// Lists the locks whose names start with `prefix`, sorted by name; `""` lists all. Permits and
     /// the [markers](Self::markers) of jobs match by the name of their semaphore or job.
     ///
-    /// It runs `SCAN` under the [key prefix](crate::Builder::key_prefix) on each master, so it
-    /// needs the permission `+scan`, and its time grows with the size of the database. Only keys
-    /// that expire and hold a token of this library are shown. For a lock of another library, use
+    /// The call runs `SCAN` under the [key prefix](crate::Builder::key_prefix) on each master, so
+    /// it needs the permission `+scan`, and takes longer on a larger database. Only keys that
+    /// expire and hold a token of this library are shown. For a lock of another library, use
     /// [`inspect`](Self::inspect).
     ///
-    /// The result is for people, and is no snapshot: a lock that changes hands during the call may
-    /// be missing.
+    /// The result is meant for people to read, and is not a snapshot: a lock that changes hands
+    /// during the call may be missing.
     ///
     /// # Errors
     ///
@@ -28,7 +28,7 @@ impl Redlock {
     ///
     /// # Panics
     ///
-    /// Outside of a tokio runtime, or in one without its timer and I/O.
+    /// Outside of a tokio runtime, or if the runtime's timer or I/O is not enabled.
     ///
     /// # Cancel safety
     ///
@@ -38,7 +38,7 @@ impl Redlock {
         Ok(overview.await?.locks)
     }
 
-    /// For the `redquorum` command: like `list`, but can count markers by job, and reports its
+    /// For the `redquorum` command: like `list`, but can count markers by job, and reports
     /// progress. `on_progress` must not block.
     #[doc(hidden)]
     pub async fn overview(
@@ -65,8 +65,8 @@ impl Redlock {
         lister.list(search).await
     }
 
-    /// The markers that [`once`](crate::Request::once) and `once_every` have left for this job: one
-    /// for each run that is remembered.
+    /// Lists the *markers* of this job: the keys with which [`once`](crate::Request::once) and
+    /// `once_every` record a run. There is one marker for each run that the masters still remember.
     ///
     /// # Errors
     ///
@@ -75,8 +75,8 @@ impl Redlock {
         self.markers_with_progress(job.as_ref(), |_| {}).await
     }
 
-    /// For the `redquorum` command: like `markers`, but reports its progress. `on_progress` must
-    /// not block.
+    /// For the `redquorum` command: like `markers`, but reports progress. `on_progress` must not
+    /// block.
     #[doc(hidden)]
     pub async fn markers_with_progress(
         &self,
@@ -84,7 +84,8 @@ impl Redlock {
         on_progress: impl Fn(Progress) + Sync,
     ) -> Result<Vec<LockInfo>, AdminError> {
         let name_prefix = marker::common_prefix(job);
-        // Another job's name may start with the stem too.
+        // The markers of another job may start with `name_prefix` too, so compare the job of each
+        // marker.
         let is_marker_of_job = |name: &[u8]| {
             marker::job_of(name).is_some_and(|job| marker::common_prefix(job) == name_prefix)
         };
@@ -99,7 +100,7 @@ impl Redlock {
     }
 
     /// Like [`list`](Self::list) for one exact name, and without `SCAN`. The result is empty if the
-    /// name is free. It has two entries if a lock and a semaphore have the same name.
+    /// name is free. The result has two entries if a lock and a semaphore have the same name.
     ///
     /// # Errors
     ///
@@ -107,6 +108,7 @@ impl Redlock {
     pub async fn find(&self, resource: impl AsRef<[u8]>) -> Result<Vec<LockInfo>, AdminError> {
         let resource = resource.as_ref();
         let semaphore = permits::semaphore(resource);
+        // The size of a semaphore is stored nowhere, so read every permit that could exist.
         let names =
             (0..permits::MAX_PERMITS).map(|number| permits::permit(&semaphore, number as u16));
         let keys: Vec<_> = names
@@ -117,8 +119,8 @@ impl Redlock {
         LockLister::new(&masters).read_locks(&keys).await
     }
 
-    /// For the polls of the `redquorum` command: like `find`, but reads one key, and none of the
-    /// 1 024 that a semaphore may have.
+    /// Like `find`, but reads only the lock's key, and skips the 1 024 keys that a semaphore may
+    /// have. The `redquorum` command uses this to poll a lock.
     #[doc(hidden)]
     pub async fn find_without_permits(&self, resource: &[u8]) -> Result<Vec<LockInfo>, AdminError> {
         let masters = self.coordinator.masters(&Handle::current());

@@ -1,5 +1,6 @@
-//! A listing that stays short beside many markers. It serves the `redquorum` command, and is not
-//! part of the stable API.
+//! A listing that counts the markers of jobs instead of listing each marker. A *marker* is the key
+//! that records one run of a job. This module serves the `redquorum` command, and is not part of
+//! the stable API.
 
 use super::LockInfo;
 use crate::format::marker;
@@ -12,12 +13,13 @@ pub fn is_marker(resource: &[u8]) -> bool {
 /// What a listing does with the markers of runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Markers {
-    /// Lists each as a lock.
+    /// Lists each marker as a lock.
     Listed,
-    /// Counts those that any master has committed. A half-written marker is listed, and so is a
-    /// lock that only has a marker's name. A marker costs one read, like any key under the prefix.
+    /// Counts the markers that are committed on any master. A half-written marker is listed, and so
+    /// is a lock that only has a marker's name. A marker costs one read, like any key under the
+    /// prefix.
     Counted,
-    /// Counts every key that has a marker's name, whatever it holds, and reads none of them.
+    /// Counts every key that has a marker's name, without reading the key's value.
     CountedByName,
 }
 
@@ -25,9 +27,9 @@ pub enum Markers {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Overview {
-    /// Sorted by name.
+    /// The listed locks, sorted by name.
     pub locks: Vec<LockInfo>,
-    /// Sorted by name.
+    /// The number of markers of each job, sorted by the job's name.
     pub jobs: Vec<JobMarkers>,
 }
 
@@ -35,26 +37,26 @@ pub struct Overview {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JobMarkers {
-    /// The name of the job's lock. It comes from the masters: escape it before you print it.
+    /// The name of the job's lock. The name comes from the masters, so escape it before printing.
     pub job: Vec<u8>,
-    /// A marker counts once, however many masters have it.
+    /// The number of markers. A marker counts once, however many masters have a copy.
     pub count: usize,
 }
 
-/// How far a listing has come. It is reported every few hundred keys, and never for a listing that
-/// has fewer.
+/// The progress of a listing. Progress is reported every few hundred keys, so a smaller listing
+/// reports none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// The first pass.
+    /// The first pass, which scans each master for keys.
     Scanning {
         /// About how many keys the masters have looked at, all together.
         keys: usize,
     },
-    /// The second pass.
+    /// The second pass, which reads the keys on all masters.
     Reading {
-        /// The keys that were read.
+        /// The number of keys that were read so far.
         done: usize,
-        /// The keys that the first pass found.
+        /// The number of keys that the first pass found.
         total: usize,
     },
 }

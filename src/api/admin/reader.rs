@@ -1,5 +1,6 @@
-//! Lists locks in two passes. The first scans each master for names. The second reads those names
-//! on all masters at the same time, so that they agree about a lock that changes hands often.
+//! Lists locks in two passes. The first pass scans each master for keys. The second pass reads the
+//! keys on all masters at the same time, so that the masters agree about a lock that changes hands
+//! often.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,15 +22,15 @@ use crate::master::read::{Content, Query};
 use crate::round::read::{Copies, Reading, Verdict, View};
 use crate::settings::timing::ADMIN_COMMAND_TIMEOUT;
 
-/// Keys that are read at a time in the second pass.
+/// The number of keys that one command of the second pass reads.
 const KEYS_PER_READ: usize = 512;
 
 pub(super) type OnProgress<'a> = &'a (dyn Fn(Progress) + Sync);
 
-/// The processes in each queue, on any master.
+/// For the key of each queue, the channels of the processes that wait in the queue on any master.
 type ChannelsByQueue = BTreeMap<Arc<[u8]>, BTreeSet<String>>;
 
-/// Reads from the masters. A master that fails is not asked again.
+/// Reads the locks for one listing. A master that has failed is not asked again.
 pub(super) struct LockLister<'a> {
     masters: &'a Masters,
     faults: BTreeMap<usize, Fault>,
@@ -68,6 +69,7 @@ impl<'a> LockLister<'a> {
         Ok(Overview { locks, jobs })
     }
 
+    /// The first pass: scans all masters, and merges the keys that were found.
     async fn scan(&mut self, search: Search<'_>) -> Result<FoundKeys, AdminError> {
         let scan = Scan {
             search,
@@ -87,6 +89,7 @@ impl<'a> LockLister<'a> {
         Ok(FoundKeys::merge(found_by_master))
     }
 
+    /// The second pass: reads the keys on all masters, and groups the holders by lock.
     pub(super) async fn read_locks(
         &mut self,
         keys: &[Arc<[u8]>],
@@ -132,8 +135,8 @@ impl<'a> LockLister<'a> {
         Ok(locks.collect())
     }
 
-    /// The holder with this token, if the token may be on a quorum or keeps others from getting
-    /// one.
+    /// Describes the holder of one token. Returns `None` unless the token may be on a quorum, or
+    /// keeps other clients from getting a quorum.
     fn holder_info(
         &self,
         key: &Arc<[u8]>,
@@ -145,8 +148,8 @@ impl<'a> LockLister<'a> {
         // independent masters is a lock.
         let value = Value::parse(copies.token)
             .filter(|value| !value.is_bare_uuid() || copies.count() > 1)?;
-        // Assume that masters which did not answer have the token too. A committed marker needs no
-        // quorum: one copy proves the run (S25).
+        // Assume that masters which did not answer have the token too. The committed marker of a
+        // job needs no quorum, because one copy proves that the job has run (S25).
         let is_in_force = copies.has_quorum(self.faults.len())
             || value.state == ValueState::MinHold
                 && marker::job_of(self.without_key_prefix(key)).is_some();
@@ -170,7 +173,8 @@ impl<'a> LockLister<'a> {
     async fn read_queues(&mut self, keys: &[Arc<[u8]>]) -> Result<ChannelsByQueue, AdminError> {
         let mut queues = ChannelsByQueue::new();
         for batch in keys.chunks(KEYS_PER_READ) {
-            // Permanent faults are ignored: if an ACL forbids the queues, they are empty.
+            // Permanent faults are ignored. If an ACL forbids the keys of queues, nobody can queue,
+            // so the queues count as empty.
             let mut reading = Reading::new(
                 self.masters,
                 self.working_masters(),
@@ -214,6 +218,7 @@ impl<'a> LockLister<'a> {
             .select(|master| !self.faults.contains_key(&master))
     }
 
+    /// Fails if so many masters have failed that no quorum is left.
     fn require_quorum(&self) -> Result<(), AdminError> {
         let quorum = self.masters.settings.quorum;
         if !quorum.is_blocked_by(self.faults.len()) {
@@ -234,7 +239,8 @@ impl<'a> LockLister<'a> {
     }
 }
 
-/// A query that masters in quarantine answer too.
+/// A query for a listing. Masters in quarantine answer too, although they can't vote. `all_members`
+/// reads every member of a read lock or queue, and not just the first.
 pub(super) fn admin_query(keys: &[Arc<[u8]>], all_members: bool) -> Query<'_> {
     Query {
         keys,
@@ -244,6 +250,7 @@ pub(super) fn admin_query(keys: &[Arc<[u8]>], all_members: bool) -> Query<'_> {
     }
 }
 
+/// The key of the queue for this holder's lock. All permits of a semaphore share one queue.
 fn queue_key(holder: &HolderInfo) -> Arc<[u8]> {
     match permits::parse_key(&holder.key) {
         Some((semaphore, _)) => key::queue(&semaphore).into(),
@@ -251,8 +258,8 @@ fn queue_key(holder: &HolderInfo) -> Arc<[u8]> {
     }
 }
 
-/// Counts the processes in the queues. A process stays in a lock's queue until it releases, so
-/// holders are subtracted, except those of permits.
+/// Counts the processes that wait for a lock. A process stays in the lock's queue until the process
+/// releases the lock, so the holders are subtracted. Holders of permits are not subtracted.
 fn count_waiters(holders: &[HolderInfo], queues: &ChannelsByQueue) -> usize {
     let keys: BTreeSet<_> = holders.iter().map(queue_key).collect();
     let channels = keys.iter().filter_map(|key| queues.get(key)).flatten();

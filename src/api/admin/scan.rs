@@ -29,8 +29,8 @@ pub(super) struct Scan<'a> {
     pub(super) pages_scanned: AtomicUsize,
 }
 
-/// Keys that were found. They repeat, because masters have the same keys and `SCAN` may return one
-/// twice.
+/// The keys that a scan has found. Until `merge`, a key may occur several times, because the
+/// masters have the same keys and `SCAN` may return a key twice.
 #[derive(Default)]
 pub(super) struct FoundKeys {
     /// The keys that the second pass reads from all masters.
@@ -40,7 +40,7 @@ pub(super) struct FoundKeys {
 }
 
 impl FoundKeys {
-    /// The keys of all masters, each once.
+    /// Merges the keys of all masters, and removes duplicates.
     pub(super) fn merge(scans: Vec<Self>) -> Self {
         let mut to_read = HashSet::new();
         let mut to_count = HashSet::new();
@@ -48,7 +48,8 @@ impl FoundKeys {
             to_read.extend(scan.to_read);
             to_count.extend(scan.to_count);
         }
-        // One committed copy proves the run, whatever the other masters have (S25).
+        // A counted marker need not be read again. One committed copy proves that the job has run,
+        // whatever the other masters have (S25).
         let mut to_read: Vec<_> = to_read.difference(&to_count).cloned().collect();
         to_read.sort_unstable();
         Self {
@@ -69,6 +70,7 @@ impl Scan<'_> {
             let contents = master.read(admin_query(&unclassified, false)).await?;
             for (key, content) in unclassified.into_iter().zip(contents) {
                 match token_state(&content) {
+                    // A committed marker is stored like a lock in its minimum hold.
                     Some(ValueState::MinHold) if self.is_marker(&key) => found.to_count.push(key),
                     Some(_) => found.to_read.push(key),
                     None => {}
@@ -109,7 +111,7 @@ impl Scan<'_> {
     }
 }
 
-/// `None` unless the key holds a token of this library.
+/// The state of the token at a key. `None` unless the key holds a token of this library.
 fn token_state(content: &Content) -> Option<ValueState> {
     match content {
         Content::Exclusive(share) => Value::parse(&share.token).map(|value| value.state),

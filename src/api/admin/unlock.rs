@@ -1,4 +1,4 @@
-//! Frees a lock by force: sends the release that its holder would send.
+//! Frees a lock by force: sends the release that the lock's holder would send.
 
 use std::sync::Arc;
 
@@ -23,25 +23,25 @@ impl Redlock {
     /// [`Guard::release`](crate::Guard::release) instead.
     ///
     /// Removes the holders that [`list`](Self::list) or [`find`](Self::find) showed, and wakes the
-    /// next waiter. Returns how many were still there. Whoever has acquired the lock since then
-    /// keeps it. To free a single share or permit, remove the others from
-    /// [`holders`](LockInfo::holders) first.
+    /// next waiter. Returns how many of the holders still had a key. A client that has acquired the
+    /// lock since the listing keeps the lock. To free a single read lock or permit, remove the
+    /// other entries from [`holders`](LockInfo::holders) first.
     ///
-    /// **This breaks mutual exclusion if the holder is still working.** Its guard stays valid until
-    /// it notices the [loss](crate::Guard::lost). Stop the holder first.
+    /// **This breaks mutual exclusion if the holder is still working.** The holder's guard stays
+    /// valid until the holder notices the [loss](crate::Guard::lost). Stop the holder first.
     ///
-    /// A master that can't be reached keeps its key until that expires. A holder that still runs
-    /// may then repair its lock, and a [marker](Self::markers) counts again when that master
-    /// returns.
+    /// On a master that can't be reached, the key stays until it expires. A holder that is still
+    /// running may then put its key back on the other masters. Likewise, a job's
+    /// [marker](Self::markers) counts again when the unreachable master returns.
     ///
     /// # Errors
     ///
-    /// [`AdminError`] if no quorum answers within two seconds, or four for a marker. It is safe to
-    /// call again.
+    /// [`AdminError`] if no quorum answers within two seconds, or four seconds for a marker. It is
+    /// safe to call `unlock` again.
     ///
     /// # Panics
     ///
-    /// Outside of a tokio runtime, or in one without its timer and I/O.
+    /// Outside of a tokio runtime, or if the runtime's timer or I/O is not enabled.
     ///
     /// # Cancel safety
     ///
@@ -57,7 +57,7 @@ impl Redlock {
     }
 }
 
-/// Returns whether any master still had the holder.
+/// Removes one holder's token from all masters. Returns whether any master still had the token.
 async fn remove_holder(
     masters: &Arc<Masters>,
     lock: &LockInfo,
@@ -65,19 +65,21 @@ async fn remove_holder(
 ) -> Result<bool, AdminError> {
     let token = Token::stored(&holder.token, lock.kind == LockKind::Shared);
     let command = |action, token| Command::new(action, holder.key.clone(), token);
-    // A release takes its sender out of the queue. Under a fresh name, a waiter in this process
-    // keeps its place.
+    // A release removes the sender from the lock's queue. Sending under a new client name lets a
+    // real waiter in this process keep its place.
     let release = |token| command(Action::ReleaseAndWake(ClientName::fresh()), token);
     let mut was_held = false;
     let resource = as_text(&lock.resource);
     let replies =
         if holder.state == HolderState::MinHold && marker::job_of(&lock.resource).is_some() {
-            // A request restores a missing marker from another master's copy (S25). So replace all
-            // copies before deleting any.
+            // A request restores a missing marker from another master's copy (S25). So all copies
+            // are first replaced with a placeholder, and only then deleted.
             let placeholder = TicketId::random();
             let ttl = Ttl::new(2 * ADMIN_COMMAND_TIMEOUT).expect("a valid TTL");
             let swap = command(Action::Swap(ttl, Swap::Detach(placeholder)), token.clone());
             was_held = !send_to_all(masters, &swap).await.agreed().is_empty();
+            // A master that missed the replacement still has the original token, so release both
+            // values.
             let releases = [release(token), release(placeholder.token())];
             let (original_token_replies, replies) = tokio::join!(
                 send_to_all(masters, &releases[0]),
@@ -105,8 +107,9 @@ async fn remove_holder(
     Ok(was_held)
 }
 
-/// Sends the command to all masters, and waits for their replies. A master whose connection breaks
-/// gets it once more, which is harmless: the command changes only a key that has the token.
+/// Sends the command to all masters, and waits for the replies. If a master's connection breaks,
+/// the command is sent once more. The repetition is harmless, because the command changes only a
+/// key that has the token.
 async fn send_to_all(masters: &Arc<Masters>, command: &Arc<Command>) -> Replies {
     let mut replies = Replies::send(masters, command);
     let mut down = MasterSet::EMPTY;
@@ -114,7 +117,8 @@ async fn send_to_all(masters: &Arc<Masters>, command: &Arc<Command>) -> Replies 
     loop {
         let skipped = replies.skipped();
         let broken = replies.broken().without(repeated);
-        // Masters that are known to be down get the full timeout only if a quorum needs them.
+        // Masters that are known to be down get the full timeout only if there is no quorum without
+        // them.
         let lacks_quorum = masters
             .settings
             .quorum

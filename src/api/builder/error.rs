@@ -10,20 +10,20 @@ use crate::core::{InvalidDrift, InvalidQuorum, InvalidTtl};
 use crate::master::InvalidUrl;
 use crate::settings::{InvalidRetry, InvalidTime};
 
-/// What [`Builder::build`](crate::Builder::build) refuses.
+/// Why [`Builder::build`](crate::Builder::build) has refused a configuration.
 #[derive(Clone, Debug, PartialEq, Error)]
 #[non_exhaustive]
 pub enum ConfigError {
     /// A master's URL can't be used.
     #[error(transparent)]
     Url(#[from] InvalidUrl),
-    /// A server was given twice: it would have two votes.
+    /// A server was given twice, and would have two votes.
     #[error("the master {address} was given twice; each must be an independent server")]
     DuplicateMaster {
-        /// Its address.
+        /// The server's address.
         address: Arc<str>,
     },
-    /// In-process masters and real ones measure time by different clocks.
+    /// In-memory masters were mixed with real masters, which measure time by another clock.
     #[error("in-process masters can't be mixed with real ones: they have another clock")]
     MixedMasters,
     /// The owner's label is empty or too long.
@@ -35,13 +35,13 @@ pub enum ConfigError {
     /// There are no masters, too many, or the quorum is not safe.
     #[error(transparent)]
     Quorum(#[from] InvalidQuorum),
-    /// The drift is not a share of the TTL.
+    /// The drift factor is not at least 0 and less than 1.
     #[error(transparent)]
     Drift(#[from] InvalidDrift),
     /// The default TTL can't be used.
     #[error(transparent)]
     Ttl(#[from] InvalidTime),
-    /// The longest TTL is one that Redis doesn't take.
+    /// The [`max_ttl`](crate::Builder::max_ttl) is outside the range that Redis accepts.
     #[error("the max_ttl can't be used: {0}")]
     MaxTtl(InvalidTtl),
     /// The [`max_pause`](crate::Builder::max_pause) is zero.
@@ -57,20 +57,20 @@ pub enum ConfigError {
     File {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it. Never quotes its content.
+        /// What is wrong with the file. The reason never quotes the file's content.
         reason: String,
     },
     /// Certificates were given, but all connections would be in plain text.
     #[error("a CA file or client certificate is set, but no URL uses TLS: write rediss://")]
     TlsUnused,
-    /// A time-out is so short that healthy masters would fail it.
+    /// A timeout is so short that healthy masters would miss it.
     #[error("a {of} time-out of {timeout:?} is too short; the least is {least:?}")]
     TimeoutTooShort {
-        /// Of what: a master's command, or a connection.
+        /// Which timeout is too short: `"master"` or `"connect"`.
         of: &'static str,
         /// What was given.
         timeout: Duration,
-        /// The least that is allowed.
+        /// The shortest timeout that is allowed.
         least: Duration,
     },
 }

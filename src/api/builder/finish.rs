@@ -17,11 +17,12 @@ use crate::settings::timing::{DEFAULT_TTL, FOR_EVER, SHORTEST_ALLOWED_TIMEOUT};
 const LONGEST_OWNER: usize = 64;
 
 impl Builder {
-    /// Like [`connect`](Self::connect), for a service that must start while Redis is down. It only
-    /// checks the configuration and the files that it names, and needs no runtime. The first request
-    /// connects, so only that finds a wrong password, or a server in quarantine.
+    /// Like [`connect`](Self::connect), for a service that must start while Redis is down. `build`
+    /// only checks the settings and the files that they name, and needs no runtime. The first
+    /// request opens the connections, so a wrong password or a server in quarantine shows only
+    /// then.
     ///
-    /// With the feature `metrics`, it waits until the recorder has the
+    /// With the feature `metrics`, `build` waits until the recorder has the
     /// [gauges](crate::guide::monitoring#metrics-and-traces) of the settings, for 1 s at most.
     ///
     /// # Errors
@@ -30,7 +31,9 @@ impl Builder {
     pub fn build(self) -> Result<Redlock, ConfigError> {
         let mut settings = self.settings;
         settings.drift = Drift::new(self.drift_factor, self.drift_floor)?;
+        // Timeouts are capped, so that their sums and multiples can't overflow.
         settings.master_timeout = settings.master_timeout.map(|time| time.min(FOR_EVER));
+        // Only validates the retry policy. Each request makes its own backoff.
         settings.retry.backoff()?;
         check_timeout("master", settings.short_timeout())?;
         check_timeout("connect", self.connect_timeout)?;
@@ -53,13 +56,14 @@ impl Builder {
             return Err(ConfigError::TlsUnused);
         }
         let clock = clock_for(&sources)?;
-        // Clones of this builder share the value but may have other masters, so start with a new
-        // one.
+        // `longest_overlap` is shared with the clones of this builder, which may have other
+        // masters. So each `Redlock` gets a new value.
         settings.longest_overlap = LongestOverlap::default();
         settings.masters = sources
             .iter()
             .filter_map(MasterSource::as_configured_master)
             .collect();
+        // Sorted, so that the order of the URLs does not matter when clients compare their masters.
         settings.masters.sort();
         let eligibility = Eligibility {
             longest_overlap: settings.longest_overlap.clone(),

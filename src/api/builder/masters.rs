@@ -6,11 +6,11 @@ use crate::core::Quorum;
 use crate::master::{RedisClient, Route};
 
 impl Builder {
-    /// Adds masters by URL: `redis://[user][:password@]host[:port][/db]`, with
-    /// TLS `rediss://…` (a `tls-…` feature of the crate), or
-    /// `redis+unix:///path`. They must be independent: not replicas of each
-    /// other, not the same server twice. The order doesn't matter. A string may hold
-    /// several URLs, separated by commas, semicolons or white space.
+    /// Adds masters by URL: `redis://[user][:password@]host[:port][/db]`, `rediss://…` for TLS
+    /// (which needs a `tls-…` feature of this crate), or `redis+unix:///path`. The masters must be
+    /// independent: no master may be a replica of another, and no server may appear twice. The
+    /// order doesn't matter. A string may hold several URLs, separated by commas, semicolons or
+    /// white space.
     ///
     /// URLs that don't parse, and servers given twice, are reported by
     /// [`build`](Self::build).
@@ -21,10 +21,10 @@ impl Builder {
     /// `?ssl=`, `?password=` and several hosts in one URL are refused too. Other unknown parameters
     /// are ignored with a warning.
     ///
-    /// The client retries a failed connection at least every half second, also if its password was
-    /// refused. It follows an address that moves when the connection breaks or hangs, or the server
-    /// becomes a replica. While the server refuses writes, the client opens another connection up
-    /// to once a second, to see whether the address has moved.
+    /// The client retries a failed connection at least every half second, even if the password was
+    /// refused. If an address moves to another server, the client follows when the connection
+    /// breaks or hangs, or the old server becomes a replica. While the server refuses writes, the
+    /// client opens another connection up to once a second, to see whether the address has moved.
     pub fn masters<U: AsRef<str>>(self, urls: impl IntoIterator<Item = U>) -> Self {
         Route::split(urls).into_iter().fold(self, |builder, url| {
             let source = Route::parse(url.as_ref());
@@ -32,19 +32,22 @@ impl Builder {
         })
     }
 
-    /// Adds one master: the primary of a group of servers behind Sentinel. `master` is its URL with
-    /// the name of the group in the place of the host, `redis://user:password@mymaster`. List all
-    /// sentinels if you can. One is enough: the client learns the others from it, and ignores it
-    /// while it is cut off from them.
+    /// Adds one master: the primary of a group of servers behind Sentinel. `master` is the
+    /// primary's URL with the group's name in place of the host, as in
+    /// `redis://user:password@mymaster`. List all sentinels if you can. One sentinel is enough: the
+    /// client learns the others from that sentinel, and ignores a sentinel that is cut off from the
+    /// others.
     ///
-    /// Independent groups may have the same name. Reports then add a sentinel's address to it.
+    /// Independent groups may have the same name. Reports then add a sentinel's address to the
+    /// name.
     ///
-    /// After a failover, the new primary has no vote for the [quarantine](Self::restart_quarantine)
-    /// and ten seconds more, unless it has provably lost nothing. So a group alone grants no locks
-    /// for that time. Held locks [survive it](Self::survive_failover).
+    /// After a failover, the new primary can't vote for the length of the
+    /// [quarantine](Self::restart_quarantine) plus ten seconds, unless the failover has provably
+    /// lost no write. If the group is the only master, no locks are granted during that time. Held
+    /// locks [survive the failover](Self::survive_failover).
     ///
-    /// The client asks the sentinels every second, and uses the same login for those that it
-    /// learns.
+    /// The client asks the sentinels every second, and uses the same login for the sentinels that
+    /// it has learned of.
     ///
     /// ```
     /// use redquorum::Redlock;
@@ -64,13 +67,14 @@ impl Builder {
         self.add_source(source.map(MasterSource::Redis).map_err(ConfigError::from))
     }
 
-    /// Adds a Redis Cluster that counts as `masters` masters, usually three. Some of its nodes are
-    /// enough. All clients must name the same number of masters. [`build`](Self::build) fails if
-    /// the URLs name different databases.
+    /// Adds a Redis Cluster that counts as `masters` masters, usually three. `nodes` need not list
+    /// every node. All clients must name the same number of masters. [`build`](Self::build) fails
+    /// if the URLs name different databases.
     ///
-    /// Each master is a fixed slot, and a lock has a key in each. That is safe with any number of
-    /// shards. If the slots are on different shards, locks are granted while one fails over;
-    /// otherwise [`Redlock::masters`](crate::Redlock::masters) names the slots to move.
+    /// Each master is a fixed hash slot, and a lock has a key in each of these slots. This scheme
+    /// is safe with any number of shards. If the slots are on different shards, locks are granted
+    /// even while one shard fails over. Otherwise [`Redlock::masters`](crate::Redlock::masters)
+    /// names the slots to move.
     ///
     /// ```
     /// use redquorum::Redlock;
@@ -97,10 +101,10 @@ impl Builder {
         }
     }
 
-    /// Adds masters by clients of the `redis` crate, for what a URL can't say
-    /// (a different certificate for each, say). Their TCP settings and protocol version are
-    /// overridden: no delay, and RESP3 where the server has it. Nothing is sent
-    /// through the client itself.
+    /// Adds masters as clients of the `redis` crate, for settings that a URL can't express, such as
+    /// a different certificate for each master. The library overrides each client's TCP settings
+    /// and protocol version: it uses `TCP_NODELAY`, and RESP3 if the server supports that. The
+    /// library opens its own connections, and sends nothing through the given clients.
     #[doc(alias = "from_clients")]
     pub fn redis_clients(self, clients: impl IntoIterator<Item = RedisClient>) -> Self {
         clients.into_iter().fold(self, |builder, client| {
@@ -108,8 +112,8 @@ impl Builder {
         })
     }
 
-    /// Adds in-process masters. The lease is then measured by tokio's clock,
-    /// like the expiry of their keys, so they can't be mixed with real ones.
+    /// Adds in-memory masters, for tests. Their keys expire by tokio's clock, so leases follow
+    /// tokio's clock too. In-memory masters therefore can't be mixed with real masters.
     #[cfg(feature = "testing")]
     pub fn memory_masters<'a>(
         self,
@@ -120,8 +124,8 @@ impl Builder {
         })
     }
 
-    /// Adds masters by URL that are reached over streams of the connector. The
-    /// lease is then measured by tokio's clock.
+    /// Adds masters by URL for a simulation, in which `connector` provides the network streams.
+    /// Leases then follow tokio's clock.
     #[cfg(feature = "testing")]
     #[doc(hidden)]
     pub fn simulated_masters<U: AsRef<str>>(

@@ -1,9 +1,9 @@
-//! The builder of a `Redlock`. Its options and their validation are in the submodules.
+//! The builder of a `Redlock`. The options and their validation are in the submodules.
 
 mod error;
 
 // rustdoc shows the methods in the order of these modules. The blank lines keep rustfmt from
-// sorting them.
+// sorting the modules.
 mod masters;
 
 mod locks;
@@ -34,7 +34,7 @@ use crate::settings::timing::CONNECT_TIMEOUT;
 /// | [`drift_factor`](Self::drift_factor) | 0.01 | 0 to less than 1 |
 /// | [`drift_floor`](Self::drift_floor) | 2 ms | |
 /// | [`min_validity`](Self::min_validity) | 0 | |
-/// | [`ttl`](Self::ttl) | 10 s | 1 ms to 2^62 ms, and more than its drift |
+/// | [`ttl`](Self::ttl) | 10 s | 1 ms to 2^62 ms, and more than the drift |
 /// | [`max_ttl`](Self::max_ttl) | none | at least the default TTL, at most 2^62 ms |
 /// | [`restart_quarantine`](Self::restart_quarantine) | on | |
 /// | [`max_pause`](Self::max_pause) | none | above 0 |
@@ -42,7 +42,7 @@ use crate::settings::timing::CONNECT_TIMEOUT;
 /// | [`wait`](Self::wait) | 15 s; 25 to 40 s if a master can fail over | |
 /// | [`retry`](Self::retry) | 5 ms doubling to 250 ms, any number of attempts | |
 /// | [`max_hold`](Self::max_hold) | 1 hour | |
-/// | [`master_timeout`](Self::master_timeout) | 50 ms; up to 1 s if the verdict needs the master | at least 10 ms |
+/// | [`master_timeout`](Self::master_timeout) | 50 ms; up to 1 s if the result depends on the master | at least 10 ms |
 /// | [`connect_timeout`](Self::connect_timeout) | 1 s | at least 10 ms |
 /// | [`counter_life`](Self::counter_life) | 1 day | at least twice the TTL |
 /// | [`owner`](Self::owner) | none | 1 to 64 bytes |
@@ -50,6 +50,7 @@ use crate::settings::timing::CONNECT_TIMEOUT;
 #[derive(Clone)]
 #[must_use = "a builder does nothing until `connect` or `build` is called"]
 pub struct Builder {
+    /// The masters that were added. An invalid master is kept as an error, which `build` returns.
     sources: Vec<Result<MasterSource, ConfigError>>,
     quorum: Option<usize>,
     drift_factor: f64,
@@ -58,7 +59,8 @@ pub struct Builder {
     credentials: CredentialSources,
     tls: TlsFiles,
     observer: Observer,
-    /// `quorum`, `drift` and `masters` in here are placeholders until `build` sets them.
+    /// The fields `quorum`, `drift` and `masters` of these settings are placeholders until `build`
+    /// sets them.
     settings: Settings,
 }
 

@@ -8,7 +8,8 @@ use crate::master::{Credentials, CredentialsRequest};
 
 impl Builder {
     /// Gets the login for each server from an async provider, for tokens that expire and passwords
-    /// that rotate. It replaces the login in the URLs of masters, cluster nodes and sentinels.
+    /// that rotate. The provider's login replaces the login in the URLs of masters, cluster nodes
+    /// and sentinels.
     ///
     /// The answer is cached for each server. The provider is asked again halfway to the
     /// [expiry](Credentials::expires_in), and when a server refuses the login. Open connections to
@@ -17,15 +18,16 @@ impl Builder {
     /// A call that fails, or takes more than five [connect timeouts](Self::connect_timeout), is
     /// retried within a second. Until then open connections keep their login, and a master without
     /// a connection reports [`Fault::Credentials`](crate::Fault::Credentials). The error's text is
-    /// shown and logged, so keep secrets out of it.
+    /// shown and logged, so keep secrets out of the text.
     ///
-    /// Calls may run concurrently, and may be cancelled. Each has a thread of its own, so one that
-    /// blocks delays no extension. While 16 calls for a server are blocked past their time limit,
-    /// further ones for that server fail. Tasks that it spawns share one more thread. If they
-    /// block it, other calls are delayed, but no extension is.
+    /// Calls of the provider may run concurrently, and may be cancelled. Each call has its own
+    /// thread, so a call that blocks does not delay the extension of locks. While 16 calls for one
+    /// server are blocked past their time limit, further calls for that server fail. Tasks that the
+    /// provider spawns share one more thread. If these tasks block their thread, other calls are
+    /// delayed, but extensions are not.
     ///
-    /// An AWS IAM token needs `rediss://`, and is signed for the name of the cache, not for its
-    /// host. Passwords never appear in the errors or logs of this library.
+    /// An AWS IAM token needs `rediss://`, and is signed for the name of the cache, not for the
+    /// cache's host. Passwords never appear in the errors or logs of this library.
     ///
     /// ```
     /// use std::time::Duration;
@@ -59,15 +61,15 @@ impl Builder {
     /// are ignored. The user name comes from the URL (`redis://app@host`). The file takes
     /// precedence over the URL's password and over a [provider](Self::credentials).
     ///
-    /// It is read again every second, and when a server refuses the password.
-    /// [`build`](Self::build) fails if it is unusable.
+    /// The file is read again every second, and when a server refuses the password.
+    /// [`build`](Self::build) fails if the file is unusable.
     pub fn password_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.credentials.password_file = Some(path.into());
         self
     }
 
-    /// Like [`password_file`](Self::password_file), for sentinels. It is read again when one
-    /// refuses the password.
+    /// Like [`password_file`](Self::password_file), for sentinels. The file is read again when a
+    /// sentinel refuses the password.
     pub fn sentinel_password_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.credentials.sentinel_password_file = Some(path.into());
         self
@@ -76,28 +78,29 @@ impl Builder {
     /// Trusts the certificate authorities in this PEM file, and no others, for all `rediss://`
     /// servers.
     ///
-    /// The file is read again for each connection. [`build`](Self::build) fails if it is unusable,
-    /// or if no URL uses TLS.
+    /// The file is read again for each connection. [`build`](Self::build) fails if the file is
+    /// unusable, or if no URL uses TLS.
     ///
-    /// A server that is announced by IP address needs a certificate for that address, or for a host
-    /// name in its group's URLs. With rustls, the certificate must be X.509 version 3, name its
-    /// host, and not be a CA.
+    /// If a sentinel or cluster announces a server by IP address, the server needs a certificate
+    /// for that address, or for a host name in the group's URLs. With rustls, the certificate must
+    /// be X.509 version 3, name the host, and not be a CA.
     ///
     /// Without a CA certificate, you can end a URL with `#insecure`, [at a
-    /// risk](crate::guide::servers). That applies to this URL alone. But the first URL of a cluster
-    /// counts for all its nodes, and that of a sentinel for the sentinels that it announces. With
-    /// rustls, such a connection sends no server name (SNI).
+    /// risk](crate::guide::servers). `#insecure` applies only to that URL, with two exceptions. The
+    /// first URL of a cluster counts for all the nodes, and a sentinel's URL counts for the other
+    /// sentinels that this sentinel announces. With rustls, such a connection sends no server name
+    /// (SNI).
     pub fn tls_ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.tls.ca = Some(path.into());
         self
     }
 
     /// Presents a client certificate to all `rediss://` servers. Both files are PEM. The key must
-    /// be unencrypted, and with `tls-native-tls` in PKCS #8 format. They are read and checked like
-    /// the [CA file](Self::tls_ca_file).
+    /// be unencrypted, and with `tls-native-tls` in PKCS #8 format. The files are read and checked
+    /// like the [CA file](Self::tls_ca_file).
     ///
-    /// Redis demands a client certificate by default. Without one, the client may see only a
-    /// connection reset.
+    /// Redis demands a client certificate by default. Without a certificate, the client may see
+    /// only a connection reset.
     pub fn tls_client_certificate(
         mut self,
         certificate: impl Into<PathBuf>,

@@ -1,4 +1,4 @@
-//! A configuration that comes from a file.
+//! `Config`, the builder's settings in a form that `serde` can read.
 
 mod value;
 
@@ -17,8 +17,8 @@ use crate::settings::{Retry, Wait};
 /// the masters are required.
 ///
 /// Keys are written `max-ttl` or `max_ttl`, and unknown keys are refused. Durations need a unit:
-/// `"10s"`, `"1m 30s"`. Numbers, booleans and lists of URLs may also be strings, as they are in
-/// environment variables.
+/// `"10s"`, `"1m 30s"`. Numbers, booleans and lists of URLs may also be strings, as in environment
+/// variables.
 ///
 /// ```
 /// let config: redquorum::Config = serde_json::from_str(
@@ -110,15 +110,16 @@ pub struct Config {
     /// See [`Builder::tls_ca_file`].
     #[serde(alias = "tls_ca_file", deserialize_with = "value::string_or_path")]
     pub tls_ca_file: Option<PathBuf>,
-    /// See [`Builder::tls_client_certificate`]. Without `tls_key_file`, it must contain the key
-    /// too.
+    /// See [`Builder::tls_client_certificate`]. Without `tls_key_file`, this file must contain the
+    /// private key too.
     #[serde(alias = "tls_cert_file", deserialize_with = "value::string_or_path")]
     pub tls_cert_file: Option<PathBuf>,
     /// The private key for `tls_cert_file`.
     #[serde(alias = "tls_key_file", deserialize_with = "value::string_or_path")]
     pub tls_key_file: Option<PathBuf>,
     /// The [risks](crate::guide::cli#accepting-a-risk) that the `redquorum` command does not warn
-    /// of. The library ignores them; the key is here so that both can read the same file.
+    /// of. The library ignores this setting, but accepts it so that the library and the command can
+    /// read the same file.
     #[serde(alias = "accept_risk", deserialize_with = "value::names")]
     pub accept_risk: Vec<String>,
 }
@@ -127,7 +128,7 @@ pub struct Config {
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sentinel {
-    /// The URL of the primary, with the name of the group in the place of the host.
+    /// The URL of the primary, with the group's name in place of the host.
     pub master: String,
     /// The URLs of the sentinels.
     #[serde(deserialize_with = "value::urls")]
@@ -138,16 +139,17 @@ pub struct Sentinel {
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {
-    /// The URLs of some of its nodes.
+    /// The URLs of some of the cluster's nodes.
     #[serde(deserialize_with = "value::urls")]
     pub nodes: Vec<String>,
-    /// The number of voter slots; the same in all clients.
+    /// The number of masters that the cluster counts as, each a fixed hash slot. All clients must
+    /// have the same number; see [`Builder::cluster`].
     #[serde(deserialize_with = "value::required_count")]
     pub masters: usize,
 }
 
 impl Config {
-    /// A builder with these options.
+    /// Returns a builder with these settings.
     pub fn builder(&self) -> Builder {
         let mut builder = Redlock::builder().masters(&self.masters);
         for group in &self.sentinel {
@@ -158,6 +160,8 @@ impl Config {
         }
         let certificate = self.tls_cert_file.as_ref();
         let key = self.tls_key_file.as_ref();
+        // If only one of the two files is set, that file must hold both the certificate and the
+        // key.
         if let Some((certificate, key)) = certificate.or(key).zip(key.or(certificate)) {
             builder = builder.tls_client_certificate(certificate, key);
         }
@@ -198,7 +202,8 @@ impl Config {
     }
 }
 
-/// Replaces `serde`'s error, which would quote the invalid input, such as a URL with a password.
+/// Deserializes a value, but replaces `serde`'s error message. The original message would quote the
+/// invalid input, which may be a URL with a password.
 fn with_redacted_error<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     input: D,
 ) -> Result<T, D::Error> {
@@ -217,7 +222,7 @@ fn set_if_some<B, T>(builder: B, value: Option<T>, setter: fn(B, T) -> B) -> B {
     }
 }
 
-/// Without the URLs, which may have passwords.
+/// Omits the URLs, which may contain passwords.
 impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.builder().fmt(f)

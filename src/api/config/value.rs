@@ -13,7 +13,7 @@ use crate::master::Route;
 const EXPECTED_DURATION: &str =
     r#"expected a duration with a unit, such as "500ms", "30s", "5m", "1h 30m" or "2d""#;
 
-/// A value in its own type, or as the string that an environment variable has.
+/// A setting that is given either as a typed value or as text, as in an environment variable.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum TypedOrText<T> {
@@ -21,7 +21,7 @@ enum TypedOrText<T> {
     Typed(T),
 }
 
-/// Reads a typed value, or parses it from a string. An empty string counts as unset.
+/// Reads a typed value, or parses the value from a string. An empty string counts as unset.
 fn typed_or_parsed<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     input: D,
     expected: &str,
@@ -87,7 +87,7 @@ pub(super) fn boolean<'de, D: Deserializer<'de>>(input: D) -> Result<Option<bool
     }))
 }
 
-/// A label or a path.
+/// Reads a label or a path. An empty string counts as unset.
 pub(super) fn string_or_path<'de, D: Deserializer<'de>, T: From<String>>(
     input: D,
 ) -> Result<Option<T>, D::Error> {
@@ -100,7 +100,7 @@ pub(super) fn duration<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Dur
         .transpose()
 }
 
-/// A duration, or "forever".
+/// Reads a duration, or the word "forever" as `Duration::MAX`.
 pub(super) fn duration_or_forever<'de, D: Deserializer<'de>>(
     input: D,
 ) -> Result<Option<Duration>, D::Error> {
@@ -119,6 +119,8 @@ fn non_empty_string<'de, D: Deserializer<'de>>(
     Ok(text.filter(|text| !text.is_empty()))
 }
 
+/// Parses a duration in any letter case. The unit `M` is refused, because humantime reads `M` as
+/// months, and lowercasing would silently make that minutes.
 fn parse_duration<E: Error>(text: &str) -> Result<Duration, E> {
     if text
         .split(|c: char| !c.is_alphabetic())
