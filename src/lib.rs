@@ -16,15 +16,15 @@
 //!
 //! | to | see |
 //! |---|---|
-//! | read how it is used, what it promises, and how to run it | [`guide::readme`], [`guide`] |
+//! | read the manual: use, guarantees and operation | [`guide::readme`], [`guide`] |
 //! | replace `SET NX` or rslock | [`guide::one_server`], [`guide::migrating`] |
-//! | configure it, and connect | [`Builder`], [`Builder::connect`] |
+//! | configure a client, and connect | [`Builder`], [`Builder::connect`] |
 //! | request a lock | [`Redlock::lock`], [`Request`] |
-//! | run a section under it | [`Request::run`], [`Request::hold`], [`Request::run_spawned`], [`LeaseHandle`] |
-//! | hold it with a guard | [`Guard`] |
-//! | keep it, and learn of its loss | [`Request::auto_extend`], [`Guard::lost`], [`LossReason`] |
+//! | run a closure (a *section*) under a lock | [`Request::run`], [`Request::hold`], [`Request::run_spawned`], [`LeaseHandle`] |
+//! | hold a lock with a guard | [`Guard`] |
+//! | keep a lock extended, and learn of its loss | [`Request::auto_extend`], [`Guard::lost`], [`LossReason`] |
 //! | let a resource reject the late write of a former holder | [`Request::fenced`], [`FencedGuard`] |
-//! | share it: many readers or one writer | [`Request::shared`] |
+//! | share a lock: many readers or one writer | [`Request::shared`] |
 //! | limit the number of holders: a semaphore | [`Request::one_of`], [`Permit`]; [`Request::some_of`], [`Permits`] |
 //! | lock several resources together | [`Redlock::lock_all`], [`Guards`] |
 //! | handle a message or run a job once, though many hosts try | [`Request::once`], [`Request::once_every`], [`Request::min_hold`] |
@@ -32,98 +32,103 @@
 //! | hand a lock to another process | [`Guard::detach`], [`Redlock::resume`] |
 //! | end the program | [`Redlock::drain`], [`Redlock::shutdown`] |
 //! | see who holds a lock | [`Redlock::inspect`], [`Redlock::list`], [`Builder::owner`] |
-//! | check the masters' health, and what locks survive there | [`Redlock::masters`], [`MasterStates`] |
+//! | check the masters' health, and which incidents locks would survive | [`Redlock::masters`], [`MasterStates`] |
 //! | find out why a lock was not acquired, extended or released | [`LockError`], [`ExtendError`], [`ReleaseError`], [`HoldError`], each with a [`RoundReport`] |
-//! | use it in a program that is not async | [`blocking`] |
-//! | test a service that uses it | `MemoryMaster`, with the feature `testing` |
-//! | see how it decides | [`core`] |
+//! | use locks in a program that is not async | [`blocking`] |
+//! | test a service that uses locks | `MemoryMaster`, with the feature `testing` |
+//! | see how the algorithm decides | [`core`] |
 //!
 //! # Runtime
 //!
-//! Locks are taken in a tokio runtime of any kind, with its timer and I/O enabled.
-//! A [`Redlock`] can be built, cloned and dropped anywhere.
+//! Locks are acquired in a tokio runtime of any kind, whose timer and I/O must be enabled. A
+//! [`Redlock`] can be built, cloned and dropped anywhere.
 //!
-//! The library has its own thread (`redquorum`) with its own connections. That thread extends
-//! locks, detects their loss, and retries unconfirmed releases. So a lock is kept while the
+//! The library has its own thread (`redquorum`) with separate connections. The library's thread
+//! extends locks, detects lost locks, and retries unconfirmed releases. So a lock is kept while the
 //! caller's runtime is idle or a section blocks its thread, and a guard can be dropped outside of
-//! any runtime. Each multi-thread runtime also has its own connections, over which it acquires and
-//! releases locks. The thread and its connections are created on first use.
+//! any runtime. Each multi-thread runtime also has its own connections, for acquiring and releasing
+//! locks. The library's thread and the connections are created on first use.
 //!
-//! A holder does not depend on that thread to stop. A section and [`Guard::lost`] also wake at the
-//! deadline, by a timer of the runtime that has requested the lock.
+//! A holder does not depend on the library's thread to stop in time. A section and [`Guard::lost`]
+//! also wake at the deadline, by a timer of the runtime that has requested the lock.
 //!
-//! Further threads start on first use: one each for the log, the feature `metrics` and the tasks of
-//! a provider of credentials, and one with the timers of callers that have no runtime to rely on.
-//! DNS, files, credentials and TLS handshakes use temporary threads. Under a tight limit on threads,
-//! all but the file reads wait up to half the [connect timeout](Builder::connect_timeout) for one.
-//! If the system still refuses a thread, a warning or an error names the limit. The library installs
-//! no signal handler, panic hook, logger or recorder, and sets no environment variable.
+//! Further threads start on first use. The log, the feature `metrics` and the tasks of a
+//! credentials provider have one thread each. Another thread runs the timers of callers that have
+//! no runtime to rely on. DNS, files, credentials and TLS handshakes use temporary threads. Under a
+//! tight limit on threads, DNS, credentials and TLS wait up to half the [connect
+//! timeout](Builder::connect_timeout) for a thread. If the system still refuses a thread, a warning
+//! or an error names the limit. The library installs no signal handler, panic hook, logger or
+//! recorder, and sets no environment variable.
 //!
-//! A process may fork after `build()`. Once it has made requests, call [`settled`](Redlock::settled)
-//! first, so that the log's thread holds no mutex of your subscriber. The child opens its own connections. Its copies of the
-//! parent's guards are never valid, and dropping them releases nothing. Pass a future that was
-//! pending at the fork to [`std::mem::forget`]: to drop its tokio timers can hang the child.
+//! A process may fork after `build()`. If the process has made requests, call
+//! [`settled`](Redlock::settled) first, so that the log's thread holds no mutex of your subscriber.
+//! The child opens its own connections. The child's copies of the parent's guards are never valid,
+//! and dropping a copy releases nothing. Pass a future that was pending at the fork to
+//! [`std::mem::forget`], because dropping the future's tokio timers can hang the child.
 //!
 //! # Logs and metrics
 //!
-//! The library queues its log lines and measurements, and threads of their own pass them to your
-//! subscriber and recorder. If those block or panic, locks are kept, released and reported lost as
-//! usual. Once 32 768 lines or 65 536 measurements are waiting, further ones are dropped, and a
-//! warning later says how many. A line keeps its caller's span and scoped subscriber, but gets its
-//! time and thread name when it is written. Only the innermost span is entered for it, so an
-//! `EnvFilter` directive for an outer span does not apply. `cargo test` shows the lines only with
-//! `--nocapture`.
+//! The library queues its log lines and measurements, and separate threads pass them to your
+//! subscriber and recorder. If the subscriber or recorder blocks or panics, locks are kept,
+//! released and reported lost as usual. Once 32 768 lines or 65 536 measurements are waiting, new
+//! entries are dropped, and a warning later says how many. A line keeps its caller's span and
+//! scoped subscriber, but gets its time and thread name when it is written. Only the innermost span
+//! is entered for a line, so an `EnvFilter` directive for an outer span does not apply.
+//! `cargo test` shows the lines only with `--nocapture`.
 //!
-//! A warning about a held lock, such as its loss, is inside the span in which the lock was acquired.
-//! So that span stays open for as long as the guard lives. A loss that shows only after the guard was
-//! dropped is logged outside it.
+//! A warning about a held lock, such as its loss, is inside the span in which the lock was
+//! acquired. So the span stays open for as long as the guard lives. A loss that shows only after
+//! the guard was dropped is logged outside the span.
 //!
-//! So that a program which exits leaves its last warnings, these wait for the queue:
+//! A program that exits should not lose its last warnings. So the following wait for the queue:
 //! [`settled`](Redlock::settled), a shutdown or drain, a release or section whose lock was lost,
-//! and an `atexit` handler, which runs when `main` returns or, except on Windows, the program calls
-//! [`exit`](std::process::exit). Each waits for at most 1 s, and not at all for a subscriber or
-//! recorder that has been stuck for that long. Your other threads run on during the exit, so that
-//! wait ends as soon as one line has taken 100 ms.
+//! and an `atexit` handler. The handler runs when `main` returns or, except on Windows, when the
+//! program calls [`exit`](std::process::exit). Each wait lasts for at most 1 s, and is skipped if
+//! the subscriber or recorder has already been stuck for 1 s. Your other threads keep running
+//! during the exit, so the handler stops waiting as soon as one line has taken 100 ms.
 //!
 //! ## What your own threads can still do
 //!
 //! - **A section that blocks its thread can't be stopped**, for example while it writes to a full
-//!   pipe. Its lock is still extended, up to `max_hold`. But if the lock is lost, the section goes on
-//!   until its next `.await`, so call [`reserve`](LeaseHandle::reserve) right before a write. The
-//!   same holds for all sections of a runtime whose workers are all blocked, and their requests and
-//!   releases wait too.
-//! - A spawned section enters its caller's span, as your own tasks do. That blocks if your
-//!   subscriber logs such entries. The library also asks the subscriber for the current span, which
-//!   never blocks with `tracing-subscriber`.
-//! - A thread-local recorder of `metrics` is called in place, because no other thread can reach it.
-//!   If the log can't get a thread, it is written in place too: at the end of a request, and in
-//!   the waits above except the exit.
+//!   pipe. The lock is still extended, up to `max_hold`. But if the lock is lost, the section goes
+//!   on until its next `.await`, so call [`reserve`](LeaseHandle::reserve) right before a write.
+//!   The same holds for all sections of a runtime whose workers are all blocked, and that runtime's
+//!   requests and releases wait too.
+//! - A spawned section enters its caller's span, as your own tasks do. Entering the span can block
+//!   if your subscriber logs such entries. The library also asks the subscriber for the current
+//!   span, which never blocks with `tracing-subscriber`.
+//! - A thread-local recorder of `metrics` is called directly on your thread, because no other
+//!   thread can reach the recorder. If the log can't get a thread, lines are written on your thread
+//!   too: at the end of a request, and in the waits above except the exit.
 //! - The library's thread still calls your wakers and allocator, and rustls and mio if you enable
-//!   their logs. If one blocks, locks are not extended, and their holders stop at the deadline.
-//! - With `panic = "abort"`, any panic ends the process. `tracing_subscriber::fmt` panics if both its
-//!   writer and standard error fail, unless you set `log_internal_errors(false)`.
+//!   their logs. If any of these calls blocks, locks are not extended, and the holders stop at the
+//!   deadline.
+//! - With `panic = "abort"`, any panic ends the process. `tracing_subscriber::fmt` panics if both
+//!   its writer and standard error fail, unless you set `log_internal_errors(false)`.
 //!
 //! # Cargo features
 //!
-//! Cargo enables a dependency's features for the whole program, so some of these affect your own
-//! code too. The manual says [which TLS feature to choose](guide::operations#tls-and-credentials).
+//! Cargo enables a dependency's features for the whole program, so some of these features affect
+//! your own code too. The manual says [which TLS feature to
+//! choose](guide::operations#tls-and-credentials).
 //!
-//! - `redis` is the default; without it, only [`core`] is left. It makes rustix call the kernel
-//!   through libc, and makes redis 1.x prefer tokio to smol inside a tokio runtime.
+//! - `redis` is the default; without the feature, only [`core`] is left. The feature makes rustix
+//!   call the kernel through libc, and makes redis 1.x prefer tokio to smol inside a tokio runtime.
 //! - `metrics` reports [counters, gauges and histograms](guide::monitoring), which start at zero. A
-//!   recorder that you install after `build()` gets them within a second, without the earlier
-//!   counts. In a forked child, that second begins at its first request.
+//!   recorder that you install after `build()` gets the metrics within a second, without the
+//!   earlier counts. In a forked child, that second begins at the child's first request.
 //! - `serde` adds `Config`, for settings from a file.
 //! - `testing` adds in-memory masters.
-//! - `tls-native-tls` trusts the system's authorities, and with OpenSSL also those in
-//!   `SSL_CERT_FILE`.
-//! - `tls-rustls-no-provider` trusts the system's authorities, or those in `SSL_CERT_FILE`. It uses
-//!   the crypto provider that you install before the first TLS connection, or else the only one
-//!   that rustls was built with. Otherwise requests fail with a permanent error. TLS 1.2 needs the
-//!   feature `tls12` of rustls. Mozilla's authorities and `#insecure` need the features
-//!   `tls-rustls-webpki-roots` and `tls-rustls-insecure` of redis 1.x.
-//! - `tls-rustls` also makes `ring` the default provider, unless you install one first. It enables
-//!   TLS 1.2 in rustls, and `#insecure` in all URLs of redis 1.x.
+//! - `tls-native-tls` trusts the system's certificate authorities, and with OpenSSL also the
+//!   authorities in `SSL_CERT_FILE`.
+//! - `tls-rustls-no-provider` trusts the system's authorities, or the authorities in
+//!   `SSL_CERT_FILE`. The library uses the crypto provider that you install before the first TLS
+//!   connection, or else the only provider that rustls was built with. Otherwise requests fail with
+//!   a permanent error. TLS 1.2 needs the feature `tls12` of rustls. Mozilla's authorities and
+//!   `#insecure` need the features `tls-rustls-webpki-roots` and `tls-rustls-insecure` of redis
+//!   1.x.
+//! - `tls-rustls` also makes `ring` the default provider, unless you install a provider first. The
+//!   feature enables TLS 1.2 in rustls, and `#insecure` in all URLs of redis 1.x.
 //! - `tls-rustls-webpki-roots` does the same, and makes all connections of redis 1.x trust
 //!   Mozilla's authorities as of the build, instead of the system's.
 //!
@@ -133,9 +138,9 @@
 
 // The links above point to items that need the `redis` feature.
 #![cfg_attr(not(feature = "redis"), allow(rustdoc::broken_intra_doc_links))]
-// Items show the feature that they need, unless it is the default one.
+// On docs.rs, each item shows the feature that it needs, except the default feature.
 #![cfg_attr(docsrs, feature(doc_cfg), doc(auto_cfg(hide(feature = "redis"))))]
-// Only the threads for reports may call the program's subscriber or recorder (S28).
+// Only the threads for the log and the metrics may call the program's subscriber or recorder (S28).
 #![cfg_attr(not(test), deny(clippy::disallowed_macros, clippy::disallowed_methods))]
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 

@@ -2,8 +2,8 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-/// The pause between two rounds: full jitter, that is a random share of a bound
-/// which doubles with each failed round, up to a cap.
+/// The pause between two rounds: a random fraction ("full jitter") of an upper bound that doubles
+/// with each failed round, up to a cap.
 ///
 /// Randomness is what ends split votes: clients that retry in lockstep split
 /// the vote again. See <https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/>.
@@ -19,7 +19,7 @@ impl Backoff {
     ///
     /// # Errors
     ///
-    /// [`InvalidBackoff`] if either is zero, or the cap is less than the base.
+    /// [`InvalidBackoff`] if the base is zero, or the cap is less than the base.
     pub fn new(base: Duration, cap: Duration) -> Result<Self, InvalidBackoff> {
         if base.is_zero() || cap < base {
             return Err(InvalidBackoff { base, cap });
@@ -36,7 +36,7 @@ impl Backoff {
             .unwrap_or(self.cap)
     }
 
-    /// The pause: the share `random / 2^64` of the [bound](Self::bound).
+    /// The pause: the fraction `random / 2^64` of the [bound](Self::bound).
     pub fn delay(self, failures: u32, random: u64) -> Duration {
         let bound = self.bound(failures);
         let seconds = u128::from(bound.as_secs()) * u128::from(random);

@@ -7,8 +7,8 @@
 /// How many of its known peers and replicas a sentinel is in contact with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Contact {
-    /// How many sentinels this sentinel knows, including itself. It remembers removed ones until
-    /// `SENTINEL RESET`.
+    /// How many sentinels this sentinel knows, including itself. A sentinel remembers removed
+    /// sentinels until `SENTINEL RESET`.
     pub sentinels: usize,
     /// How many sentinels this sentinel is in contact with, including itself.
     pub heard: usize,
@@ -21,13 +21,14 @@ impl Contact {
     /// Whether the sentinel would have heard of a failover, from the other sentinels or through the
     /// promoted replica.
     ///
-    /// Three sentinels count as a majority, because the others that they remember may be gone for
-    /// good. In a group of six or more that can be wrong.
+    /// Three sentinels in contact count as a majority, because the other sentinels that they
+    /// remember may be gone for good. In a group of six or more, this assumption can be wrong.
     pub const fn is_informed(self) -> bool {
         self.has_majority() || self.heard >= 3 || self.hears_all_replicas
     }
 
-    /// Whether the sentinels that it is in contact with can elect a leader for a failover.
+    /// Whether the sentinels that this sentinel is in contact with can elect a leader for a
+    /// failover.
     pub const fn has_majority(self) -> bool {
         2 * self.heard > self.sentinels
     }

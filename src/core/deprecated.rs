@@ -8,7 +8,7 @@ use super::{
     Vote,
 };
 
-/// Which server is at one address, and since when, across all connections to it.
+/// Which server is at one address, and since when, across all connections to the address.
 #[deprecated(note = "use `History`")]
 #[derive(Clone, Debug, Default)]
 pub struct Tenure(History);
@@ -64,7 +64,7 @@ impl Age {
 }
 
 impl Lease {
-    /// The one of two leases that ends first.
+    /// Whichever of the two leases ends first.
     #[deprecated(note = "compare the deadlines")]
     pub fn shorter(self, other: Lease) -> Lease {
         Lease::until(self.deadline().min(other.deadline()))
@@ -72,9 +72,9 @@ impl Lease {
 }
 
 impl AcquireRound {
-    /// A copy of this round for retrying the masters that voted no. It keeps the start time and the
-    /// other votes. Earlier grants still count, because the lease runs from the start of the first
-    /// attempt.
+    /// A copy of this round for retrying the masters that voted no. The copy keeps the start time
+    /// and the other votes. Earlier grants still count, because the lease runs from the start of
+    /// the first attempt.
     #[deprecated(note = "count each master's latest reply in a new round with the same start")]
     #[must_use]
     pub fn again(&self) -> Self {
@@ -90,7 +90,7 @@ impl AcquireRound {
 }
 
 impl ExtendRound {
-    /// The old lease or the requested one, whichever ends first.
+    /// The old lease or the requested lease, whichever ends first.
     #[deprecated(note = "an extension never shortens a key, so the old lease stands")]
     pub fn standing(&self) -> Lease {
         let extend = &self.operation;

@@ -6,8 +6,8 @@ use super::Ttl;
 
 const BILLION: u128 = 1_000_000_000;
 
-/// The allowance for the clocks of masters and client that run at different
-/// rates: a share of the TTL, and a floor for the granularity of expiry.
+/// The allowance for the clocks of masters and client that run at different rates: a fraction of
+/// the TTL, plus a fixed floor for the granularity of expiry.
 ///
 /// The default follows the Redlock specification: 1 % and 2 ms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,8 +40,8 @@ impl Drift {
         f64::from(self.billionths) / BILLION as f64
     }
 
-    /// What is subtracted from the validity of a lock with this TTL: rounded up
-    /// to a nanosecond, so never too little.
+    /// The time that is subtracted from the validity of a lock with this TTL. The time is rounded
+    /// up to a nanosecond, so it is never too short.
     pub fn of(self, ttl: Ttl) -> Duration {
         let nanos = ttl.as_duration().as_nanos() * u128::from(self.billionths);
         duration_from_nanos(nanos.div_ceil(BILLION)).saturating_add(self.floor)

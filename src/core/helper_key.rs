@@ -3,8 +3,8 @@
 ///
 /// <https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/#hash-tags>
 ///
-/// A key with a `}` and no hash tag of its own can't be used as a hash tag. Its helper keys are in
-/// another slot, and a cluster refuses the script.
+/// A key with a `}` and no hash tag of its own can't be used as a hash tag. The helper keys of such
+/// a key are in another slot, and a cluster refuses the script.
 ///
 /// ```
 /// use redquorum::core::helper_key;
@@ -27,8 +27,8 @@ pub fn helper_key(lock: &[u8], name: &str) -> Vec<u8> {
 /// (server stamps and reservations).
 const RESERVED_SUFFIXES: [&str; 3] = ["fence", "queue", "since"];
 
-/// Whether a key can be the [`helper_key`] of a lock. Such a key can't be used for a lock. It has a
-/// hash tag and ends with `:fence`, `:queue` or `:since`.
+/// Whether a key can be the [`helper_key`] of a lock. Such a key has a hash tag and ends with
+/// `:fence`, `:queue` or `:since`, and can't be used for a lock.
 ///
 /// ```
 /// use redquorum::core::is_helper_key;

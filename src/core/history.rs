@@ -9,14 +9,15 @@ use std::time::Duration;
 use super::switchover::SeenPrimary;
 use super::{Age, Identity, LimitedPause, Moment, Quarantine, Takeover, Ttl};
 
-/// How long a master's previous server may keep granting locks, for each way of replacing it. The
-/// default, zero, is for a master that can't fail over.
+/// How long a master's previous server may keep granting locks, for each way of replacing the
+/// server. This time is called the *overlap*. The default, zero, is for a master that can't fail
+/// over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Overlaps {
-    /// The overlap if the new server was not a replica: it has restarted, or was given a slot.
+    /// The overlap if the new server was not a replica, but has restarted or was given a slot.
     pub restart: Duration,
-    /// The overlap if the new server was promoted, and the previous one redirected the client to
-    /// it. Keys outlive their lease by this time (S22).
+    /// The overlap if the new server was promoted, and the previous server redirected the client to
+    /// the new server. Keys outlive their lease by this time (S22).
     pub planned: Duration,
     /// The overlap after any other promotion.
     pub forced: Duration,
@@ -35,8 +36,8 @@ pub struct Sighting<'a> {
     pub address: &'a str,
 }
 
-/// The period in which one server acts as a master, from its start or promotion until it is
-/// replaced. It is unrelated to the [`Terms`](super::Terms) of a lease.
+/// The period in which one server acts as a master, from its start or promotion until the server is
+/// replaced. A `Term` is unrelated to the [`Terms`](super::Terms) of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Term {
     age: Age,
@@ -61,8 +62,8 @@ impl Term {
         }
     }
 
-    /// A lower bound of the term's age. After a switchover, it includes the term that this one
-    /// continues.
+    /// A lower bound of the term's age. After a switchover, the age includes the previous primary's
+    /// term.
     pub const fn age(self) -> Age {
         match self.inherited_age {
             Some(age) => age,
@@ -119,7 +120,7 @@ impl Term {
         self.inherited_age.is_some()
     }
 
-    /// Whether both values describe the same term, even if one has more recent information.
+    /// Whether both values describe the same term, even if one value has more recent information.
     pub fn is_same(self, other: Self) -> bool {
         self.age == other.age
     }
@@ -151,7 +152,7 @@ impl Term {
 
     /// Returns `next`, adjusted for a connection that used this term's server until `now`: if the
     /// server differs, the takeover counts from `now`. Another connection may have found the new
-    /// server seconds ago, while this one still got grants from the old.
+    /// server seconds ago, while this connection still got grants from the old server.
     #[must_use]
     pub fn followed_by(self, next: Self, now: Moment) -> Self {
         let mut takeover = self.takeover.followed_by(next.takeover);
@@ -162,7 +163,7 @@ impl Term {
     }
 }
 
-/// What one client has seen of one master, over all connections to it.
+/// What one client has seen of one master, over all connections to the master.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     pub(super) latest_server: Option<(Identity, Term)>,
@@ -216,9 +217,9 @@ impl History {
         self.latest_server.is_none()
     }
 
-    /// A connection found a replica, so the next primary begins a new term. The exception is a
-    /// replica that is known to be another server instance than the latest primary: an address may
-    /// lead to both for a while.
+    /// Records that a connection found a replica, so the next primary begins a new term. The
+    /// exception is a replica that is known to be another server instance than the latest primary:
+    /// an address may lead to both for a while.
     pub fn record_replica(&mut self, process: Option<&str>, now: Moment) {
         let unknown = (
             Identity::default(),

@@ -1,9 +1,10 @@
-/// Picks the lead server for a key: the one that breaks ties, and stores the queue of waiters. All
-/// clients that identify each server by the same number pick the same one. Returns `None` if there
-/// are no servers.
+/// Picks the lead server for a key: the server that breaks ties, and stores the queue of waiters.
+/// All clients that identify each server by the same number pick the same server. Each item of
+/// `servers` is a master's index and the server's number, and the result is the index. Returns
+/// `None` if there are no servers.
 ///
-/// The order of the servers does not matter. If one is removed, only its keys move, and they are
-/// spread over the others (rendezvous hashing).
+/// The order of the servers does not matter. If a server is removed, only that server's keys move,
+/// and they are spread over the other servers (rendezvous hashing).
 ///
 /// ```
 /// use redquorum::core::lead;

@@ -4,7 +4,7 @@ use thiserror::Error;
 
 use super::{Drift, Moment, Ttl};
 
-/// A round's TTL, drift and minimum validity, which determine the lease that it can win.
+/// A round's TTL, drift and minimum validity, which determine the lease that the round can win.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terms {
     ttl: Ttl,
@@ -17,8 +17,8 @@ impl Terms {
     ///
     /// # Errors
     ///
-    /// [`InvalidTerms`] if even a round that took no time would leave a
-    /// validity of `min_validity` or less: such a lock can't be had.
+    /// [`InvalidTerms`] if even a round that took no time would leave a validity of `min_validity`
+    /// or less: such a lock could never be acquired.
     pub fn new(ttl: Ttl, drift: Drift, min_validity: Duration) -> Result<Self, InvalidTerms> {
         let drift = drift.of(ttl);
         let terms = Self {
@@ -50,8 +50,8 @@ impl Terms {
             .saturating_sub(self.min_validity)
     }
 
-    /// The lease that a round wins if a quorum agrees: it ends at `started` plus the TTL, minus the
-    /// drift. Read `started` before sending the round's first command.
+    /// The lease that a round wins if a quorum agrees. The lease ends at `started` plus the TTL,
+    /// minus the drift. Read `started` before sending the round's first command.
     pub fn lease(self, started: Moment) -> Lease {
         let length = self.ttl.as_duration().saturating_sub(self.drift);
         Lease::until(started.after(length))
@@ -83,12 +83,12 @@ impl Lease {
         Self { deadline }
     }
 
-    /// The moment at which the lease ends. At that moment it is no longer valid.
+    /// The moment at which the lease ends. At that moment the lease is no longer valid.
     pub const fn deadline(self) -> Moment {
         self.deadline
     }
 
-    /// How much of the lease is left; zero when it has ended.
+    /// How much of the lease is left; zero when the lease has ended.
     pub const fn validity(self, now: Moment) -> Duration {
         self.deadline.since(now)
     }
@@ -99,7 +99,7 @@ impl Lease {
     }
 }
 
-/// The TTL leaves no validity after the drift and the smallest validity.
+/// The TTL leaves no validity after the drift and the minimum validity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error(
     "a TTL of {ttl:?} leaves no usable validity: the drift is {drift:?} and the validity must be \
@@ -108,7 +108,7 @@ impl Lease {
 pub struct InvalidTerms {
     /// The TTL that was asked for, in whole milliseconds.
     pub ttl: Duration,
-    /// The drift of that TTL.
+    /// The drift allowance for the TTL.
     pub drift: Duration,
     /// The validity that must be exceeded.
     pub min_validity: Duration,

@@ -19,12 +19,12 @@ const MIN_REPORTED_REMAINING: Duration = Duration::from_millis(10);
 pub enum LimitedPause {
     /// The server is not known to accept writes.
     NotBegun,
-    /// The client may not write the server stamps that track the pause, so the full quarantine
-    /// applies.
+    /// The client is not permitted to write the keys that track the pause on the server, so the
+    /// full quarantine applies.
     Forbidden,
     /// The server has accepted writes for this long.
     Running(Age),
-    /// The limit has passed, and a stamp on the server says so.
+    /// The limit has passed, and a key on the server says so.
     Over,
 }
 

@@ -24,7 +24,7 @@ impl MasterSet {
         }
     }
 
-    /// One master alone.
+    /// The set of just this master.
     ///
     /// # Panics
     ///
@@ -41,7 +41,7 @@ impl MasterSet {
         MasterSet(bits.sum())
     }
 
-    /// Adds a master. Returns whether it was new.
+    /// Adds a master. Returns whether the master was new to the set.
     ///
     /// # Panics
     ///

@@ -1,35 +1,37 @@
 //! The library's decisions, without I/O, clock or randomness.
 //!
-//! Everything here is given the time, the replies and the random numbers, and returns a decision.
-//! So it can be tested exactly, and explored by a model checker. Most users never need it; it is
-//! public so that models can drive the code that decides.
+//! The code in this module is given the time, the replies and the random numbers, and returns a
+//! decision. So the code can be tested exactly, and explored by a model checker. Most users never
+//! need this module. It is public so that models can run the same decisions as the library.
+//!
+//! Labels such as S13 refer to the numbered rules on the manual's page about safety.
 //!
 //! | noun | what it is |
 //! |---|---|
 //! | [`Moment`] | a point in time on the lease clock |
-//! | [`Ttl`] | a time to live as Redis takes it: whole milliseconds |
+//! | [`Ttl`] | a time to live as Redis accepts it: whole milliseconds |
 //! | [`Drift`] | the allowance for clocks that run at different rates |
-//! | [`Terms`], [`Lease`] | what a round asks for, and until when it may be relied on |
-//! | [`Quorum`] | how many of how many masters decide |
-//! | [`MasterSet`] | some of the masters |
+//! | [`Terms`], [`Lease`] | the TTL and drift that a round asks for, and the time until which the lock may be relied on |
+//! | [`Quorum`] | the number of masters, and how many must agree |
+//! | [`MasterSet`] | a set of masters |
 //! | [`Vote`], [`Tally`] | what one master says in a round, and what all have said |
-//! | [`Round`] | one operation that all masters are asked for, from the first vote to the verdict |
+//! | [`Round`] | one operation that is sent to all masters, from the first vote to the verdict |
 //! | [`AcquireRound`], [`ExtendRound`], [`ReleaseRound`] | the three operations of the algorithm |
 //! | [`FenceRound`] | the second part of a fenced acquisition |
-//! | [`helper_key`], [`is_helper_key`] | the key of something that belongs to a lock, which no lock has |
+//! | [`helper_key`], [`is_helper_key`] | the reserved keys beside a lock, such as the fencing counter |
 //! | [`Backoff`] | the pause between two rounds |
-//! | [`lead`] | which master decides ties for a key and has its queue |
-//! | [`Renewal`] | when a lease that is kept is extended |
-//! | [`Quarantine`], [`Age`] | for how long a master that came up has no vote |
-//! | [`LimitedPause`] | when a client with `max_pause` lets it vote before that |
-//! | [`History`], [`Term`], [`Identity`] | which server answers for a master, since when, and for how long its predecessor may go on |
-//! | [`Replication`], [`Switchover`] | whether a new primary has provably lost nothing, and continues the term of the old one |
+//! | [`lead`] | which master decides ties for a key and stores the key's queue |
+//! | [`Renewal`] | when an auto-extended lease is extended |
+//! | [`Quarantine`], [`Age`] | for how long a master that has just started can't vote |
+//! | [`LimitedPause`] | when a client with `max_pause` lets a master vote before the quarantine ends |
+//! | [`History`], [`Term`], [`Identity`] | which server answers for a master, since when, and for how long the previous server may still grant locks |
+//! | [`Replication`], [`Switchover`] | whether a new primary has provably lost nothing, and continues the term of the old primary |
 //! | [`Contact`] | whether a sentinel would have heard of a failover |
 //! | [`Grant`], [`Takeover`] | whether a holder keeps the vote of a master that restarted |
-//! | [`ExtendStep`], [`ExtendReply`] | what an extension sends to one master, and what its reply counts for |
-//! | [`TicketCopies`] | whether a ticket may be resumed after restarts |
+//! | [`ExtendStep`], [`ExtendReply`] | what an extension sends to one master, and how the reply counts as a vote |
+//! | [`TicketCopies`] | whether a lock that was handed over may be resumed after masters have restarted |
 //!
-//! The algorithm is that of
+//! The algorithm is described at
 //! <https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/>.
 
 mod backoff;

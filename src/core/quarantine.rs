@@ -41,10 +41,11 @@ impl Age {
     }
 }
 
-/// How long a master has no vote after it started, or replaced another server.
+/// How long a master has no vote after its server has started, or has replaced another server.
 ///
-/// It may lack locks that were granted earlier. All of those have expired once it has been up for
-/// the longest TTL. A [limit](Self::with_max_pause) ends the quarantine before that.
+/// The new server may lack locks that were granted earlier. All those locks have expired once the
+/// server has been up for the longest TTL. A [limit](Self::with_max_pause) ends the quarantine
+/// earlier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quarantine {
     /// The longest known TTL of any client's locks; `None` if the quarantine is off.
@@ -81,9 +82,9 @@ impl Quarantine {
     /// Limits quarantine and overlap together to `max_pause`; `None` is no limit.
     /// [`OFF`](Self::OFF) stays as it is.
     ///
-    /// With a limit, only a key protects a lock, so its holder must put the key back in time. Say
+    /// With a limit, only the key protects a lock, so the holder must put the key back in time. Say
     /// the limit is 3 s, and a master restarts empty at 12:00:00. A holder that is back at 12:00:02
-    /// remains the only one. One that is back at 12:00:04 may find a second holder.
+    /// remains the only holder. A holder that is back at 12:00:04 may find a second holder.
     #[must_use]
     pub const fn with_max_pause(self, max_pause: Option<Duration>) -> Self {
         match self.longest {
@@ -108,9 +109,10 @@ impl Quarantine {
     /// Whether a holder that requested its lock at `asked` may treat other tokens on a quarantined
     /// server as stale (S24).
     ///
-    /// With a limit, that server may have granted the lock to others, and release 0.1.4 does not
-    /// [record](super::LimitedPause) that. Such a grant is impossible if the server came up after
-    /// the request, and less than the limit has passed since.
+    /// With a limit, the server may have granted the lock to other clients, and clients of release
+    /// 0.1.4 do not [record](super::LimitedPause) that the pause is over. Such a grant is
+    /// impossible if the server came up after the request, and less than the limit has passed
+    /// since.
     pub fn allows_removal(self, asked: Moment, now: Moment) -> bool {
         self.max_pause.is_none_or(|pause| now.since(asked) < pause)
     }
@@ -142,15 +144,15 @@ pub struct Identity {
     /// The id of the server instance, which changes with each restart.
     pub process: Option<Arc<str>>,
     /// The id of the server's promotion, if it was a replica before. For a server whose instance id
-    /// may outlast a restart, any id that changes when it loses its data.
+    /// may outlast a restart, any id that changes when the server loses its data.
     pub promotion: Option<Arc<str>>,
-    /// The id of the server's data, if they survive a restart in full.
+    /// The id of the server's data, if all the data survive a restart.
     pub data: Option<Arc<str>>,
 }
 
 impl Identity {
-    /// Whether this server has everything that `known` had: it has the same data, or is the same
-    /// instance and was not promoted since.
+    /// Whether this server has everything that `known` had. That is so if the server has the same
+    /// data, or is the same instance and was not promoted since.
     pub fn continues(&self, known: &Identity) -> bool {
         let is_promoted = self.promotion.is_some() && self.promotion != known.promotion;
         let same = |mine: &Option<Arc<str>>, other| mine.is_some() && mine == other;

@@ -87,7 +87,7 @@ pub enum InvalidQuorum {
         MasterSet::CAPACITY
     )]
     TooManyMasters {
-        /// How many were given.
+        /// How many masters were given.
         masters: usize,
     },
     /// The quorum is not more than half of the masters, or exceeds their number.

@@ -10,8 +10,8 @@ const MIN_RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// The schedule of an auto-extended lease.
 ///
-/// It depends only on the remaining validity, so it accounts for renewals, manual extensions and
-/// time spent suspended.
+/// The schedule depends only on the remaining validity, and so accounts for renewals, manual
+/// extensions and time spent suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Renewal {
     /// What is left of a lease when it is due to be extended.
@@ -43,12 +43,12 @@ impl Renewal {
         left.saturating_sub(self.due)
     }
 
-    /// How long to wait after an extension that was undecided, when this much
-    /// is left: from an eighth to a quarter of it, by the random number, and
-    /// never less than ten milliseconds. `None` if nothing would be left.
+    /// How long to wait after an undecided extension, when `left` remains of the lease. `random`
+    /// picks a pause from an eighth to a quarter of `left`, but never less than 10 ms. Returns
+    /// `None` if the pause would use up the lease.
     ///
-    /// The pauses get shorter as the deadline comes nearer: a stall that ends
-    /// before it is survived, and no number of failures makes a tight loop.
+    /// The pauses get shorter as the deadline comes nearer, so the lock survives a stall that ends
+    /// before the deadline. The minimum pause keeps repeated failures from becoming a tight loop.
     pub fn retry(left: Duration, random: u64) -> Option<Duration> {
         let eighth = left / 8;
         let jitter = match Backoff::new(eighth, eighth) {

@@ -32,15 +32,16 @@ const SUCCESSOR_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Replication {
-    /// `run_id`.
+    /// The id of the server process, `run_id`.
     pub process: Option<Arc<str>>,
     /// The server is a replica, and has `slave_read_only`.
     pub is_read_only: bool,
-    /// `master_replid`.
+    /// The current replication id, `master_replid`.
     pub id: Option<Arc<str>>,
-    /// `master_replid2` and `second_repl_offset`: the id that it had before, and where that ended.
+    /// `master_replid2` and `second_repl_offset`: the server's previous replication id, and the
+    /// offset at which that id ended.
     pub previous: Option<(Arc<str>, u64)>,
-    /// `server_time_usec`, since 1970.
+    /// The server's clock, `server_time_usec`, as the time since 1970.
     pub time: Option<Duration>,
 }
 
@@ -146,8 +147,8 @@ impl History {
         }
     }
 
-    /// Records the reply of a server that may be a former primary. It counts only if it shows a
-    /// partial resync from a successor.
+    /// Records the reply of a server that may be a former primary. The reply counts only if it
+    /// shows a partial resync from a successor.
     pub fn record_step_down(&mut self, server: &Replication, answered: Moment) {
         for primary in self.primary.iter_mut().chain(&mut self.previous) {
             let has_stepped_down = server.process.is_some()
@@ -199,9 +200,9 @@ impl History {
         }
     }
 
-    /// Takes the reply of the latest primary to a command sent at `asked`, to compare its clock
-    /// with its predecessor's. Each comparison gives an upper bound, so the lowest counts while
-    /// [both are steady](Self::record_time).
+    /// Takes the reply of the latest primary to a command sent at `asked`, to compare the primary's
+    /// clock with the previous primary's clock. Each comparison gives an upper bound of the
+    /// difference, so the lowest bound counts while [neither clock jumps](Self::record_time).
     pub fn record_clock(&mut self, server: &Replication, asked: Moment) {
         let step_down = self
             .previous
@@ -294,10 +295,11 @@ impl History {
         server.process.is_some() && primaries.any(|known| known.server.process == server.process)
     }
 
-    /// Whether the latest primary was promoted from among this server's replicas, and is still in
-    /// its overlap. An address may lead to both for that long. To [`enter`](Self::enter) the old
-    /// one again would count as two more failovers, and cost holders their margin (S22). So its
-    /// connection is dropped, which is as safe as a dial that fails.
+    /// Whether the latest primary was promoted from among this server's replicas, and the overlap
+    /// has not ended. An address may lead to both servers during the overlap. To
+    /// [`enter`](Self::enter) the old server again would count as two more failovers, and the extra
+    /// TTL of holders' keys would no longer count (S22). So the connection to the old server is
+    /// dropped, which is as safe as a failure to connect.
     #[doc(hidden)]
     pub fn is_superseded(&self, server: &Replication, now: Moment) -> bool {
         let latest = self.primary.as_ref();

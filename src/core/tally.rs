@@ -8,12 +8,12 @@ pub enum Vote {
     Yes,
     /// The master refused: the lock has another owner, or the key does not have the token.
     No,
-    /// The master has no vote: unreachable, timed out, broken off, or in error. The command may
-    /// have been applied all the same, or may yet be.
+    /// The master has no vote: the master was unreachable or timed out, the connection broke, or
+    /// the reply was an error. The command may still have been executed, or may be executed later.
     Absent,
 }
 
-/// The votes of one round. A master's first vote counts; others are ignored.
+/// The votes of one round. A master's first vote counts; later votes are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tally {
     quorum: Quorum,
@@ -33,7 +33,7 @@ impl Tally {
         }
     }
 
-    /// Counts a vote. Returns whether it was that master's first.
+    /// Counts a vote. Returns whether this was the master's first vote.
     ///
     /// # Panics
     ///
@@ -53,7 +53,7 @@ impl Tally {
         }
     }
 
-    /// Counts every master that has not voted as absent: the time is up.
+    /// Counts every master that has not voted as absent. Call this when the round times out.
     pub fn close(&mut self) {
         for master in 0..self.quorum.masters() {
             self.count(master, Vote::Absent);

@@ -10,7 +10,8 @@
 
 use super::Quorum;
 
-/// What a resumer knows of the masters that have a ticket.
+/// What a client that resumes a ticket knows of the ticket's copies on the masters. A *ticket* is
+/// the value that stands for a lock while the lock is handed to another process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TicketCopies {
     /// To how many masters the ticket was sent.
@@ -18,14 +19,14 @@ pub struct TicketCopies {
     /// How many masters have the ticket now.
     pub found: usize,
     /// How many masters have the ticket, and have neither restarted nor failed over since they got
-    /// it.
+    /// the ticket.
     pub intact: usize,
 }
 
 impl TicketCopies {
-    /// Whether the ticket counts as unused. An earlier resume would have removed it from a quorum.
-    /// So it is unused if the copies that are not intact are too few for a quorum, and is accepted
-    /// too if every copy still exists.
+    /// Whether the ticket counts as unused. An earlier resume would have removed the ticket from a
+    /// quorum. So the ticket is unused if the copies that are not intact are too few for a quorum.
+    /// The ticket is also accepted if every copy still exists.
     pub const fn allow_resume(self, quorum: Quorum) -> bool {
         !quorum.is_met_by(self.written.saturating_sub(self.intact)) || self.found >= self.written
     }

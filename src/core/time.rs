@@ -3,10 +3,10 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-/// A point in time on the lease clock: the time since an origin that is the
-/// same for all moments of one process, and means nothing outside of it.
+/// A point in time on the clock that measures leases, stored as the time since an origin. All
+/// moments of one process have the same origin, and a moment means nothing in another process.
 ///
-/// No arithmetic on moments overflows: it stops at the ends of [`Duration`].
+/// Arithmetic on moments never overflows, but saturates at the limits of [`Duration`].
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 // Packed into 12 bytes, where a `Duration` takes 16, because a held lock stores five moments for
 // each master.
@@ -25,12 +25,12 @@ impl Moment {
         }
     }
 
-    /// How long after `earlier` this is; zero if it is not.
+    /// The time from `earlier` to this moment, or zero if `earlier` is later.
     pub const fn since(self, earlier: Moment) -> Duration {
         self.distance().saturating_sub(earlier.distance())
     }
 
-    /// The moment this much later.
+    /// The moment `delay` after this one.
     pub const fn after(self, delay: Duration) -> Moment {
         Self::from_origin(self.distance().saturating_add(delay))
     }
@@ -46,8 +46,7 @@ impl fmt::Debug for Moment {
     }
 }
 
-/// A time to live as Redis takes it: a whole number of milliseconds, from 1 to
-/// [`Ttl::MAX`].
+/// A time to live as Redis accepts it: a whole number of milliseconds, from 1 to [`Ttl::MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ttl {
     millis: u64,
@@ -57,18 +56,18 @@ impl Ttl {
     /// The shortest TTL, a millisecond.
     pub const MIN: Ttl = Ttl { millis: 1 };
 
-    /// The longest TTL, about 146 million years. Redis adds the TTL to its
-    /// clock and refuses what does not fit into 63 bits; this leaves room.
+    /// The longest TTL, about 146 million years. Redis adds the TTL to its clock and refuses a sum
+    /// that does not fit into 63 bits. This limit leaves room for the clock.
     pub const MAX: Ttl = Ttl {
         millis: (i64::MAX / 2) as u64,
     };
 
-    /// The TTL of this many whole milliseconds; the rest is cut off.
+    /// Converts a duration to a TTL, rounded down to whole milliseconds.
     ///
     /// # Errors
     ///
-    /// [`InvalidTtl`] if fewer than one millisecond is left (Redis would
-    /// refuse, or delete the key at once), or more than [`Ttl::MAX`].
+    /// [`InvalidTtl`] if the duration is more than [`Ttl::MAX`], or less than a millisecond. Redis
+    /// would refuse a TTL of zero, or delete the key at once.
     pub fn new(duration: Duration) -> Result<Self, InvalidTtl> {
         let millis = duration.as_millis();
         if millis == 0 {
@@ -100,13 +99,13 @@ pub enum InvalidTtl {
     /// The duration is less than a millisecond.
     #[error("a TTL of {asked:?} has no whole millisecond; ask for at least 1 ms")]
     TooShort {
-        /// What was asked for.
+        /// The duration that was asked for.
         asked: Duration,
     },
     /// The duration is longer than Redis accepts.
     #[error("a TTL of {asked:?} is more than Redis takes")]
     TooLong {
-        /// What was asked for.
+        /// The duration that was asked for.
         asked: Duration,
     },
 }

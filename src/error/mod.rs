@@ -24,42 +24,44 @@ use crate::runtime::background;
 use crate::runtime::rounded::Rounded;
 use crate::settings::{InvalidRetry, InvalidTime};
 
-/// Why a request for a lock was not served.
+/// Why a request for a lock has failed.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum LockError {
-    /// A quorum of masters could be reached, but others hold the lock on so
-    /// many of them that it can't be had now. Wait for it, or come back later.
+    /// A quorum of masters could be reached, but other clients hold the lock on too many masters.
+    /// Wait for the lock, or try again later.
     #[error("{resource:?} is held by {}", describe_holder(holder.as_deref(), report))]
     Taken {
         /// The resource, as text.
         resource: String,
-        /// The [label](crate::Builder::owner) of the holder, or of one of several. A request that
-        /// does not wait reads it only if this client has a label too, and never for permits.
-        /// If the masters show no holder in time when a wait ends, it is the last that was seen.
+        /// The [label](crate::Builder::owner) of the holder, or of one of several holders. A
+        /// request that does not wait reads the label only if this client has a label too, and
+        /// never for permits. If a wait ends and the masters show no holder in time, this is the
+        /// last label that was seen.
         holder: Option<String>,
-        /// How many masters must grant it.
+        /// How many masters must grant the lock.
         needed: usize,
         /// How long the attempt took.
         elapsed: Duration,
         /// What each master said.
         report: RoundReport,
     },
-    /// So many masters have no vote that no quorum is left. Check the masters. If they started
-    /// recently, wait until their quarantine is over.
+    /// Too few masters can vote: the others are unreachable, slow, refuse the command, or are in
+    /// [quarantine](crate::Builder::restart_quarantine). Check the masters. If the masters started
+    /// recently, wait until the quarantine is over.
     #[error("can't lock {resource:?}: {}", describe_no_quorum(report, *needed))]
     NoQuorum {
         /// The resource, as text.
         resource: String,
-        /// How many masters must grant it.
+        /// How many masters must grant the lock.
         needed: usize,
         /// How long the attempt took.
         elapsed: Duration,
         /// What each master said.
         report: RoundReport,
     },
-    /// The attempt took so long that its validity was used up before a quorum
-    /// had granted the lock.
+    /// The attempt took so long that too little of the TTL was left by the time a quorum had
+    /// granted the lock.
     #[error(
         "can't lock {resource:?}: the masters took {}, which used up its TTL of {}; find out why they are slow",
         Rounded(*elapsed), Rounded(*ttl)
@@ -67,7 +69,7 @@ pub enum LockError {
     ValidityUsedUp {
         /// The resource, as text.
         resource: String,
-        /// How many masters must grant it.
+        /// How many masters must grant the lock.
         needed: usize,
         /// The TTL that was asked for.
         ttl: Duration,
@@ -79,21 +81,21 @@ pub enum LockError {
     /// The wait is over. [`cause`](Self::cause) is the last attempt's error.
     #[error("{last}; gave up after {}", Rounded(*waited))]
     WaitedTooLong {
-        /// How long.
+        /// How long the request waited.
         waited: Duration,
         /// How many attempts were made.
         attempts: u32,
         /// The last attempt's error.
         last: Box<LockError>,
     },
-    /// The masters or this client are too far behind for a new attempt, so it was not sent. Up to
-    /// 65 536 requests of a runtime wait for room, each within its wait or for a second if that is
-    /// longer. Held locks come first.
+    /// The masters or this client are too far behind, so the request was not sent. Up to 65 536
+    /// requests of a runtime wait for the load to fall. Each request waits within its own wait, or
+    /// for a second if that is longer. Held locks take priority over new requests.
     ///
     /// A new request waits while 1 024 requests are making progress, a quorum has 1 024 unanswered
     /// commands each, or 16 384 extensions are under way or overdue. Requests that wait for a
-    /// holder don't count. At most 2 048 automatic extensions run at a time, and the others start
-    /// late, by half of their remaining lease at most.
+    /// holder don't count. At most 2 048 automatic extensions run at a time, and further extensions
+    /// start late, by half of their remaining lease at most.
     #[error(
         "overloaded: {waiting} requests are queued, and this one found no room within {}; request or hold fewer locks at a time",
         Rounded(*waited)
@@ -102,10 +104,10 @@ pub enum LockError {
     Overloaded {
         /// How many requests were queued.
         waiting: usize,
-        /// How long this one waited.
+        /// How long this request waited.
         waited: Duration,
     },
-    /// No attempt could serve the request; nothing was sent.
+    /// The resource or an option of the request is invalid; nothing was sent.
     #[error(transparent)]
     Invalid(#[from] InvalidRequest),
     /// The request was polled outside of a tokio runtime; nothing was sent.
@@ -119,9 +121,9 @@ pub enum LockError {
         /// The system's error, and the limit to raise.
         cause: Arc<str>,
     },
-    /// The key holds an application's data on so many masters that no quorum is left: it has no
-    /// expiry, has another type, or is a string of more than 256 bytes. It was not changed, and the
-    /// request did not use up its wait.
+    /// The key holds an application's data on so many masters that no quorum is left. A key counts
+    /// as data if it has no expiry, has another type, or is a string of more than 256 bytes. The
+    /// key was not changed, and the request failed without using up its wait.
     #[error(
         "the key of {resource:?} holds data that is not a lock, and was left as it is; give the lock another name"
     )]
@@ -147,9 +149,10 @@ pub enum LockError {
         /// What each master said.
         report: RoundReport,
     },
-    /// A [job](crate::Once) did not start, because another client began to write the run's marker
-    /// and has not committed it. If that client has died or was cut off, the job may never have
-    /// run, and stays blocked until the marker expires or is [unlocked](crate::Redlock::unlock).
+    /// A [job](crate::Once) did not start, because another client began to write the run's
+    /// *marker*, the key that records the run, and has not committed the marker. If the other
+    /// client has died or was cut off, the job may never have run, and stays blocked until the
+    /// marker expires or is [unlocked](crate::Redlock::unlock).
     #[error(
         "the job is blocked: {} left its marker {:?} half-written; check whether the job ran \
          there, and remove the marker with `redquorum unlock`",
@@ -159,7 +162,7 @@ pub enum LockError {
     HalfWritten {
         /// The marker's name, for [`Redlock::find`](crate::Redlock::find).
         marker: Vec<u8>,
-        /// That client's label, if it has [one](crate::Builder::owner).
+        /// The [label](crate::Builder::owner) of the client that wrote the marker, if any.
         writer: Option<String>,
         /// What each master said.
         report: RoundReport,
@@ -167,7 +170,7 @@ pub enum LockError {
 }
 
 impl LockError {
-    /// The last attempt's error: this error, or the one inside `WaitedTooLong`. So
+    /// The last attempt's error: this error, or the error inside `WaitedTooLong`. So
     /// `matches!(error.cause(), LockError::NoQuorum { .. })` detects failing masters, however long
     /// the request waited.
     pub fn cause(&self) -> &LockError {
@@ -177,8 +180,9 @@ impl LockError {
         }
     }
 
-    /// Whether others hold the lock, however the request waited. Every other error means that
-    /// something is wrong: the masters, the load, the request, or the process is shutting down.
+    /// Whether the request failed because another client holds the lock, with or without waiting.
+    /// Every other error means that something is wrong with the masters, the load or the request,
+    /// or that the process is shutting down.
     pub fn is_busy(&self) -> bool {
         matches!(self.cause(), LockError::Taken { .. })
     }
@@ -200,8 +204,8 @@ impl LockError {
         }
     }
 
-    /// The error of a request that is polled outside of a runtime. [`blocking`](crate::blocking) does
-    /// that if it can't start its own.
+    /// The error of a request that is polled outside of a runtime. [`blocking`](crate::blocking)
+    /// does that if it can't start its own.
     pub(crate) fn outside_runtime() -> Self {
         match background::second_runtime_failure() {
             Some(cause) => Self::NoThread { cause },
@@ -234,9 +238,10 @@ impl LockError {
         matches!(self, LockError::NoQuorum { report, needed, .. } if report.has_quorum_despite(*needed, is_cause))
     }
 
-    /// Whether waiting can't help, so that the request has failed at once. The masters lack a
-    /// permission or an ability, their certificates are not trusted, a key holds other data, the
-    /// request is invalid, or its ticket is gone.
+    /// Whether waiting can't help, in which case the request has failed at once. That is so if the
+    /// masters lack a permission or a capability, the masters' certificates are not trusted, a key
+    /// holds other data, the request is invalid, the request's ticket is gone, or there is no tokio
+    /// runtime.
     pub fn is_permanent(&self) -> bool {
         match self.cause() {
             LockError::NoQuorum { report, needed, .. } => {
@@ -252,7 +257,7 @@ impl LockError {
         }
     }
 
-    /// What each master said in the last attempt, if there was one.
+    /// What each master said in the last attempt, if an attempt was made.
     pub fn report(&self) -> Option<&RoundReport> {
         match self {
             LockError::Taken { report, .. }
@@ -275,29 +280,29 @@ impl LockError {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum InvalidRequest {
-    /// The resource has no bytes: its key would be the bare prefix.
+    /// The resource is empty, so the key would be just the prefix.
     #[error("the resource is empty")]
     EmptyResource,
-    /// The key, which is the resource after the prefix, is too long. All other locks
-    /// would have to wait while it is on its way to the masters.
+    /// The key, which is the prefix followed by the resource, is too long. All other locks would
+    /// have to wait while such a key is sent to the masters.
     #[error(
         "the key has {length} bytes with its prefix, and may have {longest}; use a hash of the \
          resource"
     )]
     KeyTooLong {
-        /// How many bytes it has.
+        /// The key's length in bytes.
         length: usize,
-        /// How many it may have.
+        /// The maximum length in bytes.
         longest: usize,
     },
-    /// The key has the form of those that the library keeps beside the keys of locks
-    /// (see [`is_helper_key`](crate::core::is_helper_key)), and could be one.
+    /// The key looks like one of the keys that the library stores beside a lock, such as a fencing
+    /// counter; see [`is_helper_key`](crate::core::is_helper_key).
     #[error(
         "the key {key:?} is reserved: it has a hash tag and ends like the keys that are kept \
          beside those of locks; use another name for the resource"
     )]
     ReservedKey {
-        /// The key, which is the resource after the prefix, as text.
+        /// The key, which is the prefix followed by the resource, as text.
         key: String,
     },
     /// The TTL can't be used.
@@ -315,17 +320,17 @@ pub enum InvalidRequest {
         /// The TTL.
         ttl: Duration,
     },
-    /// A shared lock can't have a minimum hold, because a share does not exclude other shares.
+    /// A shared lock can't have a minimum hold, because a read lock does not exclude other readers.
     #[error("a shared lock can't have a min_hold")]
     SharedMinHold,
     /// The timeout of the [`heartbeat`](crate::Request::heartbeat) is too short for an extension to
-    /// start within it.
+    /// start in time.
     #[error("a heartbeat timeout of {timeout:?} is too short; give it at least {least:?}")]
     #[non_exhaustive]
     Heartbeat {
         /// What was asked for.
         timeout: Duration,
-        /// The least that is allowed.
+        /// The shortest timeout that is allowed.
         least: Duration,
     },
     /// The period of [`once_every`](crate::Request::once_every), or its skew, is out of range.
@@ -335,10 +340,10 @@ pub enum InvalidRequest {
     Period {
         /// The period that was asked for.
         period: Duration,
-        /// Its skew.
+        /// The skew that was asked for.
         skew: Duration,
     },
-    /// The name for [`once`](crate::Request::once) has no bytes.
+    /// The name for [`once`](crate::Request::once) is empty.
     #[error(
         "the name of the run is empty; pass what must not repeat, such as an order's id or a date"
     )]
@@ -354,26 +359,27 @@ pub enum InvalidRequest {
     /// There are no permits, or too many.
     #[error("there can't be {permits} permits, but 1 to {most}")]
     Permits {
-        /// How many were asked for.
+        /// How many permits were asked for.
         permits: usize,
-        /// How many there may be.
+        /// The maximum number that is allowed.
         most: usize,
     },
-    /// [`some_of`](crate::Request::some_of) was asked for no permits, or for more than there are.
+    /// [`some_of`](crate::Request::some_of) was asked for no permits, or for more permits than the
+    /// semaphore has.
     #[error("a request can't have {wanted} of {permits} permits; ask for 1 to {permits}")]
     WantedPermits {
-        /// How many were asked for.
+        /// How many permits were asked for.
         wanted: usize,
-        /// How many there are.
+        /// How many permits the semaphore has.
         permits: usize,
     },
-    /// Several locks were asked for, and none was named.
+    /// [`lock_all`](crate::Redlock::lock_all) was given no resources.
     #[error("no resource was named")]
     NoResources,
     /// [`lock_all`](crate::Redlock::lock_all) was given too many different resources.
     #[error("more than {most} resources were named; lock them in groups, or use one lock for many")]
     TooManyResources {
-        /// How many there may be.
+        /// The maximum number that is allowed.
         most: usize,
     },
 }
@@ -382,14 +388,14 @@ pub enum InvalidRequest {
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ExtendError {
-    /// The lock is not held any more: so many masters have lost the token that
-    /// a quorum can't have it, or the deadline passed before they had answered.
-    /// Stop the critical section. What was left of the lock is released.
+    /// The lock is not held any more. Either so many masters have lost the token that no quorum is
+    /// left, or the lease ended before the masters answered. Stop the critical section. Any keys
+    /// that remain are released.
     #[error("the lock is lost{}; stop working under it", loss_suffix(report))]
     Lost {
         /// How long the extension took.
         elapsed: Duration,
-        /// What each master said; empty if the lease had ended before.
+        /// What each master said; empty if the lease had ended before the call.
         report: RoundReport,
     },
     /// Too few masters answered to confirm or refuse the extension. The lock is held until its
@@ -427,19 +433,19 @@ impl ExtendError {
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ReleaseError {
-    /// The lock was not held any more: it had expired, or been deleted or taken
-    /// over, on so many masters that no quorum had it; or its lease had ended, and too
-    /// few masters answered to say that nobody else had it since. The critical section
-    /// may have overlapped with another owner's.
+    /// The lock was not held any more, so the critical section may have overlapped with another
+    /// holder's. Either the key had expired, or was deleted or overwritten, on so many masters that
+    /// no quorum had the token. Or the lease had ended, and too few masters answered to prove that
+    /// nobody else has held the lock since.
     #[error("{}", describe_not_held(report))]
     NotHeld {
         /// What each master said.
         report: RoundReport,
     },
-    /// Too few masters answered in the long master timeout, or the release found no key for a reason
-    /// that may be harmless: the lease ended while the release was on its way, or the release was
-    /// repeated on a new connection. It is repeated in the background where needed. On a master
-    /// that can't be reached, the key stays until its TTL ends.
+    /// Too few masters answered in the long master timeout, or the release found no key for a
+    /// reason that may be harmless: the lease ended while the release was on its way, or the
+    /// release was repeated on a new connection. The release is repeated in the background where
+    /// needed. On a master that can't be reached, the key stays until its TTL ends.
     #[error("{}", describe_unconfirmed(report))]
     Unconfirmed {
         /// What each master said.
@@ -449,13 +455,13 @@ pub enum ReleaseError {
 
 /// Less is left of the lease than was asked for, so don't start the step.
 /// [`ensure`](crate::Guard::ensure) only checks the lease; [`reserve`](crate::Guard::reserve)
-/// extends it first.
+/// extends the lock first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("{}", describe_short_lease(*remaining, *wanted))]
 pub struct LeaseTooShort {
-    /// How much is left.
+    /// The time that is left of the lease.
     pub remaining: Duration,
-    /// How much was asked for.
+    /// The time that was asked for.
     pub wanted: Duration,
 }
 

@@ -8,17 +8,17 @@ use crate::core::{MasterSet, Vote};
 use crate::master::Fault;
 use crate::settings::LongTtl;
 
-/// What one master said in one round, and how long it took to say it.
+/// One master's reply in a [round](RoundReport), and the time that the reply took.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MasterReport {
     /// The master's address, without credentials.
     pub address: Arc<str>,
-    /// Its vote; `None` if the round was decided before it had answered.
+    /// The master's vote. `None` if the round was decided before the master answered.
     pub vote: Option<Vote>,
-    /// From the start of the round to its answer, or to the time-out.
+    /// The time from the start of the round to the master's answer, or to the timeout.
     pub latency: Option<Duration>,
-    /// Why it has no vote.
+    /// Why the master could not vote.
     pub fault: Option<Fault>,
 }
 
@@ -39,7 +39,8 @@ impl fmt::Display for MasterReport {
     }
 }
 
-/// What all masters said in one round, in the order of the configuration.
+/// The replies of all masters in one *round*, in the configured order. A round sends one command to
+/// all masters.
 ///
 /// A yes means that the master did what it was asked. A no means that the key there did not have
 /// the value that the operation needs; see [`Vote`].
@@ -107,7 +108,8 @@ impl RoundReport {
 
     /// Whether the masters refused because of a value that this library did not write: another
     /// library's lock, or an application's data. A [key prefix](crate::Builder::key_prefix) avoids
-    /// the data, but also ends the exclusion with that library.
+    /// collisions with data, but your locks and the other library's locks then no longer exclude
+    /// each other.
     pub fn met_foreign_value(&self) -> bool {
         self.met_foreign_value
     }
@@ -238,7 +240,7 @@ impl RoundReport {
             .map_or_else(String::new, |_| format!("; also, {}", self.faults()))
     }
 
-    /// The first reason that a master had for not voting.
+    /// The fault of the first master, in the configured order, that could not vote.
     pub fn first_fault(&self) -> Option<&Fault> {
         self.masters.iter().find_map(|master| master.fault.as_ref())
     }

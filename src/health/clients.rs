@@ -13,18 +13,20 @@ pub use crate::settings::shared::SharedSettings;
 /// A list of names is cut to this many.
 const NAMES_SHOWN: usize = 3;
 
-/// The clients of the masters, without the one that has asked.
+/// The clients that are connected to the masters, except the client that has asked.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Clients {
-    /// Those with the asking client's key prefix come first. Within a prefix, the larger do.
+    /// The groups with the asking client's key prefix come first. Within a prefix, larger groups
+    /// come first.
     pub groups: Vec<ClientGroup>,
-    /// The number of connections without this library's name: of releases up to 0.1.5, and of other
-    /// programs.
+    /// The number of connections without this library's name, which belong to releases up to 0.1.5
+    /// or to other programs.
     pub unknown_connections: usize,
     /// The masters whose connections could not be listed, by address.
     pub faults: Vec<(Arc<str>, Fault)>,
-    /// Who can't exclude whom, and because of which setting.
+    /// Warnings that name the clients whose locks don't exclude each other, and the setting at
+    /// fault.
     pub warnings: Vec<String>,
 }
 
@@ -34,13 +36,13 @@ pub struct Clients {
 pub struct ClientGroup {
     /// The library's version.
     pub version: String,
-    /// What they share.
+    /// The settings that the processes have in common.
     pub settings: SharedSettings,
     /// The processes, by owner.
     pub processes: BTreeSet<Process>,
     /// The masters to which any of the processes is connected, by index, each with the database.
     pub databases: BTreeMap<usize, i64>,
-    /// Whether the key prefix is that of the asking client.
+    /// Whether the key prefix is the same as the asking client's.
     pub has_same_prefix: bool,
     /// The hashes of the processes' lists of masters.
     lists: BTreeSet<String>,
@@ -50,9 +52,10 @@ pub struct ClientGroup {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct Process {
-    /// Its owner, percent-encoded, or else the address that it connects from.
+    /// The process's owner label, percent-encoded, or else the address that the process connects
+    /// from.
     pub owner: String,
-    /// Its id on its host.
+    /// The process id.
     pub pid: u32,
 }
 

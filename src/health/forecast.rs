@@ -26,7 +26,7 @@ pub enum Incident {
 }
 
 impl Incident {
-    /// All of them.
+    /// All incidents.
     pub const ALL: &[Self] = &[
         Self::Restart,
         Self::PlannedFailover,
@@ -35,8 +35,9 @@ impl Incident {
     ];
 }
 
-/// Whether an auto-extended lock with the builder's settings is kept, and has one holder; or
-/// whether a run is remembered.
+/// Whether a lock or a job's marker survives an incident. An auto-extended lock with the builder's
+/// settings survives if the holder keeps the lock and remains the only holder. A marker survives if
+/// the masters still remember the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Survives {
     /// The lock or marker survives, on the condition in the [detail](Forecast::detail).
@@ -52,7 +53,7 @@ pub enum Survives {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Forecast {
-    /// The answer.
+    /// Whether the lock or marker survives.
     pub survives: Survives,
     /// The condition of a yes, the remedy for a no, or what is unknown. The wording may change.
     pub detail: String,
@@ -151,8 +152,8 @@ const USE_THREE_MASTERS: &str = "use three independent masters";
 
 impl MasterStates {
     /// What this incident would do to an auto-extended lock with the builder's settings. The
-    /// command `redquorum run` stops its job when a quarter of the TTL is left, so it tolerates
-    /// that much less than the times in the forecast.
+    /// command `redquorum run` stops its job when a quarter of the TTL is left, so for the command,
+    /// subtract a quarter of the TTL from the times in the forecast.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) {

@@ -34,12 +34,12 @@ impl MasterStates {
         }
     }
 
-    /// The masters.
+    /// The state of each master, in the configured order.
     pub fn masters(&self) -> &[MasterState] {
         &self.masters
     }
 
-    /// How many masters would have a vote on a lock with the default TTL.
+    /// How many masters could vote on a lock with the default TTL.
     pub fn voting(&self) -> usize {
         self.masters.iter().filter(|master| master.votes()).count()
     }
@@ -55,9 +55,10 @@ impl MasterStates {
     }
 
     /// How many more servers may fail, whichever they are, without losing the quorum. `None` if
-    /// there is no quorum now. A cluster node with several voter slots takes all their votes with
-    /// it. Replicas don't count, because a failover suspends the vote. A whole cluster stops with
-    /// the last node of any shard, unless `cluster-require-full-coverage` is known to be off.
+    /// there is no quorum now. A cluster node with several voter slots loses all those votes when
+    /// it fails. Replicas don't count, because a failover suspends the vote. A whole cluster stops
+    /// when the last node of any shard fails, unless `cluster-require-full-coverage` is known to be
+    /// off.
     pub fn tolerance(&self) -> Option<usize> {
         let clusters = self.setups().filter_map(|setup| setup.cluster);
         let fragile = clusters.filter(|cluster| cluster.needs_all_shards != Some(false));
@@ -83,9 +84,9 @@ impl MasterStates {
         Some(lost.take_while(|lost| *lost <= spare).count())
     }
 
-    /// The [warnings](MasterState::warnings) of all masters, each with its address, the slots to
-    /// move where a cluster node has several votes, and what
-    /// [`max_pause`](crate::Builder::max_pause) gives up. The wording may change.
+    /// All warnings: the [warnings](MasterState::warnings) of each master with the master's
+    /// address, the slots to move if a cluster node has several votes, and the risks of
+    /// [`max_pause`](crate::Builder::max_pause). The wording may change.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         for master in &self.masters {
@@ -111,8 +112,8 @@ impl MasterStates {
     }
 
     /// The headings of the [runbook](crate::guide::runbook) whose procedures fit these masters,
-    /// such as `Redis Sentinel`. There are several if the masters differ, and none for a master
-    /// that does not work or hides whether it has replicas.
+    /// such as `Redis Sentinel`. There are several headings if the masters differ, and none for a
+    /// master that does not work or hides whether it has replicas.
     pub fn runbook(&self) -> Vec<&'static str> {
         let headings = self
             .masters

@@ -11,28 +11,28 @@ use crate::master::{MasterState, Persistence};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MarkerIncident {
-    /// They shut down cleanly, as on SIGTERM, and start again.
+    /// The servers shut down cleanly, as on SIGTERM, and start again.
     Restart,
-    /// They are killed, as by SIGKILL, and start again.
+    /// The servers are killed, as by SIGKILL, and start again.
     Crash,
-    /// They reach their `maxmemory`.
+    /// The servers reach their `maxmemory`.
     MemoryPressure,
 }
 
 impl MarkerIncident {
-    /// All of them.
+    /// All incidents.
     pub const ALL: &[Self] = &[Self::Restart, Self::Crash, Self::MemoryPressure];
 }
 
 impl MasterStates {
     /// Whether the masters would still know after this incident that a job has run under
-    /// [`once`](crate::Request::once). If they don't, the job runs again.
+    /// [`once`](crate::Request::once). If the masters forget, the job runs again.
     ///
-    /// One copy of a run's marker is enough, but a run may reach only a quorum. So the answer is
-    /// yes if every quorum has a master that keeps its markers: two of three masters, or three of
-    /// five. It goes by the present settings of the primaries, and assumes that each starts again
-    /// with the same settings and files. Snapshots are recognised from Redis 7 on, with the
-    /// permission `+config|get`.
+    /// A run is recorded in a key, the *marker*. One copy of the marker is enough, but a run may
+    /// reach only a quorum. So the answer is yes if every quorum has a master that keeps its
+    /// markers: two of three masters, or three of five. The forecast uses the present settings of
+    /// the primaries, and assumes that each server starts again with the same settings and files.
+    /// Snapshots are recognised from Redis 7 on, with the permission `+config|get`.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) {

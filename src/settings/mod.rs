@@ -175,15 +175,15 @@ impl LongestOverlap {
     }
 }
 
-/// How long a request waits for a lock that it can't have at once.
+/// How long a request waits for a lock that is not available at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// Not at all: one attempt.
+    /// The request makes one attempt, and does not wait.
     No,
-    /// Up to this long; the attempt that is under way then, or else one more, is the
-    /// last.
+    /// The request waits for up to this long. An attempt that is under way at the limit is the
+    /// last. If none is under way, the request makes one more attempt.
     For(Duration),
-    /// Until it has the lock, however long the masters are down.
+    /// The request waits until it has the lock, however long the masters are down.
     Forever,
 }
 
@@ -193,8 +193,9 @@ impl From<Duration> for Wait {
     }
 }
 
-/// How often a request may try, and its backoff: each pause is a random share of a bound that
-/// doubles with each failed attempt, from [`base`](Self::base) up to [`cap`](Self::cap).
+/// The number of attempts that a request may make, and the backoff between attempts. Each pause is
+/// a random fraction of an upper bound. The bound doubles with each failed attempt, from
+/// [`base`](Self::base) up to [`cap`](Self::cap).
 ///
 /// **With [`attempts`](Self::attempts) and a `base` or `cap`, the request keeps to that backoff**,
 /// whether the lock is busy or the masters are down:
@@ -207,14 +208,15 @@ impl From<Duration> for Wait {
 /// let retry = redquorum::Retry::default().attempts(3).base(pause).cap(pause);
 /// ```
 ///
-/// The request still queues, and ends a pause early if it finds no holder in its way. While it is
-/// behind other requests, attempts before the last are only counted, so as not to overtake. Its
+/// Such a request still joins the lock's queue, and ends a pause early if no holder is in the way.
+/// While the request is behind other requests, all attempts but the last are counted without being
+/// sent, so that the request does not overtake the others. The end of the
 /// [wait](crate::Request::wait) and the checks for [`max_outage`](crate::Request::max_outage) end a
-/// pause too. If a quarantine rules out a quorum, the pause lasts until that is over.
+/// pause too. If a quarantine rules out a quorum, the pause lasts until the quarantine is over.
 ///
 /// Any other request is woken by the release, and polls once a second; with `attempts` alone, each
-/// poll is an attempt. It backs off only without a quorum, or if the masters
-/// [can't wake it](crate::guide::permissions).
+/// poll is an attempt. Such a request backs off only if there is no quorum, or if the masters
+/// [can't wake waiters](crate::guide::permissions).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Retry {
@@ -225,22 +227,22 @@ pub struct Retry {
 }
 
 impl Retry {
-    /// The bound of the first pause; the default is 5 ms.
+    /// Sets the upper bound of the first pause; the default is 5 ms.
     pub fn base(mut self, base: Duration) -> Self {
         self.base = base;
         self.is_backoff_set = true;
         self
     }
 
-    /// The bound of the longest pauses; the default is 250 ms.
+    /// Sets the upper bound of the longest pauses; the default is 250 ms.
     pub fn cap(mut self, cap: Duration) -> Self {
         self.cap = cap;
         self.is_backoff_set = true;
         self
     }
 
-    /// At most this many attempts, the first included; the default is any
-    /// number of them, for as long as the request waits.
+    /// Sets the maximum number of attempts, including the first. By default the number is
+    /// unlimited, and only the request's wait ends the attempts.
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = Some(attempts);
         self
@@ -276,30 +278,29 @@ impl Retry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum InvalidTime {
-    /// Redis doesn't take it.
+    /// The TTL is outside the range that Redis accepts.
     #[error(transparent)]
     Ttl(#[from] InvalidTtl),
-    /// The counter of a fenced lock would not outlive the lock by far enough
+    /// The counter of a fenced lock would not outlive the lock by long enough
     /// ([`counter_life`](crate::Builder::counter_life)).
     #[error("a counter that lives for {life:?} is too short-lived; give it at least {least:?}")]
     CounterLife {
-        /// What is configured.
+        /// The configured life of the counter.
         life: Duration,
         /// The minimum: twice the TTL, or twice the `max_ttl` if that is set.
         least: Duration,
     },
-    /// It is longer than the configuration allows
-    /// ([`max_ttl`](crate::Builder::max_ttl)).
+    /// The TTL is longer than the configuration allows ([`max_ttl`](crate::Builder::max_ttl)).
     #[error(
         "a TTL of {asked:?} is longer than the configured max_ttl of {longest:?}; use a shorter TTL, or raise max_ttl in all clients first"
     )]
     TooLong {
-        /// What was asked for.
+        /// The TTL that was asked for.
         asked: Duration,
-        /// The longest that is allowed.
+        /// The longest TTL that is allowed.
         longest: Duration,
     },
-    /// It leaves no validity.
+    /// The TTL is too short: nothing is left after the drift and the minimum validity.
     #[error(transparent)]
     Validity(#[from] InvalidTerms),
 }
@@ -308,7 +309,7 @@ pub enum InvalidTime {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum InvalidRetry {
-    /// The pauses can't be used.
+    /// The base of the backoff is zero, or the cap is less than the base.
     #[error(transparent)]
     Backoff(#[from] InvalidBackoff),
     /// Not even one attempt is allowed.

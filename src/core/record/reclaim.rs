@@ -44,9 +44,9 @@ impl Takeover {
         }
     }
 
-    /// Whether this takeover is a failover (it has an overlap) that happened after `time`. If so, a
-    /// round that began at `time` may have been answered by the old primary, so the margin that it
-    /// wrote won't count in the next failover.
+    /// Whether this takeover is a failover (a takeover with an overlap) that happened after `time`.
+    /// If so, a round that began at `time` may have been answered by the old primary, so the extra
+    /// TTL (the *margin*) that the round gave the key won't count in the next failover.
     pub fn is_failover_after(self, time: Moment) -> bool {
         time < self.at && self.at < self.overlap_ends
     }
@@ -61,7 +61,7 @@ impl Takeover {
         }
     }
 
-    /// Merges this takeover with the next one. The result keeps whichever overlap ends later.
+    /// Merges this takeover with the next takeover. The result keeps whichever overlap ends later.
     #[must_use]
     pub fn followed_by(self, next: Self) -> Self {
         Self {
@@ -72,7 +72,8 @@ impl Takeover {
     }
 }
 
-/// A master's last grant or extension of one lock that counted as a vote. The default is none.
+/// A master's last grant or extension of one lock that counted as a vote. The default value stands
+/// for no grant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Grant {
     /// When the master's yes arrived.
@@ -91,12 +92,13 @@ pub struct Grant {
 }
 
 impl Grant {
-    /// The grant for a master's yes to the original request. A new server grants nothing during its
-    /// overlap, so a yes that arrived in that time is attributed to the previous server.
+    /// The grant for a master's yes to the original request. A new server grants nothing during the
+    /// *overlap*, the time in which the previous server may still grant locks. So a yes that
+    /// arrived in that time is attributed to the previous server.
     ///
     /// With a [limited pause](crate::core::Quarantine::with_max_pause) the yes may come from the
     /// new server after all. The key is then reclaimed needlessly, once, from a server that votes
-    /// anyway. To mistake an old primary's grant for the new one's would be worse: the key would
+    /// anyway. To mistake an old primary's grant for the new server's would be worse: the key would
     /// never reach the new server.
     pub fn acquired(lease: Lease, arrived: Moment, takeover: Takeover) -> Self {
         let arrived = if arrived <= takeover.overlap_ends {
@@ -112,8 +114,8 @@ impl Grant {
         }
     }
 
-    /// Records a yes that counted as a vote. `lease` is the lease that its round wins if a quorum
-    /// agrees.
+    /// Records a yes that counted as a vote. `lease` is the lease that the vote's round wins if a
+    /// quorum agrees.
     pub fn record(&mut self, lease: Lease, arrived: Moment) {
         self.arrived = self.arrived.max(arrived);
         self.ends = self.ends.max(lease.deadline());
@@ -137,9 +139,9 @@ impl Grant {
             .max(lease.deadline().after(margin.saturating_sub(drift)));
     }
 
-    /// Whether the holder may put the key back: a previous server made this grant, and it has not
-    /// ended. A missing key is then no loss. A key that is missing from the server that granted it
-    /// was deleted, and is never reclaimed.
+    /// Whether the holder may put the key back: a previous server made this grant, and the grant
+    /// has not ended. A missing key is then not a loss. If the key is missing from the same server
+    /// that granted the lock, the key was deleted, and is never put back.
     pub fn allows_reclaim(self, takeover: Takeover, now: Moment) -> bool {
         self.arrived <= takeover.at && now < self.ends
     }

@@ -16,10 +16,10 @@ pub struct Acquire {
 pub enum AcquireVerdict {
     /// Nothing is certain yet.
     Pending,
-    /// A quorum granted the lock in time. It is held until this lease ends.
+    /// A quorum granted the lock in time. The lock is held until this lease ends.
     Won(Lease),
-    /// The attempt can't be won any more. Whatever was granted, or will be, must be released on all
-    /// masters.
+    /// The attempt can't be won any more. The key must be released on all masters, including
+    /// masters that grant the lock later.
     Lost(Refusal),
 }
 
@@ -28,7 +28,7 @@ impl AcquireVerdict {
     ///
     /// # Errors
     ///
-    /// Why it was lost. An undecided round counts as [`Refusal::NoQuorum`].
+    /// Why the attempt was lost. An undecided round counts as [`Refusal::NoQuorum`].
     pub const fn outcome(self) -> Result<Lease, Refusal> {
         match self {
             AcquireVerdict::Won(lease) => Ok(lease),
@@ -41,7 +41,7 @@ impl AcquireVerdict {
 /// Why an attempt was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
-    /// Enough masters could be reached, but others hold the lock on too many of them.
+    /// Enough masters could be reached, but other clients hold the lock on too many masters.
     Taken,
     /// So many masters have no vote that no quorum is left.
     NoQuorum,
@@ -50,8 +50,8 @@ pub enum Refusal {
 }
 
 impl AcquireRound {
-    /// A round that began at `started`: a time that was read *before* its first
-    /// command was sent.
+    /// A round that began at `started`: a time that was read *before* the round's first command was
+    /// sent.
     pub const fn new(quorum: Quorum, terms: Terms, started: Moment) -> Self {
         Self::begin(quorum, Acquire { terms, started })
     }

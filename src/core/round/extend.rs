@@ -29,16 +29,15 @@ pub enum ExtendVerdict {
 /// Why a lease was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseLoss {
-    /// So many masters no longer have the token that a quorum can't have it.
+    /// So many masters no longer have the token that no quorum is left.
     Gone,
     /// The lease's deadline passed before the extension was decided.
     Expired,
 }
 
 impl ExtendRound {
-    /// A round that began at `started`, a time that was read before its first
-    /// command was sent, and that extends the lease `old`. A vote is yes if the
-    /// master's value still was the token.
+    /// A round that extends the lease `old`. Read the time `started` before sending the round's
+    /// first command. A vote is yes if the master's key still had the token.
     pub const fn new(quorum: Quorum, terms: Terms, started: Moment, old: Lease) -> Self {
         let extend = Extend {
             terms,

@@ -6,12 +6,13 @@ use crate::core::{Moment, Quorum, Tally, Terms, Vote};
 ///
 /// Each master that granted the lock has incremented its own counter, and the fencing token is the
 /// highest count. The quorum of any later acquisition shares a master with the quorum that stores
-/// this token, so its token is higher. If the counters differ, they are first raised to the token
-/// on every master that has the lock.
+/// this token, so the later token is higher. If the counters differ, the counters are first raised
+/// to the token on every master that has the lock.
 ///
-/// A master whose counter is already above the token granted the lock to another client first, so
-/// it votes no. Even two simultaneous holders, as after a clock jump, therefore never share a
-/// token: on a master in both quorums, one was granted the lock after the other's token was stored.
+/// A master whose counter is already above the token granted the lock to another client first, and
+/// so votes no. Even two simultaneous holders, as after a clock jump, therefore never share a
+/// token: on a master in both quorums, one holder was granted the lock after the other holder's
+/// token was stored.
 pub type FenceRound = Round<Fence>;
 
 /// The operation that stores a fencing token on a quorum. A master votes yes if it still has the
@@ -24,11 +25,11 @@ pub struct Fence {
 
 impl FenceRound {
     /// Starts the round for a lock that was requested at `started`, and granted by a quorum.
-    /// `counts` has the index and the counter of each master that granted it. Returns `None` if it
-    /// is empty.
+    /// `counts` has the index and the counter of each master that granted the lock. Returns `None`
+    /// if `counts` is empty.
     ///
-    /// Masters whose counter already equals the token vote yes at once. They are not asked again,
-    /// and their later votes are ignored.
+    /// Masters whose counter already equals the token vote yes at once. These masters are not asked
+    /// again, and their later votes are ignored.
     ///
     /// # Panics
     ///

@@ -20,14 +20,14 @@ pub trait Operation {
     /// The result of the round, given the votes so far.
     type Verdict: Copy + PartialEq;
 
-    /// Nothing is certain yet.
+    /// The verdict of a round that is not decided yet.
     const PENDING: Self::Verdict;
 
     /// The verdict for these votes at this time.
     fn judge(&self, tally: &Tally, now: Moment) -> Self::Verdict;
 }
 
-/// One operation that all masters are asked for, from the first vote to the verdict.
+/// One operation that is sent to all masters, from the first vote to the verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Round<O: Operation> {
     pub(super) operation: O,

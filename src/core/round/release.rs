@@ -4,8 +4,8 @@ use crate::core::{Moment, Quorum, Tally};
 /// The release of a lock on all masters.
 pub type ReleaseRound = Round<Release>;
 
-/// The operation that releases a lock. A vote is yes if the token was removed, and no if it was not
-/// there.
+/// The operation that releases a lock. A vote is yes if the token was removed, and no if the token
+/// was not there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Release;
 
@@ -14,11 +14,11 @@ pub struct Release;
 pub enum ReleaseVerdict {
     /// Nothing is certain yet.
     Pending,
-    /// So many masters don't have the token any more that others can take the
-    /// lock, and nothing says that it was lost before.
+    /// So many masters don't have the token any more that other clients can acquire the lock, and
+    /// no reply shows that the lock was lost earlier.
     Released,
     /// The lock was not held any more: so many masters had lost the token before the release that
-    /// no quorum had it.
+    /// no quorum had the token.
     NotHeld,
     /// Too few masters answered to tell whether the lock was released.
     Unconfirmed,

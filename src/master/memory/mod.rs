@@ -24,29 +24,29 @@ use super::{Action, Command, ConnectionOwner, Eligibility, Fault, Reply};
 use crate::runtime::mutex::lock;
 use crate::settings::timing::FOR_EVER;
 
-/// A master in the memory of this process, whose keys expire by tokio's clock,
-/// so that a test with paused time is exact and takes no time. It can be made
-/// to fail in the ways that real ones do.
+/// An in-memory master for tests. Keys expire by tokio's clock, so a test with paused time is exact
+/// and takes no real time. You can make the master fail in the ways that real servers do.
 ///
-/// A new one counts as having been up forever. After [`kill`](Self::kill) and
-/// [`restart`](Self::restart) it has no vote until the
-/// [quarantine](crate::Builder::restart_quarantine) is over. It comes back empty, or with what was
-/// last [saved](Self::save).
+/// A new `MemoryMaster` counts as having been up forever. After [`kill`](Self::kill) and
+/// [`restart`](Self::restart), the master can't vote until the
+/// [quarantine](crate::Builder::restart_quarantine) is over. The master comes back empty, or with
+/// the keys that were last [saved](Self::save).
 ///
 /// As on real masters, a holder notices at once when its key is deleted, a release wakes the next
 /// waiter, and a lock is extended while its section blocks the thread. These things differ:
 ///
-/// - Once time has been paused, locks are extended on the test's runtime, and so not while that is
-///   blocked. [`blocking`](crate::blocking) always runs in real time.
+/// - Once time has been paused, locks are extended on the test's runtime, and so not while the test
+///   blocks the runtime. [`blocking`](crate::blocking) always runs in real time.
 /// - Pause time before you acquire a lock. A later pause can skip ahead while the library's thread
-///   is still looking after the lock, which then expires.
-/// - There is no queue on the master. A waiter finds an expired lock, or a key that is no lock, at
-///   its next [retry](crate::Retry). [`list`](crate::Redlock::list) shows no waiters. A new request
-///   can overtake a waiter of another `Redlock` that has been woken and has not run yet.
+///   is still in charge of extending the lock, and the lock then expires.
+/// - There is no queue on the master. A waiter finds an expired lock, or a key that holds other
+///   data, at its next [retry](crate::Retry). [`list`](crate::Redlock::list) shows no waiters. A
+///   new request can overtake a waiter of another `Redlock` that has been woken and has not run
+///   yet.
 /// - There are no replicas, failovers, ACLs or evictions.
 ///
-/// Clones are the same master: keep one, and give the other to the builder. To pause
-/// time, as here, tokio needs its feature `test-util`.
+/// Clones refer to the same master, so a test can control the masters that it gave to the builder.
+/// To pause time, as here, tokio needs its feature `test-util`.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
@@ -77,7 +77,7 @@ struct Shared {
 }
 
 impl MemoryMaster {
-    /// A healthy master without keys, by this name.
+    /// Creates a healthy master without keys. `name` serves as the master's address.
     pub fn new(name: impl Into<String>) -> Self {
         let now = Instant::now();
         Self {
@@ -99,25 +99,24 @@ impl MemoryMaster {
         memory.keys = memory.saved.clone();
     }
 
-    /// Writes what it has to its disk, as `SAVE` does: after each
-    /// [`kill`](Self::kill) it comes back with that, however old it is by then.
+    /// Saves the current keys, as `SAVE` does. After each [`kill`](Self::kill), the master comes
+    /// back with the saved keys, however old the snapshot is by then.
     pub fn save(&self) {
         let mut memory = self.memory();
         memory.saved = memory.keys.clone();
     }
 
-    /// Cuts it off the network: connections break, and it keeps its memory.
+    /// Cuts the master off the network. Connections break, but the master keeps its keys.
     pub fn cut_off(&self) {
         self.memory().break_connection();
     }
 
-    /// Lets it be reached again, after [`kill`](Self::kill) or
-    /// [`cut_off`](Self::cut_off).
+    /// Makes the master reachable again, after [`kill`](Self::kill) or [`cut_off`](Self::cut_off).
     pub fn restart(&self) {
         self.resume();
     }
 
-    /// Pauses the server: it accepts commands, but executes and answers none until
+    /// Pauses the server. The server accepts commands, but executes and answers none until
     /// [`resume`](Self::resume). Keys still expire.
     pub fn stall(&self) {
         self.memory().reachability = Reachability::Stalled;
@@ -148,39 +147,38 @@ impl MemoryMaster {
         memory.clients.notify_all_changed();
     }
 
-    /// Delays each command and each answer by this much.
+    /// Delays each command and each answer by `each_way`.
     pub fn delay(&self, each_way: Duration) {
         self.memory().delay = each_way.min(FOR_EVER);
     }
 
-    /// Loses the next commands on their way: they are not executed, and not
-    /// answered.
+    /// Loses the next `count` commands on their way to the master. The commands are neither
+    /// executed nor answered.
     pub fn lose_requests(&self, count: usize) {
         self.memory().requests_to_lose = count;
     }
 
-    /// Loses the answers to the next commands: they are executed, and not
-    /// answered.
+    /// Loses the answers to the next `count` commands. The commands are still executed.
     pub fn lose_replies(&self, count: usize) {
         self.memory().replies_to_lose = count;
     }
 
-    /// Answers each command with an error, and does nothing, as a server that is
-    /// out of memory does; until it is called with `false`.
+    /// With `true`, the master answers each command with an error and executes nothing, like a
+    /// server that is out of memory. With `false`, the master works again.
     pub fn reject(&self, rejects: bool) {
         self.memory().rejects = rejects;
         self.retry_releases();
     }
 
-    /// The text of a key, if there is one. The counters of fenced locks are
-    /// [hashes](Self::get_hash).
+    /// The value of a string key, or `None` if there is no such key. The counters of fenced locks
+    /// are hashes: use [`get_hash`](Self::get_hash).
     pub fn get(&self, key: impl AsRef<[u8]>) -> Option<String> {
         let memory = self.memory();
         let entry = memory.unexpired(key.as_ref(), Instant::now())?;
         entry.text().map(str::to_owned)
     }
 
-    /// The fields of a key that is a hash, if there is one.
+    /// The fields of a hash key, or `None` if there is no such key.
     pub fn get_hash(&self, key: impl AsRef<[u8]>) -> Option<BTreeMap<String, String>> {
         let memory = self.memory();
         let entry = memory.unexpired(key.as_ref(), Instant::now())?;
@@ -190,8 +188,7 @@ impl MemoryMaster {
         }
     }
 
-    /// How long a key has to live; `None` if there is none, or it lives for
-    /// ever.
+    /// The time until a key expires. `None` if the key does not exist or has no expiry.
     pub fn expires_in(&self, key: impl AsRef<[u8]>) -> Option<Duration> {
         let now = Instant::now();
         let memory = self.memory();
@@ -199,7 +196,7 @@ impl MemoryMaster {
         Some(expires - now)
     }
 
-    /// Sets a key, as another client could. Without a TTL it is [not a
+    /// Sets a key, as another client could. Without a TTL, the key is [not a
     /// lock](crate::LockError::NotALock).
     pub fn set(&self, key: impl AsRef<[u8]>, value: impl Into<String>, ttl: Option<Duration>) {
         self.set_entry(key.as_ref(), Value::Text(value.into()), ttl);
@@ -234,7 +231,7 @@ impl MemoryMaster {
         memory.clients.notify_changed(key.as_ref());
     }
 
-    /// The keys that it has.
+    /// The master's keys that have not expired.
     pub fn keys(&self) -> Vec<Vec<u8>> {
         let now = Instant::now();
         let memory = self.memory();
@@ -242,9 +239,9 @@ impl MemoryMaster {
         memory.keys.keys().filter(live).cloned().collect()
     }
 
-    /// How many commands it has executed. The checks with which a holder watches its key, and the
-    /// reads of markers, are not counted here, nor by [`lose_requests`](Self::lose_requests) and
-    /// [`lose_replies`](Self::lose_replies).
+    /// How many commands the master has executed. The checks with which a holder watches its key,
+    /// and the reads of markers, are not counted here, nor by
+    /// [`lose_requests`](Self::lose_requests) and [`lose_replies`](Self::lose_replies).
     pub fn executed(&self) -> usize {
         self.memory().executed
     }
