@@ -21,7 +21,9 @@ impl<K: Kind> Request<K> {
     /// ```no_run
     /// # use std::error::Error;
     /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), Box<dyn Error>> {
-    /// let section = async |_lease| -> Result<_, Box<dyn Error>> { Ok(tokio::fs::read("report.csv").await?) };
+    /// let section = async |_lease| -> Result<_, Box<dyn Error>> {
+    ///     Ok(tokio::fs::read("report.csv").await?)
+    /// };
     /// let report = redlock.lock("report").run(section).await?;
     /// # Ok(())
     /// # }
@@ -55,6 +57,21 @@ impl<K: Kind> Request<K> {
 
     /// Sets how long the request waits for the lock. The default is the [builder's
     /// wait](crate::Builder::wait).
+    ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// use std::time::Duration;
+    /// use redquorum::Wait;
+    ///
+    /// let patient = redlock.lock("report").wait(Duration::from_secs(60));
+    /// patient.hold(async |_lease| println!("writing the report")).await?;
+    ///
+    /// // One attempt: fails at once if somebody else holds the lock.
+    /// let impatient = redlock.lock("cache").wait(Wait::No);
+    /// impatient.hold(async |_lease| println!("refreshing the cache")).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias("timeout", "acquire_timeout", "lock_timeout"))]
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
         self.options.wait = Some(wait.into());
@@ -63,6 +80,21 @@ impl<K: Kind> Request<K> {
 
     /// Makes one attempt, without waiting for others to release the lock. If several clients ask
     /// for a free lock at the same moment, one client gets the lock.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let guard = match redlock.lock("cache").try_once().await {
+    ///     Ok(guard) => guard,
+    ///     Err(error) if error.is_busy() => return Ok(()), // somebody else is refreshing the cache
+    ///     Err(error) => return Err(error.into()),
+    /// };
+    /// guard.reserve(Duration::from_secs(1)).await?;
+    /// // … refresh the cache, with a timeout of one second …
+    /// guard.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// The call can still take more than one round trip:
     ///
@@ -97,6 +129,19 @@ impl<K: Kind> Request<K> {
     /// dropped, and [`drain`](crate::Redlock::drain) waits for the section. The loss of the lock or
     /// a [`shutdown`](crate::Redlock::shutdown) still stops the section.
     ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn charge(_order: u64) -> anyhow::Result<String> { Ok(String::new()) }
+    /// // A web handler. The charge finishes even if the customer disconnects.
+    /// async fn pay(redlock: redquorum::Redlock, order: u64) -> anyhow::Result<String> {
+    ///     let paying = redlock.lock(format!("order:{order}")).run_spawned(async move |lease| {
+    ///         lease.reserve(Duration::from_secs(5)).await?; // the longest that a charge takes
+    ///         charge(order).await // idempotent, in case the lock is lost during the call
+    ///     });
+    ///     paying.await
+    /// }
+    /// ```
+    ///
     /// The task ends with the caller's runtime. **Under actix-web, call `drain` before you stop the
     /// server**, because the runtimes end with the server's workers; see the
     /// [recipe](crate::guide::jobs#stop-without-losing-a-charge).
@@ -124,6 +169,14 @@ impl<K: Kind> Request<K> {
     }
 
     /// Like [`run`](Self::run), with the same cancel safety, but the section may return any type.
+    ///
+    /// ```no_run
+    /// # async fn count_items() -> u64 { 0 }
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let items: u64 = redlock.lock("stock").hold(async |_lease| count_items().await).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///

@@ -30,6 +30,20 @@ use crate::{HoldError, Kind, LeaseHandle, Request};
 /// be stopped when the lock is lost, so call [`ensure`](LeaseHandle::ensure) before each step that
 /// matters.
 ///
+/// ```no_run
+/// # use std::time::Duration;
+/// # fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+/// redquorum::blocking::run(redlock.lock("import"), |lease| {
+///     for batch in 0..100 {
+///         lease.ensure(Duration::from_secs(2))?;
+///         // … write the batch, with a timeout of two seconds …
+///     }
+///     anyhow::Ok(())
+/// })?;
+/// # Ok(())
+/// # }
+/// ```
+///
 /// # Panics
 ///
 /// As for [`block_on`].
@@ -41,6 +55,14 @@ pub fn run<K: Kind, T, E: From<HoldError>>(
 }
 
 /// Like [`run`], but the closure may return any type. The errors are those of [`Request::hold`].
+///
+/// ```no_run
+/// # fn count_items() -> u64 { 0 }
+/// # fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+/// let items: u64 = redquorum::blocking::hold(redlock.lock("stock"), |_lease| count_items())?;
+/// # Ok(())
+/// # }
+/// ```
 pub fn hold<K: Kind, T>(
     request: Request<K>,
     section: impl FnOnce(LeaseHandle) -> T,
@@ -50,6 +72,19 @@ pub fn hold<K: Kind, T>(
 
 /// Blocks the calling thread until a request, a release or any other future of this library is
 /// ready. You need no runtime of your own.
+///
+/// ```no_run
+/// # use std::time::Duration;
+/// # fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+/// use redquorum::blocking::block_on;
+///
+/// let guard = block_on(redlock.lock("stock:42"))?;
+/// block_on(guard.reserve(Duration::from_secs(1)))?;
+/// // … update the stock, with a timeout of one second …
+/// block_on(guard.release())?;
+/// # Ok(())
+/// # }
+/// ```
 ///
 /// The future is polled on the calling thread, so a section inside the future may block, call
 /// `block_on` again, or use its own runtime. The future's timers and spawned tasks run on one extra

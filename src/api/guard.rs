@@ -26,6 +26,17 @@ use crate::runtime::log::HoldersSpan;
 ///
 /// A guard does not stop your code when the lease ends. Call [`reserve`](Self::reserve) before each
 /// step that matters, or wait for [`lost`](Self::lost).
+///
+/// ```no_run
+/// # use std::time::Duration;
+/// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+/// let guard = redlock.lock("stock:42").await?;
+/// guard.reserve(Duration::from_secs(1)).await?;
+/// // … update the stock, with a timeout of one second …
+/// guard.release().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[doc(alias("Lock", "LockGuard", "MutexGuard"))]
 #[must_use = "the lock is released as soon as its guard is dropped"]
 pub struct Guard {
@@ -89,6 +100,20 @@ impl Guard {
     /// Makes sure that at least `wanted` is left of the lease. Call `reserve` right before a step
     /// that matters, with the longest time that the step can take.
     ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn write() -> anyhow::Result<()> { Ok(()) }
+    /// # async fn doc(guard: redquorum::Guard) -> anyhow::Result<()> {
+    /// let limit = Duration::from_secs(2);
+    /// guard.reserve(limit).await?;
+    /// tokio::time::timeout(limit, write()).await??;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// A write can still be delayed on its way to the resource. If a late write would do harm, make
+    /// the write idempotent, or use a [fencing token](crate::Request::fenced).
+    ///
     /// If enough time is left, the call returns at once and sends nothing. Otherwise the lock is
     /// extended to its [TTL](crate::Request::ttl) now, with or without
     /// [`auto_extend`](crate::Request::auto_extend). So the most that you can reserve is the TTL,
@@ -133,6 +158,20 @@ impl Guard {
     /// Extends the lease to `ttl` from now, if a quorum of masters still has the lock's token.
     /// Returns the time that is then left of the lease. For a TTL that is longer than the
     /// builder's, see [`Request::ttl`](crate::Request::ttl).
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn doc(guard: redquorum::Guard) -> anyhow::Result<()> {
+    /// use redquorum::ExtendError;
+    ///
+    /// match guard.extend(Duration::from_secs(10)).await {
+    ///     Ok(remaining) => println!("the lock is held for another {remaining:?}"),
+    ///     Err(ExtendError::Unknown { remaining, .. }) => println!("retry within {remaining:?}"),
+    ///     Err(error) => return Err(error.into()), // stop working
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// If `ttl` is less than the remaining lease, only this guard's lease is shortened. The keys
     /// keep their expiry, so other clients don't get the lock sooner. To free the lock, call
@@ -204,10 +243,10 @@ impl Guard {
     ///
     /// ```no_run
     /// # async fn section() {}
-    /// # async fn doc(lock: redquorum::Guard) {
+    /// # async fn doc(guard: redquorum::Guard) {
     /// tokio::select! {
     ///     biased; // after a pause of the process, notice the loss before doing more work
-    ///     reason = lock.lost() => eprintln!("stopped: {reason}"),
+    ///     reason = guard.lost() => eprintln!("stopped: {reason}"),
     ///     () = section() => println!("done"),
     /// }
     /// # }
@@ -284,6 +323,20 @@ impl Guard {
     }
 
     /// Releases the lock on all masters, and returns how many masters have removed the key.
+    ///
+    /// ```no_run
+    /// # async fn doc(guard: redquorum::Guard) -> anyhow::Result<()> {
+    /// use redquorum::ReleaseError;
+    ///
+    /// match guard.release().await {
+    ///     Ok(_) => {}
+    ///     // Another holder may have worked at the same time.
+    ///     Err(error @ ReleaseError::NotHeld { .. }) => return Err(error.into()),
+    ///     Err(error) => eprintln!("the release goes on in the background: {error}"),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// The call waits for a quorum within the long [master
     /// timeout](crate::Builder::master_timeout), 1 s by default. The other masters then get as long

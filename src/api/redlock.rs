@@ -75,6 +75,19 @@ impl Redlock {
     /// Creates a request for the exclusive lock of a resource. The lock's key on the masters is the
     /// [key prefix](Builder::key_prefix), followed by the unchanged bytes of `resource`.
     ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn doc(redlock: redquorum::Redlock, id: u64) -> anyhow::Result<()> {
+    /// let shipping = redlock.lock(format!("order:{id}")).run(async |lease| {
+    ///     lease.reserve(Duration::from_secs(1)).await?;
+    ///     // … update the order, with a timeout of one second …
+    ///     anyhow::Ok(())
+    /// });
+    /// shipping.await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// **Pass an id as text**, as in `lock(format!("order:{id}"))`. A `Uuid` is accepted too, but
     /// as 16 raw bytes, so `lock(id)` and `lock(id.to_string())` don't exclude each other.
     ///
@@ -174,6 +187,15 @@ impl Redlock {
     /// [Inspects](Self::inspect) each [permit](Request::one_of) of a semaphore, in the order of the
     /// permits' numbers. Panics and cancel safety are as for `inspect`.
     ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// for (number, permit) in redlock.inspect_permits("gpu", 4).await?.iter().enumerate() {
+    ///     println!("GPU {number}: {permit:?}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`InvalidRequest::Permits`] unless there are 1 to 1 024 permits.
@@ -200,6 +222,15 @@ impl Redlock {
     /// `settled` also waits up to 1 s until your subscriber and recorder have received the queued
     /// [log lines and metrics](crate#logs-and-metrics). So call it before a test reads the log or
     /// the metrics, and before a fork.
+    ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let guard = redlock.lock("report").await?;
+    /// drop(guard); // starts a release in the background
+    /// redlock.settled().await;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Cancel safety
     ///

@@ -112,6 +112,17 @@ impl Request {
     /// the same time, and meanwhile nobody can hold the [plain lock](crate::Redlock::lock), which
     /// is the write lock.
     ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// // Any number of readers can run this section at the same time.
+    /// redlock.lock("catalogue").shared().hold(async |_lease| println!("reading")).await?;
+    ///
+    /// // A writer takes the plain lock, and so waits until no reader is left.
+    /// redlock.lock("catalogue").hold(async |_lease| println!("writing")).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// Each read lock has its own TTL, and is extended, lost and released independently of the
     /// others. New readers wait behind the requests that are already waiting, so a stream of
     /// readers can't starve a writer.
@@ -131,6 +142,17 @@ impl Request {
     /// clients hold a permit at the same time. Each [`Permit`](crate::Permit) has a number, which
     /// no other holder has meanwhile.
     ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let rendering = redlock.lock("gpu").one_of(4).hold(async |lease| {
+    ///     let gpu = lease.permit().expect("a semaphore's lease has a permit");
+    ///     println!("rendering on GPU {gpu}"); // 0 to 3
+    /// });
+    /// rendering.await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// Each permit is a separate lock. Permit 3 of `gpu` is the lock `{gpu}:permit:3`. All clients
     /// must ask for the same number of permits, which may be 1 to 1 024.
     ///
@@ -146,6 +168,23 @@ impl<K: Fenceable> Request<K> {
     /// Requests a lock with a [fencing token](crate::FencedGuard::fencing_token): a number that is
     /// greater for each later holder. With the token, the protected resource can refuse the late
     /// write of a former holder.
+    ///
+    /// ```no_run
+    /// # async fn read_stock(_token: u64) -> anyhow::Result<u64> { Ok(1) }
+    /// # async fn write_stock(_amount: u64, _token: u64) -> anyhow::Result<()> { Ok(()) }
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let restocking = redlock.lock("stock:7").fenced().run(async |lease| {
+    ///     let token = lease.fencing_token().expect("the lock is fenced");
+    ///     // In both calls, the database records the token, and refuses a token below the highest.
+    ///     let amount = read_stock(token).await?;
+    ///     write_stock(amount + 1, token).await
+    /// });
+    /// restocking.await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The manual says [what the protected resource must do](crate::guide::fencing).
     ///
     /// Each master counts the acquisitions of the resource, in the command that acquires the lock.
     /// The request takes one round trip if the counters of a quorum agree, as they do on healthy
@@ -252,6 +291,23 @@ impl<K: Kind> Request<K> {
     ///
     /// The library's own thread sends the extensions. So the lock is kept while the caller's
     /// runtime is idle, or a section blocks its thread.
+    ///
+    /// A [section](Self::run) is always auto-extended, so you need this option only for a guard. A
+    /// guard does not stop your work when the lock is lost, so watch for the loss:
+    ///
+    /// ```no_run
+    /// # async fn export() {}
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let guard = redlock.lock("export").auto_extend().await?;
+    /// tokio::select! {
+    ///     biased; // after a pause of the process, notice the loss before doing more work
+    ///     reason = guard.lost() => anyhow::bail!("the export was stopped: {reason}"),
+    ///     () = export() => {}
+    /// }
+    /// guard.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     #[doc(alias("watchdog", "auto_renew", "keep_alive"))]
     pub fn auto_extend(mut self) -> Self {
         self.options.auto_extend = true;
@@ -285,6 +341,23 @@ impl<K: Kind> Request<K> {
     ///
     /// A late beat resumes the extensions if the lease is still valid. No beat revives a lost lock,
     /// or moves `max_hold`.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn import(_batch: u32) -> anyhow::Result<()> { Ok(()) }
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let request = redlock.lock("import").heartbeat(Duration::from_secs(30));
+    /// let importing = request.run(async |lease| {
+    ///     for batch in 0..100 {
+    ///         import(batch).await?;
+    ///         lease.beat(); // if a batch hangs, the beats stop and the lock expires
+    ///     }
+    ///     anyhow::Ok(())
+    /// });
+    /// importing.await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn heartbeat(mut self, timeout: Duration) -> Self {
         self.options.heartbeat = timeout;
         self.auto_extend()
@@ -293,6 +366,19 @@ impl<K: Kind> Request<K> {
     /// Keeps the lock taken for at least this time, even if the holder releases the lock earlier.
     /// Use a minimum hold if ten hosts start a job at the same time, and only one host should run
     /// the job. By default there is no minimum hold.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// // Hosts that start within a minute of the first host find the lock busy, and skip the job.
+    /// let request = redlock.lock("cleanup").min_hold(Duration::from_secs(60));
+    /// match request.wait(redquorum::Wait::No).hold(async |_lease| println!("cleaning up")).await {
+    ///     Err(error) if error.is_busy() => println!("another host has the job"),
+    ///     result => result?,
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// The minimum hold may be longer than the TTL and `max_ttl`, up to 2^62 ms. A hold above the
     /// TTL costs one more round trip, which waits up to the short master timeout for slow masters.

@@ -90,6 +90,21 @@ impl Redlock {
     /// Within `limit`, the call then waits up to 1 s for the [log and the
     /// metrics](crate#logs-and-metrics).
     ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn serve(_: &redquorum::Redlock) {}
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let stop = async {
+    ///     tokio::signal::ctrl_c().await?;
+    ///     anyhow::Ok(redlock.shutdown(Duration::from_secs(2)).await?)
+    /// };
+    /// // The sections in `serve` stop and release their locks only while `serve` is polled.
+    /// let ((), stopped) = tokio::join!(serve(&redlock), stop);
+    /// stopped?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// [`ShutdownError`] if the limit is reached. The remaining guards stay valid, and you can call
@@ -136,6 +151,22 @@ impl Redlock {
     /// Call `drain` while the runtimes of your sections and guards still run. **Under actix-web,
     /// call `drain` before you stop the server**; see the
     /// [recipe](crate::guide::jobs#stop-without-losing-a-charge).
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn serve(_: &redquorum::Redlock) {}
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let stop = async {
+    ///     tokio::signal::ctrl_c().await?; // a service also waits for SIGTERM
+    ///     // Choose a limit above your longest section.
+    ///     anyhow::Ok(redlock.drain(Duration::from_secs(25)).await?)
+    /// };
+    /// // Use `join!`, because `select!` would drop the sections in `serve` halfway.
+    /// let ((), drained) = tokio::join!(serve(&redlock), stop);
+    /// drained?;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///
@@ -213,6 +244,23 @@ impl Redlock {
 
     /// Waits until a [`shutdown`](Self::shutdown) or [`drain`](Self::drain) begins. Race this
     /// future with work that holds a guard, or that should end early in a drain.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # async fn process_batch() {}
+    /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
+    /// let request = redlock.lock("worker").max_hold(Duration::MAX);
+    /// let working = request.hold(async |_lease| loop {
+    ///     process_batch().await; // outside the `select!`, so that a drain lets the batch finish
+    ///     tokio::select! {
+    ///         () = redlock.shutting_down() => break,
+    ///         () = tokio::time::sleep(Duration::from_secs(1)) => {}
+    ///     }
+    /// });
+    /// working.await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Cancel safety
     ///

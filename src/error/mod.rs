@@ -25,6 +25,20 @@ use crate::runtime::rounded::Rounded;
 use crate::settings::{InvalidRetry, InvalidTime};
 
 /// Why a request for a lock has failed.
+///
+/// ```no_run
+/// # async fn doc(redlock: redquorum::Redlock) {
+/// use redquorum::LockError;
+///
+/// match redlock.lock("report").await {
+///     Ok(guard) => { /* … work under the lock … */ }
+///     Err(error) if error.is_busy() => println!("somebody else holds the lock"),
+///     Err(error) if error.is_permanent() => eprintln!("retrying can't help: {error}"),
+///     Err(LockError::Shutdown) => println!("the process is shutting down"),
+///     Err(error) => eprintln!("try again later: {error}"),
+/// }
+/// # }
+/// ```
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum LockError {

@@ -14,6 +14,16 @@ impl Redlock {
     /// Lists the locks whose names start with `prefix`, sorted by name; `""` lists all. Permits and
     /// the [markers](Self::markers) of jobs match by the name of their semaphore or job.
     ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), redquorum::AdminError> {
+    /// for lock in redlock.list("export:").await? {
+    ///     let name = lock.resource.escape_ascii();
+    ///     println!("{name}: {} holding, {} waiting", lock.holders.len(), lock.waiters);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// The call runs `SCAN` under the [key prefix](crate::Builder::key_prefix) on each master, so
     /// it needs the permission `+scan`, and takes longer on a larger database. Only keys that
     /// expire and hold a token of this library are shown. For a lock of another library, use
@@ -68,6 +78,15 @@ impl Redlock {
     /// Lists the *markers* of this job: the keys with which [`once`](crate::Request::once) and
     /// `once_every` record a run. There is one marker for each run that the masters still remember.
     ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), redquorum::AdminError> {
+    /// for marker in redlock.markers("invoices").await? {
+    ///     println!("{}", marker.resource.escape_ascii());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     ///
     /// As for [`list`](Self::list), which also describes permissions, panics and cancel safety.
@@ -101,6 +120,15 @@ impl Redlock {
 
     /// Like [`list`](Self::list) for one exact name, and without `SCAN`. The result is empty if the
     /// name is free. The result has two entries if a lock and a semaphore have the same name.
+    ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), redquorum::AdminError> {
+    /// for lock in redlock.find("export:7").await? {
+    ///     println!("{}, {} waiting", lock.kind, lock.waiters);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
     ///
     /// # Errors
     ///

@@ -30,6 +30,18 @@ impl Redlock {
     /// **This breaks mutual exclusion if the holder is still working.** The holder's guard stays
     /// valid until the holder notices the [loss](crate::Guard::lost). Stop the holder first.
     ///
+    /// ```no_run
+    /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), redquorum::AdminError> {
+    /// // The process with the label worker-3 is known to be dead, and has not been restarted.
+    /// for mut lock in redlock.find("export:7").await? {
+    ///     lock.holders.retain(|holder| holder.owner.as_deref() == Some("worker-3"));
+    ///     let removed = redlock.unlock(&lock).await?;
+    ///     println!("removed {removed} holders");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// On a master that can't be reached, the key stays until it expires. A holder that is still
     /// running may then put its key back on the other masters. Likewise, a job's
     /// [marker](Self::markers) counts again when the unreachable master returns.

@@ -22,6 +22,12 @@ impl Builder {
     /// request opens the connections, so a wrong password or a server in quarantine shows only
     /// then.
     ///
+    /// ```
+    /// let masters = ["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"];
+    /// let redlock = redquorum::Redlock::builder().masters(masters).build()?;
+    /// # Ok::<_, redquorum::ConfigError>(())
+    /// ```
+    ///
     /// With the feature `metrics`, `build` waits until the recorder has the
     /// [gauges](crate::guide::monitoring#metrics-and-traces) of the settings, for 1 s at most.
     ///

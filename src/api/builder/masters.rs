@@ -12,6 +12,15 @@ impl Builder {
     /// order doesn't matter. A string may hold several URLs, separated by commas, semicolons or
     /// white space.
     ///
+    /// ```no_run
+    /// # async fn doc() -> anyhow::Result<()> {
+    /// // For example "redis://10.0.0.1, redis://10.0.0.2, redis://10.0.0.3".
+    /// let urls = std::env::var("REDQUORUM_MASTERS")?;
+    /// let redlock = redquorum::Redlock::builder().masters([urls]).connect().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// URLs that don't parse, and servers given twice, are reported by
     /// [`build`](Self::build).
     ///
@@ -52,7 +61,8 @@ impl Builder {
     /// ```
     /// use redquorum::Redlock;
     ///
-    /// let sentinels = ["redis://10.0.0.1:26379", "redis://10.0.0.2:26379", "redis://10.0.0.3:26379"];
+    /// let sentinels =
+    ///     ["redis://10.0.0.1:26379", "redis://10.0.0.2:26379", "redis://10.0.0.3:26379"];
     /// let redlock = Redlock::builder().sentinel("redis://mymaster", sentinels).build()?;
     /// # Ok::<_, redquorum::ConfigError>(())
     /// ```
@@ -114,6 +124,22 @@ impl Builder {
 
     /// Adds in-memory masters, for tests. Their keys expire by tokio's clock, so leases follow
     /// tokio's clock too. In-memory masters therefore can't be mixed with real masters.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> anyhow::Result<()> {
+    /// use redquorum::{MemoryMaster, Redlock};
+    ///
+    /// let masters = ["a", "b", "c"].map(MemoryMaster::new);
+    /// let redlock = Redlock::builder().memory_masters(&masters).build()?;
+    ///
+    /// let guard = redlock.lock("stock:42").await?;
+    /// let refused = redlock.lock("stock:42").try_once().await.unwrap_err();
+    /// assert!(refused.is_busy());
+    /// guard.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
     #[cfg(feature = "testing")]
     pub fn memory_masters<'a>(
         self,

@@ -27,6 +27,19 @@ use crate::settings::timing::CONNECT_TIMEOUT;
 /// Builds a [`Redlock`](crate::Redlock). Add the [`masters`](Self::masters), and call
 /// [`connect`](Self::connect); all else is optional.
 ///
+/// ```no_run
+/// # async fn doc() -> Result<(), redquorum::ConnectError> {
+/// let redlock = redquorum::Redlock::builder()
+///     .masters(["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"])
+///     .key_prefix("lock:") // the same in all clients
+///     .owner("worker-3") // tells others who holds a lock
+///     .wait(std::time::Duration::from_secs(30))
+///     .connect()
+///     .await?;
+/// # Ok(())
+/// # }
+/// ```
+///
 /// | option | default | bounds |
 /// |---|---|---|
 /// | masters | none | 1 to 64, each once |

@@ -63,6 +63,14 @@ impl Builder {
     ///
     /// The file is read again every second, and when a server refuses the password.
     /// [`build`](Self::build) fails if the file is unusable.
+    ///
+    /// ```no_run
+    /// let redlock = redquorum::Redlock::builder()
+    ///     .masters(["redis://app@10.0.0.1"])
+    ///     .password_file("/run/secrets/redis-password")
+    ///     .build()?;
+    /// # Ok::<_, redquorum::ConfigError>(())
+    /// ```
     pub fn password_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.credentials.password_file = Some(path.into());
         self
@@ -77,6 +85,15 @@ impl Builder {
 
     /// Trusts the certificate authorities in this PEM file, and no others, for all `rediss://`
     /// servers.
+    ///
+    /// ```no_run
+    /// // `rediss://` needs one of the crate's `tls-…` features.
+    /// let redlock = redquorum::Redlock::builder()
+    ///     .masters(["rediss://redis.example.com"])
+    ///     .tls_ca_file("/etc/redis/ca.pem")
+    ///     .build()?;
+    /// # Ok::<_, redquorum::ConfigError>(())
+    /// ```
     ///
     /// The file is read again for each connection. [`build`](Self::build) fails if the file is
     /// unusable, or if no URL uses TLS.

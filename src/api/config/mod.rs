@@ -22,7 +22,10 @@ use crate::settings::{Retry, Wait};
 ///
 /// ```
 /// let config: redquorum::Config = serde_json::from_str(
-///     r#"{ "masters": ["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"], "wait": "30s" }"#,
+///     r#"{
+///         "masters": ["redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3"],
+///         "wait": "30s"
+///     }"#,
 /// )?;
 /// let redlock = config.builder().build()?;
 /// # Ok::<_, Box<dyn std::error::Error>>(())
