@@ -195,7 +195,8 @@ impl<K: Kind> Request<K> {
         S: Future,
     {
         let (guards, finish_on_loss) = self.acquire_for_section().await?;
-        // Existing programs rely on `hold` to give them the first fencing token of several locks.
+        // Released programs may rely on `hold` to give them the first fencing token of several
+        // locks.
         let section = |lease: LeaseHandle| section(lease.with_first_fencing_token());
         hold(guards, section, finish_on_loss).await
     }

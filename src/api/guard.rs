@@ -369,7 +369,8 @@ impl Guard {
             let report = RoundReport::default();
             return Err(ReleaseError::NotHeld { report });
         }
-        // Read the reason for the loss first, because the release ends the lease too.
+        // Read the reason for the loss first, because the release ends the lease with a reason of
+        // its own.
         let loss = lease_was_over.then(|| self.lease.loss()).flatten();
         let mut release = self.lease.release();
         self.is_released = true;

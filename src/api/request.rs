@@ -407,7 +407,8 @@ impl<K: Kind> Request<K> {
         self.run_tracked(|activity| async {
             let progress = self.begin_wait()?;
             hang::wait_out(&self.coordinator, activity, &progress).await;
-            // Boxed, so that the request's future is small while `wait_out` holds it back.
+            // Boxed, so that the future stays small while `wait_out` holds a crowd of requests back
+            // from hung masters.
             Box::pin(K::acquire(self, &progress)).await
         })
         .await

@@ -319,7 +319,7 @@ pub enum InvalidRequest {
         /// The key, which is the prefix followed by the resource, as text.
         key: String,
     },
-    /// The TTL can't be used.
+    /// The TTL or the minimum hold can't be used, or the life of a fencing counter is too short.
     #[error(transparent)]
     Time(#[from] InvalidTime),
     /// The retry policy can't be used.

@@ -104,9 +104,9 @@ impl Builder {
     ///
     /// Without a CA certificate, you can end a URL with `#insecure`, [at a
     /// risk](crate::guide::servers). `#insecure` applies only to that URL, with two exceptions. The
-    /// first URL of a cluster counts for all the nodes, and a sentinel's URL counts for the other
-    /// sentinels that this sentinel announces. With rustls, such a connection sends no server name
-    /// (SNI).
+    /// first URL of a cluster counts for all the nodes, and the first listed sentinel's URL counts
+    /// for the sentinels that the client learns of. With rustls, such a connection sends no server
+    /// name (SNI).
     pub fn tls_ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.tls.ca = Some(path.into());
         self
