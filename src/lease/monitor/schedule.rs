@@ -155,6 +155,9 @@ impl MonitorSchedule {
         let mut state = lock(&self.state);
         state.enter(Phase::Stopped, claim);
         state.idle_monitor = None;
+        // A monitor that is still running would otherwise check the key of a lock that is over.
+        state.suspects = MasterSet::EMPTY;
+        state.has_reported_change = false;
         if let Some(masters) = state.watched_over.take() {
             masters.watches.remove(&(claim.key.clone(), state.id()));
         }
