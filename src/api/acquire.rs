@@ -4,7 +4,7 @@ use crate::api::guard::Guard;
 use crate::api::handle::LeaseHandle;
 use crate::api::kind::Kind;
 use crate::api::request::Request;
-use crate::api::section::{HoldError, flatten, hold, run_as_task, spawn};
+use crate::api::section::{HoldError, merge_errors, run_and_release, run_as_task, spawn_section};
 use crate::error::LockError;
 use crate::settings::Wait;
 
@@ -52,7 +52,7 @@ impl<K: Kind> Request<K> {
         E: From<HoldError>,
     {
         let (guards, finish_on_loss) = self.acquire_for_section().await?;
-        flatten(hold(guards, section, finish_on_loss).await)
+        merge_errors(run_and_release(guards, section, finish_on_loss).await)
     }
 
     /// Sets how long the request waits for the lock. The default is the [builder's
@@ -163,9 +163,10 @@ impl<K: Kind> Request<K> {
         E: From<HoldError> + Send + 'static,
     {
         let (guards, finish_on_loss) = self.acquire_for_section().await?;
-        let lease = guards[0].state().clone();
-        let holding = async move { flatten(hold(guards, section, finish_on_loss).await) };
-        spawn(lease, holding).await
+        let lease = guards[0].lease_state().clone();
+        let holding =
+            async move { merge_errors(run_and_release(guards, section, finish_on_loss).await) };
+        spawn_section(lease, holding).await
     }
 
     /// Like [`run`](Self::run), with the same cancel safety, but the section may return any type.
@@ -198,7 +199,7 @@ impl<K: Kind> Request<K> {
         // Released programs may rely on `hold` to give them the first fencing token of several
         // locks.
         let section = |lease: LeaseHandle| section(lease.with_first_fencing_token());
-        hold(guards, section, finish_on_loss).await
+        run_and_release(guards, section, finish_on_loss).await
     }
 
     /// Like [`run_spawned`](Self::run_spawned), with the same panics and cancel safety, but the
@@ -229,7 +230,7 @@ impl<K: Kind> Request<K> {
         S::Output: Send + 'static,
     {
         let (guards, finish_on_loss) = self.acquire_for_section().await?;
-        let held = run_as_task(hold(guards, section, finish_on_loss)).await;
+        let held = run_as_task(run_and_release(guards, section, finish_on_loss)).await;
         held.unwrap_or(Err(HoldError::Shutdown))
     }
 

@@ -420,7 +420,7 @@ impl Guard {
 }
 
 impl Guard {
-    pub(crate) fn state(&self) -> &Arc<LeaseState> {
+    pub(crate) fn lease_state(&self) -> &Arc<LeaseState> {
         &self.lease
     }
 

@@ -51,11 +51,11 @@ impl LeaseHandle {
     /// One handle for all these locks. `guards` must not be empty.
     pub(super) fn from_guards(guards: &[Guard]) -> Self {
         let group = (guards.len() > 1).then(|| LeaseGroup {
-            leases: guards.iter().map(Guard::state).cloned().collect(),
+            leases: guards.iter().map(Guard::lease_state).cloned().collect(),
             lost_token: OnceLock::new(),
         });
         Self {
-            lease: guards[0].state().clone(),
+            lease: guards[0].lease_state().clone(),
             group: group.map(Arc::new),
             uses_first_fencing_token: false,
         }

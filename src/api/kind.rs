@@ -16,7 +16,7 @@ use crate::waiting::progress::WaitProgress;
 /// [`AllOf`](crate::AllOf). Other crates can't implement this trait.
 pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'static {
     /// The guard that the request returns.
-    type Guard: sealed::Held;
+    type Guard: sealed::GuardSet;
 
     /// Whether `acquire` watches for a drain itself. Otherwise the request is cancelled as soon as
     /// a drain begins.
@@ -31,7 +31,7 @@ pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'sta
 
     #[doc(hidden)]
     fn into_guards(held: Self::Guard) -> Vec<Guard> {
-        sealed::Held::into_guards(held)
+        sealed::GuardSet::into_guards(held)
     }
 }
 
@@ -48,13 +48,13 @@ pub(crate) mod sealed {
     pub trait Sealed {}
 
     /// A guard type, which holds one lock or several.
-    pub trait Held: Send {
+    pub trait GuardSet: Send {
         fn into_guards(self) -> Vec<super::Guard>;
         fn first(&self) -> &super::Guard;
     }
 }
 
-impl sealed::Held for Guard {
+impl sealed::GuardSet for Guard {
     fn into_guards(self) -> Vec<Guard> {
         vec![self]
     }
@@ -64,7 +64,7 @@ impl sealed::Held for Guard {
     }
 }
 
-impl<T: Deref<Target = Guard> + Into<Guard> + Send> sealed::Held for T {
+impl<T: Deref<Target = Guard> + Into<Guard> + Send> sealed::GuardSet for T {
     fn into_guards(self) -> Vec<Guard> {
         vec![self.into()]
     }

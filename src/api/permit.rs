@@ -30,7 +30,10 @@ impl Kind for OneOf {
         let guard = request
             .acquire(&semaphore(request, permits)?, progress)
             .await?;
-        let number = guard.state().permit().expect("a semaphore grants permits");
+        let number = guard
+            .lease_state()
+            .permit()
+            .expect("a semaphore grants permits");
         Ok(Permit { guard, number })
     }
 }

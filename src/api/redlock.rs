@@ -131,7 +131,7 @@ impl Redlock {
     ) -> Request<AllOf> {
         let names = resources.into_iter().map(|name| name.as_ref().into());
         // `AllOf` has the list of resources, so the request's own resource stays empty.
-        self.lock([]).of_kind(AllOf::new(names))
+        self.lock([]).with_kind(AllOf::new(names))
     }
 
     /// Returns who holds the lock of a resource, and the least time until the lock expires. Use

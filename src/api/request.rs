@@ -135,7 +135,7 @@ impl Request {
     /// write locks.
     #[doc(alias("rwlock", "read_lock"))]
     pub fn shared(self) -> Request<Shared> {
-        self.of_kind(Shared)
+        self.with_kind(Shared)
     }
 
     /// Requests one permit of a semaphore that has `permits` permits, so that at most that many
@@ -160,7 +160,7 @@ impl Request {
     /// request.
     #[doc(alias = "semaphore")]
     pub fn one_of(self, permits: usize) -> Request<OneOf> {
-        self.of_kind(OneOf { permits })
+        self.with_kind(OneOf { permits })
     }
 }
 
@@ -202,7 +202,7 @@ impl<K: Fenceable> Request<K> {
     /// name with a `}` but no hash tag can't be fenced.
     pub fn fenced(self) -> Request<K::Fenced> {
         let kind = self.kind.fenced();
-        self.of_kind(kind)
+        self.with_kind(kind)
     }
 }
 
@@ -462,7 +462,7 @@ impl<K: Kind> Request<K> {
 
 impl<K> Request<K> {
     /// Converts the request to another kind of lock, and keeps the resource and the options.
-    pub(crate) fn of_kind<L>(self, kind: L) -> Request<L> {
+    pub(crate) fn with_kind<L>(self, kind: L) -> Request<L> {
         Request {
             coordinator: self.coordinator,
             resource: self.resource,
@@ -474,7 +474,7 @@ impl<K> Request<K> {
     /// Validates the request for this resource. Returns the lock's key and terms, with the
     /// connections of the caller's runtime.
     pub(crate) fn target(&self, resource: &Arc<[u8]>) -> Result<Target<'_>, LockError> {
-        let (key, terms) = self.check(resource)?;
+        let (key, terms) = self.validate(resource)?;
         let runtime = Handle::try_current().map_err(|_| LockError::outside_runtime())?;
         Ok(Target {
             coordinator: &self.coordinator,
@@ -538,11 +538,11 @@ impl<K> Request<K> {
             let wait = progress.attempt_timeout();
             let lengthened: Vec<_> = guards
                 .iter()
-                .map(|guard| lengthen_to_min_hold(guard.state(), min_hold, wait))
+                .map(|guard| lengthen_to_min_hold(guard.lease_state(), min_hold, wait))
                 .collect();
             try_join_all(lengthened).await.map_err(Failure::Retry)?;
         }
-        for lease in guards.iter().map(Guard::state) {
+        for lease in guards.iter().map(Guard::lease_state) {
             if self.options.auto_extend {
                 lease.extend_automatically(self.options.max_hold, self.options.heartbeat);
             } else {
@@ -557,16 +557,19 @@ impl<K> Request<K> {
         // The minimum hold takes effect only after all steps that can fail. Until then a release
         // deletes the key, so a failed request leaves no long-lived key behind.
         for guard in guards {
-            guard.state().claim().keep_taken_for(min_hold);
+            guard.lease_state().claim().keep_taken_for(min_hold);
             if !self.options.is_leader {
-                telemetry::start_hold(guard.state());
+                telemetry::start_hold(guard.lease_state());
             }
         }
         Ok(())
     }
 
     /// Validates the request. Returns the lock's key and terms (TTL, drift and minimum validity).
-    pub(crate) fn check(&self, resource: &Arc<[u8]>) -> Result<(Arc<[u8]>, Terms), InvalidRequest> {
+    pub(crate) fn validate(
+        &self,
+        resource: &Arc<[u8]>,
+    ) -> Result<(Arc<[u8]>, Terms), InvalidRequest> {
         let key = self.coordinator.key(resource);
         if resource.is_empty() {
             return Err(InvalidRequest::EmptyResource);

@@ -21,7 +21,7 @@ use crate::runtime::log::{log, text};
 /// Spawns a section on the caller's runtime, and awaits the result. The section's locks must
 /// already be held. If the section fails after the caller has gone, a warning is logged for
 /// `lease`.
-pub(crate) async fn spawn<T, E>(
+pub(crate) async fn spawn_section<T, E>(
     lease: Arc<LeaseState>,
     section: impl Future<Output = Result<T, E>> + Send + 'static,
 ) -> Result<T, E>
@@ -56,7 +56,7 @@ pub(crate) async fn run_as_task<T: Send + 'static>(
 ///
 /// On every exit path the section is dropped before the guards, so none of the section's code runs
 /// after the release.
-pub(crate) async fn hold<F, S>(
+pub(crate) async fn run_and_release<F, S>(
     guards: Vec<Guard>,
     section: F,
     finish_on_loss: bool,
@@ -65,13 +65,13 @@ where
     F: FnOnce(LeaseHandle) -> S,
     S: Future,
 {
-    let outcome = supervise(&guards, section, finish_on_loss).await;
-    finish(guards, outcome).await
+    let outcome = run_until_stopped(&guards, section, finish_on_loss).await;
+    release_after_section(guards, outcome).await
 }
 
 /// Runs the section until the section returns, a lock is lost, or a shutdown or drain stops the
 /// section. Does not release the locks.
-pub(crate) async fn supervise<F, S>(
+pub(crate) async fn run_until_stopped<F, S>(
     guards: &[Guard],
     section: F,
     finish_on_loss: bool,
@@ -81,7 +81,7 @@ where
     S: Future,
 {
     let lease = LeaseHandle::from_guards(guards);
-    let activity = guards[0].state().claim().coordinator.activity();
+    let activity = guards[0].lease_state().claim().coordinator.activity();
     let unfinished = UnfinishedSection::new(&guards[0]);
     let outcome = {
         let mut section = pin!(section(lease.clone()));
@@ -111,7 +111,7 @@ where
 
 /// Converts an error of the lock into the section's error type. If the section has failed and the
 /// lock was lost too, returns the section's error. The loss is logged anyway.
-pub(crate) fn flatten<T, E: From<HoldError>>(
+pub(crate) fn merge_errors<T, E: From<HoldError>>(
     held: Result<Result<T, E>, HoldError<Result<T, E>>>,
 ) -> Result<T, E> {
     match held {
@@ -127,12 +127,12 @@ pub(crate) fn flatten<T, E: From<HoldError>>(
 /// Releases the locks of a section that has ended. Returns `HoldError::Lost` if the replies show
 /// that a lock was lost before the release. After a known loss or a shutdown, the locks are
 /// released in the background.
-pub(crate) async fn finish<T>(
+pub(crate) async fn release_after_section<T>(
     guards: Vec<Guard>,
     outcome: Result<T, HoldError<T>>,
 ) -> Result<T, HoldError<T>> {
     if matches!(outcome, Err(HoldError::Lost { .. })) {
-        let coordinator = guards[0].state().claim().coordinator.clone();
+        let coordinator = guards[0].lease_state().claim().coordinator.clone();
         drop(guards);
         // The program may exit on this error, so let the warning about the loss reach the log
         // first.

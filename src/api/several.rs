@@ -235,7 +235,7 @@ impl Guards {
     }
 }
 
-impl sealed::Held for Guards {
+impl sealed::GuardSet for Guards {
     fn into_guards(self) -> Vec<Guard> {
         self.guards
     }

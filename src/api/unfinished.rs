@@ -32,7 +32,7 @@ impl<'a> UnfinishedSection<'a> {
 
     /// Counts and logs a section that a shutdown or a drain has stopped.
     pub(super) fn report_shutdown(self) {
-        let activity = self.0.state().claim().coordinator.activity();
+        let activity = self.0.lease_state().claim().coordinator.activity();
         activity.stopped.fetch_add(1, Ordering::SeqCst);
         log!(
             WARN,
@@ -45,7 +45,7 @@ impl<'a> UnfinishedSection<'a> {
 
 impl Drop for UnfinishedSection<'_> {
     fn drop(&mut self) {
-        let lease = self.0.state();
+        let lease = self.0.lease_state();
         // A forked child drops only its copy. The section keeps running in the parent process.
         if lease.masters().is_forked() {
             return;

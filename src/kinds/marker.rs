@@ -37,7 +37,7 @@ pub(crate) enum Decision {
     Skip,
     /// The job runs. There is no pending marker with `until_success`, because the marker is then
     /// written after the run.
-    Run(Option<Pending>),
+    Run(Option<PendingMarker>),
 }
 
 /// Reads the marker. If the job has not run, also writes a pending marker, unless `until_success`
@@ -63,7 +63,7 @@ pub(crate) async fn decide(
         } else if until_success {
             Ok(Decision::Run(None))
         } else {
-            let pending = Pending::acquire(marker, job, progress).await?;
+            let pending = PendingMarker::acquire(marker, job, progress).await?;
             Ok(Decision::Run(Some(pending)))
         }
     };
@@ -125,13 +125,13 @@ pub(crate) async fn explain_refusal(
 
 /// A marker that is pending on a quorum. The pending marker already has the full lifetime, so no
 /// other run can start even if the commit is lost. Dropping this value removes the marker.
-pub(crate) struct Pending {
+pub(crate) struct PendingMarker {
     claim: Box<Claim>,
     /// How long the run waits for the masters to confirm the commit.
     commit_timeout: Duration,
 }
 
-impl Pending {
+impl PendingMarker {
     /// Sets the pending marker on a quorum, for the marker's lifetime but at least for the lock's
     /// TTL. The vote of a master in quarantine counts, because a marker grants no lease.
     async fn acquire(
@@ -315,7 +315,7 @@ fn replace_copies(
 
 /// Writes the committed marker of a successful run on a quorum. Retries for one TTL of the job's
 /// lock, or until the lock is lost.
-pub(crate) async fn record(marker: &Marker, job: &LeaseState) -> Result<(), RoundReport> {
+pub(crate) async fn record_success(marker: &Marker, job: &LeaseState) -> Result<(), RoundReport> {
     let claim = job.claim();
     let began = Instant::now();
     let value = claim.token().min_hold_value();

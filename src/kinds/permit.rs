@@ -62,7 +62,7 @@ impl Contender for Semaphore<'_> {
             }
             Trigger::Permit(number) => self.try_permit(number, place.take(), progress).await,
             _ => {
-                self.try_permit(self.guess(progress).await, None, progress)
+                self.try_permit(self.pick_first_permit(progress).await, None, progress)
                     .await
             }
         };
@@ -74,7 +74,7 @@ impl Contender for Semaphore<'_> {
             // requests of this process that wait behind it.
             let is_poll = searches == 0 && matches!(trigger, Trigger::Retry | Trigger::Unopposed);
             if !matches!(result, Err(LockError::Taken { .. }))
-                || !is_poll && self.will_join(progress)
+                || !is_poll && self.will_join_queue(progress)
             {
                 break;
             }
@@ -109,7 +109,7 @@ impl Semaphore<'_> {
     /// Picks the permit to try first, normally at random. While any master is still connecting, a
     /// wrong guess is slow: a refused attempt waits for the connecting masters, because their votes
     /// may break a tie. It is then faster to read which permits are free.
-    async fn guess(&self, progress: &WaitProgress) -> u16 {
+    async fn pick_first_permit(&self, progress: &WaitProgress) -> u16 {
         let free = if self
             .target
             .masters
@@ -125,7 +125,7 @@ impl Semaphore<'_> {
     }
 
     /// Whether the request will join the semaphore's queue on a master if this attempt is refused.
-    fn will_join(&self, progress: &WaitProgress) -> bool {
+    fn will_join_queue(&self, progress: &WaitProgress) -> bool {
         let all = MasterSet::first(self.target.masters.all.len());
         !progress.limits.counts_attempts()
             && !progress.left().is_zero()

@@ -71,7 +71,7 @@ pub(crate) async fn acquire(
 }
 
 /// The position in key order of a lock that was not acquired, and the reason.
-type Refused = (usize, Box<LockError>);
+type RefusedLock = (usize, Box<LockError>);
 
 /// A request's locks in the order of their keys, and the leases acquired so far. Dropping this
 /// value releases the leases.
@@ -92,7 +92,7 @@ impl PartialLocks<'_> {
         &mut self,
         defers_to_waiters: bool,
         progress: &WaitProgress,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RefusedLock> {
         let count = self.locks.len();
         let mut batch_size = MAX_CONCURRENT_ROUNDS;
         let mut search_from = 0;
@@ -163,7 +163,7 @@ impl PartialLocks<'_> {
         &mut self,
         batch: Range<usize>,
         progress: &WaitProgress,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RefusedLock> {
         let mut rounds = Vec::new();
         for (index, held) in batch.clone().zip(&mut self.held[batch]) {
             let lock = self.locks[index];
@@ -218,7 +218,7 @@ impl PartialLocks<'_> {
         index: usize,
         mut refused: Option<LockError>,
         progress: &WaitProgress,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), RefusedLock> {
         let lock = self.locks[index];
         let began = Instant::now();
         let mut waiting = pin!(async {
@@ -265,11 +265,12 @@ impl PartialLocks<'_> {
     /// next wait and the caller gets most of the TTL.
     async fn extend_aged_leases(&mut self) {
         let target = &self.locks[0].target;
-        let step = target.terms.window() / 20;
-        if self.last_age_check.elapsed() < step {
+        let max_age = target.terms.window() / 20;
+        if self.last_age_check.elapsed() < max_age {
             return;
         }
-        let is_aged = |lease: &&Arc<LeaseState>| lease.remaining() < target.terms.window() - step;
+        let is_aged =
+            |lease: &&Arc<LeaseState>| lease.remaining() < target.terms.window() - max_age;
         let aged: Vec<_> = self
             .held
             .iter()

@@ -79,7 +79,7 @@ impl Request {
     /// range give [`InvalidRequest::Permits`] or [`InvalidRequest::WantedPermits`].
     #[doc(alias("semaphore", "acquire_many"))]
     pub fn some_of(self, wanted: usize, permits: usize) -> Request<SomeOf> {
-        self.of_kind(SomeOf { wanted, permits })
+        self.with_kind(SomeOf { wanted, permits })
     }
 }
 
@@ -149,7 +149,7 @@ impl From<Permits> for Guards {
     }
 }
 
-impl sealed::Held for Permits {
+impl sealed::GuardSet for Permits {
     fn into_guards(self) -> Vec<Guard> {
         self.guards.into_guards()
     }
@@ -241,14 +241,14 @@ impl<'a> PermitCollector<'a> {
             // The turnstile is lost, so another request may be collecting permits by now. Start
             // again.
             _ = turnstile.lost() => {
-                let error = turnstile.state().refuse_as_too_late();
+                let error = turnstile.lease_state().refuse_as_too_late();
                 return Err(Failure::Retry(error));
             }
             never = self.keep_all_extended(&turnstile, &held) => match never {},
         }
         // The release is awaited, so that a `try_once` right after this request finds the turnstile
         // free.
-        if let Ok(Err(error)) = timeout(self.round_limit(progress), turnstile.release()).await {
+        if let Ok(Err(error)) = timeout(self.round_timeout(progress), turnstile.release()).await {
             log!(
                 DEBUG,
                 error = text(error),
@@ -258,7 +258,7 @@ impl<'a> PermitCollector<'a> {
         let guards = mem::take(&mut *lock(&held));
         if let Some(error) = guards
             .iter()
-            .find_map(|permit| permit.state().refuse_if_used_up())
+            .find_map(|permit| permit.lease_state().refuse_if_used_up())
         {
             return Err(Failure::Retry(error));
         }
@@ -290,7 +290,7 @@ impl<'a> PermitCollector<'a> {
                     waiting::acquire(&self.semaphore, progress).await
                 };
                 match won {
-                    Ok(lease) => self.add(held, lease),
+                    Ok(lease) => self.add_permit(held, lease),
                     Err(error) => {
                         return Err(explain_refusal(&self.semaphore, progress, error).await);
                     }
@@ -299,7 +299,7 @@ impl<'a> PermitCollector<'a> {
             }
             if missing() == 0 && has_waited {
                 let _ = timeout(
-                    self.round_limit(progress),
+                    self.round_timeout(progress),
                     self.restart_earlier_leases(held),
                 )
                 .await;
@@ -310,7 +310,7 @@ impl<'a> PermitCollector<'a> {
                 .extract_if(.., |guard| !guard.is_valid())
                 .collect();
             if let Some(guard) = lost.first() {
-                progress.record_refusal(guard.state().refuse_as_too_late())?;
+                progress.record_refusal(guard.lease_state().refuse_as_too_late())?;
             }
         }
         Ok(())
@@ -335,7 +335,7 @@ impl<'a> PermitCollector<'a> {
         for batch in free.chunks(MAX_CONCURRENT_ROUNDS) {
             let attempts = batch.iter().map(|number| async {
                 let won = self.semaphore.try_permit(*number, None, progress).await;
-                won.map(|lease| self.add(held, lease)).is_ok()
+                won.map(|lease| self.add_permit(held, lease)).is_ok()
             });
             if !join_all(attempts).await.contains(&true) {
                 return;
@@ -344,7 +344,7 @@ impl<'a> PermitCollector<'a> {
     }
 
     /// Adds a newly acquired permit to `held`.
-    fn add(&self, held: &CollectedPermits, lease: Arc<LeaseState>) {
+    fn add_permit(&self, held: &CollectedPermits, lease: Arc<LeaseState>) {
         monitor::start_if_long(&lease, self.request.options.ttl);
         let guard = Guard::new(lease);
         let mut held = lock(held);
@@ -367,13 +367,13 @@ impl<'a> PermitCollector<'a> {
     }
 
     /// How long one more round of this request may wait for the masters.
-    fn round_limit(&self, progress: &WaitProgress) -> Duration {
+    fn round_timeout(&self, progress: &WaitProgress) -> Duration {
         progress.round_timeout(&self.semaphore.target.masters, self.request.options.ttl)
     }
 
     /// Extends the turnstile and the collected permits until the future is dropped.
     async fn keep_all_extended(&self, turnstile: &Guard, held: &CollectedPermits) -> Infallible {
-        let turnstile_lease = || vec![turnstile.state().clone()];
+        let turnstile_lease = || vec![turnstile.lease_state().clone()];
         tokio::select! {
             biased;
             never = keep_extending(self.turnstile.target(), turnstile_lease) => never,
@@ -398,9 +398,12 @@ async fn keep_extending(
 }
 
 fn leases(held: &CollectedPermits) -> Vec<Arc<LeaseState>> {
-    lock(held).iter().map(Guard::state).cloned().collect()
+    lock(held).iter().map(Guard::lease_state).cloned().collect()
 }
 
 fn permit_number(permit: &Guard) -> usize {
-    permit.state().permit().expect("a semaphore grants permits")
+    permit
+        .lease_state()
+        .permit()
+        .expect("a semaphore grants permits")
 }

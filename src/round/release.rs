@@ -115,11 +115,11 @@ impl Drop for Claim {
 /// background (S5, S6).
 pub(crate) struct Release {
     replies: Replies,
-    progress: Progress,
+    state: ReleaseState,
 }
 
 #[derive(Clone)]
-struct Progress {
+struct ReleaseState {
     coordinator: Arc<Coordinator>,
     /// The connections over which the lock was requested.
     own: Arc<Masters>,
@@ -152,18 +152,18 @@ impl Release {
         // A stopped server executes the release when it goes on, even if this process has ended by
         // then.
         replies.ask_skipped(replies.silent().intersection(pending.may_have_key));
-        let progress = Progress {
+        let state = ReleaseState {
             coordinator: coordinator.clone(),
             own: own.clone(),
             command,
             pending,
             observer: None,
         };
-        Self { replies, progress }
+        Self { replies, state }
     }
 
     pub(crate) fn set_observer(&mut self, observer: Arc<dyn ReleaseObserver>) {
-        self.progress.observer = Some(observer);
+        self.state.observer = Some(observer);
     }
 
     pub(crate) fn replies(&self) -> &Replies {
@@ -172,7 +172,7 @@ impl Release {
 
     /// The state of the release, updated with the replies read so far.
     pub(crate) fn pending(&mut self) -> &PendingRelease {
-        self.progress.update(&self.replies)
+        self.state.update(&self.replies)
     }
 
     /// Waits for the verdict, up to the long timeout. Slower masters that may have the key then get
@@ -180,12 +180,12 @@ impl Release {
     pub(crate) async fn confirm(&mut self) -> ReleaseVerdict {
         let started = Instant::now();
         let masters = self.replies.masters();
-        let limit = masters.long_timeout(self.progress.pending.key_life.as_duration());
+        let limit = masters.long_timeout(self.state.pending.key_life.as_duration());
         let quorum = masters.settings.quorum;
         let mut round = ReleaseRound::new(quorum);
-        let verdict = run(&mut round, &mut self.replies, limit, &mut self.progress).await;
+        let verdict = run(&mut round, &mut self.replies, limit, &mut self.state).await;
         self.replies
-            .log_verdict("release", &self.progress.command.key, verdict);
+            .log_verdict("release", &self.state.command.key, verdict);
         // With an even number of masters, half of them are enough for `NotHeld`, but are not a
         // quorum.
         while verdict == ReleaseVerdict::NotHeld
@@ -208,26 +208,26 @@ impl Release {
 
 impl Drop for Release {
     fn drop(&mut self) {
-        let Self { replies, progress } = self;
+        let Self { replies, state } = self;
         // The parent process goes on with the release (S17). Only an incomplete release is awaited,
         // so only that can be inherited.
-        if !replies.is_complete() && progress.own.is_forked() {
+        if !replies.is_complete() && state.own.is_forked() {
             return;
         }
         // If no master can have the key, as after most refusals, the replies are not worth waking
         // another thread.
         let is_moot =
-            progress.pending.may_have_key.is_empty() && progress.command.action == Action::Release;
+            state.pending.may_have_key.is_empty() && state.command.action == Action::Release;
         if replies.is_complete() || is_moot {
-            return progress.finish(replies);
+            return state.finish(replies);
         }
-        progress.note_wake_up(replies);
+        state.note_wake_up(replies);
         let mut rest = Unsettled {
             replies: replies.take(),
-            progress: progress.clone(),
-            _counted: progress.own.background.unsettled.subscribe(),
+            state: state.clone(),
+            _counted: state.own.background.unsettled.subscribe(),
         };
-        let runtime = progress.coordinator.background_runtime(&progress.own);
+        let runtime = state.coordinator.background_runtime(&state.own);
         runtime.spawn(async move { rest.settle().await });
     }
 }
@@ -236,7 +236,7 @@ impl Drop for Release {
 /// dropped.
 struct Unsettled {
     replies: Replies,
-    progress: Progress,
+    state: ReleaseState,
     _counted: watch::Receiver<()>,
 }
 
@@ -248,11 +248,11 @@ impl Unsettled {
 
 impl Drop for Unsettled {
     fn drop(&mut self) {
-        self.progress.finish(&self.replies);
+        self.state.finish(&self.replies);
     }
 }
 
-impl VoteCounter for Progress {
+impl VoteCounter for ReleaseState {
     const ACCEPTS_SPLIT_VOTE: bool = true;
 
     /// A master whose connection broke counts as skipped, once. To send a release twice is harmless
@@ -262,7 +262,7 @@ impl VoteCounter for Progress {
     }
 }
 
-impl Progress {
+impl ReleaseState {
     fn update(&mut self, replies: &Replies) -> &PendingRelease {
         self.pending
             .record_replies(replies.agreed(), replies.refused());

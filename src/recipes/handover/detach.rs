@@ -95,8 +95,8 @@ impl Guard {
     ///
     /// If the future is dropped, the lock is released in the background.
     pub async fn detach(self, ttl: Duration) -> Result<Ticket, DetachError> {
-        let lease = self.state();
-        let claim = self.state().claim();
+        let lease = self.lease_state();
+        let claim = self.lease_state().claim();
         if claim.token().is_shared() {
             return Err(DetachError::Shared { guard: self });
         }
@@ -228,7 +228,7 @@ impl Guard {
     /// Puts the token back on every reachable master that lacks it, and gives up after `limit`. The
     /// repair is retried, because another client's attempt may briefly occupy the key.
     async fn repair_everywhere(&self, masters: &Arc<Masters>, limit: Duration) {
-        let lease = self.state();
+        let lease = self.lease_state();
         let began = Instant::now();
         let mut pause = TIE_PAUSE;
         let left = || limit.saturating_sub(began.elapsed());

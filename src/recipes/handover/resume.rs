@@ -61,7 +61,8 @@ impl Redlock {
     /// Dropping the request before the swap leaves the ticket usable. From the swap on, dropping
     /// the request releases the lock on all masters, as dropping the guard would.
     pub fn resume(&self, ticket: &Ticket) -> Request<Resume> {
-        self.lock(ticket.resource()).of_kind(Resume(ticket.clone()))
+        self.lock(ticket.resource())
+            .with_kind(Resume(ticket.clone()))
     }
 }
 
@@ -194,7 +195,7 @@ impl Contender for Resumer<'_> {
         let check = TicketCheck {
             target: &self.target,
             ticket: self.ticket.id,
-            resume_lock: resume_lock.state().claim(),
+            resume_lock: resume_lock.lease_state().claim(),
             progress,
         };
         check.run().await?;

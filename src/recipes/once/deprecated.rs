@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::time::{Duration, SystemTime};
 
 use super::Once;
-use crate::api::section::hold;
+use crate::api::section::run_and_release;
 use crate::{Fenced, Guard, HoldError, Kind, LeaseHandle, LockError, Plain, Request, Wait};
 
 impl Request<Plain> {
@@ -94,7 +94,7 @@ impl<K: Kind> OncePer<K> {
     {
         let finish_on_loss = self.0.request.options.finish_on_loss;
         match self.await? {
-            Some(run) => hold(vec![run.guard.into()], section, finish_on_loss)
+            Some(run) => run_and_release(vec![run.guard.into()], section, finish_on_loss)
                 .await
                 .map(Some),
             None => Ok(None),

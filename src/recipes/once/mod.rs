@@ -18,7 +18,7 @@ use std::time::{Duration, SystemTime};
 pub use self::deprecated::{OncePer, Run};
 use self::schedule::Schedule;
 use self::start::PreparedRun;
-use crate::api::section::{finish, flatten, spawn, supervise};
+use crate::api::section::{merge_errors, release_after_section, run_until_stopped, spawn_section};
 use crate::kinds::marker;
 use crate::round::marker::Marker;
 use crate::{Fenced, Guard, HoldError, Kind, LeaseHandle, Plain, Request, Wait};
@@ -291,7 +291,7 @@ impl<K: Kind> Once<K> {
                 // The spawned task also commits the marker, so that a dropped caller can't stop the
                 // request between the commit and the section.
                 let lease = prepared.lease().clone();
-                spawn(lease, Box::pin(self.run_prepared(prepared, section))).await
+                spawn_section(lease, Box::pin(self.run_prepared(prepared, section))).await
             }
             None => Ok(Outcome::AlreadyRan),
         }
@@ -318,7 +318,7 @@ impl<K: Kind> Once<K> {
                 period_start: marker.period_start,
             })
         };
-        let ended = supervise(&guards, section, self.request.options.finish_on_loss).await;
+        let ended = run_until_stopped(&guards, section, self.request.options.finish_on_loss).await;
         // A section that returned `Ok` has done the job's work, even if the lock was lost
         // meanwhile.
         let has_succeeded = matches!(
@@ -333,7 +333,7 @@ impl<K: Kind> Once<K> {
         if self.until_success && has_succeeded {
             guards = commit_success(marker, guards).await?;
         }
-        flatten(finish(guards, ended).await).map(Outcome::Ran)
+        merge_errors(release_after_section(guards, ended).await).map(Outcome::Ran)
     }
 }
 
@@ -348,17 +348,19 @@ async fn commit_success(marker: Marker, guards: Vec<Guard>) -> Result<Vec<Guard>
         fn drop(&mut self) {
             // A forked child must not act on its parent's lock (S17).
             if let Some((marker, guards)) = self.0.take()
-                && !guards[0].state().masters().is_forked()
+                && !guards[0].lease_state().masters().is_forked()
             {
-                let runtime = guards[0].state().claim().background_runtime();
-                runtime.spawn(async move { marker::record(&marker, guards[0].state()).await });
+                let runtime = guards[0].lease_state().claim().background_runtime();
+                runtime.spawn(async move {
+                    marker::record_success(&marker, guards[0].lease_state()).await
+                });
             }
         }
     }
 
     let mut commit_on_drop = CommitOnDrop(None);
     let (marker, guards) = commit_on_drop.0.insert((marker, guards));
-    let recorded = marker::record(marker, guards[0].state()).await;
+    let recorded = marker::record_success(marker, guards[0].lease_state()).await;
     let (_, guards) = commit_on_drop.0.take().expect("it was inserted");
     recorded.map_err(|report| HoldError::Unrecorded { report })?;
     Ok(guards)

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Once;
-use crate::api::kind::sealed::Held;
-use crate::kinds::marker::{self, Decision, Pending};
+use crate::api::kind::sealed::GuardSet;
+use crate::kinds::marker::{self, Decision, PendingMarker};
 use crate::lease::LeaseState;
 use crate::lease::target::Target;
 use crate::round::marker::Marker;
@@ -24,23 +24,23 @@ const MAX_DECISIONS_PER_ATTEMPT: usize = 3;
 pub(super) struct PreparedRun<G> {
     /// The marker that is written but not committed yet; `None` with `until_success`. This field is
     /// declared before `guard`, so that a drop removes the marker before the lock is released.
-    pending: Option<Pending>,
+    pending: Option<PendingMarker>,
     guard: G,
     marker: Marker,
     /// The request's minimum hold, which applies only if the run starts.
     min_hold: Duration,
 }
 
-impl<G: Held> PreparedRun<G> {
+impl<G: GuardSet> PreparedRun<G> {
     pub(super) fn lease(&self) -> &Arc<LeaseState> {
-        self.guard.first().state()
+        self.guard.first().lease_state()
     }
 
     /// Commits any pending marker, and returns the job's lock and the marker. The caller must start
     /// the run without another `.await`, where a cancellation would leave a committed marker
     /// without a run.
     pub(super) async fn commit(mut self) -> Result<(G, Marker), LockError> {
-        let job = self.guard.first().state();
+        let job = self.guard.first().lease_state();
         if let Some(pending) = self.pending.take() {
             pending.commit(&self.marker, job).await?;
         }
@@ -77,7 +77,7 @@ impl<K: Kind> Once<K> {
         let lock = &request.target(&request.resource)?;
         let due_marker = &schedule.due_marker_fn(lock, requested);
         // The marker's key is longer than the lock's key, so it needs a check of its own.
-        request.check(&due_marker().name)?;
+        request.validate(&due_marker().name)?;
         let attempt = || async move {
             let interval = schedule.min_repeat_interval();
             // A waiting request needs no lock once another client has committed the marker.
@@ -108,7 +108,7 @@ impl<K: Kind> Once<K> {
         due_marker: &impl Fn() -> Marker,
         progress: &WaitProgress,
     ) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
-        let job = guard.first().state();
+        let job = guard.first().lease_state();
         // Clear the minimum hold, so that a skipped run frees the lock at once. `commit` sets it
         // again if the run starts.
         job.claim().keep_taken_for(Duration::ZERO);
