@@ -11,6 +11,7 @@ pub mod blocking;
 pub(crate) mod builder;
 #[cfg(feature = "serde")]
 pub(crate) mod config;
+mod execute;
 pub(crate) mod guard;
 pub(crate) mod handle;
 pub(crate) mod inspection;

@@ -153,7 +153,7 @@ impl<'a> LockLister<'a> {
         let is_in_force = copies.has_quorum(self.faults.len())
             || value.state == ValueState::MinHold
                 && marker::job_of(self.without_key_prefix(key)).is_some();
-        let state = match (is_in_force, value.lease_state) {
+        let state = match (is_in_force, value.state) {
             (true, ValueState::Held) => HolderState::Held,
             (true, ValueState::MinHold) => HolderState::MinHold,
             (true, ValueState::Detached) => HolderState::Detached,

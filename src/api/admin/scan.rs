@@ -114,7 +114,7 @@ impl Scan<'_> {
 /// The state of the token at a key. `None` unless the key holds a token of this library.
 fn token_state(content: &Content) -> Option<ValueState> {
     match content {
-        Content::Exclusive(share) => Value::parse(&share.token).map(|value| value.lease_state),
+        Content::Exclusive(share) => Value::parse(&share.token).map(|value| value.state),
         Content::Shared(_) => Some(ValueState::Held),
         Content::Free | Content::Data | Content::Queue(_) => None,
     }
