@@ -29,8 +29,8 @@ impl<K: Kind> Request<K> {
     pub(super) async fn execute(&self) -> Result<K::Guard, LockError> {
         self.run_tracked(|activity| async {
             let progress = self.begin_wait()?;
-            hang::wait_out(&self.coordinator, activity, &progress).await;
-            // Boxed, so that the future stays small while `wait_out` holds a crowd of requests back
+            hang::delay_during_hang(&self.coordinator, activity, &progress).await;
+            // Boxed, so that the future stays small while `delay_during_hang` holds a crowd of requests back
             // from hung masters.
             Box::pin(K::acquire(self, &progress)).await
         })

@@ -21,7 +21,7 @@ use crate::settings::timing::SUSPENSION_POLL;
 
 /// Waits until one of the leases is over, or has no more than `margin` left.
 pub(crate) async fn expiring(leases: Vec<Arc<LeaseState>>, margin: Duration) {
-    let look = || match time_to_spare(&leases, margin) {
+    let check = || match time_until_margin(&leases, margin) {
         // After a suspension, the lease clock has advanced but timers have not.
         Some(spare) => ControlFlow::Continue(spare.min(SUSPENSION_POLL)),
         None => ControlFlow::Break(()),
@@ -31,15 +31,15 @@ pub(crate) async fn expiring(leases: Vec<Arc<LeaseState>>, margin: Duration) {
         let changes = FuturesUnordered::from_iter(changes);
         changes.into_future()
     };
-    if look().is_continue() {
+    if check().is_continue() {
         leases.iter().for_each(monitor::start);
-        wait_with_own_timer(&leases[0], look, changed).await;
+        wait_with_own_timer(&leases[0], check, changed).await;
     }
 }
 
 /// The time until the shortest lease has only `margin` left. `None` if that point is reached, or
 /// any lease is over.
-fn time_to_spare(leases: &[Arc<LeaseState>], margin: Duration) -> Option<Duration> {
+fn time_until_margin(leases: &[Arc<LeaseState>], margin: Duration) -> Option<Duration> {
     leases.iter().try_fold(Duration::MAX, |least, lease| {
         let spare = lease.remaining().saturating_sub(margin);
         (!spare.is_zero() && lease.loss().is_none()).then(|| least.min(spare))
@@ -52,11 +52,11 @@ pub(crate) async fn lost(lease: Arc<LeaseState>) -> LossReason {
         return loss;
     }
     monitor::start(&lease);
-    let look = || match lease.expire_if_due() {
+    let check = || match lease.expire_if_due() {
         Ok(left) => ControlFlow::Continue(left),
         Err(loss) => ControlFlow::Break(loss),
     };
-    wait_with_own_timer(&lease, look, || lease.changed()).await
+    wait_with_own_timer(&lease, check, || lease.changed()).await
 }
 
 /// A token that is cancelled when the lease is over.
@@ -80,33 +80,33 @@ pub(crate) fn lost_token(lease: &Arc<LeaseState>) -> CancellationToken {
 /// time that it has returned.
 pub(super) async fn wait_with_own_timer<T, C: Future>(
     lease: &LeaseState,
-    look: impl Fn() -> ControlFlow<T, Duration>,
+    check: impl Fn() -> ControlFlow<T, Duration>,
     changed: impl Fn() -> C,
 ) -> T {
     loop {
         // This comes before the look, so that no change is missed.
         let mut changed = pin!(changed());
-        let pause = match look() {
+        let pause = match check() {
             ControlFlow::Continue(pause) => pause,
             ControlFlow::Break(found) => return found,
         };
-        let is_own = is_in_own_runtime(lease) && has_usable_timer(lease);
-        let mut timer = pin!(if is_own {
+        let uses_request_timer = is_in_request_runtime(lease) && has_usable_timer(lease);
+        let mut timer = pin!(if uses_request_timer {
             sleep(pause)
         } else {
-            let runtime = spare_runtime(lease);
+            let runtime = fallback_runtime(lease);
             let _entered = runtime.enter();
             sleep(pause)
         });
         poll_fn(|context| {
             // A timer panics if it is polled after its runtime has ended. So it is replaced
             // when this future has moved, or the ending runtime has fired it.
-            let must_look = look().is_break()
-                || (is_own && !is_in_own_runtime(lease))
+            let must_check = check().is_break()
+                || (uses_request_timer && !is_in_request_runtime(lease))
                 || timer.is_elapsed()
                 || changed.as_mut().poll(context).is_ready()
                 || timer.as_mut().poll(context).is_ready();
-            if must_look {
+            if must_check {
                 Poll::Ready(())
             } else {
                 Poll::Pending
@@ -118,8 +118,8 @@ pub(super) async fn wait_with_own_timer<T, C: Future>(
 
 /// Whether the current runtime is the one that has requested the lock. Another may have no
 /// timer, and tokio can't be asked.
-fn is_in_own_runtime(lease: &LeaseState) -> bool {
-    Handle::try_current().is_ok_and(|current| Some(current.id()) == lease.requested_in)
+fn is_in_request_runtime(lease: &LeaseState) -> bool {
+    Handle::try_current().is_ok_and(|current| Some(current.id()) == lease.request_runtime)
 }
 
 /// Whether the current runtime's timer still runs, and at the rate of the lease clock.
@@ -129,7 +129,7 @@ fn has_usable_timer(lease: &LeaseState) -> bool {
         return true;
     }
     // A runtime's connections end before its timer. Asking them saves the task of a probe.
-    let is_ending = if Some(masters.runtime.id()) == lease.requested_in {
+    let is_ending = if Some(masters.runtime.id()) == lease.request_runtime {
         masters.have_ended()
     } else {
         ending::is_runtime_ending()
@@ -138,12 +138,12 @@ fn has_usable_timer(lease: &LeaseState) -> bool {
 }
 
 /// A runtime for a holder that has none to rely on.
-fn spare_runtime(lease: &LeaseState) -> Handle {
+fn fallback_runtime(lease: &LeaseState) -> Handle {
     let spare = match lease.masters().clock {
         Clock::System => background::second_runtime(),
         // A test's clock may be unknown to other threads.
         #[cfg(feature = "testing")]
-        Clock::Tokio { .. } => is_in_own_runtime(lease).then(Handle::current),
+        Clock::Tokio { .. } => is_in_request_runtime(lease).then(Handle::current),
     };
     spare.unwrap_or_else(|| lease.claim.background_runtime())
 }
@@ -154,6 +154,6 @@ pub(crate) fn deadline_runtime(lease: &LeaseState) -> Handle {
     let masters = lease.masters();
     match masters.runtime.runtime_flavor() {
         RuntimeFlavor::MultiThread if !masters.have_ended() => masters.runtime.clone(),
-        _ => spare_runtime(lease),
+        _ => fallback_runtime(lease),
     }
 }

@@ -35,7 +35,7 @@ impl Purpose {
 }
 
 /// Turns the replies to one extension into votes, and stores them in the lock's record.
-struct ExtensionCounter {
+struct ExtensionVotes {
     lease: Arc<LeaseState>,
     extension: Extension,
     sets: Sets,
@@ -43,7 +43,7 @@ struct ExtensionCounter {
     purpose: Purpose,
 }
 
-impl VoteCounter for ExtensionCounter {
+impl VoteCounter for ExtensionVotes {
     /// Stores the masters' faults as they arrive, because another thread may need them at any time
     /// to explain a loss.
     fn review(&mut self, replies: &mut Replies) {
@@ -87,7 +87,7 @@ impl VoteCounter for ExtensionCounter {
     }
 }
 
-impl ExtensionCounter {
+impl ExtensionVotes {
     /// Whether this master's yes shows that it has the lock anew. The round that set the key there
     /// may have been dropped before it counted that reply.
     fn is_repaired(&self, masters: &Masters, master: usize) -> bool {
@@ -145,7 +145,7 @@ pub(crate) async fn extend(
 
 /// Like `extend`, but waits only for the short timeout, and never asks masters that are silent
 /// or disconnected. Returns whether the lease was renewed.
-pub(super) async fn extend_quickly(
+pub(super) async fn extend_in_parallel(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
     terms: Terms,
@@ -191,7 +191,7 @@ async fn run_extension(
         }
         let mut round = extension.round(masters.settings.quorum);
         let limit = limit.min(extension.old.validity(extension.asked));
-        let mut counter = ExtensionCounter {
+        let mut counter = ExtensionVotes {
             lease: lease.clone(),
             extension,
             sets,
@@ -232,7 +232,7 @@ async fn run_extension(
 /// `limit` from the start of the round.
 fn apply_verdict(
     verdict: ExtendVerdict,
-    counter: ExtensionCounter,
+    counter: ExtensionVotes,
     replies: Replies,
     limit: Duration,
 ) -> Result<Duration, ExtendError> {

@@ -110,7 +110,7 @@ impl ExtensionLog {
             let longest = silence.max(log.longest_past_silence);
             // A short lease can run out before any timeout does. A master that never agreed in that
             // time is reported as silent too.
-            let has_missed_all = has_ended && !log.has_agreed && !longest.is_zero();
+            let never_agreed = has_ended && !log.has_agreed && !longest.is_zero();
             let fault = if silence >= long {
                 Some(Fault::Silent { since: silence })
             } else if log.fault.is_some() || log.lacked_lock {
@@ -118,7 +118,7 @@ impl ExtensionLog {
                 // reconnecting.
                 log.fault.clone()
             } else {
-                (longest >= short || has_missed_all).then_some(Fault::Silent { since: longest })
+                (longest >= short || never_agreed).then_some(Fault::Silent { since: longest })
             };
             let vote = match fault {
                 Some(_) => Some(Vote::Absent),

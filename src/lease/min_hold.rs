@@ -14,12 +14,12 @@ use crate::round::replies::Replies;
 use crate::round::{self, VoteCounter};
 
 /// Counts the votes of the round that raises the key's TTL to the minimum hold.
-struct MinHoldCounter<'a> {
+struct MinHoldVotes<'a> {
     claim: &'a Claim,
     sets: &'a mut Sets,
 }
 
-impl VoteCounter for MinHoldCounter<'_> {
+impl VoteCounter for MinHoldVotes<'_> {
     /// Every master that has raised the TTL votes yes, even if it would be in quarantine for a
     /// lease as long as the minimum hold.
     fn count(&mut self, replies: &Replies, master: usize) -> Vote {
@@ -51,7 +51,7 @@ pub(crate) async fn lengthen_to_min_hold(
     let (masters, terms) = (lease.masters(), lease.terms());
     let is_connecting = masters.select(|master| masters.all[master].is_connecting());
     let mut round = AcquireRound::new(masters.settings.quorum, terms, replies.started());
-    let mut counter = MinHoldCounter {
+    let mut counter = MinHoldVotes {
         claim,
         sets: &mut sets,
     };

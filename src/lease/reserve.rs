@@ -41,9 +41,9 @@ async fn extend_now(lease: &Arc<LeaseState>) {
     let deadline = lease.terms().lease(lease.now()).deadline();
     // An extension that was already under way renews the lease to an earlier deadline, so this may
     // ask twice.
-    let look = || match lease.expire_if_due() {
+    let check = || match lease.expire_if_due() {
         Ok(left) if lease.request_extension(deadline) => ControlFlow::Continue(left),
         _ => ControlFlow::Break(()),
     };
-    wait_with_own_timer(lease, look, || lease.changed()).await;
+    wait_with_own_timer(lease, check, || lease.changed()).await;
 }

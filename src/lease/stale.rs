@@ -44,16 +44,19 @@ pub(super) async fn remove_stale_keys(
     // is in quarantine, so the removal must be tried again later.
     let reclaimable = lease.with_record(|record, now| record.reclaimable(&**masters, now));
     let mut refusers = refusers.intersection(reclaimable).iter();
-    let least = if refusers.any(|master| masters.all[master].outage().is_some()) {
+    let fallback = if refusers.any(|master| masters.all[master].outage().is_some()) {
         StaleKeyRemoval::RetryLater
     } else {
         StaleKeyRemoval::NothingStale
     };
-    let among = among.intersection(masters_allowing_removal(lease, masters));
+    let among = among.intersection(masters_safe_to_clean(lease, masters));
     let removals = among
         .iter()
         .map(|master| remove_stale_key(lease, masters, master));
-    join_all(removals).await.into_iter().fold(least, Ord::max)
+    join_all(removals)
+        .await
+        .into_iter()
+        .fold(fallback, Ord::max)
 }
 
 async fn remove_stale_key(
@@ -87,7 +90,7 @@ async fn remove_stale_key(
     }
     // Check again after the read: a token is known to be stale only if we saw it while our
     // lease and our grant were still valid.
-    if !masters_allowing_removal(lease, masters).contains(master) {
+    if !masters_safe_to_clean(lease, masters).contains(master) {
         return StaleKeyRemoval::RetryLater;
     }
     let tokens = contents[0].shares().iter().map(|share| &share.token);
@@ -114,7 +117,7 @@ async fn remove_stale_key(
     }
 }
 
-fn masters_allowing_removal(lease: &LeaseState, masters: &Masters) -> MasterSet {
+fn masters_safe_to_clean(lease: &LeaseState, masters: &Masters) -> MasterSet {
     let current = lease.lease();
     lease.with_record(|record, now| record.with_stale_keys(masters, now, current))
 }

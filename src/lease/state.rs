@@ -37,7 +37,7 @@ pub(crate) struct LeaseState {
     pub(super) claim: Box<Claim>,
     resource: Arc<[u8]>,
     /// The runtime of the request, which is known to have a timer.
-    pub(super) requested_in: Option<runtime::Id>,
+    pub(super) request_runtime: Option<runtime::Id>,
     status: Mutex<Status>,
     /// Notified when the lease ends, is shortened, or gets the extension that its holder waits for.
     changed: Notify,
@@ -73,7 +73,7 @@ impl LeaseState {
         let lease = Arc::new(Self {
             claim,
             resource,
-            requested_in: Handle::try_current().ok().map(|runtime| runtime.id()),
+            request_runtime: Handle::try_current().ok().map(|runtime| runtime.id()),
             status: Mutex::new(Status {
                 lease,
                 loss: None,
@@ -310,7 +310,7 @@ impl LeaseState {
         // The holder may exit as soon as it sees the loss, and must find the warning announced.
         // It may also drop its guard, so the guard's span is kept for the warning.
         let is_loss = reason != LossReason::Released;
-        let _kept = is_loss.then(|| (log::announce(), self.telemetry.holders_span()));
+        let _kept_for_warning = is_loss.then(|| (log::announce(), self.telemetry.holders_span()));
         let mut status = self.status();
         if let Some(earlier) = &status.loss {
             return earlier.clone();

@@ -24,7 +24,7 @@ const BATCH: usize = 256;
 
 /// Returns when the request should make its first attempt. Nothing has been sent, so dropping the
 /// future leaves nothing behind.
-pub(crate) async fn wait_out(
+pub(crate) async fn delay_during_hang(
     coordinator: &Coordinator,
     activity: &Activity,
     progress: &WaitProgress,
@@ -36,11 +36,11 @@ pub(crate) async fn wait_out(
         return;
     };
     let masters = coordinator.masters(&runtime);
-    let patience = progress.left().saturating_sub(LONG_TIMEOUT);
+    let longest_delay = progress.left().saturating_sub(LONG_TIMEOUT);
     // These limits are measured by attempts.
     let needs_attempts = progress.limits.counts_attempts() || progress.limits.max_outage.is_some();
     let must_wait = masters.hang_gate.waiting() > 0 || is_quorum_hung(&masters);
-    if patience.is_zero() || needs_attempts || !must_wait {
+    if longest_delay.is_zero() || needs_attempts || !must_wait {
         return;
     }
     #[cfg(feature = "metrics")]
@@ -52,7 +52,7 @@ pub(crate) async fn wait_out(
     };
     let gate = &masters.hang_gate;
     if let Some(woken) = gate.join(Instant::now(), MOST_WAITING, &masters.runtime, room) {
-        let _ = Box::pin(timeout(patience, woken)).await;
+        let _ = Box::pin(timeout(longest_delay, woken)).await;
     }
 }
 

@@ -146,7 +146,7 @@ impl<'a> Joiner<'a> {
     }
 
     /// Returns when this process may be in the wrong master's queue, and should join again.
-    pub(super) async fn until_misplaced(&mut self, place: &Place) {
+    pub(super) async fn until_rejoin_is_due(&mut self, place: &Place) {
         let queued_at = *self.first_queued_at.get_or_insert_with(Instant::now);
         let late_join = self.late_join.take();
         tokio::select! {
@@ -155,14 +155,14 @@ impl<'a> Joiner<'a> {
             Some(took) = await_late_reply(late_join) => {
                 self.min_timeout = (2 * took).min(POLL_INTERVAL);
             }
-            true = self.hangs(place, queued_at) => {}
+            true = self.queue_master_hangs(place, queued_at) => {}
             else => pending().await,
         }
     }
 
     /// Probes the queue's master, and returns `true` as soon as it does not respond. Returns `false`
     /// once polls are enough, or if no other master could keep the queue.
-    async fn hangs(&self, place: &Place, queued_at: Instant) -> bool {
+    async fn queue_master_hangs(&self, place: &Place, queued_at: Instant) -> bool {
         let joined = place.with_queue(|queue| queue.wake_source().master());
         let Some(master) = joined.flatten() else {
             return false;

@@ -144,10 +144,10 @@ impl WaitProgress {
         if left.is_zero() {
             // If the last attempt timed out only because the wait ended, report the earlier finding
             // that the lock is taken.
-            let is_cut_short = !limits.is_immediate()
+            let was_cut_off_by_wait = !limits.is_immediate()
                 && refused.is_due_to(|fault| matches!(fault, Fault::TimedOut { .. }));
-            let last = if is_cut_short && status.is_busy(state.last_busy_error.is_some()) {
-                into_outdated_taken(state.last_busy_error.take().map_or(refused, |taken| *taken))
+            let last = if was_cut_off_by_wait && status.is_busy(state.last_busy_error.is_some()) {
+                into_last_known_taken(state.last_busy_error.take().map_or(refused, |taken| *taken))
             } else {
                 refused
             };
@@ -364,7 +364,7 @@ impl RetryState {
 
 /// Builds the `Taken` error for a lock that was busy when the masters last replied. If the request
 /// itself was never refused, the only report available is that of its attempt that timed out.
-fn into_outdated_taken(error: LockError) -> LockError {
+fn into_last_known_taken(error: LockError) -> LockError {
     let (LockError::Taken {
         resource,
         needed,

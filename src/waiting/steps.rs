@@ -21,7 +21,8 @@ const MOST_FALSE_ALARMS: u32 = 3;
 
 /// The least time between two probes of other masters: 1.5 intervals, so every second poll. Probes
 /// are needed because the queue's master may have a key that a dead client left on a minority.
-const PROBE_AFTER: Duration = POLL_INTERVAL.saturating_add(POLL_INTERVAL.checked_div(2).unwrap());
+const READ_OTHERS_AFTER: Duration =
+    POLL_INTERVAL.saturating_add(POLL_INTERVAL.checked_div(2).unwrap());
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Step {
@@ -44,7 +45,7 @@ pub(super) enum Step {
     BackOff,
     /// Read the key on masters other than the queue's. Prefer the masters in this set, which
     /// refused the last attempt.
-    Probe(MasterSet),
+    ReadOtherMasters(MasterSet),
     Try(Trigger),
 }
 
@@ -84,9 +85,9 @@ pub(super) enum StepResult {
     Done,
     BackedOff,
     /// Whether the key is free on any master that was probed.
-    Probed(bool),
+    FreeElsewhere(bool),
     /// A master did not answer the probe.
-    ProbeUnanswered,
+    ReadUnanswered,
 }
 
 /// The inputs of a step function besides the result of the previous step.
@@ -114,7 +115,7 @@ pub(super) struct WaiterState {
     candidates: Option<MasterSet>,
     turn: Turn,
     next_poll: Duration,
-    next_probe: Duration,
+    next_read_of_others: Duration,
     /// How many joins in a row have reported the lock free, although the request did not get it.
     false_alarms: u32,
     /// The score of the first process in the queue, and the time from which that process counts as
@@ -134,7 +135,7 @@ impl WaiterState {
         Self {
             all_masters,
             refusers: Some(all_masters),
-            next_probe: PROBE_AFTER,
+            next_read_of_others: READ_OTHERS_AFTER,
             ..Self::default()
         }
     }
@@ -190,7 +191,7 @@ impl WaiterState {
             StepResult::Offered(None) => self.join(context),
             result => match self.common_step(result, permits == 1, context) {
                 // No probe is needed: the attempt asks a quorum which permits are free.
-                Step::Probe(_) => Step::Try(Trigger::Unopposed),
+                Step::ReadOtherMasters(_) => Step::Try(Trigger::Unopposed),
                 step => step,
             },
         }
@@ -198,14 +199,14 @@ impl WaiterState {
 
     fn common_step(&mut self, result: StepResult, is_one_key: bool, context: StepContext) -> Step {
         match result {
-            StepResult::Turn(Turn::HandedOver) | StepResult::Probed(true) => {
+            StepResult::Turn(Turn::HandedOver) | StepResult::FreeElsewhere(true) => {
                 Step::Try(Trigger::Unopposed)
             }
             StepResult::Turn(_) => Step::Try(Trigger::Retry),
             // The attempt may also get no reply from the slow master, so the next poll probes
             // again.
-            StepResult::ProbeUnanswered => {
-                self.next_probe = context.waited;
+            StepResult::ReadUnanswered => {
+                self.next_read_of_others = context.waited;
                 Step::Try(Trigger::Retry)
             }
             StepResult::Advised(advice, tracks) => {
@@ -230,13 +231,13 @@ impl WaiterState {
                 Step::AwaitTurn
             }
             StepResult::Slept(_) => match self.refusers {
-                Some(refusers) if self.next_probe <= context.waited => {
-                    self.next_probe = context.waited + PROBE_AFTER;
-                    Step::Probe(refusers)
+                Some(refusers) if self.next_read_of_others <= context.waited => {
+                    self.next_read_of_others = context.waited + READ_OTHERS_AFTER;
+                    Step::ReadOtherMasters(refusers)
                 }
                 _ => self.start_next_poll(context),
             },
-            StepResult::Probed(false) => self.start_next_poll(context),
+            StepResult::FreeElsewhere(false) => self.start_next_poll(context),
             _ => Step::AwaitTurn,
         }
     }

@@ -88,7 +88,7 @@ impl UndecidedRetries {
             } => {
                 let began = Instant::now() - *elapsed;
                 (
-                    may_vote_now(masters, report, *needed, began).await,
+                    may_reach_quorum_now(masters, report, *needed, began).await,
                     Duration::ZERO,
                 )
             }
@@ -113,7 +113,7 @@ impl UndecidedRetries {
 ///
 /// Waits for first connections that the quorum needs. The connect timeout limits each of their
 /// steps.
-async fn may_vote_now(
+async fn may_reach_quorum_now(
     masters: &Masters,
     report: &RoundReport,
     needed: usize,
@@ -182,7 +182,9 @@ async fn may_succeed_after_split(
         let is_free = reading.views().any(|view| view.verdict() == Verdict::Free);
         if rivals.is_empty() || is_free {
             return true;
-        } else if began.elapsed() >= LONGEST_TIE + 2 * took && !may_be_slow(masters, limit) {
+        } else if began.elapsed() >= LONGEST_TIE + 2 * took
+            && !has_briefly_silent_master(masters, limit)
+        {
             return false;
         }
         seen_in_every_read = Some(rivals);
@@ -192,7 +194,7 @@ async fn may_succeed_after_split(
 
 /// Whether a master has been silent for less than `limit`. Such a master may just be slow, and its
 /// vote may still complete a quorum.
-fn may_be_slow(masters: &Masters, limit: Duration) -> bool {
+fn has_briefly_silent_master(masters: &Masters, limit: Duration) -> bool {
     let mut outages = masters.all.iter().filter_map(|master| master.outage());
     outages.any(|outage| matches!(outage, Fault::Silent { since } if since < limit))
 }

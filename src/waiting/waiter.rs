@@ -122,7 +122,9 @@ impl<'a> Waiter<'a> {
                     self.back_off(place, progress).await;
                     StepResult::BackedOff
                 }
-                Step::Probe(refusers) => Box::pin(self.probe(place, refusers)).await,
+                Step::ReadOtherMasters(refusers) => {
+                    Box::pin(self.read_other_masters(place, refusers)).await
+                }
             };
         }
     }
@@ -137,27 +139,27 @@ impl<'a> Waiter<'a> {
         } else {
             progress.retry_delay()
         };
-        let _ = timeout(self.register_poller_and_scale(delay), place.woken()).await;
+        let _ = timeout(self.scaled_poll_interval(delay), place.woken()).await;
     }
 
     async fn sleep(&mut self, place: &Place, sleep: Duration) -> StepResult {
         if sleep.is_zero() {
             return StepResult::Done;
         }
-        let longest = self.register_poller_and_scale(sleep);
+        let longest = self.scaled_poll_interval(sleep);
         place.with_queue(|queue| queue.record_busy(longest));
         tokio::select! {
             biased;
             woken = timeout(longest, place.woken()) => {
                 woken.map_or(StepResult::Slept(sleep), |()| StepResult::Woken)
             }
-            () = self.joiner.until_misplaced(place) => StepResult::Done,
+            () = self.joiner.until_rejoin_is_due(place) => StepResult::Done,
         }
     }
 
     /// Counts this task as a poller, and returns `sleep`, lengthened if the process would otherwise
     /// exceed [`MOST_POLLS_PER_SECOND`].
-    fn register_poller_and_scale(&mut self, sleep: Duration) -> Duration {
+    fn scaled_poll_interval(&mut self, sleep: Duration) -> Duration {
         let added = u32::from(!self.is_poller);
         self.is_poller = true;
         let pollers = &self.joiner.masters.local_queues.pollers;
@@ -171,7 +173,7 @@ impl<'a> Waiter<'a> {
     /// Finds out whether the lock may be free although its key exists on the queue's master. Reads
     /// the key on N - quorum other masters: if a quorum has no key, at least one of those masters
     /// belongs to it (P3).
-    async fn probe(&self, place: &Place, refusers: MasterSet) -> StepResult {
+    async fn read_other_masters(&self, place: &Place, refusers: MasterSet) -> StepResult {
         let Joiner { masters, key, .. } = self.joiner;
         let _slot = masters.local_queues.join_throttle.acquire_slot().await;
         let joined = place
@@ -193,11 +195,11 @@ impl<'a> Waiter<'a> {
             .map(|master| masters.all[master].read(query));
         match timeout(query.timeout, try_join_all(reads)).await {
             Ok(Ok(all)) => {
-                StepResult::Probed(all.iter().any(|one| matches!(one[..], [Content::Free])))
+                StepResult::FreeElsewhere(all.iter().any(|one| matches!(one[..], [Content::Free])))
             }
             // The waiter falls back to an attempt, which waits longer for a slow master, and
             // detects a silent one.
-            _ => StepResult::ProbeUnanswered,
+            _ => StepResult::ReadUnanswered,
         }
     }
 }

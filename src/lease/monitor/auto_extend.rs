@@ -8,7 +8,7 @@ use crate::coordinator::watches::Watcher;
 use crate::core::{MasterSet, Moment, Renewal, Terms};
 use crate::error::ExtendError;
 use crate::lease::LeaseState;
-use crate::lease::extend::{background_timeout, extend, extend_quickly};
+use crate::lease::extend::{background_timeout, extend, extend_in_parallel};
 use crate::runtime::random;
 use crate::settings::timing::{EXTENSION_GRID, REPAIR_PAUSE};
 
@@ -17,7 +17,7 @@ pub(super) struct AutoExtend {
     /// When to retry an undecided extension.
     retry_at: Option<Moment>,
     /// Extensions are brought forward to a multiple of [`EXTENSION_GRID`].
-    is_aligned: bool,
+    aligns_to_batches: bool,
 }
 
 impl AutoExtend {
@@ -27,7 +27,8 @@ impl AutoExtend {
         Self {
             terms,
             retry_at: None,
-            is_aligned: batches_extensions && Renewal::new(terms).period() >= 10 * EXTENSION_GRID,
+            aligns_to_batches: batches_extensions
+                && Renewal::new(terms).period() >= 10 * EXTENSION_GRID,
         }
     }
 
@@ -48,7 +49,7 @@ impl AutoExtend {
             return None;
         }
         let mut pause = Renewal::new(self.terms).pause(lease.lease().validity(now));
-        if self.is_aligned {
+        if self.aligns_to_batches {
             let past_grid =
                 now.after(pause).since(Moment::default()).as_nanos() % EXTENSION_GRID.as_nanos();
             pause = pause.saturating_sub(Duration::from_nanos(past_grid as u64));
@@ -97,17 +98,17 @@ impl AutoExtend {
         // While the first extension waits for a hung master, another master may reconnect or become
         // free, perhaps only for a moment. A second extension then runs in parallel to use that
         // chance.
-        let mut taken_suspects = MasterSet::EMPTY;
+        let mut consumed_suspects = MasterSet::EMPTY;
         let second_extension = async {
             loop {
                 lease.schedule.until_suspect_added().await;
                 let suspects = lease.schedule.take_suspects();
-                taken_suspects = taken_suspects.union(suspects);
+                consumed_suspects = consumed_suspects.union(suspects);
                 let repairable =
                     lease.with_record(|record, now| record.repairable(&**masters, now));
                 if !suspects.intersection(repairable).is_empty()
                     && self.due_in(lease).is_some()
-                    && Box::pin(extend_quickly(lease, masters, self.terms)).await
+                    && Box::pin(extend_in_parallel(lease, masters, self.terms)).await
                 {
                     return Ok(lease.remaining());
                 }
@@ -118,8 +119,8 @@ impl AutoExtend {
             extended = extend(lease, masters, self.terms, background_timeout(lease, masters)) => extended,
             extended = second_extension => extended,
         };
-        if !taken_suspects.is_empty() {
-            lease.clone().suspect(taken_suspects);
+        if !consumed_suspects.is_empty() {
+            lease.clone().suspect(consumed_suspects);
         }
         // The metrics don't count an extension that was cancelled by the lock's release.
         #[cfg(feature = "metrics")]

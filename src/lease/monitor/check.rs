@@ -31,7 +31,7 @@ pub(super) async fn check_for_loss(
     let late = late.union(replies.timed_out());
     let log = |verdict| replies.log_verdict("check", &lease.claim.key, verdict);
     if is_gone(lease, &replies, replies.refused()) {
-        lose(lease, &replies);
+        end_as_gone(lease, &replies);
     } else if is_gone(lease, &replies, replies.refused().union(late)) {
         log("undecided, as masters are late");
         // Check the late masters again, because they won't repeat their notification. A master that
@@ -46,7 +46,7 @@ pub(super) async fn check_for_loss(
 /// wait for a hung master for seconds, and the monitor starts no other meanwhile.
 ///
 /// The future is boxed to keep the monitor small, because thousands may be waiting for a slot.
-pub(super) fn while_watching<'a>(
+pub(super) fn run_unless_lost<'a>(
     lease: &'a LeaseState,
     masters: &'a Arc<Masters>,
     round: impl Future<Output = ()> + Send + 'a,
@@ -66,13 +66,13 @@ async fn until_lost(lease: &LeaseState, masters: &Arc<Masters>) {
     let mut latest_check = None;
     loop {
         let found = poll_fn(|context| match &mut latest_check {
-            Some(replies) => poll_gone(lease, replies, context),
+            Some(replies) => poll_key_is_gone(lease, replies, context),
             None => Poll::Pending,
         });
         if timeout(SHORT_TIMEOUT, found).await.is_ok()
             && let Some(replies) = &latest_check
         {
-            return lose(lease, replies);
+            return end_as_gone(lease, replies);
         }
         // A read lock's key changes whenever a reader comes or goes.
         if lease.schedule.take_reported_change() && !lease.claim.token().is_shared() {
@@ -82,7 +82,7 @@ async fn until_lost(lease: &LeaseState, masters: &Arc<Masters>) {
 }
 
 /// Ready once the replies to a check show that the lock is lost.
-fn poll_gone(lease: &LeaseState, replies: &mut Replies, context: &Context<'_>) -> Poll<()> {
+fn poll_key_is_gone(lease: &LeaseState, replies: &mut Replies, context: &Context<'_>) -> Poll<()> {
     loop {
         replies.read();
         if is_gone(lease, replies, replies.refused()) {
@@ -112,7 +112,7 @@ fn is_gone(lease: &LeaseState, check: &Replies, missing: MasterSet) -> bool {
     lease.with_record(|record, now| record.is_gone(masters, now, check.started(), missing))
 }
 
-fn lose(lease: &LeaseState, check: &Replies) {
+fn end_as_gone(lease: &LeaseState, check: &Replies) {
     // If this process was paused during the check, the keys may have merely expired. The lease then
     // ends for that reason, which a later one does not replace.
     let _ = lease.expire_if_due();

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::auto_extend::AutoExtend;
-use self::check::{check_for_loss, while_watching};
+use self::check::{check_for_loss, run_unless_lost};
 pub(super) use self::schedule::MonitorSchedule;
 use self::slot::acquire_slot;
 use super::{LeaseState, repair};
@@ -85,7 +85,7 @@ struct Monitor {
     auto_extend: AutoExtend,
     /// The last run found a restarted or failed-over master on which the key must be put back. If
     /// that fails, no notification may follow, so the monitor polls.
-    is_reclaiming: bool,
+    must_poll_for_reclaim: bool,
 }
 
 /// Runs until nothing is due. `idle_monitor` is the state of the previous run, if there was one.
@@ -96,7 +96,7 @@ async fn run(lease: Arc<LeaseState>, idle_monitor: Option<Box<Monitor>>) {
         monitor.repair_and_check(&lease).await;
         next = monitor
             .next_run_in(&lease)
-            .and_then(|pause| lease.schedule.sleep_or_rerun(&lease, monitor, pause));
+            .and_then(|pause| lease.schedule.finish_run(&lease, monitor, pause));
     }
 }
 
@@ -108,7 +108,7 @@ impl Monitor {
         Some(Box::new(Self {
             masters,
             auto_extend: AutoExtend::new(lease.terms(), watched_locks >= MIN_LOCKS_FOR_BATCHING),
-            is_reclaiming: false,
+            must_poll_for_reclaim: false,
         }))
     }
 
@@ -120,7 +120,7 @@ impl Monitor {
             && self.auto_extend.is_due(lease)
         {
             let masters = &self.masters;
-            while_watching(lease, masters, self.auto_extend.extend(lease, masters)).await;
+            run_unless_lost(lease, masters, self.auto_extend.extend(lease, masters)).await;
         }
     }
 
@@ -134,7 +134,7 @@ impl Monitor {
         }
         let repair_due_in = lease.with_record(|record, now| {
             let reclaimable = record.reclaimable(&**masters, now);
-            self.is_reclaiming = !reclaimable.is_empty();
+            self.must_poll_for_reclaim = !reclaimable.is_empty();
             record.schedule_repairs(&**masters, now, suspects.union(reclaimable));
             record.repair_due_in(now)
         });
@@ -148,7 +148,7 @@ impl Monitor {
                     repair(lease, masters).await;
                 }
             };
-            while_watching(lease, masters, repairing).await;
+            run_unless_lost(lease, masters, repairing).await;
             lease.with_record(LockRecord::record_repair);
         }
         // A read lock's key changes whenever a reader comes or goes, so a change is no sign of a
@@ -162,14 +162,14 @@ impl Monitor {
         if !suspects.is_empty()
             && let Some(_slot) = acquire_slot(lease, masters).await
         {
-            while_watching(lease, masters, check_for_loss(lease, masters, suspects)).await;
+            run_unless_lost(lease, masters, check_for_loss(lease, masters, suspects)).await;
         }
     }
 
     /// The time until the next run is due. `None` if the lease is over.
     fn next_run_in(&self, lease: &LeaseState) -> Option<Duration> {
         let extension = self.auto_extend.due_in(lease);
-        let reclaim = self.is_reclaiming.then_some(POLL_INTERVAL);
+        let reclaim = self.must_poll_for_reclaim.then_some(POLL_INTERVAL);
         let repair = lease.with_record(|record, now| record.repair_due_in(now));
         let pauses = [extension, reclaim, repair].into_iter().flatten();
         Some(pauses.fold(lease.expire_if_due().ok()?, Duration::min))

@@ -20,7 +20,7 @@ use crate::runtime::scheduler::new_timer_id;
 /// Makes sure that at most one monitor runs for a lease, and that no reason to run it is missed.
 ///
 /// The schedule registers the lease in two places, each of which keeps the lease in memory: with
-/// the scheduler while the phase is `IdleUntil`, and among the watched keys once `watched_over` is
+/// the scheduler while the phase is `IdleUntil`, and among the watched keys once `watching_masters` is
 /// set. [`stop`](Self::stop) removes both entries, and nothing is registered after that.
 #[derive(Default)]
 pub(in crate::lease) struct MonitorSchedule {
@@ -35,13 +35,13 @@ struct ScheduleState {
     /// Read it only through [`Self::id`].
     id: Option<u64>,
     /// The connections over which the key is watched. Set by the monitor's first run.
-    watched_over: Option<Arc<Masters>>,
+    watching_masters: Option<Arc<Masters>>,
     /// The monitor's state between runs.
     idle_monitor: Option<Box<Monitor>>,
     /// The masters that may have lost the key, and have yet to be asked.
     suspects: MasterSet,
     /// A master has reported a change since a slow round last looked; see
-    /// [`while_watching`](super::check::while_watching).
+    /// [`run_unless_lost`](super::check::run_unless_lost).
     has_reported_change: bool,
 }
 
@@ -84,7 +84,7 @@ impl MonitorSchedule {
     }
 
     pub(super) fn is_watching(&self) -> bool {
-        lock(&self.state).watched_over.is_some()
+        lock(&self.state).watching_masters.is_some()
     }
 
     /// Makes the monitor run at this time, unless it runs earlier anyway.
@@ -116,9 +116,12 @@ impl MonitorSchedule {
     /// Starts to watch the key. Returns how many locks are watched; `None` if the lease is over.
     pub(super) fn watch(&self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) -> Option<usize> {
         let mut state = lock(&self.state);
-        debug_assert!(state.watched_over.is_none(), "one monitor for each lease");
+        debug_assert!(
+            state.watching_masters.is_none(),
+            "one monitor for each lease"
+        );
         (state.phase != Phase::Stopped).then(|| {
-            state.watched_over = Some(masters.clone());
+            state.watching_masters = Some(masters.clone());
             state.suspects = masters.every();
             let watch_id = (lease.claim.key.clone(), state.id());
             masters.watches.insert(watch_id, lease.clone())
@@ -127,7 +130,7 @@ impl MonitorSchedule {
 
     /// Ends a run, and schedules the next one after `pause`. Returns the monitor instead if it must
     /// run again at once.
-    pub(super) fn sleep_or_rerun(
+    pub(super) fn finish_run(
         &self,
         lease: &Arc<LeaseState>,
         monitor: Box<Monitor>,
@@ -158,7 +161,7 @@ impl MonitorSchedule {
         // A monitor that is still running would otherwise check the key of a lock that is over.
         state.suspects = MasterSet::EMPTY;
         state.has_reported_change = false;
-        if let Some(masters) = state.watched_over.take() {
+        if let Some(masters) = state.watching_masters.take() {
             masters.watches.remove(&(claim.key.clone(), state.id()));
         }
     }

@@ -57,7 +57,7 @@ impl<K: Kind> Once<K> {
             self.schedule.check()?;
             let requested = request.coordinator.wall_time();
             let progress = request.begin_wait()?;
-            hang::wait_out(&request.coordinator, activity, &progress).await;
+            hang::delay_during_hang(&request.coordinator, activity, &progress).await;
             // Boxed, so that the request's future is small while it waits for hung masters above.
             Box::pin(self.lock_and_decide(requested, &progress)).await
         });
