@@ -1,5 +1,6 @@
-//! Wakes a holder at its deadline, by a timer that does not depend on the library's thread (S11).
-//! The monitor only brings the news of a loss earlier.
+//! Wakes a holder when its lease ends. The holder has a timer of its own for the deadline, so that
+//! a stuck library thread can't make it work on without the lock (S11). The monitor only reports a
+//! loss earlier than that timer would.
 
 use std::future::{Future, poll_fn};
 use std::ops::ControlFlow;
@@ -22,7 +23,8 @@ use crate::settings::timing::SUSPENSION_POLL;
 /// Waits until one of the leases is over, or has no more than `margin` left.
 pub(crate) async fn expiring(leases: Vec<Arc<LeaseState>>, margin: Duration) {
     let check = || match time_until_margin(&leases, margin) {
-        // After a suspension, the lease clock has advanced but timers have not.
+        // While the machine is suspended, the lease clock advances but tokio's timers don't. So
+        // wake up regularly and compare.
         Some(spare) => ControlFlow::Continue(spare.min(SUSPENSION_POLL)),
         None => ControlFlow::Break(()),
     };
@@ -46,7 +48,8 @@ fn time_until_margin(leases: &[Arc<LeaseState>], margin: Duration) -> Option<Dur
     })
 }
 
-/// Waits until the lease is over. It does not matter how often this is polled.
+/// Waits until the lease is over, and returns why. The monitor notices a loss even while nobody
+/// polls this future.
 pub(crate) async fn lost(lease: Arc<LeaseState>) -> LossReason {
     if let Some(loss) = lease.loss() {
         return loss;
@@ -70,21 +73,21 @@ pub(crate) fn lost_token(lease: &Arc<LeaseState>) -> CancellationToken {
         token.cancel();
     } else if is_new {
         monitor::start(lease);
-        // Nobody polls a token, so a task ends the lease at its deadline.
+        // A holder that only checks the token never looks at the deadline, so a task must do that.
         deadline_runtime(lease).spawn(lost(lease.clone()));
     }
     token
 }
 
-/// Waits until `look` breaks. It is called at each poll, when `changed` completes, and after the
-/// time that it has returned.
+/// Waits until `check` returns `Break`. `Continue` carries the longest time to sleep before the
+/// next check. `check` also runs at each poll, and whenever the future from `changed` completes.
 pub(super) async fn wait_with_own_timer<T, C: Future>(
     lease: &LeaseState,
     check: impl Fn() -> ControlFlow<T, Duration>,
     changed: impl Fn() -> C,
 ) -> T {
     loop {
-        // This comes before the look, so that no change is missed.
+        // Subscribe before the check, so that no change between the two is missed.
         let mut changed = pin!(changed());
         let pause = match check() {
             ControlFlow::Continue(pause) => pause,
@@ -99,8 +102,9 @@ pub(super) async fn wait_with_own_timer<T, C: Future>(
             sleep(pause)
         });
         poll_fn(|context| {
-            // A timer panics if it is polled after its runtime has ended. So it is replaced
-            // when this future has moved, or the ending runtime has fired it.
+            // A timer panics if it is polled after its runtime has ended. So start again with a new
+            // timer if this future has moved to another runtime, or if the runtime has fired the
+            // timer while shutting down.
             let must_check = check().is_break()
                 || (uses_request_timer && !is_in_request_runtime(lease))
                 || timer.is_elapsed()
@@ -116,19 +120,21 @@ pub(super) async fn wait_with_own_timer<T, C: Future>(
     }
 }
 
-/// Whether the current runtime is the one that has requested the lock. Another may have no
-/// timer, and tokio can't be asked.
+/// Whether the current runtime is the one that has requested the lock. Any other runtime may have
+/// timers disabled, and tokio has no way to ask for that.
 fn is_in_request_runtime(lease: &LeaseState) -> bool {
     Handle::try_current().is_ok_and(|current| Some(current.id()) == lease.request_runtime)
 }
 
-/// Whether the current runtime's timer still runs, and at the rate of the lease clock.
+/// Whether the current runtime's timers can be trusted: the runtime is not shutting down, and no
+/// test has paused its clock while the lease runs on real time.
 fn has_usable_timer(lease: &LeaseState) -> bool {
     let masters = lease.masters();
     if !matches!(masters.clock, Clock::System) {
         return true;
     }
-    // A runtime's connections end before its timer. Asking them saves the task of a probe.
+    // A runtime that shuts down drops the tasks of its connections before its timers stop. Asking
+    // those connections is cheaper than `is_runtime_ending`, which spawns a task.
     let is_ending = if Some(masters.runtime.id()) == lease.request_runtime {
         masters.have_ended()
     } else {
@@ -137,19 +143,20 @@ fn has_usable_timer(lease: &LeaseState) -> bool {
     !is_ending && !masters.clock.is_tokio_paused()
 }
 
-/// A runtime for a holder that has none to rely on.
+/// The runtime for the timer of a holder whose current runtime can't be trusted. This is normally a
+/// second thread, and not the library's thread, which may be stuck.
 fn fallback_runtime(lease: &LeaseState) -> Handle {
     let spare = match lease.masters().clock {
         Clock::System => background::second_runtime(),
-        // A test's clock may be unknown to other threads.
+        // Other threads don't see a test's paused clock, so stay on the test's runtime.
         #[cfg(feature = "testing")]
         Clock::Tokio { .. } => is_in_request_runtime(lease).then(Handle::current),
     };
     spare.unwrap_or_else(|| lease.claim.background_runtime())
 }
 
-/// The runtime for a task that waits for the deadline in place of a holder that has only a
-/// token. A current-thread runtime may be idle while its program watches the token.
+/// The runtime for the task that cancels a `lost_token` at the deadline. A current-thread runtime
+/// won't do, because that runtime may be idle while the program checks the token.
 pub(crate) fn deadline_runtime(lease: &LeaseState) -> Handle {
     let masters = lease.masters();
     match masters.runtime.runtime_flavor() {

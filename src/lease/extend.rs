@@ -1,4 +1,5 @@
-//! One extension round (S9, S10), which also repairs the lock where a master lacks it.
+//! One round that extends a lock on all masters (S9, S10). The round also *repairs* the lock: it
+//! puts the key back on masters that lack it.
 
 use std::mem;
 use std::sync::Arc;
@@ -19,9 +20,9 @@ use crate::settings::timing::LOSS_MARGIN;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Extend,
-    /// A second extension, while the first still waits for unresponsive masters.
+    /// A second extension, sent while the first still waits for unresponsive masters.
     ExtendInParallel,
-    /// The round only puts the key back, for the rest of the lease.
+    /// The round only puts missing keys back, and leaves the deadline as it is.
     Repair,
 }
 
@@ -38,14 +39,16 @@ impl Purpose {
 struct ExtensionVotes {
     lease: Arc<LeaseState>,
     extension: Extension,
+    /// The replies to the `SET`s that were sent first, to masters that may lack the key.
     sets: Sets,
+    /// The masters whose reply has been turned into a vote.
     counted: MasterSet,
     purpose: Purpose,
 }
 
 impl VoteCounter for ExtensionVotes {
-    /// Stores the masters' faults as they arrive, because another thread may need them at any time
-    /// to explain a loss.
+    /// Stores the masters' faults as they arrive, because another thread may end the lease at any
+    /// time, and needs the faults to explain the loss.
     fn review(&mut self, replies: &mut Replies) {
         // Replies no longer matter once another extension has renewed the lease.
         if self.purpose != Purpose::Repair && self.lease.lease() == self.extension.old {
@@ -88,14 +91,16 @@ impl VoteCounter for ExtensionVotes {
 }
 
 impl ExtensionVotes {
-    /// Whether this master's yes shows that it has the lock anew. The round that set the key there
-    /// may have been dropped before it counted that reply.
+    /// Whether this master has just got the key back. That is so if this round has set the key
+    /// there, and also if the record has no grant for the master: an earlier round may have set the
+    /// key, and been dropped before it counted the reply.
     fn is_repaired(&self, masters: &Masters, master: usize) -> bool {
         let lease = &self.lease;
         let lacking = lease.with_record(|record, now| record.without_grant(masters, now));
         self.extension.set_first.union(lacking).contains(master)
     }
 
+    /// Whether this master has refused the `SET`, because the key has another holder's token.
     fn refused_to_set(&mut self, master: usize) -> bool {
         self.sets.as_mut().is_some_and(|sets| {
             sets.read();
@@ -103,8 +108,8 @@ impl ExtensionVotes {
         })
     }
 
-    /// Counts the replies that come after the verdict. If a quorum has confirmed the lock, masters
-    /// that lack it are due for repair.
+    /// Counts the replies that come after the verdict. If a quorum has confirmed the lock, asks the
+    /// monitor to put the key back on the masters that lack it.
     async fn count_late_replies(
         mut self,
         mut replies: Replies,
@@ -132,8 +137,9 @@ impl ExtensionVotes {
     }
 }
 
-/// Extends the lease over these connections, if the masters answer within the limit. Several
-/// extensions may run at a time, because none shortens a key.
+/// Extends the lease to the TTL of `terms`, if a quorum of `masters` answers within `limit`.
+/// Returns the remaining lease. Several extensions may run at a time, because no extension shortens
+/// a key's TTL.
 pub(crate) async fn extend(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
@@ -143,8 +149,8 @@ pub(crate) async fn extend(
     run_extension(lease, masters, terms, limit, Purpose::Extend).await
 }
 
-/// Like `extend`, but waits only for the short timeout, and never asks masters that are silent
-/// or disconnected. Returns whether the lease was renewed.
+/// Like [`extend`], for use while another extension is waiting. Waits only for the short timeout,
+/// and never asks masters that are silent or disconnected. Returns whether the lease was renewed.
 pub(super) async fn extend_in_parallel(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
@@ -155,14 +161,15 @@ pub(super) async fn extend_in_parallel(
     extending.await.is_ok()
 }
 
-/// Restores the key for the rest of the lease, without moving the deadline. Returns whether a
-/// quorum has confirmed the lock.
+/// Puts the key back on masters that lack it, for the rest of the lease and without moving the
+/// deadline. Returns whether a quorum has confirmed the lock.
 pub(crate) async fn repair(lease: &Arc<LeaseState>, masters: &Arc<Masters>) -> bool {
     let left = lease.remaining();
     let drift = masters.settings.drift;
+    // A key must outlive the lease by the drift allowance.
     let ttl = Ttl::new(left).and_then(|ttl| Ttl::new(left.saturating_add(drift.of(ttl))));
     let Ok(Ok(terms)) = ttl.map(|ttl| Terms::new(ttl, drift, Duration::ZERO)) else {
-        // The lease ends within a millisecond or so.
+        // The lease ends within about a millisecond, which is too short for a TTL.
         return false;
     };
     let limit = background_timeout(lease, masters);
@@ -170,8 +177,8 @@ pub(crate) async fn repair(lease: &Arc<LeaseState>, masters: &Arc<Masters>) -> b
     repairing.await.is_ok()
 }
 
-/// Runs one extension round, and applies its verdict to the lease. If a former holder's keys
-/// made it fail, removes them and tries once more (S24).
+/// Runs one extension round, and applies its verdict to the lease. If a former holder's keys have
+/// made the round fail, removes those keys and runs one more round (S24).
 async fn run_extension(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
@@ -190,6 +197,7 @@ async fn run_extension(
             replies.leave_skipped();
         }
         let mut round = extension.round(masters.settings.quorum);
+        // A reply that comes after the old deadline can't renew the lease any more.
         let limit = limit.min(extension.old.validity(extension.asked));
         let mut counter = ExtensionVotes {
             lease: lease.clone(),
@@ -273,7 +281,8 @@ fn apply_verdict(
     result
 }
 
-/// The timeout of a background round. A quarter of the remaining lease leaves time for retries.
+/// How long a round of the monitor waits for the masters. Using only a quarter of the remaining
+/// lease leaves time for retries.
 pub(super) fn background_timeout(lease: &LeaseState, masters: &Masters) -> Duration {
     let left = lease.validity();
     masters
@@ -282,7 +291,8 @@ pub(super) fn background_timeout(lease: &LeaseState, masters: &Masters) -> Durat
         .min(left.saturating_sub(LOSS_MARGIN))
 }
 
-/// Ends the lease, and releases what may be left of it on all masters (S6).
+/// Ends a lease that has come to its deadline, unless the lease is over already, and releases its
+/// keys on all masters (S6). Returns the error for the extension.
 fn expire_and_release(lease: &LeaseState, replies: Option<&Replies>) -> ExtendError {
     let elapsed = replies.map_or(Duration::ZERO, Replies::elapsed);
     let report = replies.map(Replies::report).unwrap_or_default();

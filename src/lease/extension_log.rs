@@ -1,4 +1,5 @@
-//! Remembers why extensions have failed, so that a loss can say why. No decision depends on it.
+//! Remembers why extensions have failed, so that the warning and the error about a loss can name
+//! the cause. No decision about the lock depends on this log.
 
 use std::fmt;
 use std::time::Duration;
@@ -10,13 +11,13 @@ use crate::round::claim::Claim;
 use crate::round::replies::Replies;
 
 /// What has kept the masters from extending a lock; see
-/// [`Guard::extension_faults`](crate::Guard::extension_faults). Its text names each fault once,
-/// followed by its masters.
+/// [`Guard::extension_faults`](crate::Guard::extension_faults). The `Display` text names each fault
+/// once, followed by the masters that had the fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExtensionFaults {
-    /// Each master's last failure, or its yes if it had none. A no means that it lacked the lock.
-    /// There are no latencies.
+    /// Each master's last failure, or a yes vote if the master had no failure. A no vote means that
+    /// the master lacked the lock. The report has no latencies.
     pub report: RoundReport,
 }
 
@@ -29,6 +30,7 @@ impl fmt::Display for ExtensionFaults {
 /// How each master has replied to the extensions since the lease was last renewed.
 #[derive(Clone)]
 pub(super) struct ExtensionLog {
+    /// The lease's deadline. A silence is measured only up to this time.
     deadline: Moment,
     masters: Vec<MasterReplyLog>,
 }
@@ -39,10 +41,11 @@ pub(super) struct ExtensionLog {
 struct MasterReplyLog {
     has_agreed: bool,
     lacked_lock: bool,
-    /// The last fault other than a timeout. The last rounds of a lease are too short for any
-    /// master, so their timeouts would hide the cause.
+    /// The last fault other than a timeout. Timeouts are left out because the last rounds of a
+    /// lease are too short for any master, so their timeouts would hide the real cause.
     fault: Option<Fault>,
-    /// When the oldest extension that the master has left unanswered since its last reply was sent.
+    /// When the master's current silence began: the time at which its first unanswered extension
+    /// was sent.
     unanswered_since: Option<Moment>,
     /// The longest time for which the master was silent before it replied again.
     longest_past_silence: Duration,
@@ -75,8 +78,8 @@ impl ExtensionLog {
         Self { deadline, masters }
     }
 
-    /// Each master's fault in one extension. Where a master lacks the key, the fault of the `SET`
-    /// that should have put the key back says why.
+    /// Each master's fault in one extension. If a master lacks the key, the result has the fault of
+    /// the `SET` that should have put the key back.
     pub(super) fn faults_of(replies: &Replies, sets: Option<&Replies>) -> Vec<Option<Fault>> {
         let fault_of = |master| match replies.vote(master) {
             Vote::No => sets?.fault(master),
@@ -108,8 +111,8 @@ impl ExtensionLog {
             let silence = log.unanswered_since.map(|asked| now.since(asked));
             let silence = silence.unwrap_or_default();
             let longest = silence.max(log.longest_past_silence);
-            // A short lease can run out before any timeout does. A master that never agreed in that
-            // time is reported as silent too.
+            // A short lease can run out before any timeout does. So after the end, a master that
+            // has never agreed counts as silent, however short its silence was.
             let never_agreed = has_ended && !log.has_agreed && !longest.is_zero();
             let fault = if silence >= long {
                 Some(Fault::Silent { since: silence })

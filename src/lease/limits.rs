@@ -9,8 +9,8 @@ use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
 
 /// Automatic extension stops at the earlier of two times: the end of `max_hold`, which is fixed,
-/// and the heartbeat's timeout, which each beat restarts. A lock without automatic extension has
-/// `None`, and no limits.
+/// and the heartbeat's timeout, which each beat restarts. The value is `None` for a lock without
+/// automatic extension, which has no limits.
 #[derive(Default)]
 pub(super) struct ExtensionLimits(Mutex<Option<Deadlines>>);
 
@@ -44,17 +44,17 @@ impl ExtensionLimits {
         lock(&self.0).is_some()
     }
 
-    /// Why no extension may be sent at this moment; `None` if one may.
+    /// Which limit forbids an extension at the moment `at`. `None` if an extension is allowed.
     pub(super) fn reached(&self, at: Moment) -> Option<LossReason> {
         lock(&self.0).as_ref()?.reached(at)
     }
 
-    /// Records a heartbeat. Returns `true` if extensions had stopped for lack of one, and may now
-    /// resume.
+    /// Records a heartbeat. Returns `true` if the heartbeat was overdue, so that the caller must
+    /// wake the monitor to resume the extensions.
     pub(super) fn beat(&self, clock: Clock) -> bool {
         lock(&self.0).as_mut().is_some_and(|deadlines| {
-            // Read the time under the mutex. If the monitor has found the beat overdue, this call
-            // then does too, and its caller wakes the monitor.
+            // Read the time under the mutex. If the monitor has found the heartbeat overdue and
+            // gone to sleep, this call then finds the heartbeat overdue too.
             let now = clock.now();
             let was_late = deadlines.reached(now) == Some(LossReason::MissedHeartbeat);
             deadlines.heartbeat_deadline = now.after(deadlines.heartbeat);

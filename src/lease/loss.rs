@@ -15,14 +15,14 @@ const LOST_IN_A_PAUSE: &str = "locks were lost while this process was paused or 
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LossReason {
-    /// The lease reached its deadline: it was not extended, or no quorum confirmed an extension in
-    /// time. This is reported shortly *before* the deadline. The log and
-    /// [`extension_faults`](crate::Guard::extension_faults) say what kept the extension from each
-    /// master.
+    /// The lease reached its deadline: the lock was not extended, or no quorum confirmed an
+    /// extension in time. The loss is reported shortly *before* the deadline. The log and
+    /// [`extension_faults`](crate::Guard::extension_faults) say why each master failed to extend
+    /// the lock.
     #[error("its lease ran out; the warning \"a lock was lost\" in the log says why")]
     Expired,
-    /// So many masters no longer have the token that a quorum can't have it: the
-    /// key was deleted, evicted, taken by another, or lost in restarts.
+    /// The key is gone from so many masters that the others make no quorum. The key was deleted,
+    /// evicted, overwritten by another client, or lost in restarts.
     #[error("it was unlocked, deleted or evicted{}", report.faults_suffix())]
     Gone {
         /// What each master said.
@@ -65,8 +65,9 @@ impl LossReason {
     }
 }
 
-/// The texts of the warning about a loss: the summary for many such losses, and the cause of this
-/// one. `paused_for` is how late a paused process has noticed the deadline.
+/// The two texts of the warning about a loss: the summary that counts many such losses, and the
+/// cause of this one. `paused_for` is set if the process has noticed the deadline much too late,
+/// and says by how much.
 pub(super) fn describe(
     reason: &LossReason,
     faults: Option<ExtensionFaults>,

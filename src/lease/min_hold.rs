@@ -1,6 +1,6 @@
-//! Raises the key's TTL for a minimum hold that is longer than the lock's TTL. The key that stays
-//! after the release protects no work, so validity, `max_ttl` and quarantine depend only on the
-//! lock's TTL.
+//! Raises the key's TTL for a `min_hold` that is longer than the lock's TTL. A key that stays after
+//! the release only delays the next holder, and protects no work. So the lease, `max_ttl` and the
+//! quarantine still depend only on the lock's TTL.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ struct MinHoldVotes<'a> {
 }
 
 impl VoteCounter for MinHoldVotes<'_> {
-    /// Every master that has raised the TTL votes yes, even if it would be in quarantine for a
-    /// lease as long as the minimum hold.
+    /// Every master that has raised the TTL votes yes. A restarted master's quarantine does not
+    /// matter here, because no lease rests on this vote.
     fn count(&mut self, replies: &Replies, master: usize) -> Vote {
         if replies.agreed().contains(master) {
             Vote::Yes
@@ -35,10 +35,10 @@ impl VoteCounter for MinHoldVotes<'_> {
     }
 }
 
-/// Lengthens the key of a lock that was just won to the minimum hold, on a quorum. Until
-/// `Claim::keep_taken_for` is called, a release still deletes the key: a failed or cancelled
-/// request leaves no long key. The wait for a quorum is limited to `wait` or the short timeout,
-/// whichever is longer.
+/// Raises the TTL of a newly acquired lock's key to `min_hold`, on a quorum. Until
+/// `Claim::keep_taken_for` is called, a release still deletes the key, so a failed or cancelled
+/// request leaves no long-lived key. The wait for a quorum is limited to `wait` or the short
+/// timeout, whichever is longer.
 pub(crate) async fn lengthen_to_min_hold(
     lease: &LeaseState,
     min_hold: Duration,
@@ -74,8 +74,8 @@ pub(crate) async fn lengthen_to_min_hold(
         return Err(claim.refused(Refusal::TooLate, replies.report(), resource, terms));
     }
 
-    // Await the remaining replies in the background, because dropping them would cancel the
-    // commands that are still queued.
+    // Await the remaining replies in the background, because dropping `replies` or `sets` would
+    // cancel the commands that are still queued.
     lease.spawn(async move {
         replies.settle().await;
         drop(sets);

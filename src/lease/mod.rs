@@ -1,12 +1,14 @@
-//! A held lock, from its grant to its end. Start with [`LeaseState`] in `state.rs`, which the guard,
-//! its handles and the [monitor] share.
+//! A held lock, from its grant to its end. Start with [`LeaseState`] in `state.rs`, which the
+//! guard, its handles and the [monitor] share. A *lease* is the time in which the holder may rely
+//! on the lock.
 //!
-//! **Who ends a lease.** Only [`LeaseState::end`] does, and its first caller decides the reason. The
-//! callers are:
+//! **Who ends a lease.** Only [`LeaseState::end`] does, and its first caller decides the reason.
+//! The callers are:
 //!
 //! - the owner, by a release, by dropping the guard, or by `detach`;
-//! - whoever finds that the deadline has come, in [`LeaseState::expire_if_due`]: a waiting holder, the
-//!   monitor, or any call that asks whether the lock is lost;
+//! - whoever finds that the deadline has come, in [`LeaseState::expire_if_due`]: a waiting holder,
+//!   the monitor, or any call that asks whether the lock is lost. An extension that comes too late
+//!   and the metrics thread end an expired lease too;
 //! - an extension (`extend.rs`) or a check (`monitor/check.rs`) that finds the key gone from too
 //!   many masters.
 //!

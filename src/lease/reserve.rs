@@ -1,5 +1,6 @@
-//! An extension at the holder's request. The [monitor](super::monitor) sends it, so it has the same
-//! limits (S12) and retries as an automatic extension, and does not depend on the caller's runtime.
+//! The extension behind [`Guard::reserve`](crate::Guard::reserve). The [monitor](super::monitor)
+//! sends this extension, which therefore has the same limits (S12) and retries as an automatic one,
+//! and does not depend on the caller's runtime.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -11,8 +12,8 @@ use super::LeaseState;
 use super::deadline::wait_with_own_timer;
 use crate::error::LeaseTooShort;
 
-/// Makes sure that `wanted` is left of each lease. If one is too short, all are extended, because
-/// the others get shorter meanwhile.
+/// Makes sure that each lease lasts for `wanted` from now. If one lease is too short, all are
+/// extended, because the other leases get shorter during the wait.
 pub(crate) async fn reserve(
     leases: &[Arc<LeaseState>],
     wanted: Duration,
@@ -27,7 +28,7 @@ pub(crate) async fn reserve(
     ensure()
 }
 
-/// Whether an extension is allowed now, and can leave `wanted` of the lease.
+/// Whether an extension is allowed now, and would give a lease of at least `wanted`.
 fn can_extend_to(lease: &LeaseState, wanted: Duration) -> bool {
     let now = lease.now();
     !lease.remaining().is_zero()
@@ -35,12 +36,12 @@ fn can_extend_to(lease: &LeaseState, wanted: Duration) -> bool {
         && lease.may_extend()
 }
 
-/// Requests an extension. Waits until the deadline is at least that of an extension started
-/// now, or the lease is over.
+/// Asks the monitor for an extension, and waits until the lease has a full TTL again, counted from
+/// this call, or is over.
 async fn extend_now(lease: &Arc<LeaseState>) {
     let deadline = lease.terms().lease(lease.now()).deadline();
-    // An extension that was already under way renews the lease to an earlier deadline, so this may
-    // ask twice.
+    // An extension that was already under way gives too early a deadline. The next check then asks
+    // for another extension.
     let check = || match lease.expire_if_due() {
         Ok(left) if lease.request_extension(deadline) => ControlFlow::Continue(left),
         _ => ControlFlow::Break(()),

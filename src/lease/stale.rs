@@ -1,10 +1,12 @@
 //! Removes a former holder's key that keeps the current holder from putting its own key back after
 //! a restart or failover (S24).
 //!
-//! Say a replica is promoted while A holds a lock. A releases it on the old primary, and B acquires
-//! it there. The new primary still has A's key. But while B's lease and grant last, nobody else
-//! holds the lock or has this master's vote. So a token that B reads there is dead for good, and B
-//! may release it. That does not hold once a client with `max_pause` has let the server vote.
+//! Say a replica is promoted while A holds a lock. A releases the lock on the old primary, and B
+//! acquires the lock there. The new primary still has A's key. As long as B's lease and B's grant
+//! from this master last, nobody else holds the lock or has this master's vote. So any other token
+//! that B reads there is stale for good, and B may delete it. This argument fails once a client
+//! with `max_pause` has ended the server's quarantine early, because the server may then have
+//! granted the lock to that client.
 
 use std::slice;
 use std::sync::Arc;
@@ -22,26 +24,28 @@ use crate::master::read::{Content, Query};
 use crate::master::{Action, Command};
 use crate::round::replies::Replies;
 
-/// The result of removing stale keys. The results of several masters are combined with `max`.
+/// The result of removing stale keys. The variants are ordered, so that `max` combines the results
+/// of several masters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum StaleKeyRemoval {
     NothingStale,
-    /// The next round must try again: the server is slow, or refuses writes until it has a replica.
+    /// The removal must be tried again in the next extension: the server is slow, or refuses writes
+    /// until it has a replica.
     RetryLater,
     /// The stale keys are gone, so the extension is worth repeating at once.
     Done,
 }
 
 /// Removes former holders' keys from the masters in `among`, which have not extended our key.
-/// `refusers` are those that voted no.
+/// `refusers` are the masters that voted no.
 pub(super) async fn remove_stale_keys(
     lease: &LeaseState,
     masters: &Arc<Masters>,
     among: MasterSet,
     refusers: MasterSet,
 ) -> StaleKeyRemoval {
-    // A master can be classed as silent right after it refused. We then can't tell whether it
-    // is in quarantine, so the removal must be tried again later.
+    // A master may go silent right after its refusal. We then can't tell whether that master is in
+    // quarantine, so the removal must be tried again later.
     let reclaimable = lease.with_record(|record, now| record.reclaimable(&**masters, now));
     let mut refusers = refusers.intersection(reclaimable).iter();
     let fallback = if refusers.any(|master| masters.all[master].outage().is_some()) {
@@ -76,23 +80,25 @@ async fn remove_stale_key(
         return StaleKeyRemoval::RetryLater;
     };
     let is_shared = matches!(contents[0], Content::Shared(_));
+    // Other readers' tokens are no obstacle to a read lock.
     if is_shared && own.is_shared() {
         return StaleKeyRemoval::NothingStale;
     }
-    // Ask whether a client with `max_pause` has let this server vote. This must come after the
-    // read: such a client writes the server stamp before its token, so if we have read its
-    // token, we also see the stamp.
+    // Ask whether a client with `max_pause` has ended this server's quarantine early. Such a client
+    // marks the server before it writes its token. So this question must come after the read: if
+    // the read has seen that client's token, the question sees the mark.
     let has_voted_early = masters.all[master].has_voted_early(query.timeout);
     match timeout(query.timeout, has_voted_early).await {
         Ok(Ok(false)) => {}
         Ok(Ok(true)) => return StaleKeyRemoval::NothingStale,
         Ok(Err(_)) | Err(_) => return StaleKeyRemoval::RetryLater,
     }
-    // Check again after the read: a token is known to be stale only if we saw it while our
+    // Check again after the read, because a token is known to be stale only if we saw it while our
     // lease and our grant were still valid.
     if !masters_safe_to_clean(lease, masters).contains(master) {
         return StaleKeyRemoval::RetryLater;
     }
+    // A value that this library has not written may be an application's data, so it stays.
     let tokens = contents[0].shares().iter().map(|share| &share.token);
     let stale = tokens.filter(|token| *token != own.as_str() && !Value::is_foreign(token));
     let release = |token: &String| {
@@ -117,6 +123,7 @@ async fn remove_stale_key(
     }
 }
 
+/// The masters on which any token but ours is provably stale at this moment.
 fn masters_safe_to_clean(lease: &LeaseState, masters: &Masters) -> MasterSet {
     let current = lease.lease();
     lease.with_record(|record, now| record.with_stale_keys(masters, now, current))

@@ -29,14 +29,16 @@ use crate::runtime::log;
 use crate::runtime::mutex::lock;
 use crate::settings::timing::LOSS_MARGIN;
 
-/// The state of an acquired lock.
+/// A lock that this process has acquired. The guard, its handles and the monitor share one
+/// `LeaseState`.
 ///
-/// `status`, `limits`, `schedule` and `telemetry` have a mutex each, and no code holds two of them at
-/// a time.
+/// `status`, `limits`, `schedule` and `telemetry` have a mutex each. No code locks two of them at a
+/// time, so they need no lock order.
 pub(crate) struct LeaseState {
     pub(super) claim: Box<Claim>,
     resource: Arc<[u8]>,
-    /// The runtime of the request, which is known to have a timer.
+    /// The tokio runtime on which the lock was requested. The request has used timers, so this
+    /// runtime is known to have them enabled.
     pub(super) request_runtime: Option<runtime::Id>,
     status: Mutex<Status>,
     /// Notified when the lease ends, is shortened, or gets the extension that its holder waits for.
@@ -49,14 +51,15 @@ pub(crate) struct LeaseState {
     repair_hook: OnceLock<RepairHook>,
 }
 
-/// Called for each master on which the lock was repaired.
+/// Called with the index of each master on which the lock's key was put back.
 type RepairHook = Box<dyn Fn(&Arc<Masters>, usize) + Send + Sync>;
 
 /// The deadline, and the facts that must change together with the deadline.
 struct Status {
-    /// Has expired for good once `loss` is set.
+    /// The time until which the holder may rely on the lock. Once `loss` is set, that time is in
+    /// the past.
     lease: Lease,
-    /// Why the lease has ended. Once set, it never changes.
+    /// Why the lease has ended. Once set, the reason never changes.
     loss: Option<LossReason>,
     /// The holder has called `reserve`, and waits for an extension. Cleared when the lease is
     /// renewed.
@@ -128,8 +131,8 @@ impl LeaseState {
         self.permit.get().copied()
     }
 
-    /// Sets a hook that restores related keys wherever the lock is repaired. Only the first call
-    /// has an effect.
+    /// Sets a hook that restores related keys, such as the marker of a job, on each master where
+    /// the lock's key is put back. Only the first call has an effect.
     pub(crate) fn set_repair_hook(
         &self,
         hook: impl Fn(&Arc<Masters>, usize) + Send + Sync + 'static,
@@ -141,7 +144,8 @@ impl LeaseState {
         self.repair_hook.get()
     }
 
-    /// Reads or changes the lock's record, at the present time.
+    /// Calls `apply` with the current time and the lock's record, which has what is known of the
+    /// key on each master.
     pub(crate) fn with_record<T>(&self, apply: impl FnOnce(&mut LockRecord, Moment) -> T) -> T {
         self.claim.with_record(|record| apply(record, self.now()))
     }
@@ -162,7 +166,8 @@ impl LeaseState {
         self.status().lease
     }
 
-    /// The time left of the lease. Zero in a forked child.
+    /// The time until the deadline. Zero in a forked child, because the lock belongs to the parent
+    /// (S17).
     pub(crate) fn remaining(&self) -> Duration {
         if self.masters().is_forked() {
             Duration::ZERO
@@ -171,13 +176,13 @@ impl LeaseState {
         }
     }
 
-    /// Like [`remaining`](Self::remaining) without the check for a fork, for a lease that this
-    /// process has just acquired.
+    /// Like [`remaining`](Self::remaining), but saves the system call that checks for a fork. Use
+    /// this only where the lease is known to belong to this process.
     pub(crate) fn validity(&self) -> Duration {
         self.lease().validity(self.now())
     }
 
-    /// Fails unless the lease is valid, and at least `wanted` is left of it.
+    /// Fails unless the lease is valid, and lasts for at least `wanted` from now.
     pub(crate) fn ensure(&self, wanted: Duration) -> Result<(), LeaseTooShort> {
         let remaining = self.remaining();
         if remaining < wanted || remaining.is_zero() {
@@ -186,8 +191,8 @@ impl LeaseState {
         Ok(())
     }
 
-    /// Records that the request has failed because this lease ran out before the request was
-    /// complete, and returns the error.
+    /// Fails the request because this lease has run out before the request was complete, for
+    /// example while the request waited for further locks. Returns the request's error.
     pub(crate) fn refuse_as_too_late(&self) -> LockError {
         let (claim, terms) = (&self.claim, self.terms());
         claim.refused(Refusal::TooLate, claim.report(), &self.resource, terms)
@@ -199,22 +204,22 @@ impl LeaseState {
         is_used_up.then(|| self.refuse_as_too_late())
     }
 
-    /// Starts automatic extension. It runs for `max_hold` from now, while the last beat is more
-    /// recent than `heartbeat`.
+    /// Starts automatic extension. Extensions go on for `max_hold` from now, but only while the
+    /// holder's last `beat` is more recent than `heartbeat`.
     pub(crate) fn extend_automatically(self: &Arc<Self>, max_hold: Duration, heartbeat: Duration) {
         self.limits.start(self.now(), max_hold, heartbeat);
         monitor::run_soon(self);
     }
 
-    /// Records a heartbeat. After the deadline it has no effect, not even on the reason of the
-    /// loss.
+    /// Records a heartbeat. After the deadline a heartbeat changes nothing, not even the reason for
+    /// the loss.
     pub(crate) fn beat(self: &Arc<Self>) {
         if self.loss().is_none() && self.limits.beat(self.masters().clock) {
             monitor::run_soon(self);
         }
     }
 
-    /// Whether the limits of automatic extension allow another round (S12).
+    /// Whether `max_hold` and the heartbeat allow another extension (S12).
     pub(super) fn may_extend(&self) -> bool {
         self.limits.reached(self.now()).is_none()
     }
@@ -238,13 +243,15 @@ impl LeaseState {
         self.status().wants_extension
     }
 
-    /// Moves the deadline to where a quorum confirmed it. Returns `false` if the lease is over.
+    /// Moves the deadline to that of `new`, which a quorum has confirmed. Returns `false` if the
+    /// lease is over, because no extension revives a lease.
     pub(super) fn renew(self: &Arc<Self>, extension: &Extension, new: Lease) -> bool {
         let mut status = self.status();
         if status.loss.is_some() {
             return false;
         }
         status.extension_log = None;
+        // Extensions may overlap, so a reply may confirm an older lease than the current one.
         if !extension.replaces(status.lease, new) {
             return true;
         }
@@ -252,6 +259,8 @@ impl LeaseState {
         status.lease = new;
         let was_wanted = mem::take(&mut status.wants_extension);
         drop(status);
+        // A waiting holder has set its timer to the old deadline. After a normal extension that
+        // timer merely fires early, so the holder need not be woken.
         if is_shorter || was_wanted {
             self.changed.notify_waiters();
         }
@@ -262,7 +271,8 @@ impl LeaseState {
         true
     }
 
-    /// Records the replies that an extension has so far, and the faults of the `SET`s before it.
+    /// Adds the replies that an extension has received so far to the extension log. `sets` are the
+    /// replies to the `SET`s that were sent first, to put missing keys back.
     pub(super) fn record_extension_replies(&self, replies: &Replies, sets: Option<&Replies>) {
         let faults = ExtensionLog::faults_of(replies, sets);
         let mut status = self.status();
@@ -274,8 +284,8 @@ impl LeaseState {
         }
     }
 
-    /// Stops blaming the masters for unanswered extensions. Called after this process was paused,
-    /// when it could not have read their replies.
+    /// Stops blaming the masters for unanswered extensions. Call this after the process was paused,
+    /// because a paused process can't read replies.
     pub(super) fn forget_silence(&self) {
         if let Some(log) = &mut self.status().extension_log {
             log.forget_silence();
@@ -290,12 +300,13 @@ impl LeaseState {
         }
         let status = self.status();
         let (log, has_ended) = (status.extension_log.clone()?, status.loss.is_some());
-        // The log's report locks the state of the connections.
+        // Unlock first, because the report locks the state of the connections.
         drop(status);
         log.report(&self.claim, has_ended)
     }
 
-    /// Adds the faults of the extensions to the report of an error that announces the loss.
+    /// Adds the faults of the extensions to `report`, so that an error about the loss can name its
+    /// cause.
     pub(crate) fn explain_loss(&self, mut report: RoundReport) -> RoundReport {
         report.extensions = self.extension_faults().map(|faults| faults.report.into());
         report
@@ -307,8 +318,9 @@ impl LeaseState {
     /// Ends the lease, wakes all who wait for that, and stops the background work. Returns `reason`,
     /// or the earlier reason if the lease was already over.
     pub(crate) fn end(&self, reason: LossReason) -> LossReason {
-        // The holder may exit as soon as it sees the loss, and must find the warning announced.
-        // It may also drop its guard, so the guard's span is kept for the warning.
+        // The holder may exit the process as soon as it sees the loss. `announce` makes that exit
+        // wait for the warning below. The holder may also drop the guard, so the guard's span is
+        // kept for the warning.
         let is_loss = reason != LossReason::Released;
         let _kept_for_warning = is_loss.then(|| (log::announce(), self.telemetry.holders_span()));
         let mut status = self.status();
@@ -346,10 +358,12 @@ impl LeaseState {
         release
     }
 
-    /// Releases the lock in the background, unless the owner has released it already.
+    /// Releases the lock in the background, for a guard that is dropped. Does nothing if the owner
+    /// has released the lock already.
     pub(crate) fn abandon(self: &Arc<Self>) {
         if self.masters().is_forked() {
-            // A thread of the parent may have had the state locked when this process was forked.
+            // The lock belongs to the parent. Besides, a thread of the parent may have held one of
+            // our mutexes at the fork, and nobody would unlock that mutex here.
             return;
         }
         self.end(LossReason::Released);
@@ -358,16 +372,17 @@ impl LeaseState {
         }
     }
 
-    /// Ends the lease and releases the remaining keys, unless the owner is releasing the lock. The
-    /// owner's release must come first, because its replies show whether the lock was still held.
+    /// Ends the lease, and deletes the key from the masters that still have it. If the owner is
+    /// releasing the lock, nothing is sent: the replies to the owner's release show whether the
+    /// lock was still held, and an earlier deletion would falsify them.
     pub(super) fn end_and_release(&self, reason: LossReason) {
         if self.end(reason) != LossReason::Released {
             self.claim.release_lost();
         }
     }
 
-    /// Returns the time until the loss must be reported. If none is left, ends the lease and
-    /// returns the reason as the error.
+    /// Ends the lease if its deadline is less than [`LOSS_MARGIN`] away, so that the holder stops
+    /// in time. Returns the time until that point, or else why the lease has ended.
     pub(super) fn expire_if_due(&self) -> Result<Duration, LossReason> {
         let now = self.now();
         let status = self.status();
@@ -383,18 +398,20 @@ impl LeaseState {
         }
     }
 
-    /// Why the lease has come to its deadline: a limit of automatic extension, or else `Expired`.
+    /// Why the lease has come to its deadline: `max_hold` or a missed heartbeat has stopped the
+    /// extensions, or else simply `Expired`.
     pub(super) fn reason_for_expiry(&self) -> LossReason {
-        // A limit that was reached only after the deadline, during a suspension, is not the cause.
+        // If the process was suspended, a limit may have been reached only after the deadline. Such
+        // a limit is not the cause.
         let expired_at = self.now().min(self.lease().deadline());
         self.limits
             .reached(expired_at)
             .unwrap_or(LossReason::Expired)
     }
 
-    /// Why the lease is over, or `None` while it lasts. Ends the lease if its deadline has come. A
-    /// forked child always gets `Expired` without locking the mutex, which a thread of the parent
-    /// may have held at the fork.
+    /// Why the lease is over, or `None` while the lease lasts. Ends the lease if its deadline has
+    /// come. A forked child always gets `Expired` without locking the mutex, which a thread of the
+    /// parent may have held at the fork.
     pub(crate) fn loss(&self) -> Option<LossReason> {
         if self.masters().is_forked() {
             Some(LossReason::Expired)
@@ -408,15 +425,16 @@ impl LeaseState {
         self.changed.notified()
     }
 
-    /// The token that `end` cancels, and whether this call has created the token.
+    /// Returns the cancellation token that `end` cancels, and whether this call has created the
+    /// token.
     pub(super) fn token_to_cancel(&self) -> (CancellationToken, bool) {
         let token = &mut self.status().lost_token;
         let is_new = token.is_none();
         (token.get_or_insert_default().clone(), is_new)
     }
 
-    /// Runs `work`, and drops it when the lease has ended. Dropping it cancels those of its
-    /// commands that still wait to be sent or retried (S12).
+    /// Runs `work`, but drops it and returns `None` as soon as the lease has ended. Dropping a
+    /// round cancels its unsent commands, so that no key is extended after the end (S12).
     pub(crate) async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -425,7 +443,8 @@ impl LeaseState {
         }
     }
 
-    /// Waits until something else has ended the lease. That is checked at each poll.
+    /// Waits until the lease has ended, but never ends the lease itself. `loss` is read at each
+    /// poll, because `end` sets `loss` a moment before it notifies.
     async fn until_ended(&self) {
         while self.status().loss.is_none() {
             let mut changed = pin!(self.changed());

@@ -11,11 +11,11 @@ use crate::core::{Lease, Terms};
 use crate::round::claim::Claim;
 use crate::round::place::Place;
 
-/// How many rounds of one request run at a time. More would hold up other locks on the same
-/// connections.
+/// How many locks of one request are acquired or extended at a time. More would delay other locks
+/// on the same connections.
 pub(crate) const MAX_CONCURRENT_ROUNDS: usize = 256;
 
-/// A resource to lock, and on which masters and terms.
+/// What a request locks: the resource with its key, the masters to ask, and the TTL to ask for.
 pub(crate) struct Target<'a> {
     pub(crate) coordinator: &'a Arc<Coordinator>,
     pub(crate) masters: Arc<Masters>,
@@ -25,7 +25,7 @@ pub(crate) struct Target<'a> {
     pub(crate) terms: Terms,
     /// Whether the key gets extra TTL beyond the lease on masters that can fail over (S22).
     pub(crate) has_margin: bool,
-    /// Whether the lock is an election's. Its tokens then say so.
+    /// Whether the lock is that of a leader election. The token then marks its holder as a leader.
     pub(crate) is_leader: bool,
 }
 
@@ -43,8 +43,9 @@ impl Target<'_> {
         }
     }
 
-    /// Creates the lease for an exclusive claim that has won. The holder stays at the head of the
-    /// local queue until it releases.
+    /// Creates the lease for an exclusive lock whose attempt has won. The holder stays at the head
+    /// of the local queue until the release, so that other tasks of this process wait without
+    /// asking the masters.
     pub(crate) fn hold(
         &self,
         claim: Box<Claim>,
@@ -56,8 +57,8 @@ impl Target<'_> {
         LeaseState::new(claim, self.resource.clone(), lease)
     }
 
-    /// Extends the leases on this target's terms. A lease that is found lost ends, and an undecided
-    /// one keeps its deadline.
+    /// Extends the leases to this target's TTL. Errors need no handling here: a lease whose lock is
+    /// found lost ends, and a lease without a verdict keeps its deadline.
     pub(crate) async fn extend_all(&self, leases: &[Arc<LeaseState>]) {
         let limit = self.masters.long_timeout(self.terms.ttl().as_duration());
         for batch in leases.chunks(MAX_CONCURRENT_ROUNDS) {

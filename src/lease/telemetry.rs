@@ -25,31 +25,33 @@ use crate::settings::timing::{LONG_HOLD, SUSPENSION_POLL};
 
 const LOST: &str = "a lock was lost";
 
-/// What the log and the metrics need to know about one lock. Its end is counted exactly once.
+/// What the log and the metrics need to know about one lock. The phases make sure that the lock's
+/// end is counted exactly once.
 pub(crate) struct HoldTelemetry {
     phase: Mutex<Phase>,
-    /// The guard owns the span, so that the span can close as soon as the guard is gone.
+    /// The tracing span in which the lock was acquired. The guard has the strong reference, so that
+    /// the span closes as soon as the guard is gone.
     holders_span: OnceLock<Weak<HoldersSpan>>,
 }
 
 /// The phases come in this order. A lock that is lost skips `Releasing`.
 enum Phase {
     Held {
-        /// When the caller got the lock. `None` for a leader, and while the request still waits for
-        /// further locks.
+        /// When the caller got the lock. `None` while the request still waits for further locks,
+        /// and for an election's leader, whose long hold is no problem.
         since: Option<Moment>,
-        /// The timer for the warning about a long hold. It stays set after it has fired, so that
-        /// each lock is logged only once.
+        /// The timer for the warning about a long hold. The field stays set after the timer has
+        /// fired, so that each lock gets only one warning.
         long_hold_timer: Option<Timer>,
         #[cfg(feature = "metrics")]
         _held_gauge: metrics::GaugeGuard,
     },
-    /// The owner has released the lock, and the replies may yet show that it was lost before.
+    /// The owner has released the lock, but the replies may yet show that the lock was lost before.
     Releasing {
         #[cfg(feature = "metrics")]
         held_for: Duration,
-        /// The lock is being handed over: a ticket replaces its token, so a release that finds no
-        /// token is not a loss.
+        /// The lock is being handed to another process by `detach`. A ticket replaces the lock's
+        /// token, so a release that finds no token does not show a loss.
         is_detached: bool,
     },
     Counted,
@@ -79,8 +81,8 @@ impl HoldTelemetry {
         self.holders_span.get()?.upgrade()
     }
 
-    /// Sets the timer for the warning about a long hold, but only once the lease lasts beyond that
-    /// time. Short locks thus avoid the cost of a timer.
+    /// Sets the timer for the warning about a long hold, but only once the lease `current` lasts
+    /// until the warning is due. Short locks thus avoid the cost of a timer.
     pub(super) fn schedule_long_hold_warning(&self, lease: &Arc<LeaseState>, current: Lease) {
         if let Phase::Held {
             since: Some(since),
@@ -108,7 +110,8 @@ impl HoldTelemetry {
             },
             _ => Phase::Counted,
         };
-        // The gauge in `before` is dropped outside of the mutex; see `count_end`.
+        // `before` has the gauge, which may call a thread-local recorder when it is dropped. So
+        // `before` must outlive the mutex guard (S28).
         let before = mem::replace(&mut *lock(&self.phase), next);
         debug_assert!(matches!(before, Phase::Held { .. }), "a lease ends once");
         if let Phase::Held {
@@ -166,7 +169,8 @@ pub(crate) fn start_hold(lease: &Arc<LeaseState>) {
         .schedule_long_hold_warning(lease, lease.lease());
 }
 
-/// Logs a warning about this lock, or counts it if there are many of its kind.
+/// Logs a warning about this lock, inside the holder's span. If many such warnings come at once,
+/// they are only counted, under `kind`.
 pub(crate) fn warn(
     lease: &LeaseState,
     kind: IncidentKind,
@@ -186,9 +190,11 @@ pub(crate) fn warn(
     }
 }
 
-/// Logs a loss that was noticed this long after the deadline.
+/// Logs a loss that was noticed `late_by` after the deadline.
 pub(super) fn log_loss(lease: &LeaseState, reason: &LossReason, late_by: Duration) {
     let is_auto_extended = lease.limits.is_auto_extended();
+    // The monitor of an auto-extended lock notices the deadline on time, unless the process was
+    // paused or overloaded.
     let paused_for = (is_auto_extended && late_by > SUSPENSION_POLL).then_some(late_by);
     if paused_for.is_some() {
         lease.forget_silence();
@@ -198,8 +204,8 @@ pub(super) fn log_loss(lease: &LeaseState, reason: &LossReason, late_by: Duratio
     warn(lease, IncidentKind::Loss(summary), LOST, Some(cause));
 }
 
-/// Reports the end of a released lock: as a loss, if there are replies that show one. Only the
-/// first call has an effect.
+/// Counts the end of a released lock. `loss` has the replies to the release if they show that the
+/// lock was lost before; that loss is logged too. Only the first call has an effect.
 pub(crate) fn report_release(lease: &LeaseState, loss: Option<RoundReport>) {
     let reason = loss.map_or(LossReason::Released, |report| LossReason::Gone { report });
     if lease.telemetry.count_release(&reason) && reason != LossReason::Released {
@@ -208,7 +214,7 @@ pub(crate) fn report_release(lease: &LeaseState, loss: Option<RoundReport>) {
 }
 
 /// Logs and counts a lock that was lost in `detach`. `swaps` are the replies to the command that
-/// should have replaced its token.
+/// should have replaced the lock's token by a ticket.
 pub(crate) fn report_failed_detach(lease: &LeaseState, swaps: &Replies) {
     let quorum = swaps.masters().settings.quorum;
     if quorum.is_blocked_by(swaps.refused().len()) {
@@ -264,8 +270,9 @@ impl Wake for LongHoldWarning {
     }
 }
 
-/// A sample keeps the lease alive for a moment of real time, which is long on a test's clock. A leak
-/// detector would take that for a leak.
+/// Whether the metrics thread may read the lock's age. That thread keeps the lease in memory for a
+/// moment of real time, which is long on a test's paused clock, so a leak detector would report a
+/// leak.
 #[cfg(feature = "metrics")]
 fn may_be_sampled(clock: Clock) -> bool {
     #[cfg(feature = "testing")]
@@ -287,8 +294,8 @@ impl Sampled for LeaseState {
                 sample.oldest_lock = sample.oldest_lock.max(now.since(since.unwrap_or(now)));
             }
         } else if matches!(self.masters().clock, Clock::System) {
-            // End the expired lease here, because a holder that hangs would never report it. With a
-            // test's clock, the sampler's thread must not change anything.
+            // End the expired lease here, because a holder that hangs would never report the loss.
+            // With a test's clock this thread changes nothing, so that the test stays repeatable.
             self.end(self.reason_for_expiry());
         }
     }

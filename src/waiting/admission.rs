@@ -1,9 +1,9 @@
 //! Admission control: new requests wait while the masters, the caller's runtime or the library's
 //! thread are overloaded. Extensions and releases never wait here, so held locks come first.
 //!
-//! Counting unanswered commands does not reveal a slow client: its replies have arrived, but its
-//! tasks wait for the CPU while their leases run out. So requests under way are counted too. Each
-//! holds a [`Pass`] until it ends or has to wait for its lock.
+//! Counting unanswered commands does not reveal an overloaded client: the replies have arrived, but
+//! the tasks wait for the CPU while their leases run out. So active requests are counted too. Each
+//! active request holds a [`Pass`] until the request ends or has to wait for its lock.
 
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ use crate::error::LockError;
 use crate::runtime::passes::Pass;
 use crate::settings::timing::{ADMISSION_SILENCE, ADMISSION_WAIT};
 
-/// There is no room for new requests with this many unanswered commands on a master, or this many
-/// requests under way.
+/// New requests wait while a master has this many unanswered commands, or this many requests are
+/// active.
 const BACKLOG_LIMIT: usize = 1_024;
 
 /// New requests also wait while the library's thread has this many rounds for held locks in flight
@@ -27,7 +27,8 @@ const MONITOR_ROUNDS_LIMIT: usize = 16_384;
 /// `Overloaded`.
 pub(super) const MOST_WAITING: usize = 65_536;
 
-/// Admits the request if it may be sent at once.
+/// Admits the request if there is room and no earlier request is waiting. Returns whether the
+/// request is admitted.
 pub(crate) fn try_enter(masters: &Masters, progress: &WaitProgress) -> bool {
     progress.ensure_pass(|| (masters.gate.waiting() == 0).then(|| try_issue_pass(masters))?)
 }
@@ -78,8 +79,8 @@ fn are_monitors_behind(masters: &Masters) -> bool {
     masters.background.monitor_rounds.len() >= MONITOR_ROUNDS_LIMIT
 }
 
-/// How many more requests may be admitted, judged by the fastest working quorum, so that a slow
-/// minority delays nobody.
+/// How many more requests may be admitted. The backlog is that of the fastest working quorum, so
+/// that a slow minority of masters delays nobody.
 fn free_capacity(masters: &Masters, under_way: usize) -> usize {
     if are_monitors_behind(masters) {
         return 0;
@@ -91,7 +92,8 @@ fn free_capacity(masters: &Masters, under_way: usize) -> usize {
     // Without a working quorum, requests are admitted so that they can report the outage.
     let backlog = backlogs.get(quorum.needed() - 1).or(backlogs.last());
     let mut load = backlog.copied().unwrap_or(0);
-    // A short silence is no outage yet: this client may be too busy to read the replies.
+    // Count the active requests too, unless there is an outage. A short silence of the masters is
+    // no outage yet, because this client may be too busy to read the replies.
     let answering = masters.select(|master| masters.all[master].is_catching_up(ADMISSION_SILENCE));
     if quorum.is_met_by(answering.len()) {
         load = load.max(under_way);

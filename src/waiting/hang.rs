@@ -1,8 +1,9 @@
-//! Keeps a crowd of new requests small and idle while the masters hang.
+//! Limits the memory of a process that makes very many requests while the masters hang.
 //!
 //! Each attempt would only time out, and a request takes three times the memory once it has begun
 //! to make attempts. So further requests wait here, in order of arrival, until a quorum answers
-//! again. In the last second of its wait a request goes on anyway, to get a true error.
+//! again. In the last second of its wait a request makes attempts anyway, so that its error reports
+//! the real state of the masters.
 
 use std::sync::Arc;
 
@@ -16,10 +17,10 @@ use crate::master::Fault;
 use crate::runtime::activity::Activity;
 use crate::settings::timing::{ADMISSION_SILENCE, LONG_TIMEOUT};
 
-/// With fewer requests and guards than this in a process, none waits here.
+/// No request waits here unless the process has more requests and guards than this.
 const CROWD: usize = 1_024;
 
-/// How many requests go on at each tick of the gate, once the hang is over.
+/// Once the hang is over, the waiting requests are let go in batches of this size.
 const BATCH: usize = 256;
 
 /// Returns when the request should make its first attempt. Nothing has been sent, so dropping the
@@ -37,7 +38,8 @@ pub(crate) async fn delay_during_hang(
     };
     let masters = coordinator.masters(&runtime);
     let longest_delay = progress.left().saturating_sub(LONG_TIMEOUT);
-    // These limits are measured by attempts.
+    // Only attempts can use up a number of attempts or measure an outage, so a request with either
+    // limit must not wait here.
     let needs_attempts = progress.limits.counts_attempts() || progress.limits.max_outage.is_some();
     let must_wait = masters.hang_gate.waiting() > 0 || is_quorum_hung(&masters);
     if longest_delay.is_zero() || needs_attempts || !must_wait {
@@ -56,8 +58,9 @@ pub(crate) async fn delay_during_hang(
     }
 }
 
-/// Whether silent masters leave no quorum. A master that is down may be so for a permanent reason,
-/// which a request must report at once.
+/// Whether so many masters hang that the others make no quorum. A master that is down does not
+/// count, because the cause may be permanent, such as a wrong password, and a request must report
+/// that at once.
 fn is_quorum_hung(masters: &Masters) -> bool {
     let hung = masters.all.iter().filter(|master| {
         !master.is_catching_up(ADMISSION_SILENCE)

@@ -1,5 +1,5 @@
 //! Joins the queue of the processes that want a lock. That queue is a sorted set on one master,
-//! with an entry for each runtime of each process. Only the head of a local queue joins it. The
+//! with an entry for each runtime of each process. Only the head of a local queue joins. The
 //! master's reply says whether to try now or to sleep.
 //!
 //! All clients rank the masters of a key in the same order (`core/lead.rs`). The queue is on the
@@ -10,17 +10,18 @@
 //! 2. The holder's release wakes the first process that is still subscribed.
 //! 3. That process makes an ordinary attempt. If somebody else was faster, it keeps its position.
 //!
-//! The first waiter also wakes when the key expires. If its process is stopped, the next waiter
-//! removes it from the queue after about 1.25 s. Another library's holder wakes nobody, so the
-//! first waiter behind it asks the master to track the key.
+//! The first waiter also wakes when the key expires. If the first waiter's process is stopped, the
+//! next waiter removes that process from the queue after about 1.25 s. Another library's holder
+//! wakes nobody, so the first waiter behind such a holder asks the master to track the key.
 //!
-//! A master that hangs wakes nobody. So a waiter probes its master in the first two seconds, when
-//! the next poll would come late compared with the wait, and joins again if there is no reply.
+//! A master that hangs wakes nobody. So a waiter probes its queue's master, and joins elsewhere if
+//! there is no reply. The probes end after two seconds: by then, waiting for the next poll adds
+//! little to the wait.
 //!
-//! A new request normally makes an attempt before it joins. A request for an exclusive lock or a
-//! permit joins first if its process woke another one, or gave up waiting, within the last 100 ms.
-//! Otherwise requests that are cancelled and made again would overtake the woken process.
-//! `try_once` and the last attempt of a wait ignore the queue.
+//! A new request normally makes an attempt before it joins. But a request for an exclusive lock or
+//! a permit joins first if its process has woken another process, or has given up waiting, within
+//! the last 100 ms. Otherwise requests that are cancelled and made again would overtake the woken
+//! process. `try_once` and the last attempt of a wait ignore the queue.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -48,7 +49,7 @@ pub(super) struct Joiner<'a> {
     pub(super) key: &'a Arc<[u8]>,
     pub(super) access: Access,
     pub(super) began: Instant,
-    /// The lower bound of the reply timeout. It grows when masters are slow.
+    /// The least time to wait for a master's reply. The value grows when masters are slow.
     pub(super) min_timeout: Duration,
     /// The join that the preferred master has not answered in time.
     late_join: Option<Box<Replies>>,
@@ -56,7 +57,7 @@ pub(super) struct Joiner<'a> {
     first_queued_at: Option<Instant>,
     /// The master that tracks the key for this waiter (`CLIENT TRACKING`).
     tracking_master: Option<usize>,
-    /// The rate limiter's clock for tracking requests; see `pace_tracking`.
+    /// When the next request for tracking would be due at the allowed rate; see `pace_tracking`.
     next_tracking: Instant,
 }
 
@@ -80,9 +81,9 @@ impl<'a> Joiner<'a> {
     /// clients share.
     pub(super) async fn join(&mut self, place: &Place, mut plan: JoinPlan) -> StepResult {
         let masters = self.masters;
-        // A master that missed a timeout counts as silent until it answers the connection's own
-        // probe. If all candidates are silent and the lock needs one of them, wait for such an
-        // answer, which wakes this task.
+        // A master that has missed a timeout counts as silent until it answers the connection's own
+        // probe. If all candidates are silent but the other masters make a quorum, queue on one of
+        // the others. Otherwise wait for a silent master to answer, which wakes this task.
         let is_silent =
             |master: usize| matches!(masters.all[master].outage(), Some(Fault::Silent { .. }));
         if plan.candidates.iter().all(is_silent) {
@@ -108,7 +109,8 @@ impl<'a> Joiner<'a> {
                 .tracked_permit
                 .filter(|_| masters.all[master].tracks_keys());
             place.with_queue(|queue| queue.join_master(master, tracked.is_some()));
-            // Tracking starts before the join reads the key, so that no release falls between them.
+            // Tracking starts before the join reads the key, so that no release falls between the
+            // two.
             let is_new = self.tracking_master != Some(master);
             self.tracking_master = tracked.map(|_| master);
             let _tracking = tracked.filter(|_| is_new).map(|permit| match self.access {
@@ -145,13 +147,15 @@ impl<'a> Joiner<'a> {
         }
     }
 
-    /// Returns when this process may be in the wrong master's queue, and should join again.
+    /// Returns when this process should join again, because its queue's master hangs or the other
+    /// processes queue on another master.
     pub(super) async fn until_rejoin_is_due(&mut self, place: &Place) {
         let queued_at = *self.first_queued_at.get_or_insert_with(Instant::now);
         let late_join = self.late_join.take();
         tokio::select! {
             biased;
-            // The preferred master was only slow, and other processes queue there.
+            // The master that all clients prefer was only slow, and the other processes queue
+            // there.
             Some(took) = await_late_reply(late_join) => {
                 self.min_timeout = (2 * took).min(POLL_INTERVAL);
             }
@@ -160,8 +164,9 @@ impl<'a> Joiner<'a> {
         }
     }
 
-    /// Probes the queue's master, and returns `true` as soon as it does not respond. Returns `false`
-    /// once polls are enough, or if no other master could keep the queue.
+    /// Probes the queue's master at growing intervals, and returns `true` as soon as that master
+    /// does not respond. Returns `false` once the interval has grown to that of the polls, or if no
+    /// other master could keep the queue.
     async fn queue_master_hangs(&self, place: &Place, queued_at: Instant) -> bool {
         let joined = place.with_queue(|queue| queue.wake_source().master());
         let Some(master) = joined.flatten() else {
@@ -200,8 +205,8 @@ impl<'a> Joiner<'a> {
             return Action::Join(join, unresponsive_score);
         };
         let tasks = place.with_queue(|queue| {
-            // The head is still being polled, so the other tasks need not try out of turn and
-            // search all permits.
+            // This task, the head of the local queue, is evidently still running. So the other
+            // tasks need not try out of turn, which would make each of them search all permits.
             queue.confirm_head_is_active();
             queue.task_count()
         });
@@ -219,8 +224,8 @@ impl<'a> Joiner<'a> {
     }
 }
 
-/// Waits for the reply to a join that timed out. Returns how long the join took, if the master gives
-/// its advice within a poll interval.
+/// Waits for the reply to a join that has timed out. Returns how long the join took, if the master
+/// replies within a poll interval.
 async fn await_late_reply(join: Option<Box<Replies>>) -> Option<Duration> {
     let mut reply = join?;
     Box::pin(reply.await_replies(POLL_INTERVAL, |_| true)).await;

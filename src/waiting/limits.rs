@@ -13,7 +13,8 @@ pub(crate) struct WaitLimits {
     pub(super) wait: Option<Wait>,
     pub(super) most_attempts: Option<u32>,
     pub(super) max_outage: Option<Duration>,
-    /// The user has set both the number of attempts and the backoff; see `paced.rs`.
+    /// The user has set both the number of attempts and the backoff. Such a request is called
+    /// *paced*; see `paced.rs`.
     pub(super) is_paced: bool,
     backoff: Backoff,
 }
@@ -48,7 +49,7 @@ impl WaitLimits {
         self.most_attempts.is_some()
     }
 
-    /// Whether no attempt may follow this many.
+    /// Whether a request that has made this many attempts must give up.
     pub(super) fn are_used_up_by(&self, attempts: u32) -> bool {
         self.most_attempts.is_some_and(|most| attempts >= most)
     }

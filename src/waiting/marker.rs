@@ -1,4 +1,5 @@
-//! Lets a `once` request that waits for its lock leave as soon as its marker is committed.
+//! Lets a `once` request stop waiting for its lock as soon as another process has run the job. A
+//! committed *marker*, a key on the masters, shows such a run.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -15,17 +16,18 @@ use crate::round::marker::{Marker, committed_copy, limit_for_all};
 use crate::round::read::Reading;
 use crate::settings::timing::{FIRST_MARKER_POLL, POLL_INTERVAL};
 
-/// Reads the marker without holding the lock. `true` proves a run; `false` proves nothing.
+/// Reads the marker without holding the lock. `true` proves that the job has run. `false` proves
+/// nothing, because a run may be under way.
 async fn has_run(lock: &Target<'_>, marker: Marker, progress: &WaitProgress) -> bool {
     let limit = progress.round_timeout(&lock.masters, lock.terms.ttl().as_duration());
     let is_committed = marker.is_committed(&lock.masters, limit, limit);
     matches!(Box::pin(is_committed).await, Ok(true))
 }
 
-/// Returns when the marker is found committed. Poll it after the lock request, in the same task.
-/// Once that request has queued, this reads the marker once, and then leaves the polling to the
-/// lock's first waiter. `marker` returns the marker that is due now, which stays committed for at
-/// least `span`.
+/// Returns when the marker is found committed. Poll this future after the lock request, in the same
+/// task. Once that request has queued, this future reads the marker once, and then leaves the
+/// polling to the lock's first waiter. `marker` returns the marker that is due now, which stays
+/// committed for at least `span`.
 pub(crate) async fn until_job_has_run(
     lock: &Target<'_>,
     marker: impl Fn() -> Marker + Send + Sync + 'static,
@@ -57,8 +59,8 @@ pub(crate) async fn until_job_has_run(
     }
 }
 
-/// Waits until this is the lock's first waiter, then polls the markers of all its waiters at
-/// doubling intervals.
+/// Waits until `waiter` is the first of the lock's waiters in this process. Then polls the markers
+/// of all those waiters, at intervals that double up to `longest`.
 async fn poll_markers(
     masters: &Masters,
     waiter: &MarkerWaiter<'_>,

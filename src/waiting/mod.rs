@@ -1,5 +1,5 @@
-//! When a request makes its attempts. [`acquire`] makes the first, and [`retry_until_acquired`] is
-//! the retry loop for every kind of lock.
+//! Decides when a request makes its attempts. [`acquire`] makes the first attempt, and
+//! [`retry_until_acquired`] is the retry loop for every kind of lock.
 //!
 //! A refused request waits in two queues: the *local queue* of this process's tasks
 //! (`coordinator/local_queue.rs`), and the queue of processes on one master. Both are hints (S19):
@@ -51,14 +51,16 @@ use crate::lease::target::Target;
 use crate::round::explain::explain;
 pub(crate) use crate::round::place::Place;
 
-/// A request for one kind of lock: what the retry loop needs to queue it and make attempts.
+/// A request for one kind of lock, as the retry loop sees it: the key to queue for, and a way to
+/// make an attempt.
 pub(crate) trait Contender: Sync {
     /// The lock under whose key the request queues.
     fn target(&self) -> &Target<'_>;
 
     fn access(&self) -> Access;
 
-    /// Makes one attempt. It may take `place`, to keep it with the lock or to let the next task go
+    /// Makes one attempt. `place` is the request's position in the local queue. The attempt may
+    /// take `place` away, to keep the position while the lock is held or to let the next task go
     /// ahead. If the attempt then fails, the request re-enters the local queue at its old position.
     fn attempt(
         &self,
@@ -71,19 +73,19 @@ pub(crate) trait Contender: Sync {
 /// Why an attempt is made now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Trigger {
-    /// The request is new, or repeats an attempt that decided nothing.
+    /// The request is new, or repeats an attempt that did not show whether the lock is free.
     First,
     /// The request was woken, is polling, or has reached the end of its wait.
     Retry,
-    /// The lock may be free, but no other process was woken. So this attempt must not give way to
-    /// processes in the master's queue, or nobody would take the lock.
+    /// The lock may be free, and no process in the master's queue was woken for it. So this attempt
+    /// must not give way to those processes, or nobody would take the lock.
     Unopposed,
-    /// This permit was offered to the request.
+    /// A release has offered the permit with this number to the request.
     Permit(u16),
 }
 
-/// Acquires the lock: makes a first attempt unless others are ahead, and then enters the retry
-/// loop.
+/// Acquires the lock: makes a first attempt unless other tasks of this process are ahead, and then
+/// enters the retry loop.
 pub(crate) async fn acquire<C: Contender>(
     contender: &C,
     progress: &WaitProgress,
@@ -104,8 +106,8 @@ pub(crate) async fn acquire<C: Contender>(
         Access::OneOf(_) => (None, !masters.local_queues.is_contended(key)),
     };
     let mut refused = None;
-    // A request with a limited number of attempts makes the first one at once, whoever is ahead.
-    // Only a paced request that is in the local queue may skip that attempt.
+    // A request with a limited number of attempts makes the first attempt at once, even if other
+    // tasks are ahead. The exception is a paced request in the local queue; see `paced.rs`.
     let mut tries_now = is_first || progress.limits.counts_attempts();
     if tries_now
         && !is_first
@@ -127,8 +129,9 @@ pub(crate) async fn acquire<C: Contender>(
         (contender.access(), &refused)
         && report.count(Vote::Yes) > 0
     {
-        // If the holder released the permit while this attempt had the key on the queue's master,
-        // nobody was offered the permit. So wake the local waiters.
+        // This failed attempt had the permit's key on some masters for a moment. If the holder
+        // released the permit in that moment, the release offered the permit to nobody. So wake the
+        // local waiters.
         masters.local_queues.on_released(key);
     }
     retry_until_acquired(contender, &mut place, &mut refused, progress).await
@@ -152,15 +155,15 @@ pub(crate) async fn acquire<C: Contender>(
 ///   tries after each jittered backoff unless others are ahead, and earlier if it is woken and
 ///   finds the lock free.
 ///
-/// A holder that uses another library wakes nobody. Its waiter relies on `CLIENT TRACKING`, or else
-/// polls the queue's master after each jittered backoff. [`WaitLimits::jittered_backoff`] draws
-/// all these delays. Only step 1 below draws its own.
+/// A holder that uses another library wakes nobody. The waiter then relies on `CLIENT TRACKING`, or
+/// else polls the queue's master after each jittered backoff. [`WaitLimits::jittered_backoff`]
+/// draws all these delays, except the one in step 1 below.
 ///
-/// Of the tasks of one process, only the head of the local queue does this. The others sleep until
-/// their turn.
+/// Of the tasks of one process, only the head of the local queue does all this. The other tasks
+/// sleep until their turn.
 ///
-/// Thousands of requests may sleep in this future. To keep it small, the work between two sleeps is
-/// boxed, and the large arguments are borrowed.
+/// Thousands of requests may sleep in this future. To keep the future small, the work between two
+/// sleeps is boxed, and the large arguments are borrowed.
 pub(crate) async fn retry_until_acquired<C: Contender>(
     contender: &C,
     place: &mut Option<Place>,
@@ -172,8 +175,8 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
     let mut waiter = Waiter::new(masters, key, access);
     let mut arrival = None;
     let mut undecided = UndecidedRetries::default();
-    // A paced request for several locks may have got one of them in the middle of a pause. If the
-    // next lock is busy, that pause goes on, and the refusal does not use up an attempt.
+    // A paced request for several locks may have got one lock in the middle of a pause. If the next
+    // lock is busy, the same pause goes on, and the refusal does not use up an attempt.
     if let Some(pause) = progress.pause()
         && Instant::now() < pause.ends
     {
@@ -244,8 +247,8 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
                 let slot = masters.local_queues.attempt_throttle.acquire_slot().await;
                 (trigger.unwrap_or(Trigger::Retry), slot)
             }
-            // A check for an outage skips the throttle, whose slots may all be held by attempts
-            // that are timing out.
+            // An attempt that checks for an outage takes no slot of the throttle, because attempts
+            // that are timing out may hold all slots.
             () = progress.outage().until_check_is_due(queued) => (Trigger::Retry, None),
         };
 
@@ -268,8 +271,8 @@ async fn attempt_again(
     Ok(won)
 }
 
-/// Reads the key. If it holds an application's data, which nobody will release, replaces `refused`
-/// with an error that says so.
+/// Reads the key. If the key holds an application's data, which nobody will release, replaces
+/// `refused` with an error that says so.
 async fn check_key_is_a_lock(
     contender: &impl Contender,
     progress: &WaitProgress,
@@ -283,8 +286,8 @@ async fn check_key_is_a_lock(
 }
 
 /// Counts a refusal, and returns an error if the request must give up. If that error is `NoQuorum`,
-/// the other tasks of the local queue learn of the outage. They don't if the wait has run out,
-/// which may have cut the attempt short.
+/// tells the other tasks of the local queue about the outage. A wait that has run out tells them
+/// nothing, because the end of the wait may have cut the attempt short.
 fn record_refusal_or_give_up(
     refused: LockError,
     place: Option<&Place>,
@@ -315,14 +318,16 @@ fn kind_of_refusal(refused: &LockError) -> Option<RefusalKind> {
     }
 }
 
-/// Reads the key, and adds what it finds (holder, foreign data) to the request's final error.
+/// Reads the key, and adds the result to the request's final error: who holds the lock, or that the
+/// key holds other data.
 pub(crate) async fn explain_refusal(
     contender: &impl Contender,
     progress: &WaitProgress,
     error: LockError,
 ) -> LockError {
-    // Finding the holder's label takes a read of every key. That delay is negligible after a wait.
-    // A request that does not wait accepts it only for one key, and if this client uses labels.
+    // Finding the holder's `owner` label takes a read of every key. That delay is negligible after
+    // a wait. A request that does not wait accepts the delay only for a single key, and only if
+    // this client sets a label itself.
     let has_labels = contender.target().masters.settings.owner.is_some();
     let has_one_key = !matches!(contender.access(), Access::OneOf(_));
     let wants_label = !progress.limits.is_immediate() || has_labels && has_one_key;

@@ -1,9 +1,10 @@
 //! Lets a request with a [`max_outage`](crate::Request::max_outage) notice an outage, and measures
-//! it.
+//! how long the outage has lasted.
 //!
 //! Only an attempt shows whether a quorum votes, and a waiter normally makes no attempts while the
 //! lock is held. So in each local queue, one request with a `max_outage` makes an attempt every
-//! second. If that attempt finds no quorum or takes too long, all such requests make their own.
+//! second. If that attempt finds no quorum or takes too long, all such requests make attempts of
+//! their own.
 
 use std::future::pending;
 use std::time::Duration;
@@ -15,11 +16,12 @@ use crate::error::LockError;
 use crate::master::Fault;
 use crate::settings::timing::POLL_INTERVAL;
 
-/// One request's limit on outages, and the outage that it is in.
+/// One request's `max_outage`, and the start of the current outage.
 #[derive(Clone, Copy, Default)]
 pub(super) struct OutageLimit {
     longest: Option<Duration>,
-    /// The start of the first attempt that found no quorum, unless a later one found a quorum.
+    /// When the outage began: the start of the first attempt that found no quorum. Cleared when an
+    /// attempt finds a quorum.
     since: Option<Instant>,
 }
 

@@ -1,12 +1,13 @@
 //! A request is *paced* if the user has set both its number of attempts and its backoff.
 //!
-//! Such a request uses up one attempt after each pause, which is a jittered backoff. During the
-//! pause it waits in the queues like any other request, so it gets its turn (P3). But many wake-ups
-//! are false alarms, which would use up its attempts. So it reads the key first, and ends the pause
-//! early only if the lock is free.
+//! Such a request uses up one attempt after each *pause*, which is a jittered backoff. During the
+//! pause the request waits in the queues like any other, so that it gets its turn (P3). But many
+//! wake-ups are false alarms, which would use up the attempts. So a woken request reads the key
+//! first, and ends the pause early only if the lock is free.
 //!
 //! An attempt between a release and the next waiter's attempt would overtake that waiter. So while
-//! the request is behind another, its attempts are counted but not sent, except for the last.
+//! the request is behind another request, its attempts are counted but not sent, except for the
+//! last attempt.
 
 use std::pin::pin;
 
@@ -19,7 +20,8 @@ use crate::lease::target::Target;
 use crate::master::read::{Content, Query};
 use crate::round::read::Reading;
 
-/// Waits for the next attempt.
+/// Waits until the pause ends or the lock is found free. If the attempt after the pause is skipped,
+/// the next pause follows at once.
 pub(super) async fn until_next_attempt(
     mut pause: PacedPause,
     contender: &impl Contender,
@@ -48,10 +50,10 @@ pub(super) async fn until_next_attempt(
     }
 }
 
-/// If the request is queued behind another, counts an attempt without sending it, and returns the
-/// next pause. Returns `None` if the attempt must be sent.
+/// If the request is queued behind another request, counts an attempt without sending it, and
+/// returns the next pause. Returns `None` if the attempt must be sent.
 pub(super) fn skip_attempt(place: &Place, progress: &WaitProgress) -> Option<PacedPause> {
-    // A new request comes here only if others are known to wait.
+    // A request without attempts comes here only if other tasks are known to be ahead.
     let is_behind = progress.attempts() == 0 || progress.is_behind_others();
     let is_queued = place.with_queue(|queue| {
         queue.expects_wake_up() && (is_behind || !queue.is_head(place.arrival()))
@@ -59,8 +61,9 @@ pub(super) fn skip_attempt(place: &Place, progress: &WaitProgress) -> Option<Pac
     is_queued.then(|| progress.record_skipped_attempt())?
 }
 
-/// Whether a quorum of voting masters has no holder that excludes this request. The read stands in
-/// for an attempt, so it also tells the waiter on which masters to queue, or to back off.
+/// Reads the key, and returns whether a quorum of voting masters has no holder that excludes this
+/// request. The read replaces an attempt, so like an attempt it tells the waiter on which masters
+/// to queue, or that there is no quorum.
 async fn is_free(
     contender: &impl Contender,
     waiter: &mut Waiter<'_>,

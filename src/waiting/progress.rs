@@ -1,5 +1,6 @@
-//! What a request has used up of its [limits](WaitLimits), and what it has learned from its
-//! attempts. Each refusal is counted here, which decides whether the request goes on.
+//! The changing side of a request's wait: how much time and how many attempts the request has used,
+//! and what its attempts have shown. Each refusal is counted here, and compared with the request's
+//! [limits](WaitLimits).
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
@@ -23,7 +24,7 @@ use crate::runtime::rounded::Rounded;
 use crate::settings::Wait;
 use crate::settings::timing::{FOR_EVER, WAIT_AFTER_QUARANTINE};
 
-/// One request's way through its limits, from its start to its result.
+/// The progress of one request, from its start to its result.
 ///
 /// The attempts of a request for several locks run side by side, so the changing part has a mutex.
 pub struct WaitProgress {
@@ -36,18 +37,19 @@ pub struct WaitProgress {
 /// What a request keeps from one attempt to the next.
 #[derive(Default)]
 struct RetryState {
-    /// Counts the request as under way for [admission control](super::admission), until it is
-    /// refused or queues.
+    /// Counts the request as active for [admission control](super::admission), until the request is
+    /// refused or enters the local queue.
     pass: Option<Pass>,
     attempts: u32,
     /// How much longer the default wait has become because of a quarantine.
     extra_wait: Duration,
-    /// How much longer quarantines rule out a quorum (S13).
+    /// For how much longer a quorum is impossible, because restarted masters are in quarantine
+    /// (S13).
     min_time_until_quorum: Duration,
     outage: OutageLimit,
     /// The pause after the last refusal, if the request is paced.
     pause: Option<PacedPause>,
-    /// Another request was ahead in a queue when this one last looked.
+    /// Another request was ahead in the master's queue when this request last joined that queue.
     is_behind_others: bool,
     has_queued: bool,
     met_half_written: bool,
@@ -59,13 +61,14 @@ struct RetryState {
 #[derive(Clone, Copy)]
 pub(super) struct PacedPause {
     pub(super) ends: Instant,
-    /// The masters refused the write, so a free lock is no reason to try early.
+    /// The masters have rejected the command with an error, so a free lock is no reason to try
+    /// early.
     pub(super) ignores_wake_ups: bool,
     /// The last attempt failed because of a fault, and not because the lock was held.
     follows_fault: bool,
 }
 
-/// Why a request that had acquired its locks, or some of them, has given them up.
+/// Why a request has given up locks that it had acquired already.
 pub(crate) enum Failure {
     /// The request fails with this error.
     Final(LockError),
@@ -93,9 +96,9 @@ impl WaitProgress {
         }
     }
 
-    /// Calls `run`, which acquires all locks of a request, and calls it again after a jittered
-    /// backoff if it had to give them up. A call that fails must release its locks, so that others
-    /// can try meanwhile.
+    /// Calls `run`, which acquires all locks of a request. If `run` has had to give its locks up,
+    /// calls `run` again after a jittered backoff. A failed call must release its locks, so that
+    /// other clients can try meanwhile.
     pub(crate) async fn run_with_restarts<T, F>(&self, run: impl Fn() -> F) -> Result<T, LockError>
     where
         F: Future<Output = Result<T, Failure>>,
@@ -119,8 +122,8 @@ impl WaitProgress {
         self.record_refusal_with_status(refused, LockStatus::default())
     }
 
-    /// Like [`Self::record_refusal`], with what the other tasks of the request's local queue know
-    /// about the lock.
+    /// Like [`Self::record_refusal`]. `status` is what the other tasks of the request's local queue
+    /// know about the lock, which can make the final error more exact.
     pub(super) fn record_refusal_with_status(
         &self,
         refused: LockError,
@@ -175,8 +178,9 @@ impl WaitProgress {
         Ok(())
     }
 
-    /// Counts an attempt of a paced request without sending it, and begins the next pause. Returns
-    /// `None` if the attempt must be sent: it is the last, or the previous attempt met a fault.
+    /// Counts an attempt of a paced request without sending the attempt, and begins the next pause.
+    /// Returns `None` if the attempt must be sent, because it is the last one or the previous
+    /// attempt met a fault.
     pub(super) fn record_skipped_attempt(&self) -> Option<PacedPause> {
         let is_over = self.left().is_zero();
         let mut state = lock(&self.state);
@@ -195,9 +199,10 @@ impl WaitProgress {
         state.pause
     }
 
-    /// Where masters can fail over, extends the default wait to [`WAIT_AFTER_QUARANTINE`] past the
-    /// end of a quarantine, but at most doubles it. The end of the quarantine is shared through the
-    /// coordinator, because only the head of a local queue makes attempts that reveal it.
+    /// Lengthens the default wait if a master is in quarantine after a failover, so that the wait
+    /// ends [`WAIT_AFTER_QUARANTINE`] after the quarantine. The wait is doubled at most. The end of
+    /// the quarantine is shared through the coordinator, because only the head of a local queue
+    /// makes attempts, and so learns of the quarantine.
     fn extend_default_wait(&self, min_time_until_quorum: Duration) {
         let overlap = &self.coordinator.settings.longest_overlap;
         if overlap.get().is_zero() {
@@ -231,8 +236,9 @@ impl WaitProgress {
         }
     }
 
-    /// How long an attempt may wait for masters. A request that does not wait for a holder still
-    /// wants a verdict.
+    /// How long an attempt may wait for the masters' replies. A request that does not wait for a
+    /// holder has no such limit of its own, because that request still needs to know whether the
+    /// lock is free.
     pub(crate) fn attempt_timeout(&self) -> Duration {
         if self.limits.is_immediate() {
             Duration::MAX
@@ -254,7 +260,8 @@ impl WaitProgress {
         lock(&self.state).outage
     }
 
-    /// Ends the current outage: one lock was granted, but the request may go on to wait for others.
+    /// Records that a quorum has granted one lock. That ends an outage, which matters if the
+    /// request goes on to wait for further locks.
     pub(super) fn record_granted(&self) {
         lock(&self.state).outage.end();
     }
@@ -274,8 +281,8 @@ impl WaitProgress {
         state.pass = None;
     }
 
-    /// Waits until the request has entered the local queue. Registers no waker, so poll it in the
-    /// request's own task, after the request.
+    /// Waits until the request has entered the local queue. This future registers no waker. So poll
+    /// it in the request's own task, after the request's future.
     pub(crate) async fn until_queued(&self) {
         poll_fn(|_| {
             if lock(&self.state).has_queued {
@@ -304,7 +311,8 @@ impl WaitProgress {
         lock(&self.state).retry_delay(&self.limits)
     }
 
-    /// Whether an earlier attempt was refused because the job's marker was half written.
+    /// Whether an earlier attempt was refused because the marker, which says that a job has run,
+    /// was written but not committed.
     pub(crate) fn met_half_written(&self) -> bool {
         lock(&self.state).met_half_written
     }
@@ -315,8 +323,8 @@ impl WaitProgress {
 }
 
 impl RetryState {
-    /// A jittered backoff, lengthened to the end of a quarantine that rules out a quorum, and cut to
-    /// what `max_outage` leaves.
+    /// Draws a jittered backoff. An attempt can't succeed while quarantines leave no quorum, so the
+    /// delay lasts at least that long. The delay never exceeds what is left of `max_outage`.
     fn retry_delay(&self, limits: &WaitLimits) -> Duration {
         let backoff = limits.jittered_backoff(self.attempts.saturating_sub(1));
         backoff
@@ -340,7 +348,8 @@ impl RetryState {
                 let reason = if self.min_time_until_quorum.is_zero() || names_cause {
                     refused.to_string()
                 } else {
-                    // The error's text advises a longer wait, but this wait is long enough.
+                    // The error's own text advises a longer wait, which would mislead here: this
+                    // request's wait is long enough.
                     let rest = Rounded(self.min_time_until_quorum);
                     format!("a quarantine of at least another {rest}, after a start or failover")
                 };
@@ -362,8 +371,9 @@ impl RetryState {
     }
 }
 
-/// Builds the `Taken` error for a lock that was busy when the masters last replied. If the request
-/// itself was never refused, the only report available is that of its attempt that timed out.
+/// Turns `error` into a `Taken` whose report is marked as outdated, for a lock that was busy when
+/// the masters last replied. `error` is the request's last `Taken`. If only other tasks have found
+/// the lock busy, `error` is the `NoQuorum` of the attempt that timed out.
 fn into_last_known_taken(error: LockError) -> LockError {
     let (LockError::Taken {
         resource,

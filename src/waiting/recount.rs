@@ -1,5 +1,5 @@
-//! Waits for late replies, to distinguish a busy lock from broken masters, and an outage from a
-//! missing permission.
+//! Waits for late replies to a failed attempt, so that the error is the right one: a busy lock or
+//! an outage, an outage or a missing permission.
 
 use std::time::Duration;
 
@@ -41,8 +41,8 @@ fn may_change_error(refused: &LockError) -> bool {
 }
 
 /// Waits for more votes, up to `limit` from the start of the round. Turns `Taken` into `NoQuorum`
-/// if too few masters have voted. A master that has been silent for less than `limit` counts as a
-/// voter here.
+/// if too few masters have voted. A master that has been silent for less than `limit` may just be
+/// slow, and so counts as a voter here.
 async fn recount(claim: &mut Claim, mut refused: LockError, limit: Duration) -> LockError {
     let is_taken = refused.is_busy();
     let (LockError::Taken {
@@ -69,11 +69,11 @@ async fn recount(claim: &mut Claim, mut refused: LockError, limit: Duration) -> 
         return refused;
     }
     let has_quorum = |takes: &Replies| takes.agreed().union(takes.refused()).len() >= needed;
-    // A tie-break may have asked masters again just now.
+    // A tie-break may have asked masters again just now, and those masters need time to reply.
     let until = limit.max(takes.last_asked_after() + takes.short_timeout());
     takes.await_reachable(until, None, has_quorum).await;
-    // A request with some grants may be in a tie for a free lock. So it waits even for a master that
-    // has long been silent, as it would without a rival (P2).
+    // A request with some grants may be in a tie for a free lock. So the request waits even for a
+    // master that has long been silent, as it would without a rival (P2).
     while !takes.agreed().is_empty() && !has_quorum(takes) && takes.may_answer().len() >= needed {
         takes.next_or_time_out(until).await;
     }

@@ -1,6 +1,6 @@
 //! What a waiting request does next: a state machine without I/O, clock or randomness, with one
 //! step function for locks and one for permits. `waiter.rs` carries out each [`Step`], and feeds
-//! its result back as an [`StepResult`].
+//! the outcome back as a [`StepResult`].
 //!
 //! The usual sequence is `AwaitTurn`, `Join`, `Sleep`, `Try`. A sleep lasts one poll interval at
 //! most. Without a wake-up, the sequence then starts again, so a lost notification or a dead
@@ -19,8 +19,9 @@ use crate::settings::timing::POLL_INTERVAL;
 /// each attempt has failed.
 const MOST_FALSE_ALARMS: u32 = 3;
 
-/// The least time between two probes of other masters: 1.5 intervals, so every second poll. Probes
-/// are needed because the queue's master may have a key that a dead client left on a minority.
+/// The least time between two reads of masters other than the queue's: 1.5 intervals, so every
+/// second poll. These reads are needed because the lock may be free although the queue's master has
+/// a key, which a dead client has left on a minority of the masters.
 const READ_OTHERS_AFTER: Duration =
     POLL_INTERVAL.saturating_add(POLL_INTERVAL.checked_div(2).unwrap());
 
@@ -28,15 +29,16 @@ const READ_OTHERS_AFTER: Duration =
 pub(super) enum Step {
     /// Wait for the tasks of this process that are ahead.
     AwaitTurn,
-    /// Take a permit that was offered to this process, if there is one. The value is the
-    /// semaphore's size.
+    /// Take a permit that a release has offered to this process, if there is one. The value is the
+    /// semaphore's number of permits.
     TakeOffer(u16),
     /// Offer these permits to the tasks of this process.
     Offer(FreePermits),
     Join(JoinPlan),
     /// Sleep until woken, for at most this long.
     Sleep(Duration),
-    /// Like `Sleep`, but no longer than the jittered backoff after this many earlier polls.
+    /// Like `Sleep`, but end after a jittered backoff, which grows with the number of earlier
+    /// `polls`. This is for a holder that wakes nobody.
     SleepUntilPoll {
         longest: Duration,
         polls: u32,
@@ -54,11 +56,12 @@ pub(super) enum Step {
 pub(super) struct JoinPlan {
     /// The masters that may keep the queue.
     pub(super) candidates: MasterSet,
-    /// The first process in the queue counts as unresponsive, and is removed, if it still has this
-    /// score.
+    /// Ask the master to remove the first process from the queue if that process still has this
+    /// score. An unchanged score shows that the process has stopped responding.
     pub(super) unresponsive_score: Option<Score>,
-    /// Ask the master to report changes of this permit's key (`CLIENT TRACKING`), because its
-    /// holder will wake nobody. For a lock, any number stands for the lock's key.
+    /// Ask the master to report changes of the key (`CLIENT TRACKING`), because the holder will
+    /// wake nobody. For a semaphore, the value is the number of the permit to track. For a lock,
+    /// the value is ignored.
     pub(super) tracked_permit: Option<u16>,
     /// Ask for tracking again. Redis reports only the first change after each read of a key, and
     /// that report may have been sent already.
@@ -72,11 +75,11 @@ pub(super) enum StepResult {
     Turn(Turn),
     /// The number of the permit that was taken from the offers, if there was one.
     Offered(Option<u16>),
-    /// A master's reply to the join, and whether that master can track keys.
+    /// A master's reply to the join, and whether that master supports `CLIENT TRACKING`.
     Advised(Advice, bool),
     /// The join timed out. Masters are slow, and an attempt would only add to their load.
     JoinTimedOut,
-    /// No master keeps a queue for this client.
+    /// No master keeps a queue for this client, for example because scripts are forbidden.
     NoQueue,
     Woken,
     /// A sleep of this length ended without a wake-up.
@@ -84,9 +87,9 @@ pub(super) enum StepResult {
     /// The step ended with no new information about the lock.
     Done,
     BackedOff,
-    /// Whether the key is free on any master that was probed.
+    /// Whether the key is free on any of the other masters that were read.
     FreeElsewhere(bool),
-    /// A master did not answer the probe.
+    /// One of the other masters has not answered the read.
     ReadUnanswered,
 }
 
@@ -101,6 +104,7 @@ pub(super) struct StepContext {
     /// The request makes an attempt at each poll, because its number of attempts is limited and the
     /// user has set no backoff to space them.
     pub(super) tries_at_polls: bool,
+    /// The request has made at least one attempt.
     pub(super) has_tried: bool,
 }
 
@@ -108,12 +112,15 @@ pub(super) struct StepContext {
 #[derive(Default)]
 pub(super) struct WaiterState {
     all_masters: MasterSet,
-    /// The masters on which others hold the lock, as far as is known. `None`: there was no quorum,
-    /// so there is no holder to wait for.
+    /// The masters on which other clients hold the lock, as far as is known. `None` means that
+    /// there was no quorum, so there is no holder to wait for.
     pub(super) refusers: Option<MasterSet>,
-    /// The masters on which the request may queue. `None`: there was no quorum, so it backs off.
+    /// The masters on which the request may queue. `None` means that there was no quorum, so the
+    /// request backs off instead.
     candidates: Option<MasterSet>,
+    /// How the task came to be the head of the local queue.
     turn: Turn,
+    /// When the current poll interval ends.
     next_poll: Duration,
     next_read_of_others: Duration,
     /// How many joins in a row have reported the lock free, although the request did not get it.
@@ -127,6 +134,7 @@ pub(super) struct WaiterState {
     polls: u32,
     /// The request backed off before its last attempt, instead of queueing on a master.
     has_backed_off: bool,
+    /// The earliest time for the next check that the key is a lock at all.
     next_key_check: Duration,
 }
 
@@ -168,15 +176,16 @@ impl WaiterState {
     /// A waiter for a permit normally tries only the permit that it is offered.
     fn permit_step(&mut self, permits: u16, result: StepResult, context: StepContext) -> Step {
         match result {
-            // An offered permit may be refused only because its release has not reached the other
-            // masters yet. So stay in the same queue at first: if the waiter moved to a refusing
-            // master, two queues would offer each permit to two processes.
+            // The attempt on an offered permit may fail just because the permit's release has not
+            // reached the other masters yet. So stay in the same queue at first. If the waiter
+            // moved to a master that has refused, two queues would offer each permit to two
+            // processes.
             StepResult::Begin if self.false_alarms + 1 < MOST_FALSE_ALARMS => {
                 self.begin(self.refusers.and(Some(self.all_masters)), context)
             }
             StepResult::Begin => self.begin(self.refusers, context),
-            // A wake-up normally comes with an offer of a permit. If not, the next join looks for a
-            // free one.
+            // A wake-up normally comes with the offer of a permit. If not, the next join looks for
+            // a free permit.
             StepResult::Woken => {
                 self.renews_tracking = true;
                 Step::AwaitTurn
@@ -190,21 +199,23 @@ impl WaiterState {
             StepResult::Offered(None) if self.has_backed_off => Step::Try(Trigger::Retry),
             StepResult::Offered(None) => self.join(context),
             result => match self.common_step(result, permits == 1, context) {
-                // No probe is needed: the attempt asks a quorum which permits are free.
+                // No read is needed, because an attempt on a semaphore itself asks a quorum which
+                // permits are free.
                 Step::ReadOtherMasters(_) => Step::Try(Trigger::Unopposed),
                 step => step,
             },
         }
     }
 
+    /// The steps that locks and permits have in common.
     fn common_step(&mut self, result: StepResult, is_one_key: bool, context: StepContext) -> Step {
         match result {
             StepResult::Turn(Turn::HandedOver) | StepResult::FreeElsewhere(true) => {
                 Step::Try(Trigger::Unopposed)
             }
             StepResult::Turn(_) => Step::Try(Trigger::Retry),
-            // The attempt may also get no reply from the slow master, so the next poll probes
-            // again.
+            // The attempt may get no reply from the slow master either, so the next poll reads the
+            // other masters again.
             StepResult::ReadUnanswered => {
                 self.next_read_of_others = context.waited;
                 Step::Try(Trigger::Retry)
@@ -212,7 +223,8 @@ impl WaiterState {
             StepResult::Advised(advice, tracks) => {
                 self.follow_advice(advice, tracks, is_one_key, context)
             }
-            // The masters that refused may be a minority that has begun to hang since.
+            // The masters that have refused may be a minority that has begun to hang since. So let
+            // the next join choose among all masters.
             StepResult::JoinTimedOut => {
                 self.false_alarms = 0;
                 self.candidates = Some(self.all_masters);
@@ -242,6 +254,9 @@ impl WaiterState {
         }
     }
 
+    /// Chooses the step after a master's reply to a join. `tracks` says whether that master
+    /// supports `CLIENT TRACKING`. Only one key can be tracked, so tracking replaces polls only if
+    /// `is_one_key`.
     fn follow_advice(
         &mut self,
         advice: Advice,
@@ -270,8 +285,8 @@ impl WaiterState {
                 self.tracked_permit = None;
                 Step::Sleep(sleep)
             }
-            // A live process joins again at each poll, and reacts to a wake-up. Either changes its
-            // score.
+            // A live process joins again at each poll, and reacts to a wake-up. Both change its
+            // score, so a score that stays the same reveals a stopped process.
             Advice::Behind(score) => {
                 let poll = POLL_INTERVAL * u32::from(score.is_positive());
                 self.process_ahead.take_if(|(before, _)| *before != score);
@@ -280,8 +295,9 @@ impl WaiterState {
                 let sleep = silent_at.saturating_sub(context.waited);
                 Step::Sleep(sleep.min(POLL_INTERVAL))
             }
-            // The holder will wake nobody. If it locks again and again, polls would rarely find the
-            // lock free, so the next join asks for `CLIENT TRACKING` of the key.
+            // The holder uses another library, and will wake nobody. If that holder locks again and
+            // again, polls would rarely find the lock free. So the next join asks for `CLIENT
+            // TRACKING` of the key.
             Advice::NoWakeUp {
                 sleep_millis,
                 permit,
@@ -314,9 +330,9 @@ impl WaiterState {
         Step::AwaitTurn
     }
 
-    /// Starts the next poll, with all masters as candidates again. The preferred master may be back
-    /// from an outage, and that is where new waiters queue and where readers look for waiting
-    /// writers.
+    /// Starts the next poll, with all masters as candidates again. The master that all clients
+    /// prefer may be back from an outage, and new waiters queue on that master, and readers look
+    /// there for waiting writers.
     fn start_next_poll(&mut self, context: StepContext) -> Step {
         self.candidates = Some(self.all_masters);
         self.next_poll = context.waited + POLL_INTERVAL;
@@ -324,8 +340,9 @@ impl WaiterState {
     }
 
     fn join(&mut self, context: StepContext) -> Step {
-        // A new head may have tried out of turn in an outage that is long over. A backoff would
-        // sleep out that outage's quarantine again.
+        // This task has just become the head of the local queue. Its last attempt may have been
+        // made out of turn, during an outage that is long over. A backoff would wait out that
+        // outage's quarantine again, so join a queue instead.
         if self.turn == Turn::MustJoin {
             self.candidates.get_or_insert(self.all_masters);
         }
@@ -346,8 +363,9 @@ impl WaiterState {
         Step::BackOff
     }
 
-    /// Returns whether to check, after a refusal, that the key is a lock at all. Masters keep no
-    /// queue for other data, so only a request that has backed off needs the check.
+    /// Returns whether to check, after a refusal, that the key is a lock and not an application's
+    /// data. Masters keep no queue for such data, so only a request that has backed off needs the
+    /// check.
     pub(super) fn take_due_key_check(&mut self, is_taken: bool, waited: Duration) -> bool {
         let has_backed_off = mem::take(&mut self.has_backed_off);
         let is_due = has_backed_off && is_taken && self.next_key_check <= waited;

@@ -1,6 +1,6 @@
-//! A request that does not wait must still get a lock that is free (P2). So it repeats an attempt
-//! that decided nothing: its connection broke or was only just being made, or the votes were split
-//! and nobody has won.
+//! A request that does not wait, such as `try_once`, must still get a lock that is free (P2). So
+//! such a request repeats an *undecided* attempt, which has not shown whether the lock is free: a
+//! connection broke or was still being opened, or the votes were split and nobody has won.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,12 +28,14 @@ pub(crate) struct UndecidedRetries {
 }
 
 impl UndecidedRetries {
-    /// Whether the request does not wait, and this attempt may have decided nothing.
+    /// Whether the request does not wait for a holder, and the attempt that ended with `refused`
+    /// may be undecided.
     pub(crate) fn may_be_undecided(refused: &LockError, progress: &WaitProgress) -> bool {
         progress.limits.is_immediate()
             && match refused {
-                // Only a request with some grants retries. If the votes were split, the rivals that
-                // have the grants retry, and one of them gets the lock.
+                // Only a request with some grants retries. A request without grants can leave a
+                // split vote to the rivals that have the grants: they retry, and one of them gets
+                // the lock.
                 LockError::Taken { report, needed, .. } => {
                     (1..*needed).contains(&report.count(Vote::Yes))
                 }
@@ -46,9 +48,9 @@ impl UndecidedRetries {
     /// Returns whether to try again, and if so sleeps for a random time first. Retries end one
     /// master timeout after the first refusal.
     ///
-    /// An attempt that began in the request's first timeout may always be repeated. Connections that
-    /// died before the request are replaced in that time, and the attempt after that may wait out a
-    /// whole timeout for a hung master.
+    /// An attempt that began within the request's first master timeout may always be repeated. The
+    /// reason is that connections which had died before the request are replaced in that time, and
+    /// the next attempt may then lose a whole timeout to a hung master.
     pub(crate) async fn back_off_if_undecided(
         &mut self,
         contender: &impl Contender,
@@ -59,6 +61,7 @@ impl UndecidedRetries {
         let Target { masters, terms, .. } = contender.target();
         let ttl = terms.ttl().as_duration();
         let limit = masters.long_timeout(ttl).min(ttl);
+        // The least time that is left for a retry; see above.
         let least = match refused {
             LockError::Taken { elapsed, .. } | LockError::NoQuorum { elapsed, .. }
                 if progress.elapsed().saturating_sub(*elapsed) < limit =>
@@ -107,12 +110,12 @@ impl UndecidedRetries {
     }
 }
 
-/// Returns whether a quorum may vote in another attempt. A master that missed the last attempt
-/// counts if its connection broke, or was being opened for the first time. It also counts if it
-/// timed out before a tie-break, which then left it out, and can vote now.
+/// Returns whether a quorum may vote in another attempt. A master that missed the last attempt may
+/// vote if its connection had broken, or was being opened for the first time. So may a master that
+/// timed out before a tie-break, was therefore left out of the tie-break, and answers again now.
 ///
-/// Waits for first connections that the quorum needs. The connect timeout limits each of their
-/// steps.
+/// If the quorum needs masters that are still connecting for the first time, waits for those
+/// connections. The connect timeout limits each step of connecting.
 async fn may_reach_quorum_now(
     masters: &Masters,
     report: &RoundReport,
@@ -143,9 +146,10 @@ async fn may_reach_quorum_now(
     voters(false) >= needed
 }
 
-/// Returns whether another attempt may succeed after a split vote. The rivals in a tie soon release
-/// their keys. A token that stays is a leftover, or belongs to a holder whose other masters are
-/// unreachable. More attempts would only obstruct that holder's repair.
+/// Returns whether another attempt may succeed after a split vote, by reading the key until the
+/// rivals' tokens are gone. The rivals in a tie soon release their keys. A token that stays is a
+/// leftover, or belongs to a holder whose other masters are unreachable. More attempts would only
+/// keep that holder from putting its key back.
 async fn may_succeed_after_split(
     contender: &impl Contender,
     report: &RoundReport,
@@ -199,8 +203,9 @@ fn has_briefly_silent_master(masters: &Masters, limit: Duration) -> bool {
     outages.any(|outage| matches!(outage, Fault::Silent { since } if since < limit))
 }
 
-/// The hashes of the tokens that are on some masters but hold no lock; `None` if all keys are held.
-/// The request's `own` token is ignored, because the read may overtake its release.
+/// The hashes of the tokens that are on some masters, but on too few to hold the lock. `None` if
+/// every key has a holder. The request's `own` token is ignored, because the read may overtake the
+/// release of that token.
 fn rival_tokens(reading: &Reading<'_>, own: u64) -> Option<BTreeSet<u64>> {
     let hash = |copies: &Copies<'_>| fnv1a(copies.token.as_bytes());
     let is_held = |view: &View<'_>| {

@@ -21,18 +21,19 @@ use crate::master::queue::Advice;
 use crate::master::read::{Content, Query};
 use crate::settings::timing::{POLL_INTERVAL, WAKE_REACTION};
 
-/// The approximate limit on a process's polls per second. If it waits for more locks than that, it
-/// polls each less often.
+/// The approximate limit on a process's polls per second. A process that waits for more locks than
+/// this polls each lock less often.
 const MOST_POLLS_PER_SECOND: u32 = 5_000;
 
-/// The longest poll interval, in units of [`POLL_INTERVAL`]. It must stay below ten, because a
-/// master's queue expires after ten intervals without a poll.
+/// The longest poll interval, in units of [`POLL_INTERVAL`]. The factor must stay below ten,
+/// because a master's queue expires after ten intervals without a poll.
 const LONGEST_POLL_FACTOR: u32 = 8;
 
 /// The state of one request between its attempts.
 pub(super) struct Waiter<'a> {
     state: WaiterState,
     joiner: Joiner<'a>,
+    /// This waiter is counted among the process's pollers, until the waiter is dropped.
     is_poller: bool,
     #[cfg(feature = "metrics")]
     _waiting_gauge: crate::metrics::GaugeGuard,
@@ -49,7 +50,7 @@ impl<'a> Waiter<'a> {
         }
     }
 
-    /// Records which masters refused an attempt, and how long they took.
+    /// Records which masters have refused an attempt, and how long the attempt took.
     pub(super) fn record_refusal(&mut self, refused: &LockError) {
         self.state.refusers = None;
         if let LockError::Taken {
@@ -61,13 +62,17 @@ impl<'a> Waiter<'a> {
         }
     }
 
-    /// Records the masters on which a read has found the lock held. `None`: there was no quorum.
+    /// Records the masters on which a read has found the lock held. `None` means that no quorum has
+    /// answered the read.
     pub(super) fn record_refusers(&mut self, refusers: Option<MasterSet>) {
-        // Each master may have another permit free, and then none of them has refused.
+        // With a semaphore, each master may have a different permit free. No master is full then,
+        // although no permit is free on a quorum, so queue on any master.
         let every = self.joiner.masters.every();
         self.state.refusers = refusers.map(|some| if some.is_empty() { every } else { some });
     }
 
+    /// Whether to check now that the key is a lock at all. A `true` result postpones the next
+    /// check.
     pub(super) fn take_due_key_check(&mut self, refused: &LockError) -> bool {
         let is_taken = matches!(refused, LockError::Taken { .. });
         let waited = self.joiner.began.elapsed();
@@ -108,7 +113,8 @@ impl<'a> Waiter<'a> {
                     for number in free.numbers() {
                         place.with_queue(|queue| queue.offer(*number));
                     }
-                    // The offers have woken this task itself, which would end its next sleep.
+                    // The offers have also woken this task itself. Discard that wake-up, which
+                    // would end the task's next sleep at once.
                     place.woken().now_or_never();
                     StepResult::Done
                 }
@@ -157,8 +163,8 @@ impl<'a> Waiter<'a> {
         }
     }
 
-    /// Counts this task as a poller, and returns `sleep`, lengthened if the process would otherwise
-    /// exceed [`MOST_POLLS_PER_SECOND`].
+    /// Returns `sleep`, lengthened if the process would otherwise exceed [`MOST_POLLS_PER_SECOND`].
+    /// From the first call on, this waiter counts towards that limit.
     fn scaled_poll_interval(&mut self, sleep: Duration) -> Duration {
         let added = u32::from(!self.is_poller);
         self.is_poller = true;
@@ -170,9 +176,9 @@ impl<'a> Waiter<'a> {
         )
     }
 
-    /// Finds out whether the lock may be free although its key exists on the queue's master. Reads
-    /// the key on N - quorum other masters: if a quorum has no key, at least one of those masters
-    /// belongs to it (P3).
+    /// Finds out whether the lock may be free although its key exists on the queue's master, where
+    /// a dead client may have left the key. Reading N - quorum other masters is enough: if a quorum
+    /// of masters lacks the key, at least one of them is read (P3).
     async fn read_other_masters(&self, place: &Place, refusers: MasterSet) -> StepResult {
         let Joiner { masters, key, .. } = self.joiner;
         let _slot = masters.local_queues.join_throttle.acquire_slot().await;
@@ -197,8 +203,8 @@ impl<'a> Waiter<'a> {
             Ok(Ok(all)) => {
                 StepResult::FreeElsewhere(all.iter().any(|one| matches!(one[..], [Content::Free])))
             }
-            // The waiter falls back to an attempt, which waits longer for a slow master, and
-            // detects a silent one.
+            // The waiter falls back to an attempt, which waits longer for a slow master, and marks
+            // a master that does not answer as silent.
             _ => StepResult::ReadUnanswered,
         }
     }

@@ -1,4 +1,5 @@
-//! When a lock is extended automatically (S12).
+//! When the monitor extends a lock: periodically if the lock has automatic extension (S12), and
+//! whenever the holder calls `reserve`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,17 +13,19 @@ use crate::lease::extend::{background_timeout, extend, extend_in_parallel};
 use crate::runtime::random;
 use crate::settings::timing::{EXTENSION_GRID, REPAIR_PAUSE};
 
+/// The timing of one lock's extensions.
 pub(super) struct AutoExtend {
     terms: Terms,
-    /// When to retry an undecided extension.
+    /// When to retry an extension that got no verdict, because too few masters answered.
     retry_at: Option<Moment>,
-    /// Extensions are brought forward to a multiple of [`EXTENSION_GRID`].
+    /// Each extension is sent a little early, at a multiple of [`EXTENSION_GRID`], so that the
+    /// extensions of many locks share one batch of commands.
     aligns_to_batches: bool,
 }
 
 impl AutoExtend {
-    /// With many locks, extensions are aligned so that they form batches, unless that would make
-    /// them much more frequent.
+    /// A lock with a short TTL is never aligned to batches, because that would make its extensions
+    /// much more frequent.
     pub(super) fn new(terms: Terms, batches_extensions: bool) -> Self {
         Self {
             terms,
@@ -62,21 +65,22 @@ impl AutoExtend {
         self.due_in(lease) == Some(Duration::ZERO)
     }
 
-    /// A master has returned or freed the key, so an undecided extension is worth retrying soon.
+    /// Brings a pending retry forward. Call this when a master has reconnected or reported a change
+    /// of the key, because the extension may succeed now.
     pub(super) fn retry_soon(&mut self, now: Moment) {
         let soon = now.after(REPAIR_PAUSE);
         self.retry_at = self.retry_at.map(|retry_at| retry_at.min(soon));
     }
 
-    /// Whether an extension is allowed now, and would not shorten a lease that was extended by
-    /// hand.
+    /// Whether an extension may be sent before it is due. Such an extension must not shorten a
+    /// lease that the holder has extended with a longer TTL.
     pub(super) fn may_extend_early(&self, lease: &LeaseState) -> bool {
         self.due_in(lease).is_some()
             && self.terms.lease(lease.now()).deadline() >= lease.lease().deadline()
     }
 
-    /// Extends the lease. Repeats the extension if a master failed over during the round, to be
-    /// sure that the new primary has the key with its failover margin (S22).
+    /// Extends the lease. If a master has failed over during the round, extends the lease again, so
+    /// that the new primary surely has the key with the extra TTL for failovers (S22).
     pub(super) async fn extend(&mut self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) {
         loop {
             let began = lease.now();
@@ -119,6 +123,7 @@ impl AutoExtend {
             extended = extend(lease, masters, self.terms, background_timeout(lease, masters)) => extended,
             extended = second_extension => extended,
         };
+        // Give the suspects back, because the monitor has yet to check the key on them.
         if !consumed_suspects.is_empty() {
             lease.clone().suspect(consumed_suspects);
         }
@@ -127,7 +132,7 @@ impl AutoExtend {
         if extended.is_ok() || lease.loss() != Some(crate::LossReason::Released) {
             crate::lease::telemetry::count_extension(&extended);
         }
-        // A loss needs no handling here: it has ended the lease and was logged.
+        // A loss needs no handling here: the round has ended the lease and logged the loss.
         if let Err(ExtendError::Unknown { .. }) = extended {
             let left = lease.remaining();
             let pause = Renewal::retry(left, random::number()).unwrap_or(left);

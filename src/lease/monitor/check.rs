@@ -14,8 +14,9 @@ use crate::lease::{LeaseState, LossReason};
 use crate::round::replies::Replies;
 use crate::settings::timing::SHORT_TIMEOUT;
 
-/// Checks the key on the suspects, and then on all masters if a suspect may lack it. Ends the lease
-/// if too few still have the key for a quorum.
+/// Checks the key on the `suspects`, the masters that have reported a change or have reconnected.
+/// If a suspect may lack the key, checks all masters, and ends the lease if too few have the key
+/// for a quorum.
 pub(super) async fn check_for_loss(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
@@ -34,18 +35,20 @@ pub(super) async fn check_for_loss(
         end_as_gone(lease, &replies);
     } else if is_gone(lease, &replies, replies.refused().union(late)) {
         log("undecided, as masters are late");
-        // Check the late masters again, because they won't repeat their notification. A master that
-        // hangs is skipped until it answers again.
+        // Check the late masters again in the next run, because they won't report the same change
+        // twice. A master that hangs is skipped until it answers again.
         lease.clone().suspect(late);
     } else {
         log("kept, as a quorum may still have the lock");
     }
 }
 
-/// Runs one of the monitor's rounds, and ends the lease as soon as its key is gone. The round may
-/// wait for a hung master for seconds, and the monitor starts no other meanwhile.
+/// Runs `round`, but drops it and ends the lease as soon as the lock's key is found gone. A round
+/// may wait for a hung master for seconds, and the monitor starts no other round meanwhile, so a
+/// loss would otherwise be noticed late.
 ///
-/// The future is boxed to keep the monitor small, because thousands may be waiting for a slot.
+/// The future is boxed to keep the monitor's task small, because thousands of monitors may be
+/// waiting for a slot.
 pub(super) fn run_unless_lost<'a>(
     lease: &'a LeaseState,
     masters: &'a Arc<Masters>,
@@ -60,8 +63,8 @@ pub(super) fn run_unless_lost<'a>(
     })
 }
 
-/// Checks the key on all masters after each short timeout in which one has reported a change.
-/// Returns when that has ended the lease.
+/// Checks the key on all masters whenever a master has reported a change, but at most once in each
+/// [`SHORT_TIMEOUT`]. Returns when a check has ended the lease.
 async fn until_lost(lease: &LeaseState, masters: &Arc<Masters>) {
     let mut latest_check = None;
     loop {
@@ -74,7 +77,8 @@ async fn until_lost(lease: &LeaseState, masters: &Arc<Masters>) {
         {
             return end_as_gone(lease, replies);
         }
-        // A read lock's key changes whenever a reader comes or goes.
+        // A read lock's key changes whenever a reader comes or goes, so a change is no sign of a
+        // loss.
         if lease.schedule.take_reported_change() && !lease.claim.token().is_shared() {
             latest_check = Some(lease.claim.check(masters, masters.every()));
         }
@@ -92,7 +96,7 @@ fn poll_key_is_gone(lease: &LeaseState, replies: &mut Replies, context: &Context
     }
 }
 
-/// Asks these masters whether they still have the token, and waits briefly for their replies.
+/// Asks the `recipients` whether the key still has our token, and waits briefly for their replies.
 async fn check_key_on(
     lease: &LeaseState,
     masters: &Arc<Masters>,
@@ -106,15 +110,15 @@ async fn check_key_on(
     replies
 }
 
-/// Whether the lock is lost if these masters lack the key.
+/// Whether the lock is lost, assuming that the masters in `missing` lack the key.
 fn is_gone(lease: &LeaseState, check: &Replies, missing: MasterSet) -> bool {
     let masters = &**check.masters();
     lease.with_record(|record, now| record.is_gone(masters, now, check.started(), missing))
 }
 
 fn end_as_gone(lease: &LeaseState, check: &Replies) {
-    // If this process was paused during the check, the keys may have merely expired. The lease then
-    // ends for that reason, which a later one does not replace.
+    // If this process was paused during the check, the keys may merely have expired. `Expired` is
+    // then the true reason, and the first reason given is the one that stays.
     let _ = lease.expire_if_due();
     let verdict = "lost, as too many masters lack the lock";
     check.log_verdict("check", &lease.claim.key, verdict);

@@ -1,6 +1,6 @@
-//! Maintains a lock until its lease is over: extends it, repairs it, and detects its loss. Runs on
-//! the library's thread, over the background connections, whenever its
-//! [schedule](schedule) wakes it.
+//! The *monitor* looks after one held lock: it extends the lock, puts missing keys back, and
+//! detects a loss. The monitor runs on the library's thread and uses that thread's connections,
+//! whenever its [schedule] says so. Most locks are released before their monitor has started.
 
 mod auto_extend;
 mod check;
@@ -20,7 +20,8 @@ use crate::core::MasterSet;
 use crate::core::record::LockRecord;
 use crate::settings::timing::{DEFAULT_TTL, LONG_LEASE_DELAY, MONITOR_DELAY, POLL_INTERVAL};
 
-/// From this many monitored locks on, extensions are batched.
+/// With at least this many monitored locks, extensions are timed so that they can be sent in
+/// batches.
 const MIN_LOCKS_FOR_BATCHING: usize = 64;
 
 /// Starts the monitor after a short delay, because most leases end within a few milliseconds.
@@ -30,15 +31,18 @@ pub(super) fn start(lease: &Arc<LeaseState>) {
     }
 }
 
-/// Starts the monitor of a new lease that needs one even if its holder asks for nothing.
+/// Starts the monitor of a new lease that needs one even without automatic extension or a waiting
+/// holder.
 pub(super) fn start_if_at_risk(lease: &Arc<LeaseState>) {
-    // Some masters refused the lock, as in a tie, so it may be on a bare quorum. One master that
-    // forgets it would then allow a second holder. The monitor sets the missing keys.
+    // Some masters have refused the lock, as in a tie, so only a bare quorum may have the key. If
+    // one master of that quorum forgot the key, a second holder could win. The monitor sets the key
+    // on the other masters.
     if !lease.claim.refused_by().is_empty() {
         start(lease);
     }
-    // With `max_pause`, any lease may outlast the quarantine. The monitor starts within a tenth of
-    // the pause, which leaves the rest for putting the key back.
+    // `max_pause` shortens the quarantine of a restarted master, so any lease may outlast that
+    // quarantine, and the key must be put back in time. The monitor starts within a tenth of
+    // `max_pause`, which leaves the rest for the repair.
     if let Some(pause) = lease.masters().settings.quarantine().max_pause() {
         run_within(lease, LONG_LEASE_DELAY.min(pause / 10));
     }
@@ -52,8 +56,8 @@ pub(crate) fn start_if_long(lease: &Arc<LeaseState>, ttl: Duration) {
     }
 }
 
-/// Like [`start`], but a monitor that has run before runs again at once, because the owner has
-/// changed the lease.
+/// Like [`start`], but a monitor that has run before runs again at once. Call this after the owner
+/// has changed the lease or its limits.
 pub(super) fn run_soon(lease: &Arc<LeaseState>) {
     if lease.schedule.is_watching() {
         run_within(lease, Duration::ZERO);
@@ -83,12 +87,13 @@ fn run_within(lease: &Arc<LeaseState>, delay: Duration) {
 struct Monitor {
     masters: Arc<Masters>,
     auto_extend: AutoExtend,
-    /// The last run found a restarted or failed-over master on which the key must be put back. If
-    /// that fails, no notification may follow, so the monitor polls.
+    /// The last run has found a restarted or failed-over master that must get the key back. If that
+    /// repair fails, the master may never notify us, so the monitor polls.
     must_poll_for_reclaim: bool,
 }
 
-/// Runs until nothing is due. `idle_monitor` is the state of the previous run, if there was one.
+/// The monitor's task, which ends when nothing is due. `idle_monitor` is the state from the
+/// previous run, if there was one.
 async fn run(lease: Arc<LeaseState>, idle_monitor: Option<Box<Monitor>>) {
     let mut next = idle_monitor.or_else(|| Monitor::begin(&lease));
     while let Some(mut monitor) = next {
@@ -124,8 +129,8 @@ impl Monitor {
         }
     }
 
-    /// Repairs or checks the lock on the suspects: the masters that have reported a change, or have
-    /// reconnected.
+    /// Puts the key back where a repair is due, and checks whether the key is still on the
+    /// *suspects*: the masters that have reported a change of the key, or have reconnected.
     async fn repair_and_check(&mut self, lease: &Arc<LeaseState>) {
         let masters = &self.masters;
         let suspects = lease.schedule.take_suspects();
@@ -141,6 +146,7 @@ impl Monitor {
         if repair_due_in == Some(Duration::ZERO)
             && let Some(_slot) = acquire_slot(lease, masters).await
         {
+            // An extension also repairs, so prefer it where one is allowed: it gains time as well.
             let repairing = async {
                 if self.auto_extend.may_extend_early(lease) {
                     self.auto_extend.extend(lease, masters).await;
@@ -156,7 +162,8 @@ impl Monitor {
         if suspects.is_empty() || lease.claim.token().is_shared() {
             return;
         }
-        // Don't check masters that have no grant. The repair above handles them, with a backoff.
+        // Don't check masters that are known to lack the key. The repair above handles those
+        // masters, with a backoff.
         let suspects = suspects
             .without(lease.with_record(|record, now| record.without_grant(&**masters, now)));
         if !suspects.is_empty()

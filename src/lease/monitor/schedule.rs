@@ -1,5 +1,6 @@
-//! When a lease's [monitor](super) runs. The monitor has a task only while it runs. Otherwise it is
-//! idle until its timer is due, a master reports a change, or the owner changes the lease.
+//! When a lease's [monitor](super) runs. The monitor has a task only while it runs, because a
+//! process may hold very many locks. Otherwise the monitor is idle until its timer is due, a master
+//! reports a change of the key, or the owner changes the lease.
 
 use std::mem;
 use std::sync::{Arc, Mutex};
@@ -20,8 +21,9 @@ use crate::runtime::scheduler::new_timer_id;
 /// Makes sure that at most one monitor runs for a lease, and that no reason to run it is missed.
 ///
 /// The schedule registers the lease in two places, each of which keeps the lease in memory: with
-/// the scheduler while the phase is `IdleUntil`, and among the watched keys once `watching_masters` is
-/// set. [`stop`](Self::stop) removes both entries, and nothing is registered after that.
+/// the scheduler while the phase is `IdleUntil`, and among the watched keys while
+/// `watching_masters` is set. [`stop`](Self::stop) removes both entries, and nothing is registered
+/// after that.
 #[derive(Default)]
 pub(in crate::lease) struct MonitorSchedule {
     state: Mutex<ScheduleState>,
@@ -32,16 +34,17 @@ pub(in crate::lease) struct MonitorSchedule {
 #[derive(Default)]
 struct ScheduleState {
     phase: Phase,
-    /// Read it only through [`Self::id`].
+    /// Assigned at its first use; see [`Self::id`].
     id: Option<u64>,
-    /// The connections over which the key is watched. Set by the monitor's first run.
+    /// The connections whose reports of changed keys reach this lease. Set by the monitor's first
+    /// run.
     watching_masters: Option<Arc<Masters>>,
     /// The monitor's state between runs.
     idle_monitor: Option<Box<Monitor>>,
-    /// The masters that may have lost the key, and have yet to be asked.
+    /// The masters that may have lost the key, and that the monitor has not asked yet.
     suspects: MasterSet,
-    /// A master has reported a change since a slow round last looked; see
-    /// [`run_unless_lost`](super::check::run_unless_lost).
+    /// A master has reported a change of the key since
+    /// [`run_unless_lost`](super::check::run_unless_lost) last checked.
     has_reported_change: bool,
 }
 
@@ -58,13 +61,14 @@ enum Phase {
 }
 
 impl ScheduleState {
-    /// Identifies the monitor's timer and its watch. It also orders timers that are due at the same
-    /// time, so that a simulation is repeatable.
+    /// The number that identifies the monitor's timer in the scheduler, and the lease among the
+    /// watched keys. The number also orders timers that are due at the same time, so that a
+    /// simulation is repeatable.
     fn id(&mut self) -> u64 {
         *self.id.get_or_insert_with(new_timer_id)
     }
 
-    /// Every change of phase but the request for a rerun comes here, so no timer is left behind.
+    /// Changes the phase, and cancels the timer of an idle phase, so that no timer is left behind.
     fn enter(&mut self, phase: Phase, claim: &Claim) {
         debug_assert_ne!(self.phase, Phase::Stopped);
         if let Phase::IdleUntil(at) = mem::replace(&mut self.phase, phase) {
@@ -87,7 +91,8 @@ impl MonitorSchedule {
         lock(&self.state).watching_masters.is_some()
     }
 
-    /// Makes the monitor run at this time, unless it runs earlier anyway.
+    /// Makes the monitor run at the time `at`, unless an earlier run is scheduled. A monitor that
+    /// is running already runs once more instead.
     pub(super) fn run_by(&self, lease: &Arc<LeaseState>, at: Moment) {
         let mut state = lock(&self.state);
         match state.phase {
@@ -113,7 +118,8 @@ impl MonitorSchedule {
         }
     }
 
-    /// Starts to watch the key. Returns how many locks are watched; `None` if the lease is over.
+    /// Subscribes the lease to the masters' reports that its key has changed. Returns how many
+    /// locks are watched now, or `None` if the lease is over.
     pub(super) fn watch(&self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) -> Option<usize> {
         let mut state = lock(&self.state);
         debug_assert!(
@@ -122,6 +128,8 @@ impl MonitorSchedule {
         );
         (state.phase != Phase::Stopped).then(|| {
             state.watching_masters = Some(masters.clone());
+            // A master reports a change only after the key was read there, and the key may be gone
+            // already. So the first run checks all masters.
             state.suspects = masters.every();
             let watch_id = (lease.claim.key.clone(), state.id());
             masters.watches.insert(watch_id, lease.clone())

@@ -9,13 +9,14 @@ use tokio::time::timeout;
 use crate::coordinator::Masters;
 use crate::lease::LeaseState;
 
-/// Waits for a slot to run one background round, in FIFO order. The slot is held until the result
-/// is dropped. After half of the remaining lease, returns without a slot, so that a short lease
-/// does not expire behind long ones. `None` if the lease is over by then.
+/// Waits for a slot to run one round, in order of arrival. The slot is held until the result is
+/// dropped. After half of the remaining lease the round may run without a slot, so that a short
+/// lease does not expire in the queue behind long ones. Returns `None` if the lease is over.
 pub(super) async fn acquire_slot<'a>(
     lease: &LeaseState,
     masters: &'a Masters,
 ) -> Option<impl Send + use<'a>> {
+    // Admission control counts these entries, and delays new requests while there are many.
     let backlog_entry = masters.background.monitor_rounds.token();
     let slot = masters.watches.slots.acquire();
     let slot = timeout(lease.expire_if_due().ok()? / 2, slot).await;
