@@ -61,41 +61,29 @@ impl UndecidedRetries {
         let Target { masters, terms, .. } = contender.target();
         let ttl = terms.ttl().as_duration();
         let limit = masters.long_timeout(ttl).min(ttl);
-        // The least time that is left for a retry; see above.
-        let least = match refused {
-            LockError::Taken { elapsed, .. } | LockError::NoQuorum { elapsed, .. }
-                if progress.elapsed().saturating_sub(*elapsed) < limit =>
-            {
-                limit / 4
-            }
-            _ => Duration::ZERO,
+        let (LockError::Taken {
+            report, elapsed, ..
+        }
+        | LockError::NoQuorum {
+            report, elapsed, ..
+        }) = refused
+        else {
+            return false;
         };
-        let left = limit.saturating_sub(first_refused_at.elapsed()).max(least);
-        let (is_undecided, took) = match refused {
-            _ if !Self::may_be_undecided(refused, progress) || left.is_zero() => return false,
-            LockError::Taken {
-                report, elapsed, ..
-            } => {
-                let may_succeed_after_split =
-                    may_succeed_after_split(contender, report, *elapsed, left);
-                (
-                    timeout(left, may_succeed_after_split).await == Ok(true),
-                    *elapsed,
-                )
-            }
-            LockError::NoQuorum {
-                report,
-                needed,
-                elapsed,
-                ..
-            } => {
-                let began = Instant::now() - *elapsed;
-                (
-                    may_reach_quorum_now(masters, report, *needed, began).await,
-                    Duration::ZERO,
-                )
-            }
-            _ => return false,
+        let mut left = limit.saturating_sub(first_refused_at.elapsed());
+        if progress.elapsed().saturating_sub(*elapsed) < limit {
+            left = left.max(limit / 4);
+        }
+        if !Self::may_be_undecided(refused, progress) || left.is_zero() {
+            return false;
+        }
+        let (is_undecided, took) = if let LockError::NoQuorum { needed, .. } = refused {
+            let began = Instant::now() - *elapsed;
+            let may_succeed = may_reach_quorum_now(masters, report, *needed, began);
+            (may_succeed.await, Duration::ZERO)
+        } else {
+            let may_succeed = may_succeed_after_split(contender, report, *elapsed, left);
+            (timeout(left, may_succeed).await == Ok(true), *elapsed)
         };
         if is_undecided {
             // Rivals that start within one round trip of each other split the votes again.
