@@ -1,5 +1,5 @@
-//! The progress rules P1 to P4, checked during the faults. `docs/safety.md` has a summary. The
-//! exact promises are in this comment, and in the comments of these files:
+//! The progress rules P1 to P4 of `docs/safety.md`, checked during the faults. This comment and the
+//! comments of these files say how each condition is measured:
 //!
 //! | rule | file |
 //! |---|---|

@@ -40,7 +40,7 @@ impl Feature {
         let name = |feature: &Self| match feature {
             Self::Lock(Kind::Fenced) => "fenced locks",
             Self::Lock(Kind::Election) => "elections",
-            Self::Run => "`run`",
+            Self::Run => "`redquorum run`",
             other => unreachable!("no profile lacks only {other:?}"),
         };
         match features.len() {
