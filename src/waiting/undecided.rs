@@ -92,7 +92,9 @@ impl UndecidedRetries {
                 .max(2 * took)
                 .min(limit / 4);
             self.attempts += 1;
-            sleep(bound / 1024 * (random::number() % 1024) as u32).await;
+            if let Ok(backoff) = Backoff::new(bound, bound) {
+                sleep(backoff.delay(0, random::number())).await;
+            }
         }
         is_undecided
     }
