@@ -400,9 +400,9 @@ impl Guard {
                 removed: replies.agreed().len(),
                 masters: replies.masters().all.len(),
             }),
-            ReleaseOutcome::Expired => {
-                Err(not_held(loss.map_or(LeaseEnd::Gone, |loss| loss.end())))
-            }
+            ReleaseOutcome::Expired => Err(not_held(
+                loss.map_or(LeaseEnd::Gone, |loss| loss.to_lease_end()),
+            )),
             ReleaseOutcome::Gone => Err(not_held(LeaseEnd::Gone)),
             ReleaseOutcome::Unconfirmed => Err(ReleaseError::Unconfirmed {
                 report: replies.report(),
@@ -433,7 +433,7 @@ impl Guard {
 impl Drop for Guard {
     fn drop(&mut self) {
         if !self.is_released {
-            self.lease.abandon();
+            self.lease.release_on_drop();
         }
     }
 }

@@ -72,7 +72,8 @@ impl Contender for Semaphore<'_> {
             // A queued request that polls for a permit searches only once. More searches would
             // compete for permits that were offered to other processes, and would delay the
             // requests of this process that wait behind it.
-            let is_poll = searches == 0 && matches!(trigger, Trigger::Retry | Trigger::Unopposed);
+            let is_poll =
+                searches == 0 && matches!(trigger, Trigger::Retry | Trigger::IgnoringQueue);
             if !matches!(result, Err(LockError::Taken { .. }))
                 || !is_poll && self.will_join_queue(progress)
             {
@@ -127,7 +128,7 @@ impl Semaphore<'_> {
     /// Whether the request will join the semaphore's queue on a master if this attempt is refused.
     fn will_join_queue(&self, progress: &WaitProgress) -> bool {
         let all = MasterSet::first(self.target.masters.all.len());
-        !progress.limits.counts_attempts()
+        !progress.limits.has_attempt_limit()
             && !progress.left().is_zero()
             && self
                 .target

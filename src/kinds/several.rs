@@ -45,7 +45,7 @@ pub(crate) async fn acquire(
     };
     // Only a request's first pass over its locks lets earlier waiters go first. If the request has
     // to start again, it tries all locks at once, which leaves the most time on the leases.
-    let may_queue = !progress.limits.is_single_attempt() && !progress.limits.counts_attempts();
+    let may_queue = !progress.limits.is_single_attempt() && !progress.limits.has_attempt_limit();
     let defers_to_waiters = may_queue && progress.attempts() == 0;
     if let Err((index, error)) = partial.collect(defers_to_waiters, progress).await {
         // Release the held locks now, because explaining the refusal may take another round trip.

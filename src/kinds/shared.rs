@@ -39,7 +39,7 @@ impl Contender for Reader<'_> {
         // A master refuses the reader if the first process in its queue has another name than
         // `queued_as`. With `None`, the master ignores the queue.
         let queued_as = match trigger {
-            Trigger::Unopposed => None,
+            Trigger::IgnoringQueue => None,
             // This process's entry in the master's queue belongs to a writer of this process, so
             // the reader must not use the entry to get ahead.
             _ if target

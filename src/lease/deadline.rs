@@ -67,7 +67,7 @@ pub(crate) fn lost_token(lease: &Arc<LeaseState>) -> CancellationToken {
     let (token, is_new) = if lease.masters().is_forked() {
         (CancellationToken::new(), false)
     } else {
-        lease.token_to_cancel()
+        lease.cancel_on_end_token()
     };
     if lease.loss().is_some() {
         token.cancel();

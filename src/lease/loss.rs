@@ -43,7 +43,7 @@ pub enum LossReason {
 
 impl LossReason {
     /// Converts the reason to the form that a [`RoundReport`] stores.
-    pub(crate) fn end(&self) -> LeaseEnd {
+    pub(crate) fn to_lease_end(&self) -> LeaseEnd {
         match self {
             Self::Expired => LeaseEnd::Expired,
             Self::Gone { .. } | Self::Released => LeaseEnd::Gone,

@@ -66,7 +66,8 @@ struct Status {
     wants_extension: bool,
     /// The replies to the extensions since the lease was last renewed.
     extension_log: Option<Box<ExtensionLog>>,
-    lost_token: Option<CancellationToken>,
+    /// The token of `Guard::lost_token`, once somebody has asked for it. `end` cancels the token.
+    cancel_on_end: Option<CancellationToken>,
 }
 
 // The beginning of a lease, and what never changes.
@@ -82,7 +83,7 @@ impl LeaseState {
                 loss: None,
                 wants_extension: false,
                 extension_log: None,
-                lost_token: None,
+                cancel_on_end: None,
             }),
             changed: Notify::new(),
             limits: ExtensionLimits::default(),
@@ -329,11 +330,11 @@ impl LeaseState {
         }
         status.loss = Some(reason.clone());
         let lease = mem::replace(&mut status.lease, Lease::until(Moment::default()));
-        let lost_token = status.lost_token.clone();
+        let cancel_on_end = status.cancel_on_end.clone();
         drop(status);
 
         self.schedule.stop(&self.claim);
-        if let Some(token) = lost_token {
+        if let Some(token) = cancel_on_end {
             token.cancel();
         }
         self.changed.notify_waiters();
@@ -360,7 +361,7 @@ impl LeaseState {
 
     /// Releases the lock in the background, for a guard that is dropped. Does nothing if the owner
     /// has released the lock already.
-    pub(crate) fn abandon(self: &Arc<Self>) {
+    pub(crate) fn release_on_drop(self: &Arc<Self>) {
         if self.masters().is_forked() {
             // The lock belongs to the parent. Besides, a thread of the parent may have held one of
             // our mutexes at the fork, and nobody would unlock that mutex here.
@@ -427,8 +428,8 @@ impl LeaseState {
 
     /// Returns the cancellation token that `end` cancels, and whether this call has created the
     /// token.
-    pub(super) fn token_to_cancel(&self) -> (CancellationToken, bool) {
-        let token = &mut self.status().lost_token;
+    pub(super) fn cancel_on_end_token(&self) -> (CancellationToken, bool) {
+        let token = &mut self.status().cancel_on_end;
         let is_new = token.is_none();
         (token.get_or_insert_default().clone(), is_new)
     }

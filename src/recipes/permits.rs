@@ -273,7 +273,7 @@ impl<'a> PermitCollector<'a> {
         progress: &WaitProgress,
     ) -> Result<(), LockError> {
         let missing = || self.request.kind.wanted - lock(held).len();
-        let may_queue = !progress.limits.is_immediate() && !progress.limits.counts_attempts();
+        let may_queue = !progress.limits.is_immediate() && !progress.limits.has_attempt_limit();
         let mut has_waited = false;
         while missing() > 0 {
             // A permit that looks free may have been offered to a waiter. So if others wait, queue

@@ -25,7 +25,7 @@ const MONITOR_ROUNDS_LIMIT: usize = 16_384;
 
 /// At most this many requests of one runtime wait for admission. Further requests fail with
 /// `Overloaded`.
-pub(super) const MOST_WAITING: usize = 65_536;
+pub(super) const MAX_WAITING: usize = 65_536;
 
 /// Admits the request if there is room and no earlier request is waiting. Returns whether the
 /// request is admitted.
@@ -46,7 +46,7 @@ pub(crate) async fn enter(
             let room = move |under_way| free_capacity(&measured, under_way);
             let woken = masters
                 .gate
-                .join(began, MOST_WAITING, &masters.runtime, room)?;
+                .join(began, MAX_WAITING, &masters.runtime, room)?;
             woken.await.ok()?;
             if progress.ensure_pass(|| try_issue_pass(masters)) {
                 return Some(());
@@ -66,13 +66,13 @@ pub(crate) async fn enter(
 /// A pass, if there is room for one more request.
 fn try_issue_pass(masters: &Masters) -> Option<Pass> {
     let (pass, under_way) = masters.gate.passes.issue();
-    let is_idle = under_way < BACKLOG_LIMIT
+    let has_room = under_way < BACKLOG_LIMIT
         && masters
             .all
             .iter()
             .all(|master| master.backlog() < BACKLOG_LIMIT)
         && !are_monitors_behind(masters);
-    (is_idle || free_capacity(masters, under_way) > 0).then_some(pass)
+    (has_room || free_capacity(masters, under_way) > 0).then_some(pass)
 }
 
 fn are_monitors_behind(masters: &Masters) -> bool {

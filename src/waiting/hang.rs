@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
-use super::admission::MOST_WAITING;
+use super::admission::MAX_WAITING;
 use super::progress::WaitProgress;
 use crate::coordinator::{Coordinator, Masters};
 use crate::master::Fault;
@@ -40,7 +40,8 @@ pub(crate) async fn delay_during_hang(
     let longest_delay = progress.left().saturating_sub(LONG_TIMEOUT);
     // Only attempts can use up a number of attempts or measure an outage, so a request with either
     // limit must not wait here.
-    let needs_attempts = progress.limits.counts_attempts() || progress.limits.max_outage.is_some();
+    let needs_attempts =
+        progress.limits.has_attempt_limit() || progress.limits.max_outage.is_some();
     let must_wait = masters.hang_gate.waiting() > 0 || is_quorum_hung(&masters);
     if longest_delay.is_zero() || needs_attempts || !must_wait {
         return;
@@ -53,7 +54,7 @@ pub(crate) async fn delay_during_hang(
         _ => BATCH,
     };
     let gate = &masters.hang_gate;
-    if let Some(woken) = gate.join(Instant::now(), MOST_WAITING, &masters.runtime, room) {
+    if let Some(woken) = gate.join(Instant::now(), MAX_WAITING, &masters.runtime, room) {
         let _ = Box::pin(timeout(longest_delay, woken)).await;
     }
 }

@@ -11,7 +11,7 @@ use crate::settings::{Retry, Wait};
 pub(crate) struct WaitLimits {
     /// `None` for the default wait, whose length depends on the masters.
     pub(super) wait: Option<Wait>,
-    pub(super) most_attempts: Option<u32>,
+    pub(super) max_attempts: Option<u32>,
     pub(super) max_outage: Option<Duration>,
     /// The user has set both the number of attempts and the backoff. Such a request is called
     /// *paced*; see `paced.rs`.
@@ -27,7 +27,7 @@ impl WaitLimits {
     ) -> Result<Self, InvalidRequest> {
         Ok(Self {
             wait,
-            most_attempts: retry.attempts,
+            max_attempts: retry.attempts,
             max_outage,
             is_paced: retry.is_paced(),
             backoff: retry.backoff()?,
@@ -45,13 +45,13 @@ impl WaitLimits {
     }
 
     /// Whether the number of attempts is limited.
-    pub(crate) fn counts_attempts(&self) -> bool {
-        self.most_attempts.is_some()
+    pub(crate) fn has_attempt_limit(&self) -> bool {
+        self.max_attempts.is_some()
     }
 
     /// Whether a request that has made this many attempts must give up.
     pub(super) fn are_used_up_by(&self, attempts: u32) -> bool {
-        self.most_attempts.is_some_and(|most| attempts >= most)
+        self.max_attempts.is_some_and(|most| attempts >= most)
     }
 
     /// Draws a uniformly random delay between zero and a bound ("full jitter"). The bound doubles

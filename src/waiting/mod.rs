@@ -79,7 +79,7 @@ pub(crate) enum Trigger {
     Retry,
     /// The lock may be free, and no process in the master's queue was woken for it. So this attempt
     /// must not give way to those processes, or nobody would take the lock.
-    Unopposed,
+    IgnoringQueue,
     /// A release has offered the permit with this number to the request.
     Permit(u16),
 }
@@ -108,7 +108,7 @@ pub(crate) async fn acquire<C: Contender>(
     let mut refused = None;
     // A request with a limited number of attempts makes the first attempt at once, even if other
     // tasks are ahead. The exception is a paced request in the local queue; see `paced.rs`.
-    let mut tries_now = is_first || progress.limits.counts_attempts();
+    let mut tries_now = is_first || progress.limits.has_attempt_limit();
     if tries_now
         && !is_first
         && let Some(place) = &place
@@ -143,7 +143,7 @@ pub(crate) async fn acquire<C: Contender>(
 /// Redlock retries after a random delay, so that rivals don't keep splitting the votes. Here the
 /// delay depends on whether a master can tell the waiter when to try:
 ///
-/// - **Woken by a queue**, the usual case when the lock is taken. The waiter joins a queue on one
+/// - **Woken by a queue**, the usual_reply_time case when the lock is taken. The waiter joins a queue on one
 ///   master, and sleeps until the release wakes it. If that master says that the lock is free and
 ///   nobody is ahead, it tries at once. No jitter is drawn: a release wakes only the first process,
 ///   and the same master breaks ties. In case a wake-up is lost or the holder dies, the waiter also
@@ -209,7 +209,7 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
         let refusal_kind = refused.as_ref().and_then(kind_of_refusal);
         if let Some(error) = refused.take() {
             waiter.record_refusal(&error);
-            record_refusal_or_give_up(error, place.as_ref(), progress)?;
+            record_refusal_and_check_limits(error, place.as_ref(), progress)?;
         }
 
         // 3. If the masters rejected the write, a paced request sleeps for its whole backoff. It
@@ -288,7 +288,7 @@ async fn check_key_is_a_lock(
 /// Counts a refusal, and returns an error if the request must give up. If that error is `NoQuorum`,
 /// tells the other tasks of the local queue about the outage. A wait that has run out tells them
 /// nothing, because the end of the wait may have cut the attempt short.
-fn record_refusal_or_give_up(
+fn record_refusal_and_check_limits(
     refused: LockError,
     place: Option<&Place>,
     progress: &WaitProgress,

@@ -2,7 +2,7 @@
 //! step function for locks and one for permits. `waiter.rs` carries out each [`Step`], and feeds
 //! the outcome back as a [`StepResult`].
 //!
-//! The usual sequence is `AwaitTurn`, `Join`, `Sleep`, `Try`. A sleep lasts one poll interval at
+//! The usual_reply_time sequence is `AwaitTurn`, `Join`, `Sleep`, `Try`. A sleep lasts one poll interval at
 //! most. Without a wake-up, the sequence then starts again, so a lost notification or a dead
 //! process costs no more than that interval.
 
@@ -17,7 +17,7 @@ use crate::settings::timing::POLL_INTERVAL;
 
 /// The waiter backs off after a master has reported the lock free this many times in a row, and
 /// each attempt has failed.
-const MOST_FALSE_ALARMS: u32 = 3;
+const MAX_FALSE_ALARMS: u32 = 3;
 
 /// The least time between two reads of masters other than the queue's: 1.5 intervals, so every
 /// second poll. These reads are needed because the lock may be free although the queue's master has
@@ -74,7 +74,7 @@ pub(super) enum StepResult {
     Begin,
     Turn(Turn),
     /// The number of the permit that was taken from the offers, if there was one.
-    Offered(Option<u16>),
+    OfferTaken(Option<u16>),
     /// A master's reply to the join, and whether that master supports `CLIENT TRACKING`.
     Advised(Advice, bool),
     /// The join timed out. Masters are slow, and an attempt would only add to their load.
@@ -180,7 +180,7 @@ impl WaiterState {
             // reached the other masters yet. So stay in the same queue at first. If the waiter
             // moved to a master that has refused, two queues would offer each permit to two
             // processes.
-            StepResult::Begin if self.false_alarms + 1 < MOST_FALSE_ALARMS => {
+            StepResult::Begin if self.false_alarms + 1 < MAX_FALSE_ALARMS => {
                 self.begin(self.refusers.and(Some(self.all_masters)), context)
             }
             StepResult::Begin => self.begin(self.refusers, context),
@@ -195,13 +195,13 @@ impl WaiterState {
                 Step::TakeOffer(permits)
             }
             StepResult::BackedOff => Step::TakeOffer(permits),
-            StepResult::Offered(Some(number)) => Step::Try(Trigger::Permit(number)),
-            StepResult::Offered(None) if self.has_backed_off => Step::Try(Trigger::Retry),
-            StepResult::Offered(None) => self.join(context),
+            StepResult::OfferTaken(Some(number)) => Step::Try(Trigger::Permit(number)),
+            StepResult::OfferTaken(None) if self.has_backed_off => Step::Try(Trigger::Retry),
+            StepResult::OfferTaken(None) => self.join(context),
             result => match self.common_step(result, permits == 1, context) {
                 // No read is needed, because an attempt on a semaphore itself asks a quorum which
                 // permits are free.
-                Step::ReadOtherMasters(_) => Step::Try(Trigger::Unopposed),
+                Step::ReadOtherMasters(_) => Step::Try(Trigger::IgnoringQueue),
                 step => step,
             },
         }
@@ -211,7 +211,7 @@ impl WaiterState {
     fn common_step(&mut self, result: StepResult, is_one_key: bool, context: StepContext) -> Step {
         match result {
             StepResult::Turn(Turn::HandedOver) | StepResult::FreeElsewhere(true) => {
-                Step::Try(Trigger::Unopposed)
+                Step::Try(Trigger::IgnoringQueue)
             }
             StepResult::Turn(_) => Step::Try(Trigger::Retry),
             // The attempt may get no reply from the slow master either, so the next poll reads the
@@ -266,7 +266,7 @@ impl WaiterState {
     ) -> Step {
         let false_alarms = mem::take(&mut self.false_alarms);
         match advice {
-            Advice::Free | Advice::Permits(_) if false_alarms >= MOST_FALSE_ALARMS => {
+            Advice::Free | Advice::Permits(_) if false_alarms >= MAX_FALSE_ALARMS => {
                 self.back_off()
             }
             Advice::Free => {

@@ -161,9 +161,9 @@ async fn may_succeed_after_split(
         let reachable = masters.select(|master| masters.all[master].outage().is_none());
         let mut reading = Reading::new(masters, reachable, query);
         // A silent master must not use up the time for the next read and attempt.
-        let usual = masters.all.iter().map(|master| master.reply_timeout());
-        let usual = usual.fold(took.max(SHORT_TIMEOUT), Duration::max);
-        reading.limit_short_timeout(usual.min(limit / 4));
+        let reply_timeouts = masters.all.iter().map(|master| master.reply_timeout());
+        let usual_reply_time = reply_timeouts.fold(took.max(SHORT_TIMEOUT), Duration::max);
+        reading.limit_short_timeout(usual_reply_time.min(limit / 4));
         reading.decide(Reading::is_decided).await;
         let Some(mut rivals) = rival_tokens(&reading, report.token_hash) else {
             return false;

@@ -23,7 +23,7 @@ use crate::settings::timing::{POLL_INTERVAL, WAKE_REACTION};
 
 /// The approximate limit on a process's polls per second. A process that waits for more locks than
 /// this polls each lock less often.
-const MOST_POLLS_PER_SECOND: u32 = 5_000;
+const MAX_POLLS_PER_SECOND: u32 = 5_000;
 
 /// The longest poll interval, in units of [`POLL_INTERVAL`]. The factor must stay below ten,
 /// because a master's queue expires after ten intervals without a poll.
@@ -97,7 +97,7 @@ impl<'a> Waiter<'a> {
                 waited: self.joiner.began.elapsed(),
                 reaction_time: WAKE_REACTION
                     + self.joiner.masters.short_timeout().min(WAKE_REACTION),
-                tries_at_polls: progress.limits.counts_attempts() && !progress.limits.is_paced,
+                tries_at_polls: progress.limits.has_attempt_limit() && !progress.limits.is_paced,
                 has_tried: progress.attempts() > 0,
             };
             result = match self.state.step(self.joiner.access, result, context) {
@@ -108,7 +108,7 @@ impl<'a> Waiter<'a> {
                     StepResult::Turn(turn.unwrap_or(Turn::Overdue))
                 }
                 Step::AwaitTurn => StepResult::Turn(place.turn().await),
-                Step::TakeOffer(permits) => StepResult::Offered(place.take_offer(permits)),
+                Step::TakeOffer(permits) => StepResult::OfferTaken(place.take_offer(permits)),
                 Step::Offer(free) => {
                     for number in free.numbers() {
                         place.with_queue(|queue| queue.offer(*number));
@@ -145,14 +145,14 @@ impl<'a> Waiter<'a> {
         } else {
             progress.retry_delay()
         };
-        let _ = timeout(self.scaled_poll_interval(delay), place.woken()).await;
+        let _ = timeout(self.throttled_sleep(delay), place.woken()).await;
     }
 
     async fn sleep(&mut self, place: &Place, sleep: Duration) -> StepResult {
         if sleep.is_zero() {
             return StepResult::Done;
         }
-        let longest = self.scaled_poll_interval(sleep);
+        let longest = self.throttled_sleep(sleep);
         place.with_queue(|queue| queue.record_busy(longest));
         tokio::select! {
             biased;
@@ -163,15 +163,15 @@ impl<'a> Waiter<'a> {
         }
     }
 
-    /// Returns `sleep`, lengthened if the process would otherwise exceed [`MOST_POLLS_PER_SECOND`].
+    /// Returns `sleep`, lengthened if the process would otherwise exceed [`MAX_POLLS_PER_SECOND`].
     /// From the first call on, this waiter counts towards that limit.
-    fn scaled_poll_interval(&mut self, sleep: Duration) -> Duration {
+    fn throttled_sleep(&mut self, sleep: Duration) -> Duration {
         let added = u32::from(!self.is_poller);
         self.is_poller = true;
         let pollers = &self.joiner.masters.local_queues.pollers;
         let pollers = pollers.fetch_add(added, Ordering::Relaxed);
         sleep.max(
-            (POLL_INTERVAL * pollers / MOST_POLLS_PER_SECOND)
+            (POLL_INTERVAL * pollers / MAX_POLLS_PER_SECOND)
                 .min(POLL_INTERVAL * LONGEST_POLL_FACTOR),
         )
     }

@@ -14,7 +14,7 @@ use crate::runtime::random;
 use crate::settings::timing::{EXTENSION_GRID, REPAIR_PAUSE};
 
 /// The timing of one lock's extensions.
-pub(super) struct AutoExtend {
+pub(super) struct ExtensionTiming {
     terms: Terms,
     /// When to retry an extension that got no verdict, because too few masters answered.
     retry_at: Option<Moment>,
@@ -23,7 +23,7 @@ pub(super) struct AutoExtend {
     aligns_to_batches: bool,
 }
 
-impl AutoExtend {
+impl ExtensionTiming {
     /// A lock with a short TTL is never aligned to batches, because that would make its extensions
     /// much more frequent.
     pub(super) fn new(terms: Terms, batches_extensions: bool) -> Self {

@@ -10,7 +10,7 @@ mod slot;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::auto_extend::AutoExtend;
+use self::auto_extend::ExtensionTiming;
 use self::check::{check_for_loss, run_unless_lost};
 pub(super) use self::schedule::MonitorSchedule;
 use self::slot::acquire_slot;
@@ -86,7 +86,7 @@ fn run_within(lease: &Arc<LeaseState>, delay: Duration) {
 /// The monitor's state between runs.
 struct Monitor {
     masters: Arc<Masters>,
-    auto_extend: AutoExtend,
+    auto_extend: ExtensionTiming,
     /// The last run has found a restarted or failed-over master that must get the key back. If that
     /// repair fails, the master may never notify us, so the monitor polls.
     must_poll_for_reclaim: bool,
@@ -112,7 +112,10 @@ impl Monitor {
         let watched_locks = lease.schedule.watch(lease, &masters)?;
         Some(Box::new(Self {
             masters,
-            auto_extend: AutoExtend::new(lease.terms(), watched_locks >= MIN_LOCKS_FOR_BATCHING),
+            auto_extend: ExtensionTiming::new(
+                lease.terms(),
+                watched_locks >= MIN_LOCKS_FOR_BATCHING,
+            ),
             must_poll_for_reclaim: false,
         }))
     }
