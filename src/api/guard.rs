@@ -433,7 +433,7 @@ impl Guard {
 impl Drop for Guard {
     fn drop(&mut self) {
         if !self.is_released {
-            self.lease.release_on_drop();
+            self.lease.release_in_background();
         }
     }
 }

@@ -33,7 +33,7 @@ pub struct LeaseHandle {
     uses_first_fencing_token: bool,
 }
 
-/// The leases of a section that holds more than one lock.
+/// The leases of a critical section that holds more than one lock.
 struct LeaseGroup {
     leases: Vec<Arc<LeaseState>>,
     lost_token: OnceLock<CancellationToken>,

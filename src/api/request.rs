@@ -194,14 +194,15 @@ impl<K: Kind> Request<K> {
     /// [clock drift](crate::Builder::drift_factor).
     ///
     /// **For "my work may take this long", use [`auto_extend`](Self::auto_extend) with
-    /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks
-    /// others for an hour, and so does a server that has just started. For work that can't be
-    /// stopped, [set the long TTL on the
+    /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks other
+    /// clients for an hour. A server that has just started also grants no such lock for an hour,
+    /// because of its quarantine. For work that can't be stopped, [set the long TTL on the
     /// builder](crate::guide::one_server#work-that-cant-be-stopped).
     ///
-    /// If this TTL is longer than the TTL of any client's builder, [set
-    /// `max_ttl`](crate::guide::operations#different-ttls). A lock with a TTL above 10 s is watched
-    /// by the library's thread from 250 ms on, so that the key is put back if a master restarts.
+    /// If some client of the same masters has a shorter default TTL than this one, [set
+    /// `max_ttl`](crate::guide::operations#different-ttls). The library monitors a lock with a TTL
+    /// above 10 s once the lock has been held for 250 ms, so that the key is put back if a master
+    /// restarts.
     ///
     /// Setting a TTL turns the default of [`survive_failover`](Self::survive_failover) off.
     #[doc(alias("expiry", "lease_time"))]

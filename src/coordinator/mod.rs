@@ -67,8 +67,8 @@ struct ProcessState {
     runtimes: Vec<Arc<Masters>>,
 }
 
-/// Counts the background work of one process. The channels carry no messages: each piece of work
-/// holds a receiver until it ends, so `closed()` waits for all of them.
+/// Counts the background work of one process. The two channels carry no messages: each piece of
+/// work holds a receiver until it ends, so `closed()` waits for all of that work.
 #[derive(Default)]
 pub(crate) struct Background {
     /// Releases and writes of markers whose replies are still awaited.

@@ -284,7 +284,7 @@ impl PartialLocks<'_> {
 
     fn release(&mut self, positions: Range<usize>) {
         for lease in self.held[positions].iter_mut().filter_map(Option::take) {
-            lease.abandon();
+            lease.release_in_background();
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Wakes a holder when its lease ends. The holder has a timer of its own for the deadline, so that
-//! a stuck library thread can't make it work on without the lock (S11). The monitor only reports a
-//! loss earlier than that timer would.
+//! a stuck library thread can't make it work on without the lock (S11). The monitor can report a
+//! loss sooner, but the holder does not depend on the monitor.
 
 use std::future::{Future, poll_fn};
 use std::ops::ControlFlow;
@@ -48,8 +48,9 @@ fn time_until_margin(leases: &[Arc<LeaseState>], margin: Duration) -> Option<Dur
     })
 }
 
-/// Waits until the lease is over, and returns why. The monitor notices a loss even while nobody
-/// polls this future.
+/// Waits until the lease is over, and returns why. The first poll starts the monitor, which from
+/// then on notices a loss even while nobody polls. The monitor's scheduler also notices a deadline
+/// that has passed while the machine was suspended.
 pub(crate) async fn lost(lease: Arc<LeaseState>) -> LossReason {
     if let Some(loss) = lease.loss() {
         return loss;
@@ -143,8 +144,9 @@ fn has_usable_timer(lease: &LeaseState) -> bool {
     !is_ending && !masters.clock.is_tokio_paused()
 }
 
-/// The runtime for the timer of a holder whose current runtime can't be trusted. This is normally a
-/// second thread, and not the library's thread, which may be stuck.
+/// The runtime for the timer of a holder whose current runtime can't be trusted. This is a second
+/// thread, because the library's thread may be stuck. The library's thread is used only if no
+/// second thread can be spawned.
 fn fallback_runtime(lease: &LeaseState) -> Handle {
     let spare = match lease.masters().clock {
         Clock::System => background::second_runtime(),

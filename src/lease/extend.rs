@@ -85,6 +85,8 @@ impl VoteCounter for ExtensionVotes {
         claim.with_record(|record| record.count(masters, &mut self.extension, master, reply))
     }
 
+    /// Sends the commands to the masters that were left out at first, because they were silent or
+    /// disconnected.
     fn ask_skipped(&mut self, replies: &mut Replies) {
         self.lease.claim.extend_on_skipped(&mut self.sets, replies);
     }
@@ -138,8 +140,8 @@ impl ExtensionVotes {
 }
 
 /// Extends the lease to the TTL of `terms`, if a quorum of `masters` answers within `limit`.
-/// Returns the remaining lease. Several extensions may run at a time, because no extension shortens
-/// a key's TTL.
+/// Returns the remaining lease. Several extensions may run at a time, because an extension may
+/// shorten the lease, but never the key's TTL.
 pub(crate) async fn extend(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
@@ -162,7 +164,8 @@ pub(super) async fn extend_in_parallel(
 }
 
 /// Puts the key back on masters that lack it, for the rest of the lease and without moving the
-/// deadline. Returns whether a quorum has confirmed the lock.
+/// deadline. Returns whether a quorum has confirmed the lock. Like an extension, ends the lease if
+/// the key is gone from too many masters.
 pub(crate) async fn repair(lease: &Arc<LeaseState>, masters: &Arc<Masters>) -> bool {
     let left = lease.remaining();
     let drift = masters.settings.drift;
@@ -281,8 +284,9 @@ fn apply_verdict(
     result
 }
 
-/// How long a round of the monitor waits for the masters. Using only a quarter of the remaining
-/// lease leaves time for retries.
+/// How long a round of the monitor waits for the masters: the long timeout or a quarter of the
+/// remaining lease, whichever is longer, but never up to the deadline. A quarter leaves time for
+/// retries.
 pub(super) fn background_timeout(lease: &LeaseState, masters: &Masters) -> Duration {
     let left = lease.validity();
     masters

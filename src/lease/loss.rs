@@ -65,9 +65,9 @@ impl LossReason {
     }
 }
 
-/// The two texts of the warning about a loss: the summary that counts many such losses, and the
-/// cause of this one. `paused_for` is set if the process has noticed the deadline much too late,
-/// and says by how much.
+/// The two texts of the warning about a loss: the text for when many losses are logged as one
+/// count, and the cause of this loss. `paused_for` is set if the process has noticed the deadline
+/// much too late, and says by how much.
 pub(super) fn describe(
     reason: &LossReason,
     faults: Option<ExtensionFaults>,

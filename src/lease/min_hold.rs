@@ -30,6 +30,8 @@ impl VoteCounter for MinHoldVotes<'_> {
         }
     }
 
+    /// Sends the commands to the masters that were left out at first, because they were silent or
+    /// disconnected.
     fn ask_skipped(&mut self, replies: &mut Replies) {
         self.claim.extend_on_skipped(self.sets, replies);
     }

@@ -2,29 +2,31 @@
 //! guard, its handles and the [monitor] share. A *lease* is the time in which the holder may rely
 //! on the lock.
 //!
-//! **Who ends a lease.** Only [`LeaseState::end`] does, and its first caller decides the reason.
-//! The callers are:
+//! **Who ends a lease.** Only [`LeaseState::end`] does. Its first caller decides the reason that the
+//! holder sees. The callers are:
 //!
 //! - the owner, by a release, by dropping the guard, or by `detach`;
-//! - whoever finds that the deadline has come, in [`LeaseState::expire_if_due`]: a waiting holder,
-//!   the monitor, or any call that asks whether the lock is lost. An extension that comes too late
-//!   and the metrics thread end an expired lease too;
-//! - an extension (`extend.rs`) or a check (`monitor/check.rs`) that finds the key gone from too
-//!   many masters.
+//! - whoever finds that the deadline is a few milliseconds away or past: a waiting holder, the
+//!   monitor, an extension, the metrics thread, or a call such as `loss` or `beat`. If nobody
+//!   looks, the lease is invalid all the same, and `end` runs when the guard is dropped;
+//! - an extension or repair (`extend.rs`), or a check (`monitor/check.rs`), that finds the key gone
+//!   from too many masters. These also delete the key from the other masters.
 //!
 //! **Who wakes the holder.** `end` wakes every waiting holder. A waiting holder also has a timer of
-//! its own (`deadline.rs`), so it stops at the deadline even if the library's thread is stuck.
+//! its own (`deadline.rs`), so that it does not depend on the library's thread for the deadline.
 //!
-//! **When the memory is freed.** When the last `Arc<LeaseState>` is dropped. The guard and its
-//! handles have one each. The library has the following, and `end` gets rid of them all:
+//! **When the memory is freed.** When the last `Arc<LeaseState>` is dropped. The guard, its handles
+//! and the futures of `lost` and `expiring` have one each. The library has these:
 //!
-//! | reference | goes away because `end` |
+//! | reference | is dropped |
 //! |---|---|
-//! | the monitor's timer, and its entry among the watched keys | stops the `MonitorSchedule` |
-//! | the timer for the warning about a long hold | ends the `HoldTelemetry` |
-//! | tasks: a running monitor, a count of late replies, the wait behind a `lost_token` | wakes them, or they see the end after their current round |
+//! | the monitor's timer, and its entry among the watched keys | by `end`, which stops the `MonitorSchedule` |
+//! | the timer for the warning about a long hold | by `end`, which ends the `HoldTelemetry` |
+//! | the tasks that count late replies, or cancel a `lost_token` | when `end` has woken them |
+//! | the task of a running monitor | after its current round, or its wait for a slot |
+//! | a release | when the masters have replied or timed out |
 //!
-//! A release keeps one more reference until the masters have replied or timed out.
+//! The metrics thread has only a weak reference, except while it reads the lock's age.
 //!
 //! | file | job |
 //! |---|---|
@@ -34,10 +36,11 @@
 //! | `extend.rs`, `stale.rs` | one round that extends or repairs the lock |
 //! | `extension_log.rs` | why extensions have failed |
 //! | `limits.rs` | how long automatic extension may go on |
-//! | `reserve.rs`, `min_hold.rs` | extensions that the holder asks for |
+//! | `reserve.rs` | an extension that the holder asks for |
+//! | `min_hold.rs` | a longer life for the key of a new lock, which moves no deadline |
 //! | `monitor/` | the background work for a held lock, and when it runs |
 //! | `telemetry.rs` | logs and metrics |
-//! | `target.rs` | what a request locks, before there is a lease |
+//! | `target.rs` | what a request locks, and the lease that its attempt wins |
 
 pub(crate) mod deadline;
 mod extend;

@@ -32,7 +32,7 @@ pub(super) enum StaleKeyRemoval {
     /// The removal must be tried again in the next extension: the server is slow, or refuses writes
     /// until it has a replica.
     RetryLater,
-    /// The stale keys are gone, so the extension is worth repeating at once.
+    /// At least one master no longer has a stale key, so the extension is worth repeating at once.
     Done,
 }
 
@@ -44,8 +44,8 @@ pub(super) async fn remove_stale_keys(
     among: MasterSet,
     refusers: MasterSet,
 ) -> StaleKeyRemoval {
-    // A master may go silent right after its refusal. We then can't tell whether that master is in
-    // quarantine, so the removal must be tried again later.
+    // A master may go silent right after its refusal. While that master is silent, we can't prove
+    // that its key is stale, so the removal must be tried again later.
     let reclaimable = lease.with_record(|record, now| record.reclaimable(&**masters, now));
     let mut refusers = refusers.intersection(reclaimable).iter();
     let fallback = if refusers.any(|master| masters.all[master].outage().is_some()) {

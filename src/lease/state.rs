@@ -301,7 +301,7 @@ impl LeaseState {
         }
         let status = self.status();
         let (log, has_ended) = (status.extension_log.clone()?, status.loss.is_some());
-        // Unlock first, because the report locks the state of the connections.
+        // The report is built outside of the mutex.
         drop(status);
         log.report(&self.claim, has_ended)
     }
@@ -359,9 +359,9 @@ impl LeaseState {
         release
     }
 
-    /// Releases the lock in the background, for a guard that is dropped. Does nothing if the owner
-    /// has released the lock already.
-    pub(crate) fn release_on_drop(self: &Arc<Self>) {
+    /// Ends the lease and releases the lock without waiting for the replies, as when the guard is
+    /// dropped. Does nothing if the owner has released the lock already.
+    pub(crate) fn release_in_background(self: &Arc<Self>) {
         if self.masters().is_forked() {
             // The lock belongs to the parent. Besides, a thread of the parent may have held one of
             // our mutexes at the fork, and nobody would unlock that mutex here.
@@ -410,9 +410,9 @@ impl LeaseState {
             .unwrap_or(LossReason::Expired)
     }
 
-    /// Why the lease is over, or `None` while the lease lasts. Ends the lease if its deadline has
-    /// come. A forked child always gets `Expired` without locking the mutex, which a thread of the
-    /// parent may have held at the fork.
+    /// Why the lease is over, or `None` while the lease lasts. This call itself ends a lease that
+    /// is due; see [`Self::expire_if_due`]. A forked child always gets `Expired` without locking
+    /// the mutex, which a thread of the parent may have held at the fork.
     pub(crate) fn loss(&self) -> Option<LossReason> {
         if self.masters().is_forked() {
             Some(LossReason::Expired)

@@ -110,8 +110,8 @@ impl HoldTelemetry {
             },
             _ => Phase::Counted,
         };
-        // `before` has the gauge, which may call a thread-local recorder when it is dropped. So
-        // `before` must outlive the mutex guard (S28).
+        // Dropping the gauge in `before` may run the program's metrics recorder, which must not run
+        // under our mutex (S28). So `before` is dropped only after the mutex is unlocked.
         let before = mem::replace(&mut *lock(&self.phase), next);
         debug_assert!(matches!(before, Phase::Held { .. }), "a lease ends once");
         if let Phase::Held {

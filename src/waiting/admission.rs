@@ -15,8 +15,8 @@ use crate::error::LockError;
 use crate::runtime::passes::Pass;
 use crate::settings::timing::{ADMISSION_SILENCE, ADMISSION_WAIT};
 
-/// New requests wait while a master has this many unanswered commands, or this many requests are
-/// active.
+/// New requests wait while this many requests are active, or while even the fastest quorum includes
+/// a master with this many unanswered commands.
 const BACKLOG_LIMIT: usize = 1_024;
 
 /// New requests also wait while the library's thread has this many rounds for held locks in flight

@@ -2,11 +2,12 @@
 //! with an entry for each runtime of each process. Only the head of a local queue joins. The
 //! master's reply says whether to try now or to sleep.
 //!
-//! All clients rank the masters of a key in the same order (`core/lead.rs`). The queue is on the
-//! first-ranked master that refused the request.
+//! All clients rank the masters of a key in the same order (`core/lead.rs`), and a waiter queues on
+//! the first of its candidates. After a refusal, the candidates for a lock are the masters that
+//! refused. From the next poll on, and as a rule for a permit, all masters are candidates.
 //!
-//! 1. `join.lua` adds the process to the queue and notifies the holder, whose channel is part of
-//!    its token.
+//! 1. `join.lua` adds the process to the queue and notifies the holder. The holder's token names
+//!    its pub/sub channel.
 //! 2. The holder's release wakes the first process that is still subscribed.
 //! 3. That process makes an ordinary attempt. If somebody else was faster, it keeps its position.
 //!
@@ -20,8 +21,9 @@
 //!
 //! A new request normally makes an attempt before it joins. But a request for an exclusive lock or
 //! a permit joins first if its process has woken another process, or has given up waiting, within
-//! the last 100 ms. Otherwise requests that are cancelled and made again would overtake the woken
-//! process. `try_once` and the last attempt of a wait ignore the queue.
+//! the last 100 ms (`coordinator/local_queues.rs`). Otherwise requests that are cancelled and made
+//! again would overtake the woken process. `try_once` and the last attempt of a wait ignore the
+//! queue.
 
 use std::future::pending;
 use std::sync::Arc;

@@ -39,7 +39,7 @@ impl WaitLimits {
         matches!(self.wait, Some(Wait::No | Wait::For(Duration::ZERO)))
     }
 
-    /// Whether the request makes a single attempt and never queues.
+    /// Whether the request gives up at its first clear refusal, and never queues.
     pub(crate) fn is_single_attempt(&self) -> bool {
         self.wait == Some(Wait::No)
     }

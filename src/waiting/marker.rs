@@ -26,8 +26,8 @@ async fn has_run(lock: &Target<'_>, marker: Marker, progress: &WaitProgress) -> 
 
 /// Returns when the marker is found committed. Poll this future after the lock request, in the same
 /// task. Once that request has queued, this future reads the marker once, and then leaves the
-/// polling to the lock's first waiter. `marker` returns the marker that is due now, which stays
-/// committed for at least `span`.
+/// polling to the lock's first waiter. `marker` returns the marker of the named run or of the
+/// current period. A committed marker stays for at least `span`.
 pub(crate) async fn until_job_has_run(
     lock: &Target<'_>,
     marker: impl Fn() -> Marker + Send + Sync + 'static,

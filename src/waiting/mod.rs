@@ -80,7 +80,8 @@ pub(crate) enum Trigger {
     /// The lock may be free, and no process in the master's queue was woken for it. So this attempt
     /// must not give way to those processes, or nobody would take the lock.
     IgnoringQueue,
-    /// A release has offered the permit with this number to the request.
+    /// The permit with this number was offered to the request, by a release or in the reply to a
+    /// join.
     Permit(u16),
 }
 
@@ -143,7 +144,7 @@ pub(crate) async fn acquire<C: Contender>(
 /// Redlock retries after a random delay, so that rivals don't keep splitting the votes. Here the
 /// delay depends on whether a master can tell the waiter when to try:
 ///
-/// - **Woken by a queue**, the usual_reply_time case when the lock is taken. The waiter joins a queue on one
+/// - **Woken by a queue**, the usual case when the lock is taken. The waiter joins a queue on one
 ///   master, and sleeps until the release wakes it. If that master says that the lock is free and
 ///   nobody is ahead, it tries at once. No jitter is drawn: a release wakes only the first process,
 ///   and the same master breaks ties. In case a wake-up is lost or the holder dies, the waiter also
@@ -160,7 +161,8 @@ pub(crate) async fn acquire<C: Contender>(
 /// draws all these delays, except the one in step 1 below.
 ///
 /// Of the tasks of one process, only the head of the local queue does all this. The other tasks
-/// sleep until their turn.
+/// sleep until their turn, except to use up a limited number of attempts, to check for an outage,
+/// or to make their last attempt.
 ///
 /// Thousands of requests may sleep in this future. To keep the future small, the work between two
 /// sleeps is boxed, and the large arguments are borrowed.

@@ -7,7 +7,7 @@
 //!
 //! An attempt between a release and the next waiter's attempt would overtake that waiter. So while
 //! the request is behind another request, its attempts are counted but not sent, except for the
-//! last attempt.
+//! last attempt and an attempt after a fault.
 
 use std::pin::pin;
 
@@ -53,7 +53,7 @@ pub(super) async fn until_next_attempt(
 /// If the request is queued behind another request, counts an attempt without sending it, and
 /// returns the next pause. Returns `None` if the attempt must be sent.
 pub(super) fn skip_attempt(place: &Place, progress: &WaitProgress) -> Option<PacedPause> {
-    // A request without attempts comes here only if other tasks are known to be ahead.
+    // A request that has made no attempt yet comes here only if other tasks are known to be ahead.
     let is_behind = progress.attempts() == 0 || progress.is_behind_others();
     let is_queued = place.with_queue(|queue| {
         queue.expects_wake_up() && (is_behind || !queue.is_head(place.arrival()))

@@ -49,7 +49,8 @@ struct RetryState {
     outage: OutageLimit,
     /// The pause after the last refusal, if the request is paced.
     pause: Option<PacedPause>,
-    /// Another request was ahead in the master's queue when this request last joined that queue.
+    /// Another request was ahead, in the local queue or the master's, when this request last
+    /// looked.
     is_behind_others: bool,
     has_queued: bool,
     met_half_written: bool,
@@ -199,12 +200,14 @@ impl WaitProgress {
         state.pause
     }
 
-    /// Lengthens the default wait if a master is in quarantine after a failover, so that the wait
-    /// ends [`WAIT_AFTER_QUARANTINE`] after the quarantine. The wait is doubled at most. The end of
-    /// the quarantine is shared through the coordinator, because only the head of a local queue
-    /// makes attempts, and so learns of the quarantine.
+    /// Where masters can fail over, lengthens the default wait if quarantines leave no quorum, so
+    /// that the wait ends [`WAIT_AFTER_QUARANTINE`] after them. The wait is doubled at most. The
+    /// end of the quarantine is shared through the coordinator, because only the head of a local
+    /// queue makes attempts, and so learns of the quarantine.
     fn extend_default_wait(&self, min_time_until_quorum: Duration) {
         let overlap = &self.coordinator.settings.longest_overlap;
+        // The overlap is the time in which an old primary may still grant locks after a failover.
+        // The default wait includes that time, which is zero if no master can fail over.
         if overlap.get().is_zero() {
             return;
         }

@@ -1,5 +1,5 @@
-//! Waits for late replies to a failed attempt, so that the error is the right one: a busy lock or
-//! an outage, an outage or a missing permission.
+//! Waits for late replies to a failed attempt, to tell a busy lock from an outage, and an outage
+//! from a missing permission.
 
 use std::time::Duration;
 
@@ -69,7 +69,8 @@ async fn recount(claim: &mut Claim, mut refused: LockError, limit: Duration) -> 
         return refused;
     }
     let has_quorum = |takes: &Replies| takes.agreed().union(takes.refused()).len() >= needed;
-    // A tie-break may have asked masters again just now, and those masters need time to reply.
+    // After a split vote, the attempt may have asked some masters again just now
+    // (`attempt/tie.rs`), and those masters need time to reply.
     let until = limit.max(takes.last_asked_after() + takes.short_timeout());
     takes.await_reachable(until, None, has_quorum).await;
     // A request with some grants may be in a tie for a free lock. So the request waits even for a

@@ -2,9 +2,13 @@
 //! step function for locks and one for permits. `waiter.rs` carries out each [`Step`], and feeds
 //! the outcome back as a [`StepResult`].
 //!
-//! The usual_reply_time sequence is `AwaitTurn`, `Join`, `Sleep`, `Try`. A sleep lasts one poll interval at
-//! most. Without a wake-up, the sequence then starts again, so a lost notification or a dead
-//! process costs no more than that interval.
+//! The usual sequence is `AwaitTurn`, `Join`, `Sleep`, `Try`. A sleep lasts one poll interval at
+//! most, unless the process waits for thousands of locks. Without a wake-up, the sequence then
+//! starts again, so a lost notification or a dead process costs no more than that sleep.
+//!
+//! Two inputs drive the steps. A [`Turn`] comes from the local queue, and says how the task has come
+//! to be first among the tasks of its process. An [`Advice`] is the reply of the queue's master to a
+//! join: the lock is free, or the waiter should sleep.
 
 use std::mem;
 use std::time::Duration;
@@ -29,13 +33,13 @@ const READ_OTHERS_AFTER: Duration =
 pub(super) enum Step {
     /// Wait for the tasks of this process that are ahead.
     AwaitTurn,
-    /// Take a permit that a release has offered to this process, if there is one. The value is the
-    /// semaphore's number of permits.
+    /// Take a permit that was offered to this process, by a release or in the reply to a join. The
+    /// value is the semaphore's number of permits.
     TakeOffer(u16),
     /// Offer these permits to the tasks of this process.
     Offer(FreePermits),
     Join(JoinPlan),
-    /// Sleep until woken, for at most this long.
+    /// Sleep until woken, or for this long. A process with very many waiters lengthens the sleep.
     Sleep(Duration),
     /// Like `Sleep`, but end after a jittered backoff, which grows with the number of earlier
     /// `polls`. This is for a holder that wakes nobody.
@@ -160,7 +164,8 @@ impl WaiterState {
         }
     }
 
-    /// A waiter for a lock tries whenever the lock may be free.
+    /// The steps for an exclusive or a read lock, whose waiter makes an attempt whenever the lock
+    /// may be free.
     fn lock_step(&mut self, result: StepResult, context: StepContext) -> Step {
         match result {
             StepResult::Begin => self.begin(self.refusers, context),
@@ -176,10 +181,10 @@ impl WaiterState {
     /// A waiter for a permit normally tries only the permit that it is offered.
     fn permit_step(&mut self, permits: u16, result: StepResult, context: StepContext) -> Step {
         match result {
-            // The attempt on an offered permit may fail just because the permit's release has not
-            // reached the other masters yet. So stay in the same queue at first. If the waiter
-            // moved to a master that has refused, two queues would offer each permit to two
-            // processes.
+            // Keep all masters as candidates at first, so that the waiter stays in its current
+            // queue. The attempt on an offered permit may have failed just because the permit's
+            // release has not reached the other masters yet. If the waiter moved to one of those
+            // masters, two queues would offer each permit to two processes.
             StepResult::Begin if self.false_alarms + 1 < MAX_FALSE_ALARMS => {
                 self.begin(self.refusers.and(Some(self.all_masters)), context)
             }
@@ -286,7 +291,8 @@ impl WaiterState {
                 Step::Sleep(sleep)
             }
             // A live process joins again at each poll, and reacts to a wake-up. Both change its
-            // score, so a score that stays the same reveals a stopped process.
+            // score, so a score that stays the same reveals a stopped process. A positive score
+            // means that the process was not woken, so it has until its next poll.
             Advice::Behind(score) => {
                 let poll = POLL_INTERVAL * u32::from(score.is_positive());
                 self.process_ahead.take_if(|(before, _)| *before != score);
@@ -331,8 +337,8 @@ impl WaiterState {
     }
 
     /// Starts the next poll, with all masters as candidates again. The master that all clients
-    /// prefer may be back from an outage, and new waiters queue on that master, and readers look
-    /// there for waiting writers.
+    /// prefer may have recovered from an outage. The waiter must then move back, because new
+    /// waiters queue on that master, and readers look there for waiting writers.
     fn start_next_poll(&mut self, context: StepContext) -> Step {
         self.candidates = Some(self.all_masters);
         self.next_poll = context.waited + POLL_INTERVAL;
@@ -340,7 +346,7 @@ impl WaiterState {
     }
 
     fn join(&mut self, context: StepContext) -> Step {
-        // This task has just become the head of the local queue. Its last attempt may have been
+        // If this task has just become the head of the local queue, its last attempt may have been
         // made out of turn, during an outage that is long over. A backoff would wait out that
         // outage's quarantine again, so join a queue instead.
         if self.turn == Turn::MustJoin {

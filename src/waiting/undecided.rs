@@ -48,9 +48,9 @@ impl UndecidedRetries {
     /// Returns whether to try again, and if so sleeps for a random time first. Retries end one
     /// master timeout after the first refusal.
     ///
-    /// An attempt that began within the request's first master timeout may always be repeated. The
-    /// reason is that connections which had died before the request are replaced in that time, and
-    /// the next attempt may then lose a whole timeout to a hung master.
+    /// An attempt that began within the request's first master timeout may be repeated even after
+    /// that limit. The attempt may have failed only because its connections were dead before the
+    /// request began.
     pub(crate) async fn back_off_if_undecided(
         &mut self,
         contender: &impl Contender,
@@ -102,7 +102,7 @@ impl UndecidedRetries {
 
 /// Returns whether a quorum may vote in another attempt. A master that missed the last attempt may
 /// vote if its connection had broken, or was being opened for the first time. So may a master that
-/// timed out before a tie-break, was therefore left out of the tie-break, and answers again now.
+/// timed out, was then not asked again after a split vote (`attempt/tie.rs`), and answers now.
 ///
 /// If the quorum needs masters that are still connecting for the first time, waits for those
 /// connections. The connect timeout limits each step of connecting.
@@ -160,7 +160,8 @@ async fn may_succeed_after_split(
     loop {
         let reachable = masters.select(|master| masters.all[master].outage().is_none());
         let mut reading = Reading::new(masters, reachable, query);
-        // A silent master must not use up the time for the next read and attempt.
+        // Limit this read to a usual reply time, so that a silent master leaves time for another
+        // read and attempt.
         let reply_timeouts = masters.all.iter().map(|master| master.reply_timeout());
         let usual_reply_time = reply_timeouts.fold(took.max(SHORT_TIMEOUT), Duration::max);
         reading.limit_short_timeout(usual_reply_time.min(limit / 4));

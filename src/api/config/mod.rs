@@ -138,7 +138,7 @@ pub struct Sentinel {
     pub sentinels: Vec<String>,
 }
 
-/// The shards of a Redis Cluster.
+/// A Redis Cluster, in which fixed hash slots act as the masters.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cluster {

@@ -14,9 +14,10 @@ use crate::lease::{LeaseState, LossReason};
 use crate::round::replies::Replies;
 use crate::settings::timing::SHORT_TIMEOUT;
 
-/// Checks the key on the `suspects`, the masters that have reported a change or have reconnected.
-/// If a suspect may lack the key, checks all masters, and ends the lease if too few have the key
-/// for a quorum.
+/// Checks the key on the `suspects`, the masters that may have lost it. The read also makes a
+/// master report the key's next change, so masters without `CLIENT TRACKING` are left out. If a
+/// suspect lacks the key or is late, checks all masters that are not late, and ends the lease if
+/// too few have the key for a quorum.
 pub(super) async fn check_for_loss(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
@@ -63,7 +64,7 @@ pub(super) fn run_unless_lost<'a>(
     })
 }
 
-/// Checks the key on all masters whenever a master has reported a change, but at most once in each
+/// Checks the key on all masters whenever a suspect was added, but at most once in each
 /// [`SHORT_TIMEOUT`]. Returns when a check has ended the lease.
 async fn until_lost(lease: &LeaseState, masters: &Arc<Masters>) {
     let mut latest_check = None;

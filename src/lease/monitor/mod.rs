@@ -87,8 +87,9 @@ fn run_within(lease: &Arc<LeaseState>, delay: Duration) {
 struct Monitor {
     masters: Arc<Masters>,
     auto_extend: ExtensionTiming,
-    /// The last run has found a restarted or failed-over master that must get the key back. If that
-    /// repair fails, the master may never notify us, so the monitor polls.
+    /// The last run has found a restarted or failed-over master that must get the key back. Such a
+    /// repair is called a *reclaim*, because it also wins back the master's vote (S20). If the
+    /// reclaim fails, the master may never notify us, so the monitor polls.
     must_poll_for_reclaim: bool,
 }
 

@@ -27,7 +27,7 @@ use crate::runtime::scheduler::new_timer_id;
 #[derive(Default)]
 pub(in crate::lease) struct MonitorSchedule {
     state: Mutex<ScheduleState>,
-    /// Notifies a running extension that a master has reported a change.
+    /// Notifies a running extension that a master has become a suspect.
     suspect_added: Notify,
 }
 
@@ -41,10 +41,12 @@ struct ScheduleState {
     watching_masters: Option<Arc<Masters>>,
     /// The monitor's state between runs.
     idle_monitor: Option<Box<Monitor>>,
-    /// The masters that may have lost the key, and that the monitor has not asked yet.
+    /// The *suspects*: masters that may have lost the key, and that the monitor has not asked yet.
+    /// A master becomes a suspect when it reports a change of the key, reconnects, or misses a
+    /// check.
     suspects: MasterSet,
-    /// A master has reported a change of the key since
-    /// [`run_unless_lost`](super::check::run_unless_lost) last checked.
+    /// A suspect was added since [`run_unless_lost`](super::check::run_unless_lost) last checked
+    /// the key.
     has_reported_change: bool,
 }
 

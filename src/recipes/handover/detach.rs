@@ -123,14 +123,14 @@ impl Guard {
             .await;
         let holder_lease = lease.lease();
         // End the lease before the swap, because the swap may shorten the key's TTL. If the lock
-        // was lost before, `lose` returns the earlier reason.
+        // was lost before, `end` returns the earlier reason.
         if !self.is_valid() || lease.end(LossReason::Released) != LossReason::Released {
             let report = RoundReport::default();
             return Err(DetachError::Lost { report });
         }
         lease.telemetry.set_detached();
-        // Clear the minimum hold, so that dropping the guard deletes the old token from masters
-        // that missed the swap.
+        // With a minimum hold, a release would leave the key in place. Clear the hold, so that
+        // dropping the guard deletes the old token from masters that missed the swap.
         claim.keep_taken_for(Duration::ZERO);
         let key = &claim.key;
         let pending_id = TicketId::random();

@@ -156,7 +156,8 @@ impl Resumer<'_> {
         .await
         {
             Ok(lease) => lease,
-            // No master can have executed the swap, so the ticket is still usable.
+            // No master can have executed the swap, and none has said that the ticket is gone. So
+            // the ticket is still usable.
             Err(refusal) if swaps.may_have_agreed().union(swaps.refused()).is_empty() => {
                 cleanup.cancel();
                 return Err(claim.refused(refusal, claim.report(), resource, *terms));
