@@ -49,8 +49,8 @@ interop: ## Run the tests against released versions and other libraries on the s
 tls: ## Take locks over TLS, with each TLS feature alone
 	scripts/test-tls
 
-model: ## Run the model checker with larger bounds
-	cargo test --locked -p redquorum-model --release deep -- --ignored --nocapture --test-threads=1
+model: ## Run the model checker with larger bounds, for 40 million steps each; ALL=1 has no limit, and takes hours
+	MODEL_STEPS=$(if $(ALL),,40000000) cargo test --locked -p redquorum-model --release deep -- --ignored --nocapture --test-threads=$(if $(ALL),1,2)
 
 mutants: ## Run mutation tests on the pure core
 	scripts/mutants

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use stateright::{Checker, HasDiscoveries, Model, Path};
 
+use super::budget;
 use super::event::Event;
 use super::promise::Promise;
 use super::protocol::{Action, Protocol};
@@ -15,6 +16,7 @@ pub(crate) struct Exploration<const N: usize, const C: usize = 2> {
     setting: Setting<C>,
     pub(crate) states: usize,
     depth: usize,
+    remark: String,
     time: Duration,
     broken: Option<(Promise, Path<World<N, C>, Action>)>,
     unseen: Vec<Event>,
@@ -31,8 +33,7 @@ pub(crate) fn explore_among<const N: usize, const C: usize>(
     setting: Setting<C>,
 ) -> Exploration<N, C> {
     let began = Instant::now();
-    let checker = Protocol::<N, C>::new(setting.clone())
-        .checker()
+    let checker = budget::limited(Protocol::<N, C>::new(setting.clone()).checker())
         .finish_when(HasDiscoveries::AnyFailures)
         .spawn_bfs()
         .join();
@@ -45,6 +46,7 @@ pub(crate) fn explore_among<const N: usize, const C: usize>(
     Exploration {
         states: checker.unique_state_count(),
         depth: checker.max_depth(),
+        remark: budget::remark(&checker),
         time,
         broken,
         unseen,
@@ -77,11 +79,12 @@ impl<const N: usize, const C: usize> Exploration<N, C> {
 
     fn print(&self, outcome: &str) {
         println!(
-            "{:<44} {N} masters {:>9} states, depth {:>3}, {:>6.1} s: {outcome}",
+            "{:<44} {N} masters {:>9} states, depth {:>3}, {:>6.1} s: {outcome}{}",
             self.setting.name,
             self.states,
             self.depth,
             self.time.as_secs_f64(),
+            self.remark,
         );
     }
 }

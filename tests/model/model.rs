@@ -12,7 +12,7 @@
 //! | `driver.rs`, `tie.rs`, `fencing.rs`, `ballot.rs` | what clients do, and the core's rounds in it |
 //! | `fault.rs` | what masters and connections do |
 //! | `promise.rs`, `event.rs` | what always holds, and what sometimes happens |
-//! | `exploration.rs` | runs the checker, and says what it found |
+//! | `exploration.rs`, `budget.rs` | runs the checker, and says what it found |
 //! | `holds.rs`, `mutations.rs`, `deep.rs` | the tests: what holds, what must not, more by command |
 //! | `fenced.rs` | all of these for fencing tokens |
 //! | `shared.rs` | the same for clients that share the lock |
@@ -55,6 +55,7 @@
 //! after the holder has found the new one is modelled for one failover only.
 
 mod ballot;
+mod budget;
 mod client;
 mod count;
 mod deep;

@@ -7,6 +7,8 @@ use std::time::Duration;
 use redquorum::core::{Drift, Lease, Moment, Terms, Ttl};
 use stateright::{Checker, HasDiscoveries, Model};
 
+use super::budget;
+
 /// The present. States store distances from it, so time is unbounded and the state space finite.
 pub(crate) const NOW: Moment = ago(0);
 
@@ -35,7 +37,7 @@ pub(crate) fn terms(ttl: u8, floor: u8) -> Terms {
     Terms::new(Ttl::new(ticks(ttl)).unwrap(), drift(floor), Duration::ZERO).unwrap()
 }
 
-/// Exhaustive breadth-first exploration.
+/// Breadth-first exploration, which is exhaustive unless it has a [budget].
 pub(crate) trait Explore:
     Model<State: Clone + Debug + Hash + PartialEq + Send + Sync, Action: Clone + Debug + PartialEq>
     + Debug
@@ -44,10 +46,11 @@ pub(crate) trait Explore:
     + 'static
 {
     fn explore(self, until: HasDiscoveries) -> impl Checker<Self> {
-        let checker = self.checker().finish_when(until);
+        let checker = budget::limited(self.checker()).finish_when(until);
         let checker = checker.spawn_bfs().join();
         let states = checker.unique_state_count();
-        println!("{:?}: {states} states", checker.model());
+        let remark = budget::remark(&checker);
+        println!("{:?}: {states} states{remark}", checker.model());
         checker
     }
 
