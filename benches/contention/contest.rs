@@ -24,7 +24,10 @@ pub async fn measure(row: &str, options: &Options) -> Vec<Figure> {
     let (contest, bars) = match row {
         "1" => (Contest(&[16], 1, 20), [Some(2.2), Some(50.0), None]),
         "2" => (Contest(&[4; 4], 1, 20), [Some(1.8), Some(100.0), Some(1.3)]),
-        "3" => (Contest(&[16], 0, 0), [Some(30.0), None, None]),
+        // The ratio is to one task alone. rslock's rate is set by its sleeps and redquorum's by the
+        // CPU, so their ratio would measure the machine. The next task's `SET` follows a release at
+        // once, so a change of owner takes one round trip, where a task alone needs two.
+        "3" => (Contest(&[16], 0, 0), [Some(1.2), None, None]),
         "4" => (ROW_4, [Some(18.0), Some(120.0), Some(2.0)]),
         "8" => (
             Contest(&[1; 64], 1, 20),
@@ -43,6 +46,10 @@ pub async fn measure(row: &str, options: &Options) -> Vec<Figure> {
     };
     take_turns(&SUBJECTS, options, async |subject| {
         let mut readings = contest.hold(subject, masters, options).await.readings(bars);
+        if row == "3" {
+            let alone = Contest(&[1], 0, 0).hold(subject, masters, options).await;
+            readings[0].compare("one task", &alone.grants());
+        }
         if let "9" | "14" = row {
             let of_row_4 = ROW_4.hold(subject, Masters::Healthy, options).await;
             readings[0].compare("row 4", &of_row_4.readings(bars)[0]);

@@ -55,6 +55,13 @@ impl Ledger {
         changes.count() as f64 / (self.until - self.from)
     }
 
+    /// Grants a second, whoever had the lock before.
+    pub fn grants(&self) -> Reading {
+        let grants = self.tenures.iter().filter_map(|tenure| tenure.granted);
+        let rate = grants.filter(|at| *at >= self.from).count() as f64 / (self.until - self.from);
+        Reading::new("grants", More("/s"), Ok(rate))
+    }
+
     /// From each release to the next grant, the shortest first.
     pub fn gaps(&self) -> Vec<f64> {
         let pairs = self.tenures.windows(2);
