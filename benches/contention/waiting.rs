@@ -18,9 +18,13 @@ use crate::contest::Contest;
 /// How long after their first attempts tasks wait in peace.
 const SETTLING: Duration = Duration::from_secs(2);
 
+/// The least time for which the commands of many waiters are counted. They begin together, and their
+/// commands repeat every two seconds, so a single second has between one and three of each.
+const SHORTEST_COUNT: Duration = Duration::from_secs(10);
+
 pub async fn for_one_lock(options: &Options) -> Vec<Figure> {
     take_turns(&SUBJECTS, options, async |subject| {
-        let [cpu, busiest, ..] = wait(1000, 1, subject, options).await;
+        let [cpu, busiest, ..] = wait(1000, 1, subject, options.length()).await;
         vec![cpu.bar(Value(1.0)), busiest.bar(Value(20.0))]
     })
     .await
@@ -28,8 +32,12 @@ pub async fn for_one_lock(options: &Options) -> Vec<Figure> {
 
 pub async fn for_many_locks(options: &Options) -> Vec<Figure> {
     take_turns(&SUBJECTS, options, async |subject| {
-        let [cpu, _, each, another] = wait(5000, 5000, subject, options).await;
-        vec![cpu, each.bar(Value(2.0)), another.bar(Ratio(2.0))]
+        let length = options.length().max(SHORTEST_COUNT);
+        let [cpu, _, each, another] = wait(5000, 5000, subject, length).await;
+        // A waiter joins the queue every second, and reads two other masters at every second join
+        // (P3). That is 2 commands a second, and the count may include one more poll with its reads:
+        // 23 commands in 10 s. A further command in each cycle would make 2.5.
+        vec![cpu, each.bar(Value(2.3)), another.bar(Ratio(2.0))]
     })
     .await
 }
@@ -73,7 +81,7 @@ async fn connect(subject: Subject) -> (Fleet, Client) {
 
 /// So many tasks of this process wait for so many locks. Gives their CPU time, commands to the
 /// busiest master, those of each task to all masters, and how long another lock takes meanwhile.
-async fn wait(tasks: usize, locks: usize, subject: Subject, options: &Options) -> [Reading; 4] {
+async fn wait(tasks: usize, locks: usize, subject: Subject, length: Duration) -> [Reading; 4] {
     let (fleet, client) = connect(subject).await;
     let before = time_of_another(&client).await;
     let locks: Vec<String> = (0..locks).map(|lock| format!("held:{lock}")).collect();
@@ -85,12 +93,15 @@ async fn wait(tasks: usize, locks: usize, subject: Subject, options: &Options) -
     let _waiting: JoinSet<_> = waiting.collect();
     sleep(SETTLING).await;
 
+    // Commands also arrive while the masters are asked for their counts.
+    let began = clock::now();
     let commands_before = commands(&fleet).await;
     let cpu_before = clock::cpu();
-    sleep(options.length()).await;
-    let cpu = (clock::cpu() - cpu_before) / options.seconds;
+    sleep(length).await;
+    let cpu = (clock::cpu() - cpu_before) / length.as_secs_f64();
     let commands = commands(&fleet).await.into_iter().zip(commands_before);
-    let commands = sorted(commands.map(|(after, before)| (after - before) / options.seconds));
+    let seconds = clock::now() - began;
+    let commands = sorted(commands.map(|(after, before)| (after - before) / seconds));
     let busiest = commands[commands.len() - 1];
     let all = commands.iter().sum::<f64>();
     let mut another = time_of_another(&client).await;
