@@ -4,10 +4,11 @@
 //!
 //! `cargo bench -p redquorum-benches --bench listing`, or `make bench`.
 
+use std::collections::HashMap;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use redis::{Value, cmd};
+use redis::cmd;
 use redquorum::overview::Markers;
 use redquorum_benches::Counts::{Less, Worst};
 use redquorum_benches::support::inspect::ask;
@@ -16,6 +17,7 @@ use redquorum_benches::{Bar, Reading, Subject, program, support, take_turns};
 
 const LOCKS: usize = 100;
 const MARKERS: usize = 200_000;
+const LISTINGS: usize = 3;
 const CACHE_ENTRY: &str = "redis.call('SETEX', 'cache:' .. n, 3600, 'data')";
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -43,11 +45,12 @@ async fn main() -> ExitCode {
 }
 
 async fn keys() -> Vec<Reading> {
-    let [few, few_longest] = list_beside(100_000, CACHE_ENTRY).await;
-    let [mut many, many_longest] = list_beside(1_000_000, CACHE_ENTRY).await;
+    let [few, of_few @ ..] = list_beside(100_000, CACHE_ENTRY).await;
+    let [mut many, of_many @ ..] = list_beside(1_000_000, CACHE_ENTRY).await;
     many.compare("100000", &few);
     // Linear is 10. The rest is room for the cache misses of a larger database.
-    vec![few, few_longest, many.bar(Bar::Ratio(15.0)), many_longest]
+    let many = many.bar(Bar::Ratio(15.0));
+    [&[few][..], &of_few, &[many], &of_many].concat()
 }
 
 /// `Counted` is `redquorum list`, and `Listed` is `Redlock::list`.
@@ -99,15 +102,33 @@ async fn sets() -> Vec<Reading> {
     list_beside(300_000, fill).await.to_vec()
 }
 
-/// The time of `list`, and that of its longest command.
-async fn list_beside(count: usize, fill: &str) -> [Reading; 2] {
+/// The time of `list`, that of its longest command, and that of its costliest command.
+///
+/// `SLOWLOG` has wall times, so the longest of thousands of commands is one during which the server
+/// had to wait for a core. Each listing sends the same commands, and such a wait seldom hits one
+/// command every time. So a command's cost is its least time in [`LISTINGS`] listings, and the bar
+/// is for that. A percentile would hide a single command that blocks the server.
+async fn list_beside(count: usize, fill: &str) -> [Reading; 3] {
     let server = server_with(count, fill).await;
     server.run("CONFIG SET slowlog-log-slower-than 100").await;
     server.run("CONFIG SET slowlog-max-len 1000000").await;
-    let time = time_list(&format!("{count}: list"), &server, "", Markers::Listed, 0).await;
-    let longest = Ok(longest_command(&server).await);
-    let longest = Reading::new(format!("{count}: longest command"), Worst("ms"), longest);
-    [time, longest.bar(Bar::Value(10.0))]
+    let name = format!("{count}: list");
+    let time = time_list(&name, &server, "", Markers::Listed, 0).await;
+    let mut times = slow_commands(&server).await;
+    let maximum = |what, times: &HashMap<_, f64>| {
+        let most = times.values().copied().fold(0.0, f64::max);
+        Reading::new(format!("{count}: {what} command"), Worst("ms"), Ok(most))
+    };
+    let longest = maximum("longest", &times);
+    for _ in 1..LISTINGS {
+        time_list(&name, &server, "", Markers::Listed, 0).await;
+        let again = slow_commands(&server).await;
+        for (command, time) in &mut times {
+            *time = again.get(command).map_or(*time, |again| again.min(*time));
+        }
+    }
+    let costliest = maximum("costliest", &times).bar(Bar::Value(10.0));
+    [time, longest, costliest]
 }
 
 /// Runs the Lua code `fill` for each `n` below `count` on a new server.
@@ -162,12 +183,16 @@ async fn time_list(
     Reading::new(name, Less("s"), time)
 }
 
-/// In milliseconds; 0 if the slow log is empty.
-async fn longest_command(server: &Server) -> f64 {
-    let entries: Vec<Vec<Value>> = server.ask("SLOWLOG GET 1000000").await;
-    let micros = entries.iter().map(|entry| match entry[2] {
-        Value::Int(micros) => micros,
-        _ => panic!("no duration in {entry:?}"),
-    });
-    micros.max().unwrap_or(0) as f64 / 1000.0
+/// The milliseconds of each command in the slow log, by its arguments. The commands that scripts
+/// call are left out, since their time is part of the script's.
+async fn slow_commands(server: &Server) -> HashMap<Vec<Vec<u8>>, f64> {
+    /// An id, a date, the microseconds, the arguments, and the client's address and name.
+    type Entry = (u64, u64, u64, Vec<Vec<u8>>, String, String);
+    let entries: Vec<Entry> = server.ask("SLOWLOG GET 1000000").await;
+    entries
+        .into_iter()
+        // Scripts have a client of their own, which has no name.
+        .filter(|(.., client)| !client.is_empty())
+        .map(|(_, _, micros, command, ..)| (command, micros as f64 / 1000.0))
+        .collect()
 }
