@@ -248,16 +248,24 @@ impl<K: Kind> Once<K> {
     /// Web handlers should use [`run_spawned`](Self::run_spawned). If the future of `run_spawned`
     /// is dropped before the commit, nothing has happened. From the commit on, the request
     /// continues without its caller.
-    pub async fn run<F, S, T, E>(self, section: F) -> Result<Outcome<T>, E>
+    #[allow(
+        clippy::manual_async_fn,
+        reason = "the future of an `async fn` would store `self` twice"
+    )]
+    pub fn run<F, S, T, E>(self, section: F) -> impl Future<Output = Result<Outcome<T>, E>>
     where
         F: FnOnce(RunHandle) -> S,
         S: Future<Output = Result<T, E>>,
         E: From<HoldError>,
     {
-        match self.prepare_run().await.map_err(HoldError::Lock)? {
-            // Boxed, so that the request's future is small while it waits for the lock.
-            Some(prepared) => Box::pin(self.run_prepared(prepared, section)).await,
-            None => Ok(Outcome::AlreadyRan),
+        async move {
+            // Boxed, and awaited after the `match` has dropped its temporaries, so that the request's
+            // future is small while it waits for the lock.
+            let running = match self.prepare_run().await.map_err(HoldError::Lock)? {
+                Some(prepared) => Box::pin(self.run_prepared(prepared, section)),
+                None => return Ok(Outcome::AlreadyRan),
+            };
+            running.await
         }
     }
 
@@ -279,21 +287,28 @@ impl<K: Kind> Once<K> {
     ///     }
     /// }
     /// ```
-    pub async fn run_spawned<F, S, T, E>(self, section: F) -> Result<Outcome<T>, E>
+    #[allow(
+        clippy::manual_async_fn,
+        reason = "the future of an `async fn` would store `self` twice"
+    )]
+    pub fn run_spawned<F, S, T, E>(self, section: F) -> impl Future<Output = Result<Outcome<T>, E>>
     where
         F: FnOnce(RunHandle) -> S + Send + 'static,
         S: Future<Output = Result<T, E>> + Send + 'static,
         T: Send + 'static,
         E: From<HoldError> + Send + 'static,
     {
-        match self.prepare_run().await.map_err(HoldError::Lock)? {
-            Some(prepared) => {
-                // The spawned task also commits the marker, so that a dropped caller can't stop the
-                // request between the commit and the section.
-                let lease = prepared.lease().clone();
-                spawn_section(lease, Box::pin(self.run_prepared(prepared, section))).await
-            }
-            None => Ok(Outcome::AlreadyRan),
+        async move {
+            let running = match self.prepare_run().await.map_err(HoldError::Lock)? {
+                Some(prepared) => {
+                    // The spawned task also commits the marker, so that a dropped caller can't stop the
+                    // request between the commit and the section.
+                    let lease = prepared.lease().clone();
+                    spawn_section(lease, Box::pin(self.run_prepared(prepared, section)))
+                }
+                None => return Ok(Outcome::AlreadyRan),
+            };
+            running.await
         }
     }
 

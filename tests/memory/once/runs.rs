@@ -423,3 +423,19 @@ async fn the_compiler_warns_of_a_result_that_is_ignored() -> Result<(), HoldErro
     assert!(start.elapsed().unwrap_or_default() <= DAY);
     Ok(())
 }
+
+/// Thousands of requests may wait during an outage, and their futures are most of their memory.
+#[tokio::test]
+async fn the_future_of_a_job_is_little_larger_than_that_of_a_lock() {
+    let redlock = redlock(&masters::<1>());
+    let of_lock = size_of_val(&*redlock.lock(KEY).into_future());
+    let section = async |_| Ok::<_, HoldError>(());
+    let of_jobs = [
+        size_of_val(&charge(&redlock, false).run(section)),
+        size_of_val(&charge(&redlock, false).run_spawned(section)),
+    ];
+    assert!(
+        of_jobs.iter().all(|size| *size <= of_lock * 5 / 4),
+        "{of_jobs:?} bytes, and {of_lock} for a lock"
+    );
+}
