@@ -4,6 +4,8 @@
 UNOPTIMISED = --config .cargo/unoptimised.toml
 # Keeps the library's debug assertions in a release build.
 ASSERTIONS = --config profile.release.package.redquorum.debug-assertions=true
+# Benchmarks run in benches/, so they need an absolute path. `abspath` would split it at a space.
+OUT_OPTION = $(if $(OUT),--out "$(if $(filter /%,$(firstword $(OUT))),,$(CURDIR)/)$(OUT)")
 
 help: ## List the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 20
@@ -103,17 +105,17 @@ platforms: ## Type-check everything for macOS, and the library for Windows
 
 bench: ## Compare with the baseline and other libraries (30 minutes); OUT=dir for files of figures
 	@scripts/need redis-server cc
-	cargo bench --locked -p redquorum-benches --bench compare -- $(if $(OUT),--out $(abspath $(OUT)))
-	cargo bench --locked -p redquorum-benches --bench contention -- $(if $(OUT),--out $(abspath $(OUT)))
-	cargo bench --locked -p redquorum-benches --bench leases -- $(if $(OUT),--out $(abspath $(OUT)))
-	cargo bench --locked -p redquorum-benches --bench outage -- $(if $(OUT),--out $(abspath $(OUT)))
-	cargo bench --locked -p redquorum-benches --bench listing -- $(if $(OUT),--out $(abspath $(OUT)))
-	cargo bench --locked -p redquorum-benches --bench costs -- $(if $(OUT),--out $(abspath $(OUT)))
+	cargo bench --locked -p redquorum-benches --bench compare -- $(OUT_OPTION)
+	cargo bench --locked -p redquorum-benches --bench contention -- $(OUT_OPTION)
+	cargo bench --locked -p redquorum-benches --bench leases -- $(OUT_OPTION)
+	cargo bench --locked -p redquorum-benches --bench outage -- $(OUT_OPTION)
+	cargo bench --locked -p redquorum-benches --bench listing -- $(OUT_OPTION)
+	cargo bench --locked -p redquorum-benches --bench costs -- $(OUT_OPTION)
 
 bench-regression: ## Compare with the last release (8 minutes); ARGS=--check fails if over 5 % slower
 	@scripts/need redis-server cc git
 	scripts/build-released --bench
-	cargo bench --locked -p redquorum-benches --bench regression -- $(ARGS) $(if $(OUT),--out $(abspath $(OUT)))
+	cargo bench --locked -p redquorum-benches --bench regression -- $(ARGS) $(OUT_OPTION)
 
 bench-core: ## Measure the decisions of the pure core
 	cargo bench --locked -p redquorum-benches --bench core

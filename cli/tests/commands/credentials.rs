@@ -63,20 +63,21 @@ async fn a_private_ca_and_a_client_certificate_are_used() {
     )
     .await;
     let host = Host::new(&[format!("rediss://127.0.0.1:{port}")]);
-    let trusting = format!("redquorum --tls-ca-file {ca}");
+    let [ca_word, cert_word, key_word] = files.each_ref().map(crate::shell::quoted);
+    let trusting = format!("redquorum --tls-ca-file {ca_word}");
     host.run(&format!("{trusting} status")).await.gave(69, "");
-    host.run(&format!("{trusting} --tls-cert-file {cert} status"))
+    host.run(&format!("{trusting} --tls-cert-file {cert_word} status"))
         .await
         .gave(65, "PRIVATE KEY");
     host.run(&format!(
-        "{trusting} --tls-cert-file {cert} --tls-key-file {key} run a -- true"
+        "{trusting} --tls-cert-file {cert_word} --tls-key-file {key_word} run a -- true"
     ))
     .await
     .gave(0, "");
     host.write("both.pem", host.read(cert) + &host.read(key));
     host.write(
         "config.toml",
-        host.read("config.toml") + &format!("tls-ca-file = '{ca}'\ntls-cert-file = 'both.pem'"),
+        host.read("config.toml") + &format!("tls-ca-file = {ca:?}\ntls-cert-file = 'both.pem'"),
     );
     host.run("redquorum run a -- true").await.gave(0, "");
     let insecure = format!("redquorum status -m 'rediss://127.0.0.1:{port}#insecure'");

@@ -117,9 +117,9 @@ async fn whatever_a_shell_can_start_passes_the_check() {
     let (host, _fleet) = host_with_programs().await;
     let shadows = "mkdir -p a/good b c; touch b/good; cp bad c/good; rq=$(command -v redquorum)";
     for (number, (path, program)) in [
-        ("PATH=$PATH", "./good"),
-        ("PATH=$PATH", "./bare"),
-        ("PATH=$PATH", "./found"),
+        ("PATH=\"$PATH\"", "./good"),
+        ("PATH=\"$PATH\"", "./bare"),
+        ("PATH=\"$PATH\"", "./found"),
         ("PATH=missing:a:b:c:.", "good"),
         ("PATH=missing:", "good"),
         ("-u PATH", "echo runs"),

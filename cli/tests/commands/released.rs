@@ -4,7 +4,7 @@
 use serde_json::Value;
 use tokio::process::Command;
 
-use crate::shell::Host;
+use crate::shell::{Host, released_command};
 use crate::support::fleet::Fleet;
 
 /// Runs a shell line in which `rq` is the command and `$URL` the master. Returns the exit status,
@@ -399,8 +399,7 @@ async fn released_json_fields_of_jobs_keep_their_types() {
 #[ignore = "needs the released command: make interop"]
 async fn interop_each_command_sees_the_runs_of_the_other() {
     for release in ["544a5b4", "2b4c90b", "5e6e89e"] {
-        let here = env!("CARGO_MANIFEST_DIR");
-        see_the_runs_of_each_other(&format!("{here}/../target/debug/command-{release}")).await;
+        see_the_runs_of_each_other(&released_command(release)).await;
     }
 }
 
@@ -411,9 +410,9 @@ async fn see_the_runs_of_each_other(released: &str) {
         .enumerate()
     {
         let job = format!("run job --once {run} --until-success");
-        let running = host.start(&format!("'{first}' {job} -- sh idle pid{run}"));
+        let running = host.start(&format!("{first} {job} -- sh idle pid{run}"));
         host.pid(&format!("pid{run}")).await;
-        let again = format!("'{second}' {job} --wait 0s --json -- true");
+        let again = format!("{second} {job} --wait 0s --json -- true");
         host.run(&again).await.gave(75, "\"running\"");
         host.write("stop", "");
         assert_eq!(running.status().await, Some(0));
@@ -429,8 +428,7 @@ async fn interop_released_commands_read_the_token_of_a_leader() {
     let redlock = crate::support::client::connect(fleet.builder().owner("web-1")).await;
     let _leadership = redlock.election("lead").campaign().await.unwrap();
     for release in ["ca9a13c", "544a5b4", "2b4c90b", "5e6e89e"] {
-        let here = env!("CARGO_MANIFEST_DIR");
-        let released = format!("'{here}/../target/debug/command-{release}'");
+        let released = released_command(release);
         host.run(&format!("{released} who lead"))
             .await
             .gave(0, "web-1");

@@ -27,6 +27,20 @@ pub struct Ran {
 
 pub struct Running(pub Child);
 
+/// A path as one word of a script. The checkout and `TMPDIR` may have spaces in theirs.
+pub fn quoted(path: impl AsRef<Path>) -> String {
+    let path = path.as_ref().to_str().expect("a path in UTF-8");
+    format!("'{}'", path.replace('\'', r"'\''"))
+}
+
+/// The word that runs the command of this release, which `scripts/build-released` builds.
+pub fn released_command(release: &str) -> String {
+    let here = env!("CARGO_MANIFEST_DIR");
+    let path = format!("{here}/../target/debug/command-{release}");
+    assert!(Path::new(&path).exists(), "run scripts/build-released");
+    quoted(path)
+}
+
 impl Host {
     pub async fn with_masters(count: usize) -> (Self, Fleet) {
         let fleet = Fleet::start(count).await;

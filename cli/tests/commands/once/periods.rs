@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures::future::join_all;
 use tokio::time::sleep;
 
-use crate::shell::{Host, Ran};
+use crate::shell::{Host, Ran, released_command};
 use crate::support::fleet::Fleet;
 use crate::support::rng::random;
 use crate::support::server::DURABLE;
@@ -18,10 +18,6 @@ const MASTERS: usize = 5;
 const JOBS: usize = 4;
 
 const CURRENT: &str = "redquorum";
-const RELEASED: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/../target/debug/command-ca9a13c"
-);
 
 /// `sh job PERIOD HOST` logs its start. The period's nth run does what line n of its plan says.
 const JOB: &str = r#"echo $2 >> starts$1
@@ -187,14 +183,11 @@ async fn long_each_of_200_periods_gets_one_success_and_no_later_run() {
 }
 
 async fn shared_with_ca9a13c(count: usize) {
-    assert!(
-        std::fs::exists(RELEASED).unwrap(),
-        "run scripts/build-released first"
-    );
+    let released = released_command("ca9a13c");
     let is_released = |period: usize, host: usize| (period / JOBS + host).is_multiple_of(2);
     let periods = run_periods(count, |period, host| {
         let program = if is_released(period, host) {
-            format!("'{RELEASED}'")
+            released.clone()
         } else {
             CURRENT.to_owned()
         };
