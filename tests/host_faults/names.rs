@@ -51,5 +51,6 @@ async fn run_with_hung_names() {
     let look_ups = folder.path().join("look-ups");
     fs::write(&look_ups, "").unwrap();
     let mut test = process::test(&test_name(), &());
-    process::assert_passes(test.env("LD_PRELOAD", &library).env("LOOK_UPS", look_ups)).await;
+    test.envs(library.environment()).env("LOOK_UPS", look_ups);
+    process::assert_passes(&mut test).await;
 }

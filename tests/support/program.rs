@@ -4,16 +4,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
-use tempfile::TempPath;
-
-use crate::preload;
+use crate::preload::{self, Library};
 
 const HERE: &str = env!("CARGO_MANIFEST_DIR");
 
 #[derive(Clone)]
 pub struct Program {
     path: PathBuf,
-    preload: Option<Arc<TempPath>>,
+    preload: Option<Arc<Library>>,
 }
 
 impl Program {
@@ -54,7 +52,7 @@ impl Program {
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
         if let Some(library) = &self.preload {
-            command.env("LD_PRELOAD", library.as_os_str());
+            command.envs(library.environment());
         }
         command
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use futures::future::join_all;
 use rustix::process::{Signal, geteuid};
 
-use crate::shell::{Host, Ran};
+use crate::shell::{Host, Ran, quoted};
 use crate::support::authority::Authority;
 use crate::support::fleet::Fleet;
 use crate::support::preload;
@@ -105,8 +105,8 @@ async fn count_working(settings: &str, limiter: &str, remedy: &str) -> usize {
 
 /// Checks that a job either has a watchdog, or has not used up its run.
 async fn job_starts(host: &Host, limiter: &str, remedy: &str) -> bool {
-    let name = host.path("lock");
-    let job = format!("run {name:?} --once a --ttl 1h --accept-risk persistence");
+    let name = quoted(host.path("lock"));
+    let job = format!("run {name} --once a --ttl 1h --accept-risk persistence");
     let mut run = host.start(&format!("{limiter} ./rq {job} -- {ORPHAN} 2>err"));
     let mut status = None;
     eventually("the job starts, or `run` exits", async || {
@@ -147,8 +147,10 @@ async fn sweep(settings: &str, lowest: u32, limiter: impl Fn(u32) -> String, rem
 /// Sweeps each kind of deployment in turn, because they differ in their threads and connections.
 async fn sweep_deployments(lowest: u32, limiter: impl Fn(u32) -> String, remedy: &str) {
     let shared = open_host("").await;
-    let name_server = publish(&shared, "names.so", &preload::name_server());
-    let limiter = |limit| format!("env LD_PRELOAD={name_server} {}", limiter(limit));
+    let name_server = preload::name_server();
+    let variables = name_server.environment();
+    let variables = variables.map(|(name, value)| format!("{name}={}", quoted(value)));
+    let limiter = |limit| format!("env {} {}", variables.join(" "), limiter(limit));
 
     let fleet = Fleet::start(5).await;
     for count in [1, 2, 5] {
