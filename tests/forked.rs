@@ -3,6 +3,8 @@
 //! parent included (S17).
 //!
 //! The tests run on the main thread: a process should be forked that has no other.
+//!
+//! They run only on Linux. On macOS, a forked child may abort when it parks a thread.
 
 use std::collections::HashSet;
 use std::fs;
@@ -32,7 +34,7 @@ const ALONE: usize = 8;
 fn main() {
     let mut arguments = Arguments::from_args();
     arguments.test_threads = Some(1);
-    let trials = vec![
+    let trials = [
         Trial::test("s04_forked_workers_share_no_token", || {
             workers_share_no_token("single-threaded", single_threaded);
             workers_share_no_token("multi-threaded", multi_threaded);
@@ -56,7 +58,8 @@ fn main() {
             Ok(())
         }),
     ];
-    libtest_mimic::run(&arguments, trials).exit();
+    let trials = trials.map(|trial| trial.with_ignored_flag(!cfg!(target_os = "linux")));
+    libtest_mimic::run(&arguments, trials.into()).exit();
 }
 
 fn single_threaded() -> Runtime {

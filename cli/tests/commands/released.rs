@@ -139,6 +139,7 @@ async fn released_command_lines_keep_their_exit_status() {
         (0, "rq list --markers | grep '{job}:once:a:run'"),
         (0, "rq top --count 1 && rq top ke -n 2 --interval 100ms"),
         (0, "rq top -n 1 --stuck-after 1s --leader a --leader b"),
+        #[cfg(target_os = "linux")]
         (1, "rq status >/dev/full"),
         (7, "rq run a -- sh -c 'exit 7'"),
         (143, "rq run a -- sh -c 'kill $$'"),

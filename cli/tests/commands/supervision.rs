@@ -124,16 +124,24 @@ async fn a_program_that_exits_may_leave_a_daemon() {
 #[tokio::test]
 async fn each_signal_arrives_once() {
     let (host, fleet) = Host::with_masters(1).await;
-    host.write(
-        "job",
-        "for s in 1 2 3 10 12 14 15; do trap \"echo $s >> got\" $s; done; . ./idle; exit 3",
-    );
+    // The numbers of USR1 and USR2 differ between systems.
+    let signals = [
+        Signal::HUP,
+        Signal::INT,
+        Signal::QUIT,
+        Signal::USR1,
+        Signal::USR2,
+        Signal::ALARM,
+        Signal::TERM,
+    ];
+    let traps = signals.map(|signal| format!("trap 'echo {0} >> got' {0}", signal.as_raw()));
+    host.write("job", traps.join("; ") + "; . ./idle; exit 3");
     let run = session::start(&host, "redquorum run a -- sh job 2>err");
     host.pid("pid").await;
     let mut expected = String::new();
-    for number in [1, 2, 3, 10, 12, 14, 15] {
-        kill_process_group(run.pid(), Signal::from_named_raw(number).unwrap()).unwrap();
-        expected += &format!("{number}\n");
+    for signal in signals {
+        kill_process_group(run.pid(), signal).unwrap();
+        expected += &format!("{}\n", signal.as_raw());
         host.wait_for("got", &expected).await;
     }
     host.write("stop", "");
