@@ -1,4 +1,4 @@
-//! Receives signals without installing handlers.
+//! Receives signals without running handlers.
 //!
 //! The signals are blocked and read by `sigwait`. A handler would replace an inherited "ignore",
 //! and the job would lose the protection of `nohup`.
@@ -6,6 +6,7 @@
 use std::io;
 
 use nix::sys::signal::{SigSet, Signal, raise};
+use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 /// The signals that `run` handles in place of their default action.
@@ -19,9 +20,13 @@ pub fn handled() -> SigSet {
 pub struct Signals(UnboundedReceiver<Signal>);
 
 impl Signals {
-    /// Must be called before any other thread starts, so that all threads inherit the mask.
+    /// Must be called in the runtime, and before any other thread starts, so that all threads
+    /// inherit the mask.
     pub fn listen() -> io::Result<Self> {
         handled().thread_block()?;
+        // macOS discards a signal that is ignored by default, even a blocked one, unless it has a
+        // handler. This handler stays installed and never runs.
+        drop(unix::signal(SignalKind::window_change())?);
         let (sender, receiver) = unbounded_channel();
         let listen = move || {
             while handled()

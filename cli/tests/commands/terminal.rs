@@ -89,6 +89,24 @@ async fn ctrl_c_arrives_once() {
     }
 }
 
+/// With its input redirected, the job is not in the foreground, so `run` has to pass the signal on.
+#[tokio::test]
+async fn a_job_learns_that_the_terminal_was_resized() {
+    for input in ["", "</dev/null"] {
+        let (host, _fleet) = Host::with_masters(1).await;
+        let mut terminal = Terminal::open(&host).await;
+        host.write("job", "trap 'echo resized' WINCH; . ./idle");
+        terminal
+            .send(&format!("redquorum run a -- sh job {input}\n"), "")
+            .await;
+        host.pid("pid").await;
+        terminal.resize(100, 30);
+        terminal.expect("resized").await;
+        host.write("stop", "");
+        terminal.expect_status(0).await;
+    }
+}
+
 #[tokio::test]
 async fn a_job_suspended_beyond_its_lease_never_runs_again() {
     let (host, _fleet) = Host::with_masters(1).await;
