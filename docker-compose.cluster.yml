@@ -10,10 +10,16 @@
 x-node: &node
   image: ${REDQUORUM_IMAGE:-redis:7.2}
   network_mode: host
+  # After 8.10, Redis starts a node without TLS only if the protection of its bus is off. Older
+  # servers reject that option. The error for an invalid value shows whether this one has it.
   command:
     - sh
     - -c
-    - exec redis-server --bind 127.0.0.1 --port $$PORT --save "" --cluster-enabled yes --cluster-require-full-coverage no --cluster-node-timeout 5000
+    - |
+      case $$(redis-server --port 0 --cluster-bus-port-protected-mode maybe 2>&1) in
+      *"must be 'yes' or 'no'"*) bus="--cluster-bus-port-protected-mode no" ;;
+      esac
+      exec redis-server --bind 127.0.0.1 --port $$PORT --save "" $$bus --cluster-enabled yes --cluster-require-full-coverage no --cluster-node-timeout 5000
   healthcheck:
     test: ["CMD", "sh", "-c", "redis-cli -p $$PORT ping"]
     interval: 1s

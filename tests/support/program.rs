@@ -49,6 +49,17 @@ impl Program {
         self.path.parent().expect("the path names a file")
     }
 
+    /// Whether it has this option of `yes` or `no`. The value is invalid, so no server stays up.
+    pub fn has_switch(&self, option: &str) -> bool {
+        let output = self
+            .command()
+            .args(["--port", "0", option, "maybe"])
+            .output();
+        output.is_ok_and(|output| {
+            String::from_utf8_lossy(&output.stderr).contains("must be 'yes' or 'no'")
+        })
+    }
+
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
         if let Some(library) = &self.preload {

@@ -21,6 +21,10 @@ use super::wait::{LIMIT, eventually};
 /// quarantine after a restart.
 pub const DURABLE: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 
+/// After 8.10, Redis starts a cluster node without TLS only if this is off. Older servers reject the
+/// option. Our buses listen only on loopback.
+const BUS_PROTECTION: &str = "--cluster-bus-port-protected-mode";
+
 /// A real `redis-server` on a port of 127.0.0.1, which dies with this value, and with the process
 /// that started it however that ends.
 ///
@@ -265,6 +269,11 @@ impl Server {
             let created = OpenOptions::new().create(true).append(true).open(&file);
             created.expect("a configuration");
             command.arg(file);
+        }
+        if self.args.iter().any(|arg| arg == "--cluster-enabled")
+            && self.program.has_switch(BUS_PROTECTION)
+        {
+            command.args([BUS_PROTECTION, "no"]);
         }
         command
             .args([
