@@ -197,11 +197,16 @@ async fn a_request_that_loses_the_turnstile_gives_up_its_part() {
     let taken = occupy(&redlock(&masters), 2).await;
     let waiter = spawn(redlock(&masters).lock("gpu").some_of(3, 3));
     sleep(ms(100)).await;
+    let part = [permit(0), permit(1)];
     for master in &masters {
+        assert!(part.iter().all(|key| master.get(key).is_some()));
+        assert!(master.get(TURNSTILE).is_some());
         master.set(TURNSTILE, "other", Some(TTL));
     }
     sleep(TTL / 2).await;
-    assert_eq!(masters[0].get(permit(0)), None);
+    for master in &masters {
+        assert!(part.iter().all(|key| master.get(key).is_none()));
+    }
     drop(taken);
     assert_held(&waiter.await.unwrap().unwrap(), &masters);
 }
