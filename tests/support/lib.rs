@@ -6,6 +6,7 @@ pub mod bus;
 pub mod call;
 pub mod client;
 pub mod compose;
+mod files;
 pub mod fleet;
 pub mod held;
 pub mod imitation;

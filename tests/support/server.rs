@@ -12,10 +12,10 @@ use redis::aio::MultiplexedConnection;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tempfile::TempDir;
 
-use super::inspect;
 use super::port::Port;
 use super::program::Program;
 use super::wait::{LIMIT, eventually};
+use super::{files, inspect};
 
 /// The arguments under which a server loses nothing when it is killed, so that it needs no
 /// quarantine after a restart.
@@ -50,6 +50,7 @@ impl Server {
 
     /// The same with another program.
     pub async fn start_as(program: &Program, args: &[&str]) -> Self {
+        files::reserve();
         loop {
             let mut server = Self {
                 program: program.clone(),

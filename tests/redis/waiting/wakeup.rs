@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::{StreamExt, stream};
 use redquorum::{Redlock, Retry};
 use tokio::runtime::Runtime;
 
@@ -163,7 +163,8 @@ async fn a_retried_release_wakes_the_waiter() {
             assert!(waiter.await.is_ok(), "{kind:?} on {masters}");
             other.shutdown_background();
         });
-        join_all(checks).await;
+        // Each check has about 30 files open.
+        stream::iter(checks).buffer_unordered(3).count().await;
     }
 }
 
