@@ -1,6 +1,9 @@
 .DEFAULT_GOAL := help
 .PHONY: help demo test test-root test-long build-hosts test-hosts check-install interop tls model mutants simulate chaos test-compose test-servers test-valkey lint docs features msrv licences platforms bench bench-regression bench-core bench-instructions bench-life ci
 
+# Where scripts/need links Valkey under Redis's names, on a machine without Redis.
+export PATH := $(PATH):$(CURDIR)/target/valkey
+
 UNOPTIMISED = --config .cargo/unoptimised.toml
 # Keeps the library's debug assertions in a release build.
 ASSERTIONS = --config profile.release.package.redquorum.debug-assertions=true

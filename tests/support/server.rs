@@ -317,7 +317,8 @@ impl Process {
     fn spawn(mut command: Command, dir: &Path) -> Self {
         // A group of its own: Ctrl-C is for the program that uses the server.
         let child = command.process_group(0).spawn();
-        let child = child.expect("redis-server starts (scripts/need redis-server installs it)");
+        let child = child
+            .expect("redis-server starts (scripts/need redis-server installs it, or links Valkey)");
         let watcher = Watcher::over(child.id(), dir);
         Self {
             child,
