@@ -119,6 +119,11 @@ async fn clients_of_the_redis_crate_are_masters_too() {
 async fn a_master_that_has_lost_its_scripts_is_given_all_of_them_with_the_next_release() {
     let fleet = Fleet::start(1).await;
     let server = &fleet[0];
+    // Newer servers would get the release without a script.
+    let release = server.release_command().await;
+    server
+        .run(&format!("ACL SETUSER default -{release} +evalsha"))
+        .await;
     let redlock = fleet.client().await;
     let unknown = async || {
         let errors = inspect::info(&server.url(), "errorstats", "errorstat_NOSCRIPT").await;

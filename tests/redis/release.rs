@@ -25,6 +25,17 @@ async fn with_user(args: &[&str]) -> (Fleet, Redlock) {
     (fleet, redlock)
 }
 
+async fn forbid_releases(server: &Server) {
+    let command = server.release_command().await;
+    server
+        .run(&format!("ACL SETUSER locks -evalsha -eval -{command}"))
+        .await;
+}
+
+async fn allow_releases(server: &Server) {
+    server.run("ACL SETUSER locks +@all").await;
+}
+
 #[tokio::test]
 async fn s05_a_rejected_release_is_repeated_on_the_connection_that_stands() {
     let (fleet, redlock) = with_user(&[]).await;
@@ -34,9 +45,9 @@ async fn s05_a_rejected_release_is_repeated_on_the_connection_that_stands() {
             .ttl(LONG_TTL)
             .await
             .unwrap();
-        fleet[0].run("ACL SETUSER locks -evalsha -eval").await;
+        forbid_releases(&fleet[0]).await;
         let _ = lock.release().await.unwrap_err();
-        fleet[0].run("ACL SETUSER locks +evalsha +eval").await;
+        allow_releases(&fleet[0]).await;
         fleet.assert_no_keys().await;
     }
 }
@@ -45,10 +56,10 @@ async fn s05_a_rejected_release_is_repeated_on_the_connection_that_stands() {
 async fn s07_a_repetition_that_finds_the_connection_broken_has_it_replaced_without_resp3_too() {
     let (fleet, redlock) = with_user(&["--rename-command", "HELLO", ""]).await;
     let lock = redlock.lock("a").ttl(LONG_TTL).await.unwrap();
-    fleet[0].run("ACL SETUSER locks -evalsha -eval").await;
+    forbid_releases(&fleet[0]).await;
     let _ = lock.release().await.unwrap_err();
     fleet[0].run("CLIENT KILL USER locks").await;
-    fleet[0].run("ACL SETUSER locks +evalsha +eval").await;
+    allow_releases(&fleet[0]).await;
     fleet.assert_no_keys().await;
 }
 
@@ -56,7 +67,7 @@ async fn s07_a_repetition_that_finds_the_connection_broken_has_it_replaced_witho
 async fn releases_that_are_rejected_are_not_repeated_all_of_them_for_each_new_one() {
     const LOCKS: u64 = 100;
     let (fleet, redlock) = with_user(&[]).await;
-    fleet[0].run("ACL SETUSER locks -evalsha -eval").await;
+    forbid_releases(&fleet[0]).await;
     let began = Instant::now();
     let before = rejected(&fleet[0]).await;
     for lock in 0..LOCKS {
@@ -71,14 +82,17 @@ async fn releases_that_are_rejected_are_not_repeated_all_of_them_for_each_new_on
     // All are repeated twice a second.
     let repetitions = began.elapsed().as_millis() as u64 / 500;
     assert!(sent < (5 + repetitions) * LOCKS, "{sent} for {LOCKS} locks");
-    fleet[0].run("ACL SETUSER locks +evalsha +eval").await;
+    allow_releases(&fleet[0]).await;
     fleet.assert_no_keys().await;
 }
 
 #[tokio::test]
 async fn a_master_that_rejects_the_lock_is_owed_no_release_of_it() {
     let (fleet, redlock) = with_user(&[]).await;
-    fleet[0].run("ACL SETUSER locks -set -evalsha").await;
+    let release = fleet[0].release_command().await;
+    fleet[0]
+        .run(&format!("ACL SETUSER locks -set -evalsha -{release}"))
+        .await;
     let before = rejected(&fleet[0]).await;
     for _ in 0..20 {
         let _ = redlock.lock("a").try_once().await.unwrap_err();
@@ -126,7 +140,7 @@ async fn what_is_owed_to_a_master_that_is_always_too_slow_is_settled() {
 /// How many commands of locks the server has rejected.
 async fn rejected(server: &Server) -> u64 {
     let mut sum = 0;
-    for command in ["set", "eval", "evalsha"] {
+    for command in ["set", "eval", "evalsha", "delex", "delifeq"] {
         let field = format!("cmdstat_{command}");
         let stats = inspect::info(&server.url(), "commandstats", &field).await;
         sum += stats.map_or(0, |stats| {

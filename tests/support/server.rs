@@ -209,6 +209,19 @@ impl Server {
         })
     }
 
+    /// The command with which a client first tries to release a plain lock here. Redis 8.4 and
+    /// Valkey 9 need no script for that.
+    pub async fn release_command(&self) -> &'static str {
+        for command in ["DELIFEQ", "DELEX"] {
+            let known: Vec<Option<redis::Value>> =
+                self.ask(&format!("COMMAND INFO {command}")).await;
+            if known[0].is_some() {
+                return command;
+            }
+        }
+        "EVALSHA"
+    }
+
     /// Starts the process and waits until it answers.
     async fn boot(&mut self) -> Result<(), PortTaken> {
         let log_start = self.log_len();

@@ -110,7 +110,7 @@ async fn s07_no_connection_of_another_is_killed_when_the_numbers_begin_anew() {
 async fn s07_a_reset_in_the_middle_of_a_lock_leaves_nothing() {
     let server = Server::start().await;
     let (proxy, redlock) = one_behind_a_proxy(&server).await;
-    for word in ["SET", "EVALSHA"] {
+    for word in ["SET", server.release_command().await] {
         for _ in 0..5 {
             proxy.reset_at_reply_to(word);
             if let Ok(lock) = redlock.lock("a").try_once().await {

@@ -116,9 +116,14 @@ async fn s05_s06_a_release_is_unconfirmed_if_lost_replies_leave_no_quorum() {
 async fn s05_s06_a_release_that_is_repeated_on_new_connections_reports_no_loss() {
     let masters = masters(3, 2).await;
     let lock = masters.hold().await;
-    masters.proxies[0].lose_reply_to("EVALSHA");
-    masters.proxies[1].lose_reply_to("EVALSHA");
+    let release = masters.fleet[0].release_command().await;
+    let mute = &masters.proxies[..2];
+    mute.iter().for_each(|proxy| proxy.lose_reply_to(release));
     let released = lock.release().await;
+    eventually("both replies are lost", async || {
+        mute.iter().all(|proxy| proxy.replies_lost() == 1)
+    })
+    .await;
     assert!(
         !matches!(released, Err(ReleaseError::NotHeld { .. })),
         "{released:?}"
@@ -128,15 +133,16 @@ async fn s05_s06_a_release_that_is_repeated_on_new_connections_reports_no_loss()
 
 #[tokio::test]
 async fn s05_a_lost_reply_of_a_minority_changes_nothing() {
-    let lose = async |master: usize, command| {
+    let lose = async |master: usize| {
         let masters = masters(3, 2).await;
-        masters.proxies[master].lose_reply_to(command);
+        let release = masters.fleet[0].release_command().await;
+        masters.proxies[master].lose_reply_to(["SET", "EVAL", release][master]);
         let lock = masters.redlock.lock("a").try_once().await.unwrap();
         lock.extend(LONG_TTL).await.unwrap();
         lock.release().await.unwrap();
         masters.assert_recovered().await;
     };
-    tokio::join!(lose(0, "SET"), lose(1, "EVAL"), lose(2, "EVALSHA"));
+    tokio::join!(lose(0), lose(1), lose(2));
 }
 
 #[tokio::test]
