@@ -3,12 +3,13 @@
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 
-use redquorum::{ConfigError, Credentials, Fault};
+use redquorum::{ConfigError, Credentials, Fault, Redlock};
 
 use crate::health::{SECOND, state, until_healthy, until_unhealthy};
 use crate::support;
 use crate::support::client::{cold, connect, patient, until_all_vote, until_health};
 use crate::support::fleet::Fleet;
+use crate::support::proxy::Proxy;
 use crate::support::sentinels::{GROUP, watching};
 use crate::support::server::Server;
 use crate::support::shards::Shards;
@@ -113,6 +114,49 @@ async fn an_open_connection_renews_its_token_even_after_failures() {
         None,
         "it never reconnected"
     );
+}
+
+/// A client that is connected as `first`, and whose provider from now on names the user `second`.
+async fn changing_user(url: String, before_the_change: impl FnOnce()) -> Redlock {
+    let user = Arc::new(Mutex::new("first"));
+    let provided = user.clone();
+    let builder = support::builder().masters([url]).credentials(move |_| {
+        let login = Credentials::new("S3CRET").username(*provided.lock().unwrap());
+        std::future::ready(Ok::<_, String>(login.expires_in(SECOND / 5)))
+    });
+    let redlock = connect(patient(builder)).await;
+    before_the_change();
+    *user.lock().unwrap() = "second";
+    redlock
+}
+
+/// Redis 7.2 and later may not answer it, and each later command would get the next one's reply.
+#[tokio::test]
+async fn a_login_that_is_refused_is_never_sent_on_a_connection_in_use() {
+    let server = Server::start().await;
+    set_password(&server, "first", "S3CRET").await;
+    let _redlock = changing_user(server.url(), || ()).await;
+    eventually("the login is refused", async || {
+        let refusals = format!("{:?}", server.ask::<redis::Value>("ACL LOG").await);
+        assert!(!refusals.contains("user=first"), "{refusals}");
+        refusals.contains("second")
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_connection_that_refuses_a_tried_login_is_replaced() {
+    let (old, new) = tokio::join!(Server::start(), Server::start());
+    set_password(&old, "first", "S3CRET").await;
+    set_password(&new, "second", "S3CRET").await;
+    let proxy = Proxy::in_front_of(old.addr()).await;
+    let _redlock = changing_user(proxy.url(), || proxy.lead_to(new.addr())).await;
+    eventually("the old server has no client", async || {
+        !old.ask::<String>("CLIENT LIST")
+            .await
+            .contains("user=first")
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use super::handshake;
 use crate::core::LimitedPause;
 use crate::master::Topic;
 use crate::master::redis::link::{Link, address};
-use crate::master::redis::route::Login;
+use crate::master::redis::route::{Login, RenewalError};
 use crate::master::redis::session::Session;
 use crate::master::redis::session::write_probe::probe_writes;
 use crate::master::redis::wire::probe;
@@ -37,7 +37,7 @@ pub(crate) async fn run(link: &Link, session: &Session, login: Login) -> &'stati
         cause = watch_for_failover(link, session) => cause,
         cause = end_limited_pause(link, session) => cause,
         cause = address::watch(link, session) => cause,
-        never = renew_login(link, session, login) => never,
+        cause = renew_login(link, session, login) => cause,
     }
 }
 
@@ -197,7 +197,8 @@ async fn end_limited_pause(link: &Link, session: &Session) -> &'static str {
     pending().await
 }
 
-async fn renew_login(link: &Link, session: &Session, mut login: Login) -> ! {
+/// Keeps the login valid. Returns why the connection must be replaced.
+async fn renew_login(link: &Link, session: &Session, mut login: Login) -> &'static str {
     if !link.dialer.login_can_change(&session.endpoint) {
         pending::<()>().await;
     }
@@ -213,7 +214,8 @@ async fn renew_login(link: &Link, session: &Session, mut login: Login) -> ! {
                 lock(&session.warnings).login_renewal = None;
                 link.master_info.log.resolve(Topic::Renewal);
             }
-            Err(fault) => {
+            Err(RenewalError::Unconfirmed) => return "it did not confirm a new login",
+            Err(RenewalError::NotSent(fault)) => {
                 let warning = format!("its login could not be renewed, and is retried: {fault}");
                 link.master_info.log.warn(Topic::Renewal, &warning);
                 lock(&session.warnings).login_renewal = Some(warning.into());

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ::redis::{
     AsyncConnectionConfig, ConnectionAddr, ConnectionInfo, ErrorKind, ProtocolVersion, PushInfo,
-    RedisError, RedisResult, ServerErrorKind, cmd,
+    RedisError, RedisResult, ServerErrorKind, Value, cmd, pipe,
 };
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -35,6 +35,13 @@ const SEND_QUEUE_CAPACITY: usize = 1 << 20;
 /// Push messages and the disconnection event. With RESP2 there are neither, so only the next
 /// command detects a lost connection.
 pub(crate) type Pushes = mpsc::UnboundedReceiver<PushInfo>;
+
+pub(crate) enum RenewalError {
+    /// The connection still has its old login.
+    NotSent(Fault),
+    /// The connection must be replaced, because its replies may no longer match its commands.
+    Unconfirmed,
+}
 
 pub(crate) struct Dialer {
     pub(crate) timeouts: ConnectionTimeouts,
@@ -133,27 +140,46 @@ impl Dialer {
     }
 
     /// Authenticates an open connection again if its credentials have changed. `AUTH` keeps
-    /// subscriptions and tracking, and a refused one leaves the old login in place. (The redis
-    /// crate's own provider is not used, because it stops renewing after one refusal.)
+    /// subscriptions and tracking. (The redis crate's own provider is not used, because it stops
+    /// renewing after one refusal.)
+    ///
+    /// Redis 7.2 and later leave out the reply to a refused `AUTH` while other replies are waiting
+    /// to be sent. Each later command would then get the next one's reply, and a refused lock could
+    /// count as granted. So the login is first tried on a connection of its own.
     pub(crate) async fn renew(
         &self,
         endpoint: &Endpoint,
         connection: &Connection,
         old: &Login,
-    ) -> Result<Login, Fault> {
+    ) -> Result<Login, RenewalError> {
         let server = endpoint.credentials_request();
         let new = match self.logins.accepted(&server) {
             Some(login) if !login.refresh_in().is_zero() => login,
-            _ => self.logins.fetch(&server).await?,
+            _ => self
+                .logins
+                .fetch(&server)
+                .await
+                .map_err(RenewalError::NotSent)?,
         };
         let info = with_login(&endpoint.info, &new);
         let settings = info.redis_settings();
         if let Some(password) = settings.password().filter(|_| !new.is_same(old)) {
-            let auth = cmd("AUTH").arg(settings.username()).arg(password).take();
-            if let Err(error) = self.with_connect_timeout(connection.ask(auth)).await {
-                return Err(Fault::Credentials {
+            let trial = self.tls.apply(info.clone(), self.timeouts.connect).await;
+            if let Err(error) = self.connect_trying_tls_names(endpoint, &trial).await {
+                return Err(RenewalError::NotSent(Fault::Credentials {
                     cause: refusal::login_fault(&error, Some(password)).cause(),
-                });
+                }));
+            }
+            // If the reply is left out all the same, `PING`'s takes its place, and is never `OK`.
+            let mut auth = pipe();
+            auth.cmd("AUTH")
+                .arg(settings.username())
+                .arg(password)
+                .cmd("PING");
+            let mut connection = connection.clone();
+            let replies = self.with_connect_timeout(connection.send_all(&auth)).await;
+            if !matches!(replies.as_deref(), Ok([Value::Okay, _])) {
+                return Err(RenewalError::Unconfirmed);
             }
         }
         self.logins.accept(server, &new);

@@ -32,7 +32,7 @@ pub(crate) use self::cluster::SlotMap;
 pub(crate) use self::credentials::CredentialSources;
 pub(crate) use self::credentials::Login;
 pub use self::credentials::{Credentials, CredentialsRequest};
-pub(crate) use self::dialer::{Dialer, Pushes};
+pub(crate) use self::dialer::{Dialer, Pushes, RenewalError};
 pub(crate) use self::discovery::Discovery;
 use self::discovery::DiscoveryGroup;
 pub(crate) use self::endpoint::Endpoint;
