@@ -60,11 +60,12 @@
 //! or an error names the limit. The library installs no signal handler, panic hook, logger or
 //! recorder, and sets no environment variable.
 //!
-//! A process may fork after `build()`. If the process has made requests, call
-//! [`settled`](Redlock::settled) first, so that the log's thread holds no mutex of your subscriber.
-//! The child opens its own connections. The child's copies of the parent's guards are never valid,
-//! and dropping a copy releases nothing. Pass a future that was pending at the fork to
-//! [`std::mem::forget`], because dropping the future's tokio timers can hang the child.
+//! On Linux, a process may fork after `build()`; on macOS, a forked child that uses the library may
+//! abort. If the process has made requests, call [`settled`](Redlock::settled) first, so that the
+//! log's thread holds no mutex of your subscriber. The child opens its own connections. The child's
+//! copies of the parent's guards are never valid, and dropping a copy releases nothing. Pass a
+//! future that was pending at the fork to [`std::mem::forget`], because dropping the future's tokio
+//! timers can hang the child.
 //!
 //! # Logs and metrics
 //!

@@ -12,8 +12,9 @@ impl Builder {
     /// and sentinels.
     ///
     /// The answer is cached for each server. The provider is asked again halfway to the
-    /// [expiry](Credentials::expires_in), and when a server refuses the login. Open connections to
-    /// masters then authenticate again, and keep their locks.
+    /// [expiry](Credentials::expires_in), and when a server refuses the login. A new login is first
+    /// tried on a connection of its own. Open connections to masters then authenticate again, and
+    /// keep their locks.
     ///
     /// A call that fails, or takes more than five [connect timeouts](Self::connect_timeout), is
     /// retried within a second. Until then open connections keep their login, and a master without

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ::redis::{
     AsyncConnectionConfig, ConnectionAddr, ConnectionInfo, ErrorKind, ProtocolVersion, PushInfo,
-    RedisError, RedisResult, ServerErrorKind, Value, cmd, pipe,
+    RedisError, RedisResult, ServerErrorKind, cmd,
 };
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
@@ -143,9 +143,8 @@ impl Dialer {
     /// subscriptions and tracking. (The redis crate's own provider is not used, because it stops
     /// renewing after one refusal.)
     ///
-    /// Redis 7.2 and later leave out the reply to a refused `AUTH` while other replies are waiting
-    /// to be sent. Each later command would then get the next one's reply, and a refused lock could
-    /// count as granted. So the login is first tried on a connection of its own.
+    /// A refused `AUTH` costs the connection (`wire/login_renewal.rs`), whose old login may still
+    /// be valid. So the new login is first tried on a connection of its own.
     pub(crate) async fn renew(
         &self,
         endpoint: &Endpoint,
@@ -170,15 +169,8 @@ impl Dialer {
                     cause: refusal::login_fault(&error, Some(password)).cause(),
                 }));
             }
-            // If the reply is left out all the same, `PING`'s takes its place, and is never `OK`.
-            let mut auth = pipe();
-            auth.cmd("AUTH")
-                .arg(settings.username())
-                .arg(password)
-                .cmd("PING");
-            let mut connection = connection.clone();
-            let replies = self.with_connect_timeout(connection.send_all(&auth)).await;
-            if !matches!(replies.as_deref(), Ok([Value::Okay, _])) {
+            let renewing = connection.renew_login(settings.username(), password);
+            if timeout(self.timeouts.connect, renewing).await != Ok(true) {
                 return Err(RenewalError::Unconfirmed);
             }
         }

@@ -1,11 +1,13 @@
 //! An open connection, over the network or over a simulated stream.
 
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{AsyncConnectionConfig, Client, Cmd, ConnectionInfo, Pipeline, RedisResult, Value};
 use futures::future::BoxFuture;
 
+use crate::master::redis::wire::login_renewal::LoginRenewal;
 use crate::master::redis::wire::protocol::{ask, optional};
 use crate::master::redis::wire::server_error::ServerError;
 use crate::master::redis::wire::substitutes::Substitutes;
@@ -16,9 +18,10 @@ pub(crate) struct Connection {
     inner: MultiplexedConnection,
     /// What this handle sends in place of renamed commands. Later clones inherit it.
     pub(crate) substitutes: Substitutes,
+    login_renewal: Arc<LoginRenewal>,
     /// Over TCP, the redis crate owns the task that drives the connection.
     #[cfg(feature = "testing")]
-    _driver: Option<std::sync::Arc<tokio_util::task::AbortOnDropHandle<()>>>,
+    _driver: Option<Arc<tokio_util::task::AbortOnDropHandle<()>>>,
 }
 
 impl Connection {
@@ -32,6 +35,7 @@ impl Connection {
                 .get_multiplexed_async_connection_with_config(&config)
                 .await?,
             substitutes: Substitutes::default(),
+            login_renewal: Arc::default(),
             #[cfg(feature = "testing")]
             _driver: None,
         })
@@ -50,6 +54,7 @@ impl Connection {
         Ok(Self {
             inner,
             substitutes: Substitutes::default(),
+            login_renewal: Arc::default(),
             _driver: Some(driver.into()),
         })
     }
@@ -57,7 +62,8 @@ impl Connection {
     /// Sends a command, in order with all others. An error reply is a value.
     pub(crate) async fn send(&mut self, command: &Cmd) -> RedisResult<Value> {
         if self.substitutes.is_empty() {
-            return self.inner.send_packed_command(command).await;
+            let reply = self.inner.send_packed_command(command).await?;
+            return self.login_renewal.check_reply().await.map(|()| reply);
         }
         let mut replies = self
             .send_rewritten(self.substitutes.rewrite([command]), 1)
@@ -69,7 +75,8 @@ impl Connection {
     pub(crate) async fn send_all(&mut self, pipeline: &Pipeline) -> RedisResult<Vec<Value>> {
         let count = pipeline.len();
         if self.substitutes.is_empty() {
-            return self.inner.send_packed_commands(pipeline, 0, count).await;
+            let replies = self.inner.send_packed_commands(pipeline, 0, count).await?;
+            return self.login_renewal.check_reply().await.map(|()| replies);
         }
         self.send_rewritten(self.substitutes.rewrite(pipeline.cmd_iter()), count)
             .await
@@ -86,8 +93,16 @@ impl Connection {
                 .inner
                 .send_packed_commands(&pipeline, 0, pipeline.len())
                 .await?;
+            self.login_renewal.check_reply().await?;
             Ok(replies.split_off(replies.len().saturating_sub(count)))
         })
+    }
+
+    /// Sends `AUTH`, and returns whether the server has confirmed it. Otherwise all later commands
+    /// fail, and the connection must be replaced.
+    pub(crate) async fn renew_login(&self, user: Option<&str>, password: &str) -> bool {
+        let connection = self.inner.clone();
+        self.login_renewal.run(connection, user, password).await
     }
 
     pub(crate) async fn ask(&self, command: Cmd) -> RedisResult<Value> {

@@ -1,6 +1,7 @@
 //! Commands, scripts, answers and errors as they go over the wire.
 
 pub(super) mod connection;
+mod login_renewal;
 pub(super) mod native_compare;
 pub(super) mod permissions;
 pub(super) mod probe;
