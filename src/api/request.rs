@@ -6,6 +6,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+#[cfg(doc)]
+use crate::api::guard::Guard;
 use crate::api::kind::{Fenceable, Kind, Plain, Shared};
 use crate::api::permit::OneOf;
 use crate::coordinator::Coordinator;
