@@ -18,10 +18,10 @@ use crate::runtime::activity::Activity;
 use crate::settings::timing::{ADMISSION_SILENCE, LONG_TIMEOUT};
 
 /// No request waits here unless the process has more requests and guards than this.
-const CROWD: usize = 1_024;
+const DELAY_THRESHOLD: usize = 1_024;
 
 /// Once the hang is over, the waiting requests are let go in batches of this size.
-const BATCH: usize = 256;
+const WAKE_BATCH_SIZE: usize = 256;
 
 /// Returns when the request should make its first attempt. Nothing has been sent, so dropping the
 /// future leaves nothing behind.
@@ -30,7 +30,7 @@ pub(crate) async fn delay_during_hang(
     activity: &Activity,
     progress: &WaitProgress,
 ) {
-    if activity.users.len() <= CROWD {
+    if activity.users.len() <= DELAY_THRESHOLD {
         return;
     }
     let Ok(runtime) = Handle::try_current() else {
@@ -51,7 +51,7 @@ pub(crate) async fn delay_during_hang(
     let watched = Arc::downgrade(&masters);
     let room = move |_| match watched.upgrade() {
         Some(masters) if is_quorum_hung(&masters) => 0,
-        _ => BATCH,
+        _ => WAKE_BATCH_SIZE,
     };
     let gate = &masters.hang_gate;
     if let Some(woken) = gate.join(Instant::now(), MAX_WAITING, &masters.runtime, room) {

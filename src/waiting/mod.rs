@@ -283,7 +283,7 @@ async fn check_key_is_a_lock(
     let queues = &contender.target().masters.local_queues;
     let _slot = queues.join_throttle.acquire_slot().await;
     if let Some(error) = refused.take() {
-        *refused = Some(explain_key(contender, false, progress, error).await);
+        *refused = Some(add_key_details_to_error(contender, false, progress, error).await);
     }
 }
 
@@ -333,10 +333,10 @@ pub(crate) async fn explain_refusal(
     let has_labels = contender.target().masters.settings.owner.is_some();
     let has_one_key = !matches!(contender.access(), Access::OneOf(_));
     let wants_label = !progress.limits.is_immediate() || has_labels && has_one_key;
-    explain_key(contender, wants_label, progress, error).await
+    add_key_details_to_error(contender, wants_label, progress, error).await
 }
 
-async fn explain_key(
+async fn add_key_details_to_error(
     contender: &impl Contender,
     wants_label: bool,
     progress: &WaitProgress,

@@ -19,16 +19,16 @@ use crate::settings::timing::POLL_INTERVAL;
 /// One request's `max_outage`, and the start of the current outage.
 #[derive(Clone, Copy, Default)]
 pub(super) struct OutageLimit {
-    longest: Option<Duration>,
+    max_outage: Option<Duration>,
     /// When the outage began: the start of the first attempt that found no quorum. Cleared when an
     /// attempt finds a quorum.
     since: Option<Instant>,
 }
 
 impl OutageLimit {
-    pub(super) fn limited_to(longest: Option<Duration>) -> Self {
+    pub(super) fn limited_to(max_outage: Option<Duration>) -> Self {
         Self {
-            longest,
+            max_outage,
             since: None,
         }
     }
@@ -59,7 +59,7 @@ impl OutageLimit {
     }
 
     fn is_limited(self) -> bool {
-        self.longest.is_some()
+        self.max_outage.is_some()
     }
 
     /// Ends the outage, because a quorum has voted.
@@ -69,8 +69,8 @@ impl OutageLimit {
 
     /// How much longer the outage may last; [`Duration::MAX`] if there is none, or no limit.
     pub(super) fn left(self) -> Duration {
-        match self.longest.zip(self.since) {
-            Some((longest, since)) => longest.saturating_sub(since.elapsed()),
+        match self.max_outage.zip(self.since) {
+            Some((max_outage, since)) => max_outage.saturating_sub(since.elapsed()),
             None => Duration::MAX,
         }
     }

@@ -15,7 +15,7 @@ pub(crate) async fn classify_refusal(
     refused: LockError,
     progress: &WaitProgress,
 ) -> LockError {
-    if !may_change_error(&refused) {
+    if !needs_late_replies(&refused) {
         return refused;
     }
     let limit = progress.round_timeout(claim.masters(), claim.ttl().as_duration());
@@ -27,7 +27,7 @@ pub(crate) async fn classify_refusal(
 /// A round ends as soon as refusals and faults together block a quorum. So one refusal can hide
 /// that all other masters are broken, and a master that is down can hide that all others lack a
 /// permission.
-fn may_change_error(refused: &LockError) -> bool {
+fn needs_late_replies(refused: &LockError) -> bool {
     match refused {
         LockError::Taken { report, needed, .. } => report.voters() < *needed,
         LockError::NoQuorum { report, .. } => {

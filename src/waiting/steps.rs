@@ -26,7 +26,7 @@ const MAX_FALSE_ALARMS: u32 = 3;
 /// The least time between two reads of masters other than the queue's: 1.5 intervals, so every
 /// second poll. These reads are needed because the lock may be free although the queue's master has
 /// a key, which a dead client has left on a minority of the masters.
-const READ_OTHERS_AFTER: Duration =
+const OTHER_MASTERS_READ_INTERVAL: Duration =
     POLL_INTERVAL.saturating_add(POLL_INTERVAL.checked_div(2).unwrap());
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -126,7 +126,7 @@ pub(super) struct WaiterState {
     turn: Turn,
     /// When the current poll interval ends.
     next_poll: Duration,
-    next_read_of_others: Duration,
+    read_other_masters_at: Duration,
     /// How many joins in a row have reported the lock free, although the request did not get it.
     false_alarms: u32,
     /// The score of the first process in the queue, and the time from which that process counts as
@@ -147,7 +147,7 @@ impl WaiterState {
         Self {
             all_masters,
             refusers: Some(all_masters),
-            next_read_of_others: READ_OTHERS_AFTER,
+            read_other_masters_at: OTHER_MASTERS_READ_INTERVAL,
             ..Self::default()
         }
     }
@@ -159,14 +159,14 @@ impl WaiterState {
         context: StepContext,
     ) -> Step {
         match access {
-            Access::Exclusive | Access::Shared => self.lock_step(result, context),
-            Access::OneOf(permits) => self.permit_step(permits, result, context),
+            Access::Exclusive | Access::Shared => self.step_for_lock(result, context),
+            Access::OneOf(permits) => self.step_for_permit(permits, result, context),
         }
     }
 
     /// The steps for an exclusive or a read lock, whose waiter makes an attempt whenever the lock
     /// may be free.
-    fn lock_step(&mut self, result: StepResult, context: StepContext) -> Step {
+    fn step_for_lock(&mut self, result: StepResult, context: StepContext) -> Step {
         match result {
             StepResult::Begin => self.begin(self.refusers, context),
             StepResult::Woken | StepResult::BackedOff => Step::Try(Trigger::Retry),
@@ -174,12 +174,12 @@ impl WaiterState {
                 self.turn = turn;
                 self.join(context)
             }
-            result => self.common_step(result, true, context),
+            result => self.step_for_either(result, true, context),
         }
     }
 
     /// A waiter for a permit normally tries only the permit that it is offered.
-    fn permit_step(&mut self, permits: u16, result: StepResult, context: StepContext) -> Step {
+    fn step_for_permit(&mut self, permits: u16, result: StepResult, context: StepContext) -> Step {
         match result {
             // Keep all masters as candidates at first, so that the waiter stays in its current
             // queue. The attempt on an offered permit may have failed just because the permit's
@@ -203,7 +203,7 @@ impl WaiterState {
             StepResult::OfferTaken(Some(number)) => Step::Try(Trigger::Permit(number)),
             StepResult::OfferTaken(None) if self.has_backed_off => Step::Try(Trigger::Retry),
             StepResult::OfferTaken(None) => self.join(context),
-            result => match self.common_step(result, permits == 1, context) {
+            result => match self.step_for_either(result, permits == 1, context) {
                 // No read is needed, because an attempt on a semaphore itself asks a quorum which
                 // permits are free.
                 Step::ReadOtherMasters(_) => Step::Try(Trigger::IgnoringQueue),
@@ -213,7 +213,7 @@ impl WaiterState {
     }
 
     /// The steps that locks and permits have in common.
-    fn common_step(&mut self, result: StepResult, is_one_key: bool, context: StepContext) -> Step {
+    fn step_for_either(&mut self, result: StepResult, one_key: bool, context: StepContext) -> Step {
         match result {
             StepResult::Turn(Turn::HandedOver) | StepResult::FreeElsewhere(true) => {
                 Step::Try(Trigger::IgnoringQueue)
@@ -222,11 +222,11 @@ impl WaiterState {
             // The attempt may get no reply from the slow master either, so the next poll reads the
             // other masters again.
             StepResult::ReadUnanswered => {
-                self.next_read_of_others = context.waited;
+                self.read_other_masters_at = context.waited;
                 Step::Try(Trigger::Retry)
             }
             StepResult::Advised(advice, tracks) => {
-                self.follow_advice(advice, tracks, is_one_key, context)
+                self.follow_advice(advice, tracks, one_key, context)
             }
             // The masters that have refused may be a minority that has begun to hang since. So let
             // the next join choose among all masters.
@@ -238,7 +238,7 @@ impl WaiterState {
             StepResult::NoQueue if self.turn == Turn::MustJoin || !context.has_tried => {
                 Step::Try(Trigger::Retry)
             }
-            StepResult::NoQueue => self.back_off(),
+            StepResult::NoQueue => self.choose_backoff(),
             StepResult::Slept(_) if context.tries_at_polls => Step::Try(Trigger::Retry),
             // A sleep ends when the holder's key is due to expire. With a short TTL no sleep lasts
             // a whole poll interval, so `next_poll` tells when an interval has passed.
@@ -248,8 +248,8 @@ impl WaiterState {
                 Step::AwaitTurn
             }
             StepResult::Slept(_) => match self.refusers {
-                Some(refusers) if self.next_read_of_others <= context.waited => {
-                    self.next_read_of_others = context.waited + READ_OTHERS_AFTER;
+                Some(refusers) if self.read_other_masters_at <= context.waited => {
+                    self.read_other_masters_at = context.waited + OTHER_MASTERS_READ_INTERVAL;
                     Step::ReadOtherMasters(refusers)
                 }
                 _ => self.start_next_poll(context),
@@ -272,7 +272,7 @@ impl WaiterState {
         let false_alarms = mem::take(&mut self.false_alarms);
         match advice {
             Advice::Free | Advice::Permits(_) if false_alarms >= MAX_FALSE_ALARMS => {
-                self.back_off()
+                self.choose_backoff()
             }
             Advice::Free => {
                 self.false_alarms = false_alarms + 1;
@@ -353,7 +353,7 @@ impl WaiterState {
             self.candidates.get_or_insert(self.all_masters);
         }
         let Some(candidates) = self.candidates else {
-            return self.back_off();
+            return self.choose_backoff();
         };
         let silent = self.process_ahead.take_if(|(_, at)| *at <= context.waited);
         Step::Join(JoinPlan {
@@ -364,7 +364,7 @@ impl WaiterState {
         })
     }
 
-    fn back_off(&mut self) -> Step {
+    fn choose_backoff(&mut self) -> Step {
         self.has_backed_off = true;
         Step::BackOff
     }

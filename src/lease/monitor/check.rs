@@ -80,7 +80,7 @@ async fn until_lost(lease: &LeaseState, masters: &Arc<Masters>) {
         }
         // A read lock's key changes whenever a reader comes or goes, so a change is no sign of a
         // loss.
-        if lease.schedule.take_reported_change() && !lease.claim.token().is_shared() {
+        if lease.schedule.take_has_new_suspect() && !lease.claim.token().is_shared() {
             latest_check = Some(lease.claim.check(masters, masters.every()));
         }
     }

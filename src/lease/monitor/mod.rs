@@ -79,7 +79,7 @@ fn run_within(lease: &Arc<LeaseState>, delay: Duration) {
     if let Ok(left) = lease.expire_if_due() {
         // A short lease must still have time for its first extension.
         let at = lease.now().after(delay.min(left / 3));
-        lease.schedule.run_by(lease, at);
+        lease.schedule.run_no_later_than(lease, at);
     }
 }
 

@@ -47,7 +47,7 @@ struct ScheduleState {
     suspects: MasterSet,
     /// A suspect was added since [`run_unless_lost`](super::check::run_unless_lost) last checked
     /// the key.
-    has_reported_change: bool,
+    has_new_suspect: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -95,7 +95,7 @@ impl MonitorSchedule {
 
     /// Makes the monitor run at the time `at`, unless an earlier run is scheduled. A monitor that
     /// is running already runs once more instead.
-    pub(super) fn run_by(&self, lease: &Arc<LeaseState>, at: Moment) {
+    pub(super) fn run_no_later_than(&self, lease: &Arc<LeaseState>, at: Moment) {
         let mut state = lock(&self.state);
         match state.phase {
             Phase::Stopped => {}
@@ -170,7 +170,7 @@ impl MonitorSchedule {
         state.idle_monitor = None;
         // A monitor that is still running would otherwise check the key of a lock that is over.
         state.suspects = MasterSet::EMPTY;
-        state.has_reported_change = false;
+        state.has_new_suspect = false;
         if let Some(masters) = state.watching_masters.take() {
             masters.watches.remove(&(claim.key.clone(), state.id()));
         }
@@ -180,8 +180,8 @@ impl MonitorSchedule {
         mem::take(&mut lock(&self.state).suspects)
     }
 
-    pub(super) fn take_reported_change(&self) -> bool {
-        mem::take(&mut lock(&self.state).has_reported_change)
+    pub(super) fn take_has_new_suspect(&self) -> bool {
+        mem::take(&mut lock(&self.state).has_new_suspect)
     }
 
     pub(super) async fn until_suspect_added(&self) {
@@ -200,7 +200,7 @@ impl Watcher for LeaseState {
     fn suspect(self: Arc<Self>, masters: MasterSet) {
         let mut state = lock(&self.schedule.state);
         state.suspects = state.suspects.union(masters);
-        state.has_reported_change = true;
+        state.has_new_suspect = true;
         drop(state);
         self.schedule.suspect_added.notify_one();
         self.schedule.run_now(&self);
