@@ -1,6 +1,6 @@
 //! Wakes a holder when its lease ends. The holder has a timer of its own for the deadline, so that
-//! a stuck library thread can't make it work on without the lock (S11). The monitor can report a
-//! loss sooner, but the holder does not depend on the monitor.
+//! it stops in time even if the library's thread is stuck (S11). The monitor can report a loss
+//! sooner, but the holder does not depend on the monitor.
 
 use std::future::{Future, poll_fn};
 use std::ops::ControlFlow;
@@ -74,7 +74,8 @@ pub(crate) fn lost_token(lease: &Arc<LeaseState>) -> CancellationToken {
         token.cancel();
     } else if is_new {
         monitor::start(lease);
-        // A holder that only checks the token never looks at the deadline, so a task must do that.
+        // Checking the token does not check the deadline. So a task waits for the deadline and then
+        // calls `end`, which cancels the token.
         deadline_runtime(lease).spawn(lost(lease.clone()));
     }
     token
@@ -121,8 +122,8 @@ pub(super) async fn wait_with_own_timer<T, C: Future>(
     }
 }
 
-/// Whether the current runtime is the one that has requested the lock. Any other runtime may have
-/// timers disabled, and tokio has no way to ask for that.
+/// Whether the current runtime is the one on which the lock was requested. Only that runtime is
+/// known to have timers enabled, and tokio offers no way to find out for another one.
 fn is_in_request_runtime(lease: &LeaseState) -> bool {
     Handle::try_current().is_ok_and(|current| Some(current.id()) == lease.request_runtime)
 }
@@ -134,8 +135,9 @@ fn has_usable_timer(lease: &LeaseState) -> bool {
     if !matches!(masters.clock, Clock::System) {
         return true;
     }
-    // A runtime that shuts down drops the tasks of its connections before its timers stop. Asking
-    // those connections is cheaper than `is_runtime_ending`, which spawns a task.
+    // Find out whether the runtime is shutting down. If the lock's connections run on this runtime,
+    // their end shows that in time, because a shutdown drops tasks before it stops timers. This
+    // test is cheaper than `is_runtime_ending`, which spawns a task.
     let is_ending = if Some(masters.runtime.id()) == lease.request_runtime {
         masters.have_ended()
     } else {
@@ -144,9 +146,9 @@ fn has_usable_timer(lease: &LeaseState) -> bool {
     !is_ending && !masters.clock.is_tokio_paused()
 }
 
-/// The runtime for the timer of a holder whose current runtime can't be trusted. This is a second
-/// thread, because the library's thread may be stuck. The library's thread is used only if no
-/// second thread can be spawned.
+/// The runtime for a holder's timer if the holder's current runtime can't be trusted. The result
+/// runs on a second background thread, because the library's thread may be stuck. The library's
+/// thread is used only if no second thread can be spawned.
 fn fallback_runtime(lease: &LeaseState) -> Handle {
     let spare = match lease.masters().clock {
         Clock::System => background::second_runtime(),
@@ -157,8 +159,9 @@ fn fallback_runtime(lease: &LeaseState) -> Handle {
     spare.unwrap_or_else(|| lease.claim.background_runtime())
 }
 
-/// The runtime for the task that cancels a `lost_token` at the deadline. A current-thread runtime
-/// won't do, because that runtime may be idle while the program checks the token.
+/// The runtime for the task that waits for the deadline on behalf of a `lost_token`. A
+/// current-thread runtime won't do, because it may be running no tasks while the program checks the
+/// token.
 pub(crate) fn deadline_runtime(lease: &LeaseState) -> Handle {
     let masters = lease.masters();
     match masters.runtime.runtime_flavor() {

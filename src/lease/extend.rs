@@ -17,6 +17,7 @@ use crate::round::replies::Replies;
 use crate::round::{self, VoteCounter};
 use crate::settings::timing::LOSS_MARGIN;
 
+/// Why an extension round is run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Extend,
@@ -93,9 +94,10 @@ impl VoteCounter for ExtensionVotes {
 }
 
 impl ExtensionVotes {
-    /// Whether this master has just got the key back. That is so if this round has set the key
-    /// there, and also if the record has no grant for the master: an earlier round may have set the
-    /// key, and been dropped before it counted the reply.
+    /// Whether the key may just have been put back on this master. That is so if this round has
+    /// sent the master a `SET`. It is also so if the lock's record has no valid grant from the
+    /// master: an earlier round may have set the key, and been dropped before it recorded the
+    /// reply.
     fn is_repaired(&self, masters: &Masters, master: usize) -> bool {
         let lease = &self.lease;
         let lacking = lease.with_record(|record, now| record.without_grant(masters, now));
@@ -140,8 +142,8 @@ impl ExtensionVotes {
 }
 
 /// Extends the lease to the TTL of `terms`, if a quorum of `masters` answers within `limit`.
-/// Returns the remaining lease. Several extensions may run at a time, because an extension may
-/// shorten the lease, but never the key's TTL.
+/// Returns the remaining lease. Several extensions may safely run at a time: one of them may
+/// shorten the lease, but none shortens the key's TTL on a master.
 pub(crate) async fn extend(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
@@ -266,7 +268,8 @@ fn apply_verdict(
         ExtendVerdict::Lost(LeaseLoss::Expired) if !lease.lease().is_valid(lease.now()) => {
             return Err(expire_and_release(lease, Some(&replies)));
         }
-        // Another extension has moved the deadline meanwhile, or nothing is certain.
+        // The lease goes on unchanged. Either the round has decided nothing, or it has passed the
+        // old deadline while another extension renewed the lease.
         _ => Err(ExtendError::Unknown {
             remaining: lease.remaining(),
             elapsed,
@@ -285,8 +288,8 @@ fn apply_verdict(
 }
 
 /// How long a round of the monitor waits for the masters: the long timeout or a quarter of the
-/// remaining lease, whichever is longer, but never up to the deadline. A quarter leaves time for
-/// retries.
+/// remaining lease, whichever is longer. A quarter leaves time for retries. The wait ends at least
+/// [`LOSS_MARGIN`] before the deadline.
 pub(super) fn background_timeout(lease: &LeaseState, masters: &Masters) -> Duration {
     let left = lease.validity();
     masters

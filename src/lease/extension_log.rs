@@ -30,7 +30,7 @@ impl fmt::Display for ExtensionFaults {
 /// How each master has replied to the extensions since the lease was last renewed.
 #[derive(Clone)]
 pub(super) struct ExtensionLog {
-    /// The lease's deadline. A silence is measured only up to this time.
+    /// The lease's deadline. A master's silence after this time is not counted.
     deadline: Moment,
     masters: Vec<MasterReplyLog>,
 }
@@ -40,9 +40,10 @@ pub(super) struct ExtensionLog {
 #[derive(Clone, Default)]
 struct MasterReplyLog {
     has_agreed: bool,
+    /// The master's last failure was a no vote without a fault: it did not have our key.
     lacked_lock: bool,
-    /// The last fault other than a timeout. Timeouts are left out because the last rounds of a
-    /// lease are too short for any master, so their timeouts would hide the real cause.
+    /// The last fault other than a timeout. Timeouts are left out because they would hide the real
+    /// cause: just before the deadline, rounds get so little time that any master times out.
     fault: Option<Fault>,
     /// When the master's current silence began: the time at which its first unanswered extension
     /// was sent.
@@ -111,8 +112,8 @@ impl ExtensionLog {
             let silence = log.unanswered_since.map(|asked| now.since(asked));
             let silence = silence.unwrap_or_default();
             let longest = silence.max(log.longest_past_silence);
-            // A short lease can run out before any timeout does. So after the end, a master that
-            // has never agreed counts as silent, however short its silence was.
+            // A short lease can run out before a master has been silent for a whole timeout. So
+            // once the lease has ended, any silence counts as a fault if the master never agreed.
             let never_agreed = has_ended && !log.has_agreed && !longest.is_zero();
             let fault = if silence >= long {
                 Some(Fault::Silent { since: silence })

@@ -8,6 +8,7 @@ use super::ExtensionFaults;
 use crate::error::report::{LeaseEnd, RoundReport};
 use crate::runtime::rounded::Rounded;
 
+/// The summary of losses for which this process is to blame, and not the masters.
 const LOST_IN_A_PAUSE: &str = "locks were lost while this process was paused or overloaded";
 
 /// Why a lock is no longer held. Once a loss is reported,
@@ -65,9 +66,11 @@ impl LossReason {
     }
 }
 
-/// The two texts of the warning about a loss: the text for when many losses are logged as one
-/// count, and the cause of this loss. `paused_for` is set if the process has noticed the deadline
-/// much too late, and says by how much.
+/// Returns the two texts for the warning about a loss. The first is a summary, which is logged with
+/// a count if many locks are lost at once. The second is the cause of this one loss.
+///
+/// `paused_for` is how late the process has noticed the deadline. It is set only if that was much
+/// too late.
 pub(super) fn describe(
     reason: &LossReason,
     faults: Option<ExtensionFaults>,

@@ -1,6 +1,9 @@
-//! Raises the key's TTL for a `min_hold` that is longer than the lock's TTL. A key that stays after
-//! the release only delays the next holder, and protects no work. So the lease, `max_ttl` and the
-//! quarantine still depend only on the lock's TTL.
+//! Raises the key's TTL if `min_hold` is longer than the lock's TTL. `min_hold` is the least time
+//! for which the lock stays taken, even if the holder releases it earlier.
+//!
+//! After the release, the key only delays the next holder, and protects no work. So `min_hold` has
+//! no effect on the lease, on `max_ttl`, or on how long a restarted master may not vote (its
+//! *quarantine*).
 
 use std::time::Duration;
 
@@ -20,8 +23,9 @@ struct MinHoldVotes<'a> {
 }
 
 impl VoteCounter for MinHoldVotes<'_> {
-    /// Every master that has raised the TTL votes yes. A restarted master's quarantine does not
-    /// matter here, because no lease rests on this vote.
+    /// Counts a yes for every master that has raised the TTL, even if that master has just
+    /// restarted and is in quarantine. The quarantine keeps a master from voting on who holds the
+    /// lock. This round only makes the key last longer, and neither grants nor extends a lease.
     fn count(&mut self, replies: &Replies, master: usize) -> Vote {
         if replies.agreed().contains(master) {
             Vote::Yes
@@ -64,8 +68,9 @@ pub(crate) async fn lengthen_to_min_hold(
         return Err(claim.refused(refusal, replies.report(), resource, terms));
     }
 
-    // Nobody repairs the key after the release, so wait for more than a bare quorum. Masters that
-    // are still connecting get extra time, because connecting takes several round trips.
+    // A quorum has agreed, but give the other masters a moment too: after the release, nobody puts
+    // the key back on a master that lacks it. Masters that are still connecting get extra time,
+    // because connecting takes several round trips.
     let limit = (masters.long_timeout(terms.ttl().as_duration()) / 2).min(lease.remaining() / 20);
     replies
         .await_replies(limit, |master| is_connecting.contains(master))

@@ -1,19 +1,25 @@
 //! A held lock, from its grant to its end. Start with [`LeaseState`] in `state.rs`, which the
 //! guard, its handles and the [monitor] share. A *lease* is the time in which the holder may rely
-//! on the lock.
+//! on the lock. Tags such as S11 and P3 name rules in `docs/safety.md`.
 //!
-//! **Who ends a lease.** Only [`LeaseState::end`] does. Its first caller decides the reason that the
-//! holder sees. The callers are:
+//! **Who ends a lease.** Normally the owner does, by a release, by dropping the guard, or by
+//! `detach`. Every end goes through [`LeaseState::end`], whose first caller decides the reason that
+//! the holder sees. A lost lock is ended by:
 //!
-//! - the owner, by a release, by dropping the guard, or by `detach`;
 //! - whoever finds that the deadline is a few milliseconds away or past: a waiting holder, the
-//!   monitor, an extension, the metrics thread, or a call such as `loss` or `beat`. If nobody
-//!   looks, the lease is invalid all the same, and `end` runs when the guard is dropped;
+//!   monitor, an extension, the metrics thread, the task behind a `lost_token`, or a call such as
+//!   `loss` or `beat`. If nobody looks, the lease is invalid all the same, and `end` runs when the
+//!   guard is dropped;
 //! - an extension or repair (`extend.rs`), or a check (`monitor/check.rs`), that finds the key gone
 //!   from too many masters. These also delete the key from the other masters.
 //!
-//! **Who wakes the holder.** `end` wakes every waiting holder. A waiting holder also has a timer of
-//! its own (`deadline.rs`), so that it does not depend on the library's thread for the deadline.
+//! In a forked child, the parent's leases count as expired. The child never calls `end` for them,
+//! unless it tries to extend one.
+//!
+//! **Who wakes the holder.** `end` wakes every waiting holder, and cancels the `lost_token`.
+//! `renew` wakes them too, if the lease got shorter or `reserve` waits for the extension. A waiting
+//! holder also has its own timer for the deadline (`deadline.rs`), in case the library's thread is
+//! stuck.
 //!
 //! **When the memory is freed.** When the last `Arc<LeaseState>` is dropped. The guard, its handles
 //! and the futures of `lost` and `expiring` have one each. The library has these:
@@ -22,18 +28,21 @@
 //! |---|---|
 //! | the monitor's timer, and its entry among the watched keys | by `end`, which stops the `MonitorSchedule` |
 //! | the timer for the warning about a long hold | by `end`, which ends the `HoldTelemetry` |
-//! | the tasks that count late replies, or cancel a `lost_token` | when `end` has woken them |
+//! | the task that waits for the deadline on behalf of a `lost_token` | when the lease has ended |
+//! | a task that counts late replies | when it is done, at the latest when `end` wakes it |
 //! | the task of a running monitor | after its current round, or its wait for a slot |
 //! | a release | when the masters have replied or timed out |
 //!
-//! The metrics thread has only a weak reference, except while it reads the lock's age.
+//! The metrics thread has only a weak reference, except while it reads the lock's age or ends an
+//! expired lease.
 //!
 //! | file | job |
 //! |---|---|
 //! | `state.rs` | the deadline, and the end of the lease |
 //! | `deadline.rs` | waiting for the deadline or the loss |
 //! | `loss.rs` | the reasons for a loss, and its warning |
-//! | `extend.rs`, `stale.rs` | one round that extends or repairs the lock |
+//! | `extend.rs` | one round that extends the lock, or puts missing keys back |
+//! | `stale.rs` | deleting a former holder's keys that block such a round |
 //! | `extension_log.rs` | why extensions have failed |
 //! | `limits.rs` | how long automatic extension may go on |
 //! | `reserve.rs` | an extension that the holder asks for |

@@ -40,8 +40,8 @@ fn can_extend_to(lease: &LeaseState, wanted: Duration) -> bool {
 /// this call, or is over.
 async fn extend_now(lease: &Arc<LeaseState>) {
     let deadline = lease.terms().lease(lease.now()).deadline();
-    // An extension that was already under way gives too early a deadline. The next check then asks
-    // for another extension.
+    // An extension that began before this call renews the lease, but not up to `deadline`. `check`
+    // then runs again, and asks for another extension.
     let check = || match lease.expire_if_due() {
         Ok(left) if lease.request_extension(deadline) => ControlFlow::Continue(left),
         _ => ControlFlow::Break(()),

@@ -1,12 +1,15 @@
-//! Removes a former holder's key that keeps the current holder from putting its own key back after
-//! a restart or failover (S24).
+//! Deletes a former holder's key from a master that has restarted or failed over. Such a *stale*
+//! key keeps the current holder from putting its own key back there (S24).
 //!
 //! Say a replica is promoted while A holds a lock. A releases the lock on the old primary, and B
-//! acquires the lock there. The new primary still has A's key. As long as B's lease and B's grant
-//! from this master last, nobody else holds the lock or has this master's vote. So any other token
-//! that B reads there is stale for good, and B may delete it. This argument fails once a client
-//! with `max_pause` has ended the server's quarantine early, because the server may then have
-//! granted the lock to that client.
+//! acquires the lock there. The new primary still has A's key. B may delete that key while two
+//! things last: B's lease, and the time for which the old primary has granted B the lock. In that
+//! time nobody else can hold the lock, or have this master's vote. So any other token that B reads
+//! there is stale for good.
+//!
+//! There is one exception. A client with `max_pause` can let the new server vote before its
+//! quarantine is over, and the server may then have granted the lock to that client. B deletes
+//! nothing on such a server.
 
 use std::slice;
 use std::sync::Arc;
@@ -44,8 +47,8 @@ pub(super) async fn remove_stale_keys(
     among: MasterSet,
     refusers: MasterSet,
 ) -> StaleKeyRemoval {
-    // A master may go silent right after its refusal. While that master is silent, we can't prove
-    // that its key is stale, so the removal must be tried again later.
+    // A master may stop answering right after it has voted no. We then can't read its key to prove
+    // that the key is stale, so the removal must be tried again later.
     let reclaimable = lease.with_record(|record, now| record.reclaimable(&**masters, now));
     let mut refusers = refusers.intersection(reclaimable).iter();
     let fallback = if refusers.any(|master| masters.all[master].outage().is_some()) {
@@ -63,6 +66,7 @@ pub(super) async fn remove_stale_keys(
         .fold(fallback, Ord::max)
 }
 
+/// Reads the key on one master, and deletes the tokens in it that are provably stale.
 async fn remove_stale_key(
     lease: &LeaseState,
     masters: &Arc<Masters>,
@@ -84,17 +88,18 @@ async fn remove_stale_key(
     if is_shared && own.is_shared() {
         return StaleKeyRemoval::NothingStale;
     }
-    // Ask whether a client with `max_pause` has ended this server's quarantine early. Such a client
-    // marks the server before it writes its token. So this question must come after the read: if
-    // the read has seen that client's token, the question sees the mark.
+    // Delete nothing if a client with `max_pause` has let this server vote during its quarantine,
+    // because the token may then be valid. Such a client sets a flag on the server before it writes
+    // its token. So the flag is read after the key: if we have seen that client's token, we also
+    // see the flag.
     let has_voted_early = masters.all[master].has_voted_early(query.timeout);
     match timeout(query.timeout, has_voted_early).await {
         Ok(Ok(false)) => {}
         Ok(Ok(true)) => return StaleKeyRemoval::NothingStale,
         Ok(Err(_)) | Err(_) => return StaleKeyRemoval::RetryLater,
     }
-    // Check again after the read, because a token is known to be stale only if we saw it while our
-    // lease and our grant were still valid.
+    // Check again that the lease and this master's old grant are still valid. The tokens are known
+    // to be stale only if both have outlasted the read.
     if !masters_safe_to_clean(lease, masters).contains(master) {
         return StaleKeyRemoval::RetryLater;
     }
@@ -113,7 +118,8 @@ async fn remove_stale_key(
         .map(|release| release.await_replies(limit, |_| true));
     join_all(replied).await;
     let is_unconfirmed = |release: &Replies| release.answer(master).is_none();
-    // A key that has expired since the refusal is out of the way too.
+    // If the key has expired since the master's refusal, there was nothing to delete. That counts
+    // as `Done`, because the key is out of the way too.
     if releases.is_empty() && !matches!(contents[0], Content::Free) {
         StaleKeyRemoval::NothingStale
     } else if releases.iter().any(is_unconfirmed) {

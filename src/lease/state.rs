@@ -112,7 +112,7 @@ impl LeaseState {
         self.masters().clock.now()
     }
 
-    /// The terms on which the lock was acquired.
+    /// The TTL, drift and minimum validity with which the lock was acquired.
     pub(super) fn terms(&self) -> Terms {
         let ttl = self.claim.ttl().as_duration();
         let terms = self.masters().settings.terms(ttl);
@@ -132,8 +132,9 @@ impl LeaseState {
         self.permit.get().copied()
     }
 
-    /// Sets a hook that restores related keys, such as the marker of a job, on each master where
-    /// the lock's key is put back. Only the first call has an effect.
+    /// Sets a hook that is called for each master on which the lock's key is put back. The hook
+    /// restores related keys there, such as the marker that says that a job has run. Only the first
+    /// call has an effect.
     pub(crate) fn set_repair_hook(
         &self,
         hook: impl Fn(&Arc<Masters>, usize) + Send + Sync + 'static,
@@ -145,8 +146,8 @@ impl LeaseState {
         self.repair_hook.get()
     }
 
-    /// Calls `apply` with the current time and the lock's record, which has what is known of the
-    /// key on each master.
+    /// Calls `apply` with the lock's record and the current time. The record stores what is known
+    /// about the key on each master.
     pub(crate) fn with_record<T>(&self, apply: impl FnOnce(&mut LockRecord, Moment) -> T) -> T {
         self.claim.with_record(|record| apply(record, self.now()))
     }
@@ -199,14 +200,15 @@ impl LeaseState {
         claim.refused(Refusal::TooLate, claim.report(), &self.resource, terms)
     }
 
-    /// Calls `refuse_as_too_late` if no more than the minimum validity is left of the lease.
+    /// Fails the request like `refuse_as_too_late` if the lease has `min_validity` or less left.
+    /// Returns `None` if enough is left.
     pub(crate) fn refuse_if_used_up(&self) -> Option<LockError> {
         let is_used_up = self.remaining() <= self.masters().settings.min_validity;
         is_used_up.then(|| self.refuse_as_too_late())
     }
 
-    /// Starts automatic extension. Extensions go on for `max_hold` from now, but only while the
-    /// holder's last `beat` is more recent than `heartbeat`.
+    /// Starts automatic extension, which goes on for `max_hold` from now. Extensions pause while
+    /// the holder has not called `beat` within the timeout `heartbeat`.
     pub(crate) fn extend_automatically(self: &Arc<Self>, max_hold: Duration, heartbeat: Duration) {
         self.limits.start(self.now(), max_hold, heartbeat);
         monitor::run_soon(self);
@@ -319,9 +321,9 @@ impl LeaseState {
     /// Ends the lease, wakes all who wait for that, and stops the background work. Returns `reason`,
     /// or the earlier reason if the lease was already over.
     pub(crate) fn end(&self, reason: LossReason) -> LossReason {
-        // The holder may exit the process as soon as it sees the loss. `announce` makes that exit
-        // wait for the warning below. The holder may also drop the guard, so the guard's span is
-        // kept for the warning.
+        // The holder may exit the process or drop the guard as soon as it sees the loss, which is
+        // before `log_loss` below has run. So prepare for that warning first: `announce` makes an
+        // exit wait for the warning, and the second value keeps the guard's tracing span open.
         let is_loss = reason != LossReason::Released;
         let _kept_for_warning = is_loss.then(|| (log::announce(), self.telemetry.holders_span()));
         let mut status = self.status();
@@ -373,9 +375,10 @@ impl LeaseState {
         }
     }
 
-    /// Ends the lease, and deletes the key from the masters that still have it. If the owner is
-    /// releasing the lock, nothing is sent: the replies to the owner's release show whether the
-    /// lock was still held, and an earlier deletion would falsify them.
+    /// Ends the lease, and deletes the key from the masters that still have it. Sends nothing if
+    /// the owner is already releasing the lock. The owner learns from the replies to its release
+    /// whether the lock was still held. If this call deleted the key first, the lock would look
+    /// lost.
     pub(super) fn end_and_release(&self, reason: LossReason) {
         if self.end(reason) != LossReason::Released {
             self.claim.release_lost();

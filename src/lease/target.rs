@@ -17,6 +17,7 @@ pub(crate) const MAX_CONCURRENT_ROUNDS: usize = 256;
 
 /// What a request locks: the resource with its key, the masters to ask, and the TTL to ask for.
 pub(crate) struct Target<'a> {
+    /// The state that all locks of the `Redlock` share, such as its settings and connections.
     pub(crate) coordinator: &'a Arc<Coordinator>,
     pub(crate) masters: Arc<Masters>,
     pub(crate) resource: Arc<[u8]>,

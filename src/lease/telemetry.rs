@@ -37,8 +37,8 @@ pub(crate) struct HoldTelemetry {
 /// The phases come in this order. A lock that is lost skips `Releasing`.
 enum Phase {
     Held {
-        /// When the caller got the lock. `None` while the request still waits for further locks,
-        /// and for an election's leader, whose long hold is no problem.
+        /// When the caller got the lock. `None` while the request still waits for further locks.
+        /// Always `None` for an election's leader, which is expected to hold its lock for long.
         since: Option<Moment>,
         /// The timer for the warning about a long hold. The field stays set after the timer has
         /// fired, so that each lock gets only one warning.
@@ -50,10 +50,11 @@ enum Phase {
     Releasing {
         #[cfg(feature = "metrics")]
         held_for: Duration,
-        /// The lock is being handed to another process by `detach`. A ticket replaces the lock's
-        /// token, so a release that finds no token does not show a loss.
+        /// The lock is being handed to another process by `detach`, which replaces the token in the
+        /// key with a *ticket*. The release then finds no token, but that is no loss.
         is_detached: bool,
     },
+    /// The end of the lock has been counted, as a release or as a loss.
     Counted,
 }
 
@@ -81,8 +82,9 @@ impl HoldTelemetry {
         self.holders_span.get()?.upgrade()
     }
 
-    /// Sets the timer for the warning about a long hold, but only once the lease `current` lasts
-    /// until the warning is due. Short locks thus avoid the cost of a timer.
+    /// Sets the timer for the warning about a long hold. Does nothing if the lease `current` ends
+    /// before the warning is due, so that short locks don't pay for a timer. Each renewal calls
+    /// this again.
     pub(super) fn schedule_long_hold_warning(&self, lease: &Arc<LeaseState>, current: Lease) {
         if let Phase::Held {
             since: Some(since),
@@ -204,8 +206,8 @@ pub(super) fn log_loss(lease: &LeaseState, reason: &LossReason, late_by: Duratio
     warn(lease, IncidentKind::Loss(summary), LOST, Some(cause));
 }
 
-/// Counts the end of a released lock. `loss` has the replies to the release if they show that the
-/// lock was lost before; that loss is logged too. Only the first call has an effect.
+/// Counts the end of a released lock. If the replies to the release show that the lock was already
+/// lost, pass them as `loss`, and the loss is logged too. Only the first call has an effect.
 pub(crate) fn report_release(lease: &LeaseState, loss: Option<RoundReport>) {
     let reason = loss.map_or(LossReason::Released, |report| LossReason::Gone { report });
     if lease.telemetry.count_release(&reason) && reason != LossReason::Released {
@@ -227,7 +229,8 @@ pub(crate) fn report_failed_detach(lease: &LeaseState, swaps: &Replies) {
     }
 }
 
-/// Call this outside of any mutex, because a thread-local recorder runs in place (S28).
+/// Records in the metrics why a lease has ended, and how long the lock was held. Call this outside
+/// of any mutex, because a thread-local recorder of the program runs within this call (S28).
 #[cfg(feature = "metrics")]
 fn count_end(reason: &LossReason, held: Duration) {
     let reason = reason.label();
@@ -240,8 +243,8 @@ pub(crate) fn count_extension(result: &Result<Duration, crate::ExtendError>) {
     metrics::record(Measurement::Extension { outcome });
 }
 
-/// Reports a loss that shows in the replies to a release that nobody awaits, such as that of a
-/// dropped guard.
+/// Reports a release that nobody awaits, such as that of a dropped guard. The replies may show that
+/// the lock was already lost.
 impl ReleaseObserver for LeaseState {
     fn on_finished(&self, replies: &Replies, pending: &PendingRelease) {
         let masters = &**replies.masters();
@@ -258,6 +261,7 @@ impl ReleaseObserver for LeaseState {
     }
 }
 
+/// The waker of the timer that logs the warning about a long hold.
 struct LongHoldWarning(Arc<LeaseState>);
 
 impl Wake for LongHoldWarning {
@@ -270,9 +274,9 @@ impl Wake for LongHoldWarning {
     }
 }
 
-/// Whether the metrics thread may read the lock's age. That thread keeps the lease in memory for a
-/// moment of real time, which is long on a test's paused clock, so a leak detector would report a
-/// leak.
+/// Whether the metrics thread may read the lock's age. It may not in a simulation, nor on a test's
+/// clock while a leak detector is active. The thread keeps the lease in memory for a moment of real
+/// time. A test's paused clock can advance far in that moment, so the detector would report a leak.
 #[cfg(feature = "metrics")]
 fn may_be_sampled(clock: Clock) -> bool {
     #[cfg(feature = "testing")]

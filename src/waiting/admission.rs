@@ -15,8 +15,8 @@ use crate::error::LockError;
 use crate::runtime::passes::Pass;
 use crate::settings::timing::{ADMISSION_SILENCE, ADMISSION_WAIT};
 
-/// New requests wait while this many requests are active, or while even the fastest quorum includes
-/// a master with this many unanswered commands.
+/// New requests wait while this many requests are active. They also wait while the masters are
+/// overloaded: no quorum of them has fewer than this many unanswered commands each.
 const BACKLOG_LIMIT: usize = 1_024;
 
 /// New requests also wait while the library's thread has this many rounds for held locks in flight
@@ -75,12 +75,14 @@ fn try_issue_pass(masters: &Masters) -> Option<Pass> {
     (has_room || free_capacity(masters, under_way) > 0).then_some(pass)
 }
 
+/// Whether the background work for held locks has reached [`MONITOR_ROUNDS_LIMIT`].
 fn are_monitors_behind(masters: &Masters) -> bool {
     masters.background.monitor_rounds.len() >= MONITOR_ROUNDS_LIMIT
 }
 
-/// How many more requests may be admitted. The backlog is that of the fastest working quorum, so
-/// that a slow minority of masters delays nobody.
+/// How many more requests may be admitted while `under_way` requests are active. Only the quorum of
+/// working masters with the fewest unanswered commands counts, so that a slow minority delays
+/// nobody.
 fn free_capacity(masters: &Masters, under_way: usize) -> usize {
     if are_monitors_behind(masters) {
         return 0;

@@ -1,7 +1,7 @@
 //! Limits the memory of a process that makes very many requests while the masters hang.
 //!
-//! Each attempt would only time out, and a request takes three times the memory once it has begun
-//! to make attempts. So further requests wait here, in order of arrival, until a quorum answers
+//! Each attempt would only time out, and a request needs three times as much memory once it has
+//! begun to make attempts. So new requests wait here, in order of arrival, until a quorum answers
 //! again. In the last second of its wait a request makes attempts anyway, so that its error reports
 //! the real state of the masters.
 

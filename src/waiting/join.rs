@@ -2,9 +2,10 @@
 //! with an entry for each runtime of each process. Only the head of a local queue joins. The
 //! master's reply says whether to try now or to sleep.
 //!
-//! All clients rank the masters of a key in the same order (`core/lead.rs`), and a waiter queues on
-//! the first of its candidates. After a refusal, the candidates for a lock are the masters that
-//! refused. From the next poll on, and as a rule for a permit, all masters are candidates.
+//! All clients rank the masters of a key in the same order (`core/lead.rs`). A waiter queues on the
+//! highest-ranked of its *candidates*, which are normally all masters. From a refusal until the
+//! next poll, the candidates are only the masters that refused. A waiter for a permit usually keeps
+//! all masters as candidates even then.
 //!
 //! 1. `join.lua` adds the process to the queue and notifies the holder. The holder's token names
 //!    its pub/sub channel.
@@ -59,7 +60,7 @@ pub(super) struct Joiner<'a> {
     first_queued_at: Option<Instant>,
     /// The master that tracks the key for this waiter (`CLIENT TRACKING`).
     tracking_master: Option<usize>,
-    /// When the next request for tracking would be due at the allowed rate; see `pace_tracking`.
+    /// The schedule that limits how often this waiter asks for tracking; see `pace_tracking`.
     next_tracking: Instant,
 }
 
@@ -156,8 +157,8 @@ impl<'a> Joiner<'a> {
         let late_join = self.late_join.take();
         tokio::select! {
             biased;
-            // The master that all clients prefer was only slow, and the other processes queue
-            // there.
+            // The preferred master has answered the join after all, so it was only slow. Move back
+            // to that master, because the other processes queue there.
             Some(took) = await_late_reply(late_join) => {
                 self.min_timeout = (2 * took).min(POLL_INTERVAL);
             }
@@ -187,8 +188,9 @@ impl<'a> Joiner<'a> {
         }
     }
 
-    /// Limits how often changes of the key wake this waiter. The key may change all the time, as an
-    /// application's counter does.
+    /// Sleeps if this waiter asks for `CLIENT TRACKING` too often. Each such request leads to at
+    /// most one wake-up, so this limits the wake-ups from a key that changes all the time, such as
+    /// an application's counter.
     async fn pace_tracking(&mut self) {
         let now = Instant::now();
         if self.next_tracking > now + TRACKING_BURST {
@@ -197,6 +199,8 @@ impl<'a> Joiner<'a> {
         self.next_tracking = self.next_tracking.max(now) + TRACKING_INTERVAL;
     }
 
+    /// Builds the command that joins the queue. For a semaphore, the command asks for one free
+    /// permit for each task in the local queue, up to [`FreePermits::CAPACITY`].
     fn join_action(&self, place: &Place, unresponsive_score: Option<Score>) -> Action {
         let waited = self.began.elapsed().as_millis();
         let join = Join {
@@ -207,8 +211,8 @@ impl<'a> Joiner<'a> {
             return Action::Join(join, unresponsive_score);
         };
         let tasks = place.with_queue(|queue| {
-            // This task, the head of the local queue, is evidently still running. So the other
-            // tasks need not try out of turn, which would make each of them search all permits.
+            // Tell the local queue that its head, this task, is still running. The other tasks
+            // would otherwise start to try out of turn, and each would search all permits.
             queue.confirm_head_is_active();
             queue.task_count()
         });

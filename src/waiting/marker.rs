@@ -24,10 +24,14 @@ async fn has_run(lock: &Target<'_>, marker: Marker, progress: &WaitProgress) -> 
     matches!(Box::pin(is_committed).await, Ok(true))
 }
 
-/// Returns when the marker is found committed. Poll this future after the lock request, in the same
-/// task. Once that request has queued, this future reads the marker once, and then leaves the
-/// polling to the lock's first waiter. `marker` returns the marker of the named run or of the
-/// current period. A committed marker stays for at least `span`.
+/// Returns when the job's marker is found committed, which shows that the job has run. Poll this
+/// future after the lock request, in the same task.
+///
+/// Once the lock request has queued, this future reads the marker once. After that, the first of
+/// the lock's waiters polls for all of them.
+///
+/// `marker` returns the marker of the named run or of the current period. A committed marker stays
+/// for at least `span`.
 pub(crate) async fn until_job_has_run(
     lock: &Target<'_>,
     marker: impl Fn() -> Marker + Send + Sync + 'static,

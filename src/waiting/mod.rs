@@ -5,10 +5,12 @@
 //! (`coordinator/local_queue.rs`), and the queue of processes on one master. Both are hints (S19):
 //! they decide who tries when, never who holds the lock.
 //!
+//! Tags such as S11 and P3 name rules in `docs/safety.md`.
+//!
 //! | file | what it has |
 //! |---|---|
 //! | `admission.rs` | delays new requests while the masters or the client are overloaded |
-//! | `hang.rs` | delays a crowd of new requests while the masters hang |
+//! | `hang.rs` | delays new requests if there are very many, while the masters hang |
 //! | `steps.rs` | pure functions that choose a waiting request's next step |
 //! | `waiter.rs` | carries those steps out, between two attempts |
 //! | `join.rs` | joins the queue of processes on a master, and leaves a master that hangs |
@@ -16,7 +18,7 @@
 //! | `undecided.rs` | retries of a request that does not wait for a holder |
 //! | `recount.rs` | waits for late replies, to tell a busy lock from an outage |
 //! | `outage.rs` | lets a request with a `max_outage` notice an outage, and give up |
-//! | `marker.rs` | lets a `once` request leave the queue if its job has run |
+//! | `marker.rs` | lets a `once` request stop waiting if its job has run |
 //! | `limits.rs` | how long and how often a request may try |
 //! | `progress.rs` | how much of those limits a request has used, and when it gives up |
 
@@ -80,8 +82,8 @@ pub(crate) enum Trigger {
     /// The lock may be free, and no process in the master's queue was woken for it. So this attempt
     /// must not give way to those processes, or nobody would take the lock.
     IgnoringQueue,
-    /// The permit with this number was offered to the request, by a release or in the reply to a
-    /// join.
+    /// The semaphore permit with this number was offered to the request: by its holder's release,
+    /// or by a master when the request joined that master's queue.
     Permit(u16),
 }
 
@@ -108,7 +110,8 @@ pub(crate) async fn acquire<C: Contender>(
     };
     let mut refused = None;
     // A request with a limited number of attempts makes the first attempt at once, even if other
-    // tasks are ahead. The exception is a paced request in the local queue; see `paced.rs`.
+    // tasks are ahead. If the user has also set the backoff, the attempt may only be counted and
+    // not sent; see `paced.rs`.
     let mut tries_now = is_first || progress.limits.has_attempt_limit();
     if tries_now
         && !is_first
@@ -130,9 +133,10 @@ pub(crate) async fn acquire<C: Contender>(
         (contender.access(), &refused)
         && report.count(Vote::Yes) > 0
     {
-        // This failed attempt had the permit's key on some masters for a moment. If the holder
-        // released the permit in that moment, the release offered the permit to nobody. So wake the
-        // local waiters.
+        // Wake this process's first waiter, so that it looks for a free permit again. A release
+        // normally offers the permit to a waiter, but a master makes no offer if the permit's key
+        // has another token. This failed attempt had its token on some masters for a moment, so a
+        // release in that moment may have left the permit free without telling anybody.
         masters.local_queues.on_released(key);
     }
     retry_until_acquired(contender, &mut place, &mut refused, progress).await
@@ -149,9 +153,10 @@ pub(crate) async fn acquire<C: Contender>(
 ///   nobody is ahead, it tries at once. No jitter is drawn: a release wakes only the first process,
 ///   and the same master breaks ties. In case a wake-up is lost or the holder dies, the waiter also
 ///   polls that master, about once a second.
-/// - **Jittered backoff**, in `Waiter::back_off`, when no queue can help: the attempt failed for another
-///   reason than a holder (such as no quorum), no master keeps a queue for this client, or three
-///   attempts in a row failed although the queue's master had reported the lock free.
+/// - **Jittered backoff**, in `Waiter::back_off`, when no queue can help. That is so if the attempt
+///   failed for a reason other than a holder (such as no quorum), or if no master keeps a queue for
+///   this client. It is also so after three attempts in a row have failed although the queue's
+///   master had reported the lock free.
 /// - **Both**, if the user has set the number of attempts and the backoff (a *paced* request). It
 ///   tries after each jittered backoff unless others are ahead, and earlier if it is woken and
 ///   finds the lock free.
@@ -177,8 +182,9 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
     let mut waiter = Waiter::new(masters, key, access);
     let mut arrival = None;
     let mut undecided = UndecidedRetries::default();
-    // A paced request for several locks may have got one lock in the middle of a pause. If the next
-    // lock is busy, the same pause goes on, and the refusal does not use up an attempt.
+    // A paced request uses up only one attempt in each backoff (its *pause*; see `paced.rs`). A
+    // request for several locks can get one lock during a pause, and then find the next lock busy.
+    // Discard that refusal, so that the same pause goes on and no attempt is used up.
     if let Some(pause) = progress.pause()
         && Instant::now() < pause.ends
     {
@@ -214,8 +220,8 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
             record_refusal_and_check_limits(error, place.as_ref(), progress)?;
         }
 
-        // 3. If the masters rejected the write, a paced request sleeps for its whole backoff. It
-        //    leaves the local queue meanwhile, so that it does not hold up the other tasks.
+        // 3. If the masters answered with an error, a paced request (`paced.rs`) sleeps for its
+        //    whole backoff. It leaves the local queue meanwhile, so as not to hold up other tasks.
         if let Some(pause) = progress.pause().filter(|pause| pause.ignores_wake_ups) {
             if let Some(place) = place.take() {
                 place.forgo_turn();
@@ -231,7 +237,8 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
         }
         progress.record_queued();
 
-        // 5. Sleep until a queue wakes the request, or the waiter has slept in `back_off`.
+        // 5. Sleep until the next attempt is due. Normally a queue wakes the request when the lock
+        //    is released. If no queue can help, the request sleeps for a jittered backoff instead.
         let next_attempt = async {
             match progress.pause() {
                 Some(pause) => {
@@ -249,8 +256,9 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
                 let slot = masters.local_queues.attempt_throttle.acquire_slot().await;
                 (trigger.unwrap_or(Trigger::Retry), slot)
             }
-            // An attempt that checks for an outage takes no slot of the throttle, because attempts
-            // that are timing out may hold all slots.
+            // A request with a `max_outage` also makes attempts to check for an outage. These
+            // bypass the limit on concurrent attempts, because in an outage all slots may be held
+            // by attempts that are timing out.
             () = progress.outage().until_check_is_due(queued) => (Trigger::Retry, None),
         };
 
@@ -262,6 +270,7 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
     }
 }
 
+/// Makes one attempt. A success also ends the outage that `max_outage` measures.
 async fn attempt_again(
     contender: &impl Contender,
     trigger: Trigger,
@@ -309,6 +318,7 @@ fn record_refusal_and_check_limits(
     counted
 }
 
+/// What this refusal tells the other tasks of the local queue about the lock, if anything.
 fn kind_of_refusal(refused: &LockError) -> Option<RefusalKind> {
     match refused {
         LockError::Taken { report, needed, .. } if report.voters() >= *needed => {
@@ -327,15 +337,17 @@ pub(crate) async fn explain_refusal(
     progress: &WaitProgress,
     error: LockError,
 ) -> LockError {
-    // Finding the holder's `owner` label takes a read of every key. That delay is negligible after
-    // a wait. A request that does not wait accepts the delay only for a single key, and only if
-    // this client sets a label itself.
+    // Decide whether the error should name the holder by its `owner` label, which takes a read of
+    // every key. After a wait, that read adds little, so it is always made. A request that does not
+    // wait makes the read only for a single key, and only if this client has an `owner` too.
     let has_labels = contender.target().masters.settings.owner.is_some();
     let has_one_key = !matches!(contender.access(), Access::OneOf(_));
     let wants_label = !progress.limits.is_immediate() || has_labels && has_one_key;
     add_key_details_to_error(contender, wants_label, progress, error).await
 }
 
+/// If `error` says that the lock is taken, reads the key to find out by what. Returns `NotALock` if
+/// the key holds an application's data. With `wants_label`, adds the holder's `owner` label.
 async fn add_key_details_to_error(
     contender: &impl Contender,
     wants_label: bool,

@@ -19,6 +19,7 @@ use crate::settings::timing::POLL_INTERVAL;
 /// One request's `max_outage`, and the start of the current outage.
 #[derive(Clone, Copy, Default)]
 pub(super) struct OutageLimit {
+    /// How long an outage may last before the request gives up. `None` means no limit.
     max_outage: Option<Duration>,
     /// When the outage began: the start of the first attempt that found no quorum. Cleared when an
     /// attempt finds a quorum.
@@ -34,7 +35,7 @@ impl OutageLimit {
     }
 
     /// Records a refusal, and returns whether the request must give up. `min_time_until_quorum` is
-    /// the remaining quarantine.
+    /// how long a quorum stays impossible, because restarted masters may not vote yet.
     pub(super) fn record_refusal(
         &mut self,
         refused: &LockError,
@@ -75,7 +76,8 @@ impl OutageLimit {
         }
     }
 
-    /// Waits until the request must make an attempt to check for an outage, even out of turn.
+    /// Waits until the request must make an attempt to check for an outage, even if other tasks are
+    /// ahead of it. Never returns for a request without a `max_outage`.
     pub(super) async fn until_check_is_due(self, place: &Place) {
         if !self.is_limited() {
             return pending().await;

@@ -5,9 +5,10 @@
 //! wake-ups are false alarms, which would use up the attempts. So a woken request reads the key
 //! first, and ends the pause early only if the lock is free.
 //!
-//! An attempt between a release and the next waiter's attempt would overtake that waiter. So while
-//! the request is behind another request, its attempts are counted but not sent, except for the
-//! last attempt and an attempt after a fault.
+//! If a pause ends while another request is ahead in a queue, the attempt is *skipped*: it counts
+//! towards the limit, but nothing is sent. A real attempt could arrive just after a release, and
+//! take the lock from the request whose turn it is. Two attempts are always sent: the last one, and
+//! one that follows a failure other than a busy lock.
 
 use std::pin::pin;
 
@@ -61,9 +62,9 @@ pub(super) fn skip_attempt(place: &Place, progress: &WaitProgress) -> Option<Pac
     is_queued.then(|| progress.record_skipped_attempt())?
 }
 
-/// Reads the key, and returns whether a quorum of voting masters has no holder that excludes this
-/// request. The read replaces an attempt, so like an attempt it tells the waiter on which masters
-/// to queue, or that there is no quorum.
+/// Reads the key, and returns whether this request could get the lock on a quorum of voting
+/// masters. The read stands in for an attempt. So it also tells `waiter` which masters have the
+/// lock taken, or that no quorum has answered, and `waiter` chooses its queue from that.
 async fn is_free(
     contender: &impl Contender,
     waiter: &mut Waiter<'_>,

@@ -1,6 +1,5 @@
-//! The changing side of a request's wait: how much time and how many attempts the request has used,
-//! and what its attempts have shown. Each refusal is counted here, and compared with the request's
-//! [limits](WaitLimits).
+//! Tracks how much time and how many attempts a request has used, and what its attempts have shown.
+//! Each refusal is counted here, and compared with the request's [limits](WaitLimits).
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
@@ -30,6 +29,8 @@ use crate::settings::timing::{FOR_EVER, WAIT_AFTER_QUARANTINE};
 pub struct WaitProgress {
     pub(crate) limits: WaitLimits,
     began: Instant,
+    /// The state that all locks of the `Redlock` share. The request needs it for the length of the
+    /// default wait, and to report refusals.
     coordinator: Arc<Coordinator>,
     state: Mutex<RetryState>,
 }
@@ -52,7 +53,9 @@ struct RetryState {
     /// Another request was ahead, in the local queue or the master's, when this request last
     /// looked.
     is_behind_others: bool,
+    /// The request has entered the local queue at least once.
     has_queued: bool,
+    /// Some attempt has failed with `HalfWritten`; see [`WaitProgress::met_half_written`].
     met_half_written: bool,
     /// The previous attempt's error, if it was `Taken` or `HalfWritten`.
     last_busy_error: Option<Box<LockError>>,
@@ -62,8 +65,8 @@ struct RetryState {
 #[derive(Clone, Copy)]
 pub(super) struct PacedPause {
     pub(super) ends: Instant,
-    /// The masters have rejected the command with an error, so a free lock is no reason to try
-    /// early.
+    /// The request sleeps for the whole pause, even if the lock is released. The masters have
+    /// answered the last attempt with an error, so a free lock is no reason to try early.
     pub(super) ignores_wake_ups: bool,
     /// The last attempt failed because of a fault, and not because the lock was held.
     follows_fault: bool,
@@ -200,10 +203,12 @@ impl WaitProgress {
         state.pause
     }
 
-    /// Where masters can fail over, lengthens the default wait if quarantines leave no quorum, so
-    /// that the wait ends [`WAIT_AFTER_QUARANTINE`] after them. The wait is doubled at most. The
-    /// end of the quarantine is shared through the coordinator, because only the head of a local
-    /// queue makes attempts, and so learns of the quarantine.
+    /// Lengthens the default wait if so many masters are in quarantine that there is no quorum. The
+    /// wait then ends [`WAIT_AFTER_QUARANTINE`] after the quarantine, but is doubled at most. This
+    /// applies only where masters can fail over.
+    ///
+    /// Normally only the head of a local queue makes attempts, and so learns of a quarantine. The
+    /// head stores the quarantine's end in the coordinator, where the other requests find it.
     fn extend_default_wait(&self, min_time_until_quorum: Duration) {
         let overlap = &self.coordinator.settings.longest_overlap;
         // The overlap is the time in which an old primary may still grant locks after a failover.
@@ -239,9 +244,9 @@ impl WaitProgress {
         }
     }
 
-    /// How long an attempt may wait for the masters' replies. A request that does not wait for a
-    /// holder has no such limit of its own, because that request still needs to know whether the
-    /// lock is free.
+    /// How long an attempt may wait for the masters' replies: the rest of the request's wait. A
+    /// request that does not wait for a holder gets [`Duration::MAX`] and not zero, because it
+    /// still needs the replies to know whether the lock is free.
     pub(crate) fn attempt_timeout(&self) -> Duration {
         if self.limits.is_immediate() {
             Duration::MAX
@@ -314,8 +319,8 @@ impl WaitProgress {
         lock(&self.state).retry_delay(&self.limits)
     }
 
-    /// Whether an earlier attempt was refused because the marker, which says that a job has run,
-    /// was written but not committed.
+    /// Whether an earlier attempt was refused because of a half-written *marker*. A marker is the
+    /// key that says that a job has run. It is half-written if it exists, but is not committed.
     pub(crate) fn met_half_written(&self) -> bool {
         lock(&self.state).met_half_written
     }
@@ -374,9 +379,11 @@ impl RetryState {
     }
 }
 
-/// Turns `error` into a `Taken` whose report is marked as outdated, for a lock that was busy when
-/// the masters last replied. `error` is the request's last `Taken`. If only other tasks have found
-/// the lock busy, `error` is the `NoQuorum` of the attempt that timed out.
+/// Turns `error` into a `Taken` whose report is marked as outdated. This is for a wait whose last
+/// attempt timed out, although the lock was busy when the masters last replied.
+///
+/// `error` is the request's last `Taken`. If only other tasks have found the lock busy, `error` is
+/// the `NoQuorum` of the attempt that timed out.
 fn into_last_known_taken(error: LockError) -> LockError {
     let (LockError::Taken {
         resource,

@@ -24,9 +24,9 @@ pub(crate) async fn classify_refusal(
 
 /// Whether masters that have not answered yet may change the meaning of this refusal.
 ///
-/// A round ends as soon as refusals and faults together block a quorum. So one refusal can hide
-/// that all other masters are broken, and a master that is down can hide that all others lack a
-/// permission.
+/// A round ends as soon as no quorum can agree, without waiting for the other masters. So the error
+/// may say `Taken` after a single no, although all other masters are broken. Or it may blame a
+/// master that is down, although all the others lack a permission.
 fn needs_late_replies(refused: &LockError) -> bool {
     match refused {
         LockError::Taken { report, needed, .. } => report.voters() < *needed,
@@ -73,8 +73,9 @@ async fn recount(claim: &mut Claim, mut refused: LockError, limit: Duration) -> 
     // (`attempt/tie.rs`), and those masters need time to reply.
     let until = limit.max(takes.last_asked_after() + takes.short_timeout());
     takes.await_reachable(until, None, has_quorum).await;
-    // A request with some grants may be in a tie for a free lock. So the request waits even for a
-    // master that has long been silent, as it would without a rival (P2).
+    // If some masters granted the lock, it may be free, with the votes split between rivals. So
+    // keep waiting, even for a master that has long been silent. The request would wait for that
+    // master too if it had no rival (P2).
     while !takes.agreed().is_empty() && !has_quorum(takes) && takes.may_answer().len() >= needed {
         takes.next_or_time_out(until).await;
     }

@@ -23,9 +23,11 @@ use crate::settings::timing::POLL_INTERVAL;
 /// each attempt has failed.
 const MAX_FALSE_ALARMS: u32 = 3;
 
-/// The least time between two reads of masters other than the queue's: 1.5 intervals, so every
-/// second poll. These reads are needed because the lock may be free although the queue's master has
-/// a key, which a dead client has left on a minority of the masters.
+/// The least time between two reads of the key on masters other than the queue's. It is 1.5 poll
+/// intervals, so the waiter reads at every second poll.
+///
+/// The queue's master alone can be misleading. A dead client may have left its key there, while the
+/// lock is free on a quorum of the other masters.
 const OTHER_MASTERS_READ_INTERVAL: Duration =
     POLL_INTERVAL.saturating_add(POLL_INTERVAL.checked_div(2).unwrap());
 
@@ -38,6 +40,7 @@ pub(super) enum Step {
     TakeOffer(u16),
     /// Offer these permits to the tasks of this process.
     Offer(FreePermits),
+    /// Join the queue of processes on a master. Joining again is also how a waiter polls.
     Join(JoinPlan),
     /// Sleep until woken, or for this long. A process with very many waiters lengthens the sleep.
     Sleep(Duration),
@@ -105,8 +108,8 @@ pub(super) struct StepContext {
     pub(super) waited: Duration,
     /// How long a live process takes at most to react to a wake-up.
     pub(super) reaction_time: Duration,
-    /// The request makes an attempt at each poll, because its number of attempts is limited and the
-    /// user has set no backoff to space them.
+    /// The request makes an attempt at each poll. That is so if the user has limited the number of
+    /// attempts, but has set no backoff to space them.
     pub(super) tries_at_polls: bool,
     /// The request has made at least one attempt.
     pub(super) has_tried: bool,
@@ -126,13 +129,16 @@ pub(super) struct WaiterState {
     turn: Turn,
     /// When the current poll interval ends.
     next_poll: Duration,
+    /// The earliest time for the next [`Step::ReadOtherMasters`].
     read_other_masters_at: Duration,
     /// How many joins in a row have reported the lock free, although the request did not get it.
     false_alarms: u32,
-    /// The score of the first process in the queue, and the time from which that process counts as
-    /// unresponsive unless the score changes.
+    /// The score of the first process in the master's queue, and when that process will count as
+    /// unresponsive. A live process changes its score before then.
     process_ahead: Option<(Score, Duration)>,
+    /// See [`JoinPlan::tracked_permit`].
     tracked_permit: Option<u16>,
+    /// See [`JoinPlan::renews_tracking`].
     renews_tracking: bool,
     /// How often the request has polled behind a holder that notifies nobody.
     polls: u32,
@@ -152,6 +158,7 @@ impl WaiterState {
         }
     }
 
+    /// Chooses the next step, given the `result` of the previous one.
     pub(super) fn step(
         &mut self,
         access: Access,
@@ -164,8 +171,8 @@ impl WaiterState {
         }
     }
 
-    /// The steps for an exclusive or a read lock, whose waiter makes an attempt whenever the lock
-    /// may be free.
+    /// Chooses the next step for an exclusive or a read lock. Such a waiter makes an attempt
+    /// whenever the lock may be free.
     fn step_for_lock(&mut self, result: StepResult, context: StepContext) -> Step {
         match result {
             StepResult::Begin => self.begin(self.refusers, context),
@@ -178,13 +185,14 @@ impl WaiterState {
         }
     }
 
-    /// A waiter for a permit normally tries only the permit that it is offered.
+    /// Chooses the next step for a semaphore with this many `permits`. Such a waiter normally tries
+    /// only a permit that it is offered.
     fn step_for_permit(&mut self, permits: u16, result: StepResult, context: StepContext) -> Step {
         match result {
-            // Keep all masters as candidates at first, so that the waiter stays in its current
-            // queue. The attempt on an offered permit may have failed just because the permit's
-            // release has not reached the other masters yet. If the waiter moved to one of those
-            // masters, two queues would offer each permit to two processes.
+            // After the first refusals, stay in the same master's queue, by keeping all masters as
+            // candidates. The masters that refused may simply not have received the permit's
+            // release yet. If the waiter moved to one of them, there would be two queues, and each
+            // permit would be offered to two processes.
             StepResult::Begin if self.false_alarms + 1 < MAX_FALSE_ALARMS => {
                 self.begin(self.refusers.and(Some(self.all_masters)), context)
             }
@@ -212,15 +220,16 @@ impl WaiterState {
         }
     }
 
-    /// The steps that locks and permits have in common.
+    /// Chooses the next step for the results that locks and permits handle alike. `one_key` is
+    /// false for a semaphore with several permits.
     fn step_for_either(&mut self, result: StepResult, one_key: bool, context: StepContext) -> Step {
         match result {
             StepResult::Turn(Turn::HandedOver) | StepResult::FreeElsewhere(true) => {
                 Step::Try(Trigger::IgnoringQueue)
             }
             StepResult::Turn(_) => Step::Try(Trigger::Retry),
-            // The attempt may get no reply from the slow master either, so the next poll reads the
-            // other masters again.
+            // Make an attempt instead of the read. The slow master may not answer the attempt
+            // either, so also repeat the read at the next poll.
             StepResult::ReadUnanswered => {
                 self.read_other_masters_at = context.waited;
                 Step::Try(Trigger::Retry)
@@ -228,8 +237,8 @@ impl WaiterState {
             StepResult::Advised(advice, tracks) => {
                 self.follow_advice(advice, tracks, one_key, context)
             }
-            // The masters that have refused may be a minority that has begun to hang since. So let
-            // the next join choose among all masters.
+            // Let the next join choose among all masters. This join may have asked only the few
+            // masters that refused the last attempt, and those may hang now.
             StepResult::JoinTimedOut => {
                 self.false_alarms = 0;
                 self.candidates = Some(self.all_masters);
@@ -240,8 +249,9 @@ impl WaiterState {
             }
             StepResult::NoQueue => self.choose_backoff(),
             StepResult::Slept(_) if context.tries_at_polls => Step::Try(Trigger::Retry),
-            // A sleep ends when the holder's key is due to expire. With a short TTL no sleep lasts
-            // a whole poll interval, so `next_poll` tells when an interval has passed.
+            // After a short sleep, just join again, unless a whole poll interval has passed. A
+            // sleep ends when the holder's key is due to expire, so with a short TTL every sleep is
+            // short. That is why `next_poll` measures the interval across sleeps.
             StepResult::Slept(sleep)
                 if sleep < POLL_INTERVAL && context.waited < self.next_poll =>
             {
@@ -290,9 +300,10 @@ impl WaiterState {
                 self.tracked_permit = None;
                 Step::Sleep(sleep)
             }
-            // A live process joins again at each poll, and reacts to a wake-up. Both change its
-            // score, so a score that stays the same reveals a stopped process. A positive score
-            // means that the process was not woken, so it has until its next poll.
+            // Another process is first in the queue. Watch its score to see whether it has stopped:
+            // a live process changes its score whenever it polls, or reacts to a wake-up. A woken
+            // process (negative score) gets `reaction_time` for that. A process that was not woken
+            // (positive score) gets a poll interval more.
             Advice::Behind(score) => {
                 let poll = POLL_INTERVAL * u32::from(score.is_positive());
                 self.process_ahead.take_if(|(before, _)| *before != score);
@@ -328,6 +339,7 @@ impl WaiterState {
         }
     }
 
+    /// Starts a new wait, in which the request may queue on the `candidates`.
     fn begin(&mut self, candidates: Option<MasterSet>, context: StepContext) -> Step {
         self.renews_tracking = true;
         self.has_backed_off = false;
@@ -336,19 +348,21 @@ impl WaiterState {
         Step::AwaitTurn
     }
 
-    /// Starts the next poll, with all masters as candidates again. The master that all clients
-    /// prefer may have recovered from an outage. The waiter must then move back, because new
-    /// waiters queue on that master, and readers look there for waiting writers.
+    /// Starts the next poll, and lets the waiter queue on any master again. That moves the waiter
+    /// back to the master that all clients prefer, if that master has recovered from an outage. The
+    /// waiter must be there, because new waiters queue there, and readers look there for waiting
+    /// writers.
     fn start_next_poll(&mut self, context: StepContext) -> Step {
         self.candidates = Some(self.all_masters);
         self.next_poll = context.waited + POLL_INTERVAL;
         Step::AwaitTurn
     }
 
+    /// Chooses to join a master's queue, or to back off if the last attempt found no quorum.
     fn join(&mut self, context: StepContext) -> Step {
-        // If this task has just become the head of the local queue, its last attempt may have been
-        // made out of turn, during an outage that is long over. A backoff would wait out that
-        // outage's quarantine again, so join a queue instead.
+        // A task that has just become the head of the local queue joins even if its last attempt
+        // found no quorum. That attempt may date from an outage that is long over. A backoff would
+        // be as long as the quarantine that the attempt saw, and so would wait for nothing.
         if self.turn == Turn::MustJoin {
             self.candidates.get_or_insert(self.all_masters);
         }
@@ -364,14 +378,16 @@ impl WaiterState {
         })
     }
 
+    /// Returns [`Step::BackOff`], and remembers that choice. The sleep itself is in `waiter.rs`.
     fn choose_backoff(&mut self) -> Step {
         self.has_backed_off = true;
         Step::BackOff
     }
 
     /// Returns whether to check, after a refusal, that the key is a lock and not an application's
-    /// data. Masters keep no queue for such data, so only a request that has backed off needs the
-    /// check.
+    /// data. A `true` result postpones the next check by a poll interval. Only a request that has
+    /// backed off needs the check: masters keep no queue for such data, so the data always leads to
+    /// a backoff.
     pub(super) fn take_due_key_check(&mut self, is_taken: bool, waited: Duration) -> bool {
         let has_backed_off = mem::take(&mut self.has_backed_off);
         let is_due = has_backed_off && is_taken && self.next_key_check <= waited;

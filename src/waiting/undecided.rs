@@ -33,9 +33,9 @@ impl UndecidedRetries {
     pub(crate) fn may_be_undecided(refused: &LockError, progress: &WaitProgress) -> bool {
         progress.limits.is_immediate()
             && match refused {
-                // Only a request with some grants retries. A request without grants can leave a
-                // split vote to the rivals that have the grants: they retry, and one of them gets
-                // the lock.
+                // Retry only if some masters granted the lock, but fewer than a quorum. A request
+                // without any grant can leave a split vote to its rivals: they retry, and one of
+                // them gets the lock.
                 LockError::Taken { report, needed, .. } => {
                     (1..*needed).contains(&report.count(Vote::Yes))
                 }
@@ -45,12 +45,11 @@ impl UndecidedRetries {
             }
     }
 
-    /// Returns whether to try again, and if so sleeps for a random time first. Retries end one
-    /// master timeout after the first refusal.
+    /// Returns whether to try again, and if so sleeps for a random time first.
     ///
-    /// An attempt that began within the request's first master timeout may be repeated even after
-    /// that limit. The attempt may have failed only because its connections were dead before the
-    /// request began.
+    /// Retries normally end one master timeout after the first refusal. But an attempt may be
+    /// repeated later than that if it began within one master timeout of the request's start. Such
+    /// an early attempt may have failed only because its connections were already dead.
     pub(crate) async fn back_off_if_undecided(
         &mut self,
         contender: &impl Contender,
@@ -86,7 +85,9 @@ impl UndecidedRetries {
             (timeout(left, may_succeed).await == Ok(true), *elapsed)
         };
         if is_undecided {
-            // Rivals that start within one round trip of each other split the votes again.
+            // Spread the retries over twice the time that the split attempt took, if the limit
+            // allows. Rivals that start within one round trip of each other would split the votes
+            // again.
             let bound = Backoff::default()
                 .bound(self.attempts)
                 .max(2 * took)
@@ -100,9 +101,12 @@ impl UndecidedRetries {
     }
 }
 
-/// Returns whether a quorum may vote in another attempt. A master that missed the last attempt may
-/// vote if its connection had broken, or was being opened for the first time. So may a master that
-/// timed out, was then not asked again after a split vote (`attempt/tie.rs`), and answers now.
+/// Returns whether a quorum may vote in another attempt. A master that did not vote in the last
+/// attempt is expected to vote now in these cases:
+///
+/// - Its connection had broken, or was being opened for the first time.
+/// - It timed out before the attempt asked the other masters again to break a tie
+///   (`attempt/tie.rs`), and it answers now.
 ///
 /// If the quorum needs masters that are still connecting for the first time, waits for those
 /// connections. The connect timeout limits each step of connecting.
@@ -136,10 +140,13 @@ async fn may_reach_quorum_now(
     voters(false) >= needed
 }
 
-/// Returns whether another attempt may succeed after a split vote, by reading the key until the
-/// rivals' tokens are gone. The rivals in a tie soon release their keys. A token that stays is a
+/// Returns whether another attempt may succeed after a split vote. Reads the key repeatedly to find
+/// out, because the rivals in a tie soon release their keys.
+///
+/// Returns `true` once the rivals' tokens are gone, or the key is free on a quorum. Returns `false`
+/// if somebody holds the lock, or if a token stays for longer than a tie lasts. Such a token is a
 /// leftover, or belongs to a holder whose other masters are unreachable. More attempts would only
-/// keep that holder from putting its key back.
+/// get in the way when that holder puts its key back.
 async fn may_succeed_after_split(
     contender: &impl Contender,
     report: &RoundReport,

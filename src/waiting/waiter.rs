@@ -33,7 +33,7 @@ const LONGEST_POLL_FACTOR: u32 = 8;
 pub(super) struct Waiter<'a> {
     state: WaiterState,
     joiner: Joiner<'a>,
-    /// This waiter is counted among the process's pollers, until the waiter is dropped.
+    /// This waiter is counted towards [`MAX_POLLS_PER_SECOND`], until the waiter is dropped.
     is_poller: bool,
     #[cfg(feature = "metrics")]
     _waiting_gauge: crate::metrics::GaugeGuard,
@@ -65,8 +65,9 @@ impl<'a> Waiter<'a> {
     /// Records the masters on which a read has found the lock held. `None` means that no quorum has
     /// answered the read.
     pub(super) fn record_refusers(&mut self, refusers: Option<MasterSet>) {
-        // With a semaphore, each master may have a different permit free. No master is full then,
-        // although no permit is free on a quorum, so queue on any master.
+        // The waiter queues on one of the refusers, so replace an empty set with all masters. The
+        // set can be empty although a semaphore is busy: each master has some free permit, but no
+        // one permit is free on a quorum.
         let every = self.joiner.masters.every();
         self.state.refusers = refusers.map(|some| if some.is_empty() { every } else { some });
     }
@@ -140,7 +141,8 @@ impl<'a> Waiter<'a> {
     async fn back_off(&mut self, place: &Place, progress: &WaitProgress) {
         place.with_queue(LocalQueue::begin_backoff);
         let delay = if progress.limits.is_paced {
-            // The request's `PacedPause` is already timing the backoff, and will cancel this sleep.
+            // `paced.rs` times the backoff of this request, and cancels this sleep when the next
+            // attempt is due.
             POLL_INTERVAL
         } else {
             progress.retry_delay()
@@ -148,6 +150,8 @@ impl<'a> Waiter<'a> {
         let _ = timeout(self.throttled_sleep(delay), place.woken()).await;
     }
 
+    /// Sleeps in a master's queue until the request is woken, `sleep` has passed, or the process
+    /// must join again.
     async fn sleep(&mut self, place: &Place, sleep: Duration) -> StepResult {
         if sleep.is_zero() {
             return StepResult::Done;
@@ -176,9 +180,9 @@ impl<'a> Waiter<'a> {
         )
     }
 
-    /// Finds out whether the lock may be free although its key exists on the queue's master, where
-    /// a dead client may have left the key. Reading N - quorum other masters is enough: if a quorum
-    /// of masters lacks the key, at least one of them is read (P3).
+    /// Reads the key on masters other than the queue's, to find out whether the lock may be free.
+    /// The key on the queue's master may be a dead client's leftover. Of N masters, it is enough to
+    /// read N minus the quorum: if a quorum lacks the key, at least one of those is then read (P3).
     async fn read_other_masters(&self, place: &Place, refusers: MasterSet) -> StepResult {
         let Joiner { masters, key, .. } = self.joiner;
         let _slot = masters.local_queues.join_throttle.acquire_slot().await;

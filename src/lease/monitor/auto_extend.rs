@@ -79,8 +79,9 @@ impl ExtensionTiming {
             && self.terms.lease(lease.now()).deadline() >= lease.lease().deadline()
     }
 
-    /// Extends the lease. If a master has failed over during the round, extends the lease again, so
-    /// that the new primary surely has the key with the extra TTL for failovers (S22).
+    /// Extends the lease, and does so again if a master has failed over during the round. The old
+    /// primary may have answered the first round. The second round makes sure that the new primary
+    /// has the key, with the extra TTL that lets the lock survive the next failover (S22).
     pub(super) async fn extend(&mut self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) {
         loop {
             let began = lease.now();
@@ -99,9 +100,9 @@ impl ExtensionTiming {
 
     async fn extend_once(&mut self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) {
         self.retry_at = None;
-        // While the first extension waits for a hung master, another master may reconnect or become
-        // free, perhaps only for a moment. A second extension then runs in parallel to use that
-        // chance.
+        // While the first extension waits for a hung master, another master may become usable,
+        // perhaps only for a moment: it reconnects, or another client's key there goes away. A
+        // second extension then runs in parallel to use that chance.
         let mut consumed_suspects = MasterSet::EMPTY;
         let second_extension = async {
             loop {
@@ -123,7 +124,8 @@ impl ExtensionTiming {
             extended = extend(lease, masters, self.terms, background_timeout(lease, masters)) => extended,
             extended = second_extension => extended,
         };
-        // Give the suspects back, because the monitor has yet to check the key on them.
+        // `second_extension` has taken these masters off the list of those that may have lost the
+        // key. Put them back, because the monitor has yet to check the key on them.
         if !consumed_suspects.is_empty() {
             lease.clone().suspect(consumed_suspects);
         }

@@ -14,10 +14,12 @@ use crate::lease::{LeaseState, LossReason};
 use crate::round::replies::Replies;
 use crate::settings::timing::SHORT_TIMEOUT;
 
-/// Checks the key on the `suspects`, the masters that may have lost it. The read also makes a
-/// master report the key's next change, so masters without `CLIENT TRACKING` are left out. If a
-/// suspect lacks the key or is late, checks all masters that are not late, and ends the lease if
-/// too few have the key for a quorum.
+/// Ends the lease if the key is gone from so many masters that the others make no quorum.
+///
+/// First reads the key on the `suspects`, the masters that may have lost it. That read also asks
+/// each master to report the key's next change, so masters without `CLIENT TRACKING` are left out.
+/// If a suspect lacks the key or times out, a second read goes to all masters that have not timed
+/// out.
 pub(super) async fn check_for_loss(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
@@ -64,8 +66,8 @@ pub(super) fn run_unless_lost<'a>(
     })
 }
 
-/// Checks the key on all masters whenever a suspect was added, but at most once in each
-/// [`SHORT_TIMEOUT`]. Returns when a check has ended the lease.
+/// Returns when a check has found the lock lost, and has ended the lease. Checks the key on all
+/// masters whenever one of them may have lost it, but at most once in each [`SHORT_TIMEOUT`].
 async fn until_lost(lease: &LeaseState, masters: &Arc<Masters>) {
     let mut latest_check = None;
     loop {
@@ -117,9 +119,10 @@ fn is_gone(lease: &LeaseState, check: &Replies, missing: MasterSet) -> bool {
     lease.with_record(|record, now| record.is_gone(masters, now, check.started(), missing))
 }
 
+/// Ends the lease because `check` has found the key gone, and deletes the remaining keys.
 fn end_as_gone(lease: &LeaseState, check: &Replies) {
-    // If this process was paused during the check, the keys may merely have expired. `Expired` is
-    // then the true reason, and the first reason given is the one that stays.
+    // Check the deadline first. If this process was paused during the check, the keys may merely
+    // have expired. The lease then ends as expired, and `Gone` below does not replace that reason.
     let _ = lease.expire_if_due();
     let verdict = "lost, as too many masters lack the lock";
     check.log_verdict("check", &lease.claim.key, verdict);

@@ -31,8 +31,8 @@ pub(super) fn start(lease: &Arc<LeaseState>) {
     }
 }
 
-/// Starts the monitor of a new lease that needs one even without automatic extension or a waiting
-/// holder.
+/// Starts the monitor of a new lease if the key may have to be set on further masters, or put back.
+/// Such a lease needs a monitor even without automatic extension or a waiting holder.
 pub(super) fn start_if_at_risk(lease: &Arc<LeaseState>) {
     // Some masters have refused the lock, as in a tie, so only a bare quorum may have the key. If
     // one master of that quorum forgot the key, a second holder could win. The monitor sets the key
@@ -40,16 +40,19 @@ pub(super) fn start_if_at_risk(lease: &Arc<LeaseState>) {
     if !lease.claim.refused_by().is_empty() {
         start(lease);
     }
-    // `max_pause` shortens the quarantine of a restarted master, so any lease may outlast that
-    // quarantine, and the key must be put back in time. The monitor starts within a tenth of
-    // `max_pause`, which leaves the rest for the repair.
+    // With `max_pause`, a restarted master votes again after that time, even if this lease is still
+    // valid. The key must be back on the master by then. So the monitor starts within a tenth of
+    // `max_pause`, which leaves the rest of the time for putting the key back.
     if let Some(pause) = lease.masters().settings.quarantine().max_pause() {
         run_within(lease, LONG_LEASE_DELAY.min(pause / 10));
     }
 }
 
-/// Starts the monitor if `ttl` exceeds the default TTL. Such a lease outlasts the quarantine that
-/// other clients apply to a restarted master, so the monitor must put the key back there (S20).
+/// Starts the monitor if `ttl` exceeds the default TTL, unless the restart quarantine is off.
+///
+/// A restarted master may have forgotten the key, so clients ignore its vote for a while: the
+/// *quarantine*. Other clients may wait only for the default TTL, and could then get that master's
+/// vote while this lock is still held. The monitor prevents that by putting the key back (S20).
 pub(crate) fn start_if_long(lease: &Arc<LeaseState>, ttl: Duration) {
     if ttl > DEFAULT_TTL && lease.masters().settings.restart_quarantine {
         run_within(lease, LONG_LEASE_DELAY);
@@ -75,6 +78,7 @@ pub(super) fn request_repair(lease: &Arc<LeaseState>, lacking: MasterSet) {
     }
 }
 
+/// Makes the monitor run after `delay` at the latest, unless the lease is over.
 fn run_within(lease: &Arc<LeaseState>, delay: Duration) {
     if let Ok(left) = lease.expire_if_due() {
         // A short lease must still have time for its first extension.
@@ -88,8 +92,8 @@ struct Monitor {
     masters: Arc<Masters>,
     auto_extend: ExtensionTiming,
     /// The last run has found a restarted or failed-over master that must get the key back. Such a
-    /// repair is called a *reclaim*, because it also wins back the master's vote (S20). If the
-    /// reclaim fails, the master may never notify us, so the monitor polls.
+    /// repair is called a *reclaim*, because it also wins back the master's vote (S20). The monitor
+    /// polls while this is set, because no notification may come after a failed reclaim.
     must_poll_for_reclaim: bool,
 }
 
@@ -107,6 +111,8 @@ async fn run(lease: Arc<LeaseState>, idle_monitor: Option<Box<Monitor>>) {
 }
 
 impl Monitor {
+    /// Subscribes to changes of the key, and creates the state for the first run. `None` if the
+    /// lease is over.
     fn begin(lease: &Arc<LeaseState>) -> Option<Box<Self>> {
         lease.expire_if_due().ok()?;
         let masters = lease.claim.background_masters();
@@ -150,7 +156,8 @@ impl Monitor {
         if repair_due_in == Some(Duration::ZERO)
             && let Some(_slot) = acquire_slot(lease, masters).await
         {
-            // An extension also repairs, so prefer it where one is allowed: it gains time as well.
+            // Extend the lock if that is allowed now. An extension puts the key back just as a
+            // repair does, and also renews the lease.
             let repairing = async {
                 if self.auto_extend.may_extend_early(lease) {
                     self.auto_extend.extend(lease, masters).await;

@@ -27,7 +27,7 @@ use crate::runtime::scheduler::new_timer_id;
 #[derive(Default)]
 pub(in crate::lease) struct MonitorSchedule {
     state: Mutex<ScheduleState>,
-    /// Notifies a running extension that a master has become a suspect.
+    /// Notifies a running extension that a master was added to [`ScheduleState::suspects`].
     suspect_added: Notify,
 }
 
@@ -130,8 +130,8 @@ impl MonitorSchedule {
         );
         (state.phase != Phase::Stopped).then(|| {
             state.watching_masters = Some(masters.clone());
-            // A master reports a change only after the key was read there, and the key may be gone
-            // already. So the first run checks all masters.
+            // Make the first run check the key on all masters. A master reports changes of the key
+            // only after such a check, and the key may be gone already.
             state.suspects = masters.every();
             let watch_id = (lease.claim.key.clone(), state.id());
             masters.watches.insert(watch_id, lease.clone())

@@ -2,7 +2,8 @@
 //!
 //! Without the limit, an overloaded process would queue so many extensions that they time out,
 //! retry them all, and lose every lock. With the limit, each round is fast, and an extension at
-//! worst starts late. A lease has two thirds of its TTL to spare for that.
+//! worst starts late. There is time for that, because an extension is normally due when two thirds
+//! of the TTL are still left.
 
 use tokio::time::timeout;
 
@@ -16,7 +17,8 @@ pub(super) async fn acquire_slot<'a>(
     lease: &LeaseState,
     masters: &'a Masters,
 ) -> Option<impl Send + use<'a>> {
-    // Admission control counts these entries, and delays new requests while there are many.
+    // Count this round while it waits or runs. `waiting/admission.rs` delays new lock requests
+    // while that count is high.
     let backlog_entry = masters.background.monitor_rounds.token();
     let slot = masters.watches.slots.acquire();
     let slot = timeout(lease.expire_if_due().ok()? / 2, slot).await;
