@@ -105,12 +105,13 @@ impl<K: Kind> Request<K> {
     ///   more.
     /// - A new client also waits for its first connections. Each step of connecting is limited by
     ///   the [connect timeout](crate::Builder::connect_timeout).
-    /// - A request for a permit takes two more round trips for each permit that turns out to be
-    ///   taken.
-    /// - If only some of several resources are free, another client may be trying at the same
-    ///   moment. The call then tries again for a few round trips, within one master timeout.
-    /// - A refusal takes one more round trip, to find out whether the key holds a lock or other
-    ///   data. The answer is remembered for a second.
+    /// - A request for a semaphore's permit takes two more round trips for each permit that it
+    ///   tries and finds taken.
+    /// - A request for several locks may get only some of them, because another client is trying at
+    ///   the same moment. The call then tries again for a few round trips, within one master
+    ///   timeout.
+    /// - If the lock is refused, the call takes one more round trip to find out whether the key
+    ///   holds a lock or an application's data. The client remembers the answer for a second.
     ///
     /// # Errors
     ///
@@ -142,8 +143,9 @@ impl<K: Kind> Request<K> {
     /// }
     /// ```
     ///
-    /// The task ends with the caller's runtime. **Under actix-web, call `drain` before you stop the
-    /// server**, because the runtimes end with the server's workers; see the
+    /// The task is cancelled if its runtime shuts down. A caller that still waits then gets
+    /// [`HoldError::Shutdown`]. **Under actix-web, call `drain` before you stop the server**,
+    /// because each worker's runtime ends with the server; see the
     /// [recipe](crate::guide::jobs#stop-without-losing-a-charge).
     ///
     /// # Panics
@@ -182,9 +184,9 @@ impl<K: Kind> Request<K> {
     /// # Errors
     ///
     /// - [`HoldError::Lock`] if the lock was not acquired, so the section did not start.
-    /// - [`HoldError::Lost`] if the lock was lost before the section ended, even if only the
-    ///   replies to the release show the loss. If the section has returned a value, the error
-    ///   contains the value.
+    /// - [`HoldError::Lost`] if the lock was lost before the section ended. The loss may be
+    ///   discovered only afterwards, during the release. If the section has returned a value, the
+    ///   error contains the value.
     /// - [`HoldError::Shutdown`] if a shutdown, or a drain near its time limit, dropped the
     ///   section.
     ///
@@ -196,8 +198,9 @@ impl<K: Kind> Request<K> {
         S: Future,
     {
         let (guards, finish_on_loss) = self.acquire_for_section().await?;
-        // Released programs may rely on `hold` to give them the first fencing token of several
-        // locks.
+        // With several fenced locks, `lease.fencing_token()` normally returns `None`. Under `hold`
+        // it returns the first lock's token, because programs written for earlier versions of this
+        // crate may rely on that.
         let section = |lease: LeaseHandle| section(lease.with_first_fencing_token());
         run_and_release(guards, section, finish_on_loss).await
     }
@@ -222,7 +225,8 @@ impl<K: Kind> Request<K> {
     ///
     /// # Errors
     ///
-    /// As for [`hold`](Self::hold).
+    /// As for [`hold`](Self::hold). [`HoldError::Shutdown`] is also returned if the runtime shuts
+    /// down and cancels the section's task.
     pub async fn hold_spawned<F, S>(self, section: F) -> Result<S::Output, HoldError<S::Output>>
     where
         F: FnOnce(LeaseHandle) -> S + Send + 'static,

@@ -100,8 +100,9 @@ pub fn hold<K: Kind, T>(
 pub fn block_on<F: IntoFuture>(future: F) -> F::Output {
     let runtime = background::second_runtime();
     let _entered = runtime.as_ref().map(|runtime| {
-        // This empty `block_on` makes tokio panic if the caller is a task. The real future must run
-        // outside tokio's `block_on`, or tokio would forbid a section to block.
+        // This empty `block_on` is only a check: tokio panics here if the caller is an async task.
+        // The real future is polled by the loop below. Inside tokio's `block_on`, the user's
+        // closure could not block on another future, because tokio panics on a nested `block_on`.
         runtime.block_on(async {});
         runtime.enter()
     });

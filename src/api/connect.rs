@@ -69,15 +69,17 @@ impl Builder {
     /// ```
     ///
     /// **On servers that have just started, `connect` takes about 11 s**, because a new server is
-    /// in [quarantine](Self::restart_quarantine) and grants no locks. The time limit is the default
-    /// wait of a request, which is 15 s unless a master can fail over. If the builder's
-    /// [`wait`](Self::wait) is longer, that wait is the limit. The limit doubles if only a
-    /// quarantine still prevents a quorum.
+    /// in [quarantine](Self::restart_quarantine) and grants no locks.
     ///
-    /// The check is for plain locks with the builder's [`ttl`](Self::ttl). A request with a longer
-    /// TTL can still find the masters in quarantine. An ACL that allows only some keys passes,
-    /// because the names of your locks are not known yet. [`Redlock::masters`] warns of such an
-    /// ACL, and of anything that the masters lack for other kinds of lock.
+    /// `connect` waits for as long as a request does by default: 15 s, or longer if a master can
+    /// fail over. If the builder's [`wait`](Self::wait) is longer, that wait is the limit. The
+    /// limit doubles if only a quarantine still prevents a quorum.
+    ///
+    /// `connect` checks only that the masters can grant plain locks with the builder's
+    /// [`ttl`](Self::ttl). A request with a longer TTL can still find the masters in quarantine. An
+    /// ACL that allows only some keys passes the check, because the names of your locks are not
+    /// known yet. [`Redlock::masters`] warns of such an ACL, and of anything that the masters lack
+    /// for other kinds of lock.
     ///
     /// # Errors
     ///
@@ -106,6 +108,8 @@ impl Builder {
     }
 }
 
+/// Polls the masters until a quorum can grant locks. Fails when the wait is over, or earlier if
+/// waiting can't help.
 async fn wait_for_quorum(redlock: &Redlock, masters: &Masters) -> Result<(), ConnectError> {
     let began = Instant::now();
     let settings = &redlock.coordinator.settings;
@@ -125,8 +129,8 @@ async fn wait_for_quorum(redlock: &Redlock, masters: &Masters) -> Result<(), Con
         if report.count(Vote::Yes) >= needed {
             return Ok(());
         }
-        // A server that starts late has used up some of the wait before its quarantine begins. So
-        // the wait doubles if only quarantines prevent a quorum.
+        // Wait twice as long if only quarantines prevent a quorum. A server may have started after
+        // `connect` did, so that part of the wait was over before its quarantine began.
         let wait = connect_wait(settings);
         let has_only_quarantines = report.has_quorum_despite(needed, is_quarantine);
         let is_wait_over = waited >= if has_only_quarantines { 2 * wait } else { wait };
@@ -188,7 +192,8 @@ fn report_from_states(
     let time_until_quorum = report.min_time_until_quorum(settings.quorum.needed());
     let note = match settings.max_pause {
         _ if !report.has_fault(is_quarantine) => None,
-        // A quarantine outlasts `max_pause` if the ACL forbids the keys that `max_pause` needs.
+        // `max_pause` should have ended the quarantine sooner. So the server's ACL must be
+        // forbidding the keys in which clients track the shortened quarantine.
         Some(limit) if time_until_quorum > limit.max(CONNECT_POLL) => {
             Some(QuarantineNote::PauseNotLimited)
         }
@@ -218,8 +223,9 @@ fn is_misconfigured(report: &RoundReport, needed: usize) -> bool {
     !report.has_quorum_despite(needed, |fault| !fault.is_misconfiguration())
 }
 
-/// Describes why there is no quorum. Misconfigured masters get the plain list of faults, because a
-/// message about a quarantine would hide the fault that the operator must correct.
+/// Describes why there is no quorum. If misconfigured masters prevent a quorum, this lists each
+/// master's fault. The usual message might name only a quarantine, and hide the fault that the
+/// operator must correct.
 fn describe_cause(report: &RoundReport, needed: usize) -> String {
     if is_misconfigured(report, needed) {
         report.faults()

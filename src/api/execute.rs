@@ -21,6 +21,7 @@ use crate::settings::timing::SHORTEST_HEARTBEAT;
 use crate::waiting::progress::{Failure, WaitProgress};
 use crate::waiting::{self, Contender, WaitLimits, explain_refusal, hang};
 
+/// The maximum length of a lock's key in bytes, including the key prefix.
 const LONGEST_KEY: usize = 8 * 1024;
 
 impl<K: Kind> Request<K> {
@@ -30,8 +31,8 @@ impl<K: Kind> Request<K> {
         self.run_tracked(|activity| async {
             let progress = self.begin_wait()?;
             hang::delay_during_hang(&self.coordinator, activity, &progress).await;
-            // Boxed, so that the future stays small while `delay_during_hang` holds a crowd of requests back
-            // from hung masters.
+            // Boxed to keep this future small. While the masters hang, thousands of requests may
+            // wait in `delay_during_hang` above, and they don't need the memory for `acquire` yet.
             Box::pin(K::acquire(self, &progress)).await
         })
         .await
@@ -48,12 +49,16 @@ impl<K: Kind> Request<K> {
     {
         #[cfg(feature = "metrics")]
         let began = std::time::Instant::now();
-        // `_shutdown_blocker` is dropped after the acquisition's future, so that a shutdown also
-        // waits for the releases of a cancelled attempt.
+        // `activity.users` counts the live requests and guards, and a shutdown waits until none is
+        // left. This request counts until `_shutdown_blocker` is dropped. By then the future from
+        // `acquire` has been dropped and has started to release its keys, so the shutdown waits for
+        // those releases too.
         let activity = self.coordinator.activity();
         let _shutdown_blocker = activity.users.token();
-        // `closing` fires when a drain or shutdown begins, and `stopping` only when sections must
-        // stop too. A kind that handles drains watches `closing` itself.
+        // Choose the signal that cancels this request. `closing` fires as soon as a drain or
+        // shutdown begins. `stopping` fires at once in a shutdown, but only near the time limit in
+        // a drain. A kind of lock with `HANDLES_DRAIN` gets the later signal, and watches `closing`
+        // itself.
         let cancellation = if K::HANDLES_DRAIN {
             &activity.stopping
         } else {
@@ -76,16 +81,16 @@ impl<K: Kind> Request<K> {
             outcome: LockError::label(&result),
             waited: began.elapsed(),
         });
-        // If the log could not start its thread, queued lines are written here, in the program's
-        // own call.
+        // Log lines are normally written by a thread of their own. If that thread could not be
+        // started, write the queued lines now, on the caller's thread.
         log::write_if_without_thread();
         result
     }
 }
 
 impl<K> Request<K> {
-    /// Validates the request for this resource. Returns the lock's key and terms, with the
-    /// connections of the caller's runtime.
+    /// Validates the request for this resource. Returns what an attempt needs: the lock's key and
+    /// TTL settings, and the connections to the masters that the caller's runtime uses.
     pub(crate) fn target(&self, resource: &Arc<[u8]>) -> Result<Target<'_>, LockError> {
         let (key, terms) = self.validate(resource)?;
         let runtime = Handle::try_current().map_err(|_| LockError::outside_runtime())?;
@@ -95,6 +100,7 @@ impl<K> Request<K> {
             resource: resource.clone(),
             key,
             terms,
+            // Whether the keys outlive the lease, so that the lock survives a failover.
             has_margin: self.has_margin(),
             is_leader: self.options.is_leader,
         })
@@ -121,8 +127,8 @@ impl<K> Request<K> {
         progress.run_with_restarts(run).await
     }
 
-    /// Whether the lock's keys get extra time to live on masters that can fail over, so that the
-    /// lock survives a failover (S22).
+    /// Whether the lock's keys get a *margin*: extra time to live beyond the lease, which lets the
+    /// lock survive a failover (S22). The margin is added only on masters that can fail over.
     pub(crate) fn has_margin(&self) -> bool {
         self.options.auto_extend && self.options.survive_failover.is_on()
     }
@@ -139,8 +145,11 @@ impl<K> Request<K> {
         Ok(WaitProgress::begin(limits, &self.coordinator))
     }
 
-    /// Applies the minimum hold to newly acquired locks, and starts automatic extension or
-    /// monitoring. After an error the caller drops the guards, which deletes the keys.
+    /// Applies the request's options to newly acquired locks: sets the minimum hold, and starts
+    /// automatic extension. A lock with a long TTL and no automatic extension is monitored instead,
+    /// so that its key is put back if a master restarts.
+    ///
+    /// After an error the caller drops the guards, which deletes the keys.
     pub(crate) async fn apply_hold_options(
         &self,
         guards: &[Guard],
@@ -161,14 +170,16 @@ impl<K> Request<K> {
             } else {
                 monitor::start_if_long(lease, ttl.max(min_hold));
             }
-            // A lease that was granted just before its deadline ends as soon as monitoring starts.
-            // The caller must not get an expired lock, so the request tries again (S2).
+            // The lease may be over already: starting the monitor ends a lease that was granted
+            // just before its deadline. The caller must not get an expired lock, so the request
+            // tries again (S2).
             if lease.validity().is_zero() {
                 return Err(Failure::Retry(lease.refuse_as_too_late()));
             }
         }
-        // The minimum hold takes effect only after all steps that can fail. Until then a release
-        // deletes the key, so a failed request leaves no long-lived key behind.
+        // After `keep_taken_for`, a release leaves the key on the masters until `min_hold` is over,
+        // instead of deleting it. So this call comes after all steps that can fail. Otherwise a
+        // failed request would leave a long-lived key behind.
         for guard in guards {
             guard.lease_state().claim().keep_taken_for(min_hold);
             if !self.options.is_leader {
@@ -210,6 +221,7 @@ impl<K> Request<K> {
         Ok((key, self.terms()?))
     }
 
+    /// The TTL, drift allowance and minimum validity of this request. Fails if the TTL is unusable.
     fn terms(&self) -> Result<Terms, InvalidRequest> {
         Ok(self.coordinator.settings.terms(self.options.ttl)?)
     }

@@ -43,8 +43,8 @@ pub struct Guard {
     lease: Arc<LeaseState>,
     /// Makes a shutdown wait until this guard is dropped.
     _shutdown_blocker: TaskTrackerToken,
-    /// Whether `release` has sent the release. If so, `drop` skips its check for a fork and sends
-    /// nothing.
+    /// Whether `release` has sent the release. If so, `drop` has nothing to do, and saves the
+    /// system call that checks whether the process has forked.
     is_released: bool,
     /// Keeps the caller's tracing span open, so that later warnings about the lock are logged
     /// inside the span.
@@ -201,8 +201,8 @@ impl Guard {
         let terms = masters.settings.terms(ttl)?;
         monitor::start_if_long(&self.lease, ttl);
         let timeout = masters.long_timeout(self.lease.claim().ttl().as_duration());
-        // The masters that have restarted or failed over, and where this holder may put its key
-        // back (S20).
+        // Finds the masters where this holder may put its key back, because their server has
+        // restarted or failed over (S20).
         let reclaimable = || {
             self.lease
                 .with_record(|record, now| record.reclaimable(&*masters, now))
@@ -224,12 +224,16 @@ impl Guard {
     /// Waits until the lock is not held any more, and returns the reason. From then on,
     /// [`is_valid`](Self::is_valid) is false.
     ///
-    /// A loss is reported at least 5 ms before the deadline, to allow for a late timer. If the key
-    /// is deleted, expires or is overwritten on so many masters that no quorum has the key, the
-    /// loss is reported within a few round trips, once this future has been polled. For a read
-    /// lock, and on masters that can't report such changes (see
-    /// [permissions](crate::guide::permissions)), the loss is detected at the next extension. If
-    /// this guard is released or dropped, the reason is [`LossReason::Released`].
+    /// When the lease runs out, the loss is reported by a timer that is set to 5 ms before the
+    /// deadline, because timers can fire late.
+    ///
+    /// The lock is also lost if its key is deleted, expires or is overwritten on so many masters
+    /// that no quorum has the key. Once this future has been polled, such a loss is reported within
+    /// a few round trips. For a read lock, and on masters that can't report such changes (see
+    /// [permissions](crate::guide::permissions)), the loss is detected at the next extension.
+    ///
+    /// If this guard is released or dropped before any loss is noticed, the reason is
+    /// [`LossReason::Released`].
     ///
     /// The future does not borrow the guard, so you can move the future to another task, or race it
     /// with your work. From the first poll, the library's own thread watches the lock until the
@@ -238,8 +242,9 @@ impl Guard {
     /// stuck. After the machine was suspended or the process was stopped, the future is ready
     /// within a second, or at once if it is polled.
     ///
-    /// In a `select!`, all of the work must be the other branch's future. Code in a branch's body
-    /// is not stopped.
+    /// To stop your work at a loss, race the work against this future in a `select!`, as below. Put
+    /// all of the work into the future on the left of `=>`. Code on the right of `=>` runs after
+    /// the race is over, so a loss does not stop it.
     ///
     /// ```no_run
     /// # async fn section() {}
@@ -263,15 +268,17 @@ impl Guard {
     /// Use this as an early warning, which leaves time to stop cleanly. [`loss`](Self::loss) tells
     /// the two cases apart. There is no early warning if the key is deleted on the masters.
     ///
-    /// While [automatic extensions](crate::Request::auto_extend) succeed, the remaining lease stays
-    /// above two thirds of the TTL, minus the drift and a round trip. With a TTL under 340 ms, the
-    /// lease stays above about two fifths of the TTL. A larger margin is reached before each
-    /// extension, and a margin above the TTL is reached at once. The margin has no effect on the
-    /// schedule of extensions, so a quarter or a third of the TTL is a good choice.
+    /// A good margin is a quarter or a third of the TTL. While [automatic
+    /// extensions](crate::Request::auto_extend) succeed, the remaining lease stays above two thirds
+    /// of the TTL, minus the drift and a round trip. With a TTL under 340 ms, it stays above about
+    /// two fifths of the TTL. A larger margin gives a warning before each extension, because the
+    /// margin has no effect on the schedule of extensions. A margin above the TTL gives a warning
+    /// at once.
     ///
-    /// The warning does not end the lease: an extension may still succeed, and then a new future
-    /// waits again. Like `lost`, the future is independent of the guard and of the runtime, starts
-    /// watching the lock, and is ready within a second after a suspension.
+    /// The warning does not end the lease. An extension may still succeed, and you can then call
+    /// `expiring` again. In other ways the future is like that of `lost`: it depends neither on the
+    /// guard nor on a runtime, its first poll starts watching the lock, and it is ready within a
+    /// second after the machine wakes from a suspension.
     ///
     /// # Cancel safety
     ///
@@ -339,9 +346,11 @@ impl Guard {
     /// ```
     ///
     /// The call waits for a quorum within the long [master
-    /// timeout](crate::Builder::master_timeout), 1 s by default. The other masters then get as long
-    /// again as the quorum took, within the short timeout. If a master has not answered by then,
-    /// the release is repeated in the background until the master answers.
+    /// timeout](crate::Builder::master_timeout), 1 s by default. It then waits briefly for the
+    /// other masters: for as long as the quorum took, or 5 ms if that is more. This extra wait ends
+    /// early once the whole call has lasted for the short master timeout, 50 ms by default. If a
+    /// master has not answered by then, the release is repeated in the background until the master
+    /// answers.
     ///
     /// If the lock was lost, the call then waits up to 1 s until the warning is [in the
     /// log](crate#logs-and-metrics).

@@ -18,15 +18,18 @@ use crate::runtime::log::log;
 /// A handle to the *lease* of a lock: the time for which the holder may rely on the lock. Each
 /// section gets a handle as its argument. A handle can't release the lock.
 ///
-/// Clones see the same lease. A handle can outlive the lock, and then says that the lock was
-/// [released](LossReason::Released).
+/// Clones see the same lease. A handle can outlive the lock. [`loss`](Self::loss) then returns
+/// [`Released`](LossReason::Released), or the reason for a loss that was noticed before the
+/// release.
 ///
 /// Under [several locks](crate::Redlock::lock_all), the handle is valid while all the locks are
 /// valid. `resource` and `token` describe the first lock, and [`each`](Self::each) gives a handle
 /// for every lock. Ask for a fencing token [by resource](Self::fencing_token_of).
 #[derive(Clone)]
 pub struct LeaseHandle {
+    /// The lease of the first lock, or of the only one.
     lease: Arc<LeaseState>,
+    /// The leases of all locks, including the first. `None` if there is only one lock.
     group: Option<Arc<LeaseGroup>>,
     /// Whether `fencing_token` returns the first lock's token if there are several locks. Only
     /// [`hold`](crate::Request::hold) sets this flag.
@@ -36,6 +39,7 @@ pub struct LeaseHandle {
 /// The leases of a critical section that holds more than one lock.
 struct LeaseGroup {
     leases: Vec<Arc<LeaseState>>,
+    /// Cancelled when any of the leases ends. Created by the first call of `lost_token`.
     lost_token: OnceLock<CancellationToken>,
 }
 
@@ -61,6 +65,8 @@ impl LeaseHandle {
         }
     }
 
+    /// Makes `fencing_token` return the first lock's token instead of `None` if there are several
+    /// locks.
     pub(super) fn with_first_fencing_token(mut self) -> Self {
         self.uses_first_fencing_token = true;
         self
@@ -211,7 +217,8 @@ impl LeaseHandle {
             }
             token
         });
-        // If a lock is already lost, the token must be cancelled before the tasks get to run.
+        // If a lock is already lost, cancel the token here. The two tasks may not have run yet, and
+        // the caller must not get a token that looks valid.
         if self.loss().is_some() {
             token.cancel();
         }

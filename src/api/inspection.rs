@@ -40,12 +40,14 @@ pub struct Holder {
     /// guard](crate::Guard::token). Don't display a [foreign](Self::is_foreign) value, which may be
     /// an application's data. `Debug` hides such a value.
     pub token: String,
-    /// The least time for which a quorum of masters will keep the lock, unless the holder releases
+    /// How long a quorum of masters will still keep the lock, unless the holder extends or releases
     /// it.
     pub remaining: Duration,
 }
 
 impl Coordinator {
+    /// Reads the locks of these resources from all masters. Returns the state of each lock, in the
+    /// order of `resources`.
     pub(crate) async fn inspect(&self, resources: &[impl AsRef<[u8]>]) -> Vec<Inspection> {
         let masters = self.masters(&Handle::current());
         let ttl = Ttl::new(self.settings.ttl).expect("it was checked when this was built");
@@ -80,9 +82,9 @@ impl Holder {
         }
     }
 
-    /// Whether another program may have written the value. Another library's lock, a token from
-    /// this library's first release, and an application's short string with an expiry all look
-    /// alike.
+    /// Whether another program may have written [`token`](Self::token). Three kinds of value can't
+    /// be told apart, and all count as foreign: another library's lock, a token from this library's
+    /// first release, and an application's short string with an expiry.
     pub fn is_foreign(&self) -> bool {
         Value::is_foreign(&self.token)
     }

@@ -18,11 +18,17 @@ pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'sta
     /// The guard that the request returns.
     type Guard: sealed::GuardSet;
 
-    /// Whether `acquire` watches for a drain itself. Otherwise the request is cancelled as soon as
-    /// a drain begins.
+    /// Whether this kind's `acquire` decides for itself when to give up during a
+    /// [drain](crate::Redlock::drain).
+    ///
+    /// If false, the request is cancelled as soon as a drain begins. If true, `acquire` must watch
+    /// for the drain, and is cancelled only near the drain's time limit, or by a shutdown.
+    /// [`Resume`](crate::Resume) needs this: once it has begun to redeem its ticket, a cancellation
+    /// would use the ticket up without giving anybody the lock.
     #[doc(hidden)]
     const HANDLES_DRAIN: bool = false;
 
+    /// Waits for the lock within the limits in `progress`, and returns the guard.
     #[doc(hidden)]
     fn acquire(
         request: &Request<Self>,
@@ -50,6 +56,7 @@ pub(crate) mod sealed {
     /// A guard type, which holds one lock or several.
     pub trait GuardSet: Send {
         fn into_guards(self) -> Vec<super::Guard>;
+        /// The guard of the first lock, or of the only one.
         fn first(&self) -> &super::Guard;
     }
 }

@@ -32,9 +32,9 @@ use crate::settings::timing::SECOND_LOOK_AFTER;
 /// You need no connection pool. Clones are cheap, and all clones share the same few connections to
 /// each master. A connection that breaks is reopened.
 ///
-/// A `Redlock` can't use your own pool either. A release must reach the server after the `SET` that
-/// acquired the lock, so both commands need the same connection. Extensions must also go on while
-/// your pool is exhausted or your runtime is blocked.
+/// You also can't give a `Redlock` a pool of your own, for two reasons. A release must reach the
+/// server after the `SET` that acquired the lock, so both commands need the same connection. And
+/// extensions must go on while your pool is exhausted or your runtime is blocked.
 #[doc(alias("LockManager", "pool"))]
 #[derive(Clone)]
 pub struct Redlock {
@@ -64,7 +64,8 @@ impl Redlock {
         clock: Clock,
     ) -> Self {
         let coordinator = Arc::new(Coordinator::new(openers, settings, observer, clock));
-        // Only a `Redlock` with real masters, which has the system's clock, reports its settings.
+        // Publish the settings as metrics only if the masters are real. In-memory and simulated
+        // masters can be recognised by their clock, which is tokio's.
         #[cfg(feature = "metrics")]
         crate::metrics::start(matches!(clock, Clock::System).then_some(&coordinator.settings));
         #[cfg(feature = "testing")]
@@ -109,10 +110,12 @@ impl Redlock {
     /// [invalid](InvalidRequest::TooManyResources).
     ///
     /// Each resource gets an ordinary lock. The request waits for busy locks in sorted order, and
-    /// meanwhile keeps the locks that come earlier in that order. After half a second without
-    /// progress, the request releases the locks that it has, so there is no deadlock, whatever
-    /// order other clients use. The half second grows to twice the request's longest wait for one
-    /// lock so far.
+    /// meanwhile keeps the locks that come earlier in that order. If it has waited about half a
+    /// second for one lock, it releases the locks that it has, and goes on waiting. So there is no
+    /// deadlock, whatever order other clients use.
+    ///
+    /// After a long wait for one lock, the request keeps its locks for up to twice that time during
+    /// later waits. Otherwise holders with long critical sections could starve the request.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
@@ -288,11 +291,13 @@ impl Redlock {
         if !clients.needs_second_look() {
             return clients;
         }
-        // A warning may only be due to a client that is still reconnecting to a restarted server.
+        // A client that is still reconnecting to a restarted server seems to lack that master,
+        // which causes a false warning. Give such clients time, and list them again.
         sleep(SECOND_LOOK_AFTER).await;
         self.list_clients().await
     }
 
+    /// Asks each master once for its connections, and groups the clients by their settings.
     async fn list_clients(&self) -> Clients {
         let settings = &self.coordinator.settings;
         let masters = self.coordinator.masters(&Handle::current());
@@ -306,8 +311,8 @@ impl Redlock {
         )
     }
 
-    /// Checks one master over two connections, and returns the worse state. The connection in
-    /// `masters` acquires locks, and the background connection extends them.
+    /// Checks the master with this index over both of its connections, and returns the worse state.
+    /// The connection in `masters` acquires locks, and the background connection extends them.
     pub(super) async fn master_state(&self, masters: &Masters, master: usize) -> MasterState {
         let ttl = self.default_terms().ttl();
         let foreground = &masters.all[master];
@@ -319,6 +324,7 @@ impl Redlock {
         foreground.worse(background)
     }
 
+    /// The TTL, drift allowance and minimum validity of a request that sets no TTL of its own.
     fn default_terms(&self) -> Terms {
         let settings = &self.coordinator.settings;
         settings

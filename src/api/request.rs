@@ -51,6 +51,7 @@ pub struct Request<K = Plain> {
     pub(crate) kind: K,
 }
 
+/// The options of a request. Most are documented at the method of `Request` with the same name.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Options {
     pub(crate) ttl: Duration,
@@ -206,7 +207,7 @@ impl<K: Kind> Request<K> {
     /// above 10 s once the lock has been held for 250 ms, so that the key is put back if a master
     /// restarts.
     ///
-    /// Setting a TTL turns the default of [`survive_failover`](Self::survive_failover) off.
+    /// Once a TTL is set, [`survive_failover`](Self::survive_failover) is off by default.
     #[doc(alias("expiry", "lease_time"))]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.options.ttl = ttl;
@@ -220,9 +221,10 @@ impl<K: Kind> Request<K> {
         self
     }
 
-    /// Gives up with [`LockError::NoQuorum`] once no quorum of masters has voted for this long. The
-    /// request still waits for a holder within its [wait](Self::wait). By default a request waits
-    /// through an outage too.
+    /// Limits how long the request waits through an outage of the masters. If an outage lasts for
+    /// `longest`, the request fails with [`LockError::NoQuorum`]. This limit does not shorten the
+    /// [wait](Self::wait) for a lock that another client holds. By default there is no such limit,
+    /// and an outage may use up the whole wait.
     ///
     /// In an outage, too many masters are unreachable, don't answer, refuse writes, or are in
     /// quarantine. The outage lasts from the start of an attempt that finds no quorum until an
@@ -233,12 +235,13 @@ impl<K: Kind> Request<K> {
     /// [master timeout](crate::Builder::master_timeout), 1 s by default, and is repeated once if
     /// its connection breaks.
     ///
-    /// The attempt that is under way at the limit is finished. A request that is waiting for a
-    /// holder may take 2 s and another attempt to notice the outage. To notice outages, a process
-    /// makes one more attempt a second for each lock that such requests wait for.
+    /// The request can fail later than the limit. An attempt that is under way at the limit is
+    /// finished first. And a request that is waiting for a holder may take 2 s and another attempt
+    /// to notice the outage. To notice outages, the process makes one extra attempt a second for
+    /// each lock that requests with a `max_outage` wait for.
     ///
-    /// **Work without the lock can overlap with a holder's**, because other clients may still reach
-    /// the masters.
+    /// **If you then work without the lock, another client may hold the lock at the same time**,
+    /// because other clients may still reach the masters.
     ///
     /// ```
     /// use std::time::Duration;
@@ -324,8 +327,8 @@ impl<K: Kind> Request<K> {
     /// [`MissedHeartbeat`](crate::LossReason::MissedHeartbeat). Beat from the work itself, not from
     /// a separate timer.
     ///
-    /// A late beat resumes the extensions if the lease is still valid. No beat revives a lost lock,
-    /// or moves `max_hold`.
+    /// A late beat resumes the extensions if the lease is still valid. A beat never revives a lost
+    /// lock, and never postpones the end of `max_hold`.
     ///
     /// ```no_run
     /// # use std::time::Duration;

@@ -19,8 +19,8 @@ use crate::lease::{LeaseState, LossReason};
 use crate::runtime::log::{log, text};
 
 /// Spawns a section on the caller's runtime, and awaits the result. The section's locks must
-/// already be held. If the section fails after the caller has gone, a warning is logged for
-/// `lease`.
+/// already be held. If the caller drops this future and the section then fails, a warning is logged
+/// that names the lock of `lease`.
 pub(crate) async fn spawn_section<T, E>(
     lease: Arc<LeaseState>,
     section: impl Future<Output = Result<T, E>> + Send + 'static,
@@ -41,8 +41,9 @@ where
 pub(crate) async fn run_as_task<T: Send + 'static>(
     section: impl Future<Output = T> + Send + 'static,
 ) -> Option<T> {
-    // The library must not call the subscriber on its own threads (S28). But this task is the
-    // program's code, so the task may enter the caller's span.
+    // `in_current_span` is disallowed in this crate, because the library's own threads must never
+    // wait for the program's tracing subscriber (S28). This task runs the program's code on the
+    // program's runtime, so it may enter the caller's span.
     #[allow(clippy::disallowed_methods)]
     let section = section.in_current_span();
     match tokio::spawn(section).await {
@@ -86,8 +87,8 @@ where
     let outcome = {
         let mut section = pin!(section(lease.clone()));
         tokio::select! {
-            // The loss is checked first, so that a section does no more work after a pause of the
-            // process has outlasted the lease.
+            // Check for a loss first. If the lease ran out while the process was paused, the
+            // section must not be polled again, unless `finish_on_loss` is set.
             biased;
             reason = lease.lost() => if finish_on_loss {
                 Err((reason, Some(section.await)))
@@ -109,8 +110,9 @@ where
     outcome.map_err(|(reason, value)| HoldError::Lost { reason, value })
 }
 
-/// Converts an error of the lock into the section's error type. If the section has failed and the
-/// lock was lost too, returns the section's error. The loss is logged anyway.
+/// Flattens the result of a section, by converting a `HoldError` into the section's error type. If
+/// the section has failed and the lock was lost too, returns the section's error. The loss still
+/// appears in the log.
 pub(crate) fn merge_errors<T, E: From<HoldError>>(
     held: Result<Result<T, E>, HoldError<Result<T, E>>>,
 ) -> Result<T, E> {
@@ -124,9 +126,9 @@ pub(crate) fn merge_errors<T, E: From<HoldError>>(
     }
 }
 
-/// Releases the locks of a section that has ended. Returns `HoldError::Lost` if the replies show
-/// that a lock was lost before the release. After a known loss or a shutdown, the locks are
-/// released in the background.
+/// Releases the locks of a section that has ended. Returns `HoldError::Lost` if the masters'
+/// replies show that a lock was lost before the release. If `outcome` is already an error, the
+/// locks are released in the background and that error is returned.
 pub(crate) async fn release_after_section<T>(
     guards: Vec<Guard>,
     outcome: Result<T, HoldError<T>>,
@@ -183,13 +185,15 @@ pub enum HoldError<T = ()> {
         /// [`Request::run`](crate::Request::run), `Some(())` means that the section returned `Ok`.
         value: Option<T>,
     },
-    /// A [shutdown](crate::Redlock::shutdown), or a [drain](crate::Redlock::drain) near its time
-    /// limit, dropped the section, and then released the lock.
+    /// The section was dropped, and its lock was then released. The cause is a
+    /// [shutdown](crate::Redlock::shutdown), or a [drain](crate::Redlock::drain) near its time
+    /// limit. A [spawned](crate::Request::run_spawned) section also ends with this error if its
+    /// runtime shuts down and cancels the task.
     #[error("the section was stopped by a shutdown")]
     Shutdown,
-    /// A job with [`until_success`](crate::Once::until_success) has succeeded, but no quorum
-    /// confirmed the *marker*, the key that records the run, within one TTL or before the lock was
-    /// lost.
+    /// A job with [`until_success`](crate::Once::until_success) has succeeded, but may run again.
+    /// The key that records the run, its *marker*, was not confirmed by a quorum within one TTL or
+    /// before the lock was lost.
     #[error("the job has succeeded, but no quorum recorded that, so it may run again: {}", report.faults())]
     #[non_exhaustive]
     Unrecorded {

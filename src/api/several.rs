@@ -33,8 +33,9 @@ pub struct AllOf {
 }
 
 impl AllOf {
-    /// Drops duplicate resources. Keeps at most one resource more than the maximum, which is enough
-    /// for `acquire` to refuse the request.
+    /// Collects the resources without duplicates. A list that is too long is cut to
+    /// `MAX_RESOURCES + 1` entries, so that `acquire` still sees that it is too long and refuses
+    /// the request.
     pub(super) fn new(resources: impl Iterator<Item = Arc<[u8]>>) -> Self {
         let mut seen = HashSet::new();
         let distinct = resources.filter(|name| seen.insert(name.clone()));

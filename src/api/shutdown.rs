@@ -1,7 +1,8 @@
 //! Shutdown and drain, which end all locking before the program exits.
 //!
-//! Only the owner of a guard ever releases the lock. So a shutdown makes requests and sections drop
-//! their guards, and waits until the program has dropped the other guards.
+//! A shutdown never releases a lock that a guard still holds, because the guard's owner may be in
+//! the middle of a write. Instead, it cancels requests and sections, which then drop their own
+//! guards. It waits for the program to drop all other guards.
 
 use std::fmt;
 use std::pin::pin;
@@ -24,8 +25,8 @@ use crate::settings::timing::drain_reserve;
 pub struct ShutdownError {
     /// The time limit.
     pub limit: Duration,
-    /// The number of guards that were not dropped, plus the requests that have not ended because
-    /// nobody polled them.
+    /// The number of guards and requests that are still alive. A request stays alive during a
+    /// shutdown if nobody polls it.
     pub active: usize,
     /// The number of sections that were dropped unfinished during a drain. Always 0 from
     /// `shutdown`, which is meant to drop sections.
@@ -33,7 +34,8 @@ pub struct ShutdownError {
     /// The number of sections that were dropped unfinished because their runtime ended, before or
     /// during a drain. A later drain does not count these sections again. Always 0 from `shutdown`.
     pub abandoned: usize,
-    /// Whether all locks were released in time, so that dropped sections are the only failure.
+    /// Whether all locks were released in time. If so, the call failed only because sections were
+    /// dropped.
     pub is_released: bool,
 }
 
@@ -79,13 +81,14 @@ impl Redlock {
     /// 1. New and waiting requests fail with [`LockError::Shutdown`](crate::LockError::Shutdown).
     /// 2. Each [section](crate::Request::run) is dropped at its next `.await`, and then its lock is
     ///    released. A section with [`finish_on_loss`](crate::Request::finish_on_loss) may finish.
-    /// 3. The call waits until all guards are released or dropped, and then until a quorum has
-    ///    confirmed each release, or the key's TTL has passed. An extension that was held up in the
-    ///    network can keep such a key for one more TTL.
+    /// 3. The call waits until all guards are released or dropped. It then waits for each release
+    ///    until a quorum has confirmed it, or the key's TTL has passed. In the second case, the key
+    ///    can live for one more TTL if an extension was held up in the network.
     ///
     /// A shutdown never takes a lock from a guard, because the guard's owner may be in the middle
     /// of a write. Code that holds a guard can watch [`shutting_down`](Self::shutting_down). In a
-    /// forked child, the guards and requests that the parent had at the fork don't count.
+    /// forked child, the call does not wait for guards and requests that were inherited from the
+    /// parent.
     ///
     /// Within `limit`, the call then waits up to 1 s for the [log and the
     /// metrics](crate#logs-and-metrics).
@@ -139,14 +142,14 @@ impl Redlock {
     ///
     /// 1. New and waiting requests fail with [`LockError::Shutdown`](crate::LockError::Shutdown),
     ///    even if a running section makes the request. [`shutting_down`](Self::shutting_down)
-    ///    becomes ready. A [job](crate::Once) still starts if its run is already being committed on
-    ///    the masters.
+    ///    becomes ready. A [job](crate::Once) still starts if the masters are already being told
+    ///    that its run has begun.
     /// 2. [Sections](crate::Request::run), including the sections of
     ///    [`lead`](crate::Election::lead) and [`Once::run`](crate::Once::run), go on. Work that
     ///    never ends by itself, such as a leader's, should watch `shutting_down` and return.
-    /// 3. One second before the limit, or a quarter of the limit if that is less, the remaining
-    ///    sections are dropped as by `shutdown`. The rest of the time is for the releases. A call
-    ///    of `shutdown` drops the sections at once.
+    /// 3. The remaining sections are dropped as by `shutdown` one second before the limit, which
+    ///    leaves time for the releases. With a limit under 4 s, they are dropped after three
+    ///    quarters of the limit. Calling `shutdown` during a drain drops them at once.
     ///
     /// Call `drain` while the runtimes of your sections and guards still run. **Under actix-web,
     /// call `drain` before you stop the server**; see the
@@ -174,9 +177,10 @@ impl Redlock {
     /// limit. The call also fails if a runtime has ended with an unfinished section, even before
     /// the call.
     ///
-    /// Two kinds of unfinished section are only logged: a section that your own code cancels, by a
-    /// timeout or an awaited abort, and a section whose `LocalSet` is dropped in the context of a
-    /// runtime that has not ended.
+    /// Two kinds of unfinished section are logged, but don't make the call fail:
+    ///
+    /// - a section that your own code cancels, by a timeout, or by aborting and awaiting its task;
+    /// - a section whose `LocalSet` is dropped in the context of a runtime that is still running.
     ///
     /// # Panics
     ///
@@ -228,14 +232,15 @@ impl Redlock {
     async fn wait_until_released(&self) {
         self.coordinator.activity().users.wait().await;
         let background = self.coordinator.background();
-        // Each pending release holds a receiver of these channels, so `closed` returns when none is
-        // left.
+        // These two channels carry no messages, and only count the pending releases. A release
+        // holds a receiver of `unsettled` while it awaits replies, and of `unconfirmed` while it
+        // lacks a quorum. `closed` returns when no receiver is left.
         background.unsettled.closed().await;
         background.unconfirmed.closed().await;
     }
 
-    /// Waits for the queued log lines and metrics within the rest of `limit`, because the process
-    /// is about to end.
+    /// Waits until the queued log lines and metrics are delivered, because the process is about to
+    /// end. Gives up when `limit` has passed since `began`.
     async fn flush_reports(&self, limit: Duration, began: Instant) {
         self.coordinator.flush_warnings();
         let left = limit.saturating_sub(began.elapsed());

@@ -25,8 +25,8 @@ impl MasterSource {
         }
     }
 
-    /// Describes the master, for the comparison with other clients' settings. `None` for an
-    /// in-memory master, which no other process can share.
+    /// Describes the master, so that clients can check that they all use the same masters. `None`
+    /// for an in-memory master, which no other process can share.
     pub(super) fn as_configured_master(&self) -> Option<ConfiguredMaster> {
         match self {
             MasterSource::Redis(route) => Some(ConfiguredMaster {
@@ -51,8 +51,8 @@ impl MasterSource {
         matches!(self, MasterSource::Redis(route) if route.uses_tls())
     }
 
-    /// Returns the function that opens a connection to this master for each runtime. `master` is
-    /// the index in the builder's list.
+    /// Returns the function that opens a connection to this master. Each runtime that needs its own
+    /// connection calls that function. `master` is this master's index in the builder's list.
     pub(super) fn opener(
         self,
         master: usize,
@@ -111,9 +111,12 @@ pub(super) fn check_distinct(sources: &[MasterSource]) -> Result<(), ConfigError
     Ok(())
 }
 
-/// Adds a sentinel to the address of each Sentinel group that has the same name as another group.
-/// Two groups with the same name and a common sentinel are really one group, which is an error.
-/// Other duplicates are detected on connecting, and get one vote (S14).
+/// Renames Sentinel groups that have the same name, so that they can be told apart. For example,
+/// `mymaster (sentinels)` becomes `mymaster (sentinel 10.0.0.1:26379)`.
+///
+/// Fails if two groups have the same name and also share a sentinel, because they are then one
+/// group that was added twice. A group that was added twice with different sentinels passes this
+/// check. It is recognised on connecting, and gets only one vote (S14).
 pub(super) fn disambiguate_sentinel_groups(
     sources: &mut [MasterSource],
 ) -> Result<(), ConfigError> {

@@ -12,14 +12,15 @@ use crate::runtime::ending;
 use crate::runtime::incident::IncidentKind;
 use crate::runtime::log::log;
 
-/// Logs a section that is dropped halfway, unless `disarm` is called first. This value borrows the
-/// section's guard, so the report is made before the guard is dropped. A drain waits for all
-/// guards, and therefore can't miss the report.
+/// Logs that a section was dropped halfway, when this value is dropped without a call of `disarm`.
+///
+/// This value borrows the section's guard, so it is always dropped before the guard. A drain waits
+/// for all guards, so the section is reported before the drain returns.
 pub(super) struct UnfinishedSection<'a>(&'a Guard);
 
 impl<'a> UnfinishedSection<'a> {
     pub(super) fn new(guard: &'a Guard) -> Self {
-        // `drop` can recognise the end of the thread only if this was called beforehand.
+        // Set up the thread-local that later tells `drop` whether the thread is ending.
         ending::detect_thread_end();
         Self(guard)
     }

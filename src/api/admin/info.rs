@@ -52,6 +52,8 @@ pub struct HolderInfo {
     pub permit: Option<usize>,
     /// Whether anybody works under the lock.
     pub state: HolderState,
+    /// The Redis key that holds the token, with the key prefix. `unlock` sends its release to this
+    /// key.
     pub(super) key: Arc<[u8]>,
 }
 
@@ -83,9 +85,9 @@ pub enum HolderState {
     /// The lock was [detached](crate::Guard::detach) for another process, which has not resumed the
     /// lock yet.
     Detached,
-    /// The key is on too few masters to be a lock, but together with other keys it keeps the lock
-    /// from being free. Either an attempt is under way, or the client that made the attempt has
-    /// died.
+    /// The token is on too few masters to hold the lock. But together with other clients' tokens,
+    /// it keeps the lock from being free on a quorum. Either an attempt is under way, or the client
+    /// that made the attempt has died.
     Leftover,
 }
 

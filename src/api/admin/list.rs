@@ -103,8 +103,8 @@ impl Redlock {
         on_progress: impl Fn(Progress) + Sync,
     ) -> Result<Vec<LockInfo>, AdminError> {
         let name_prefix = marker::common_prefix(job);
-        // The markers of another job may start with `name_prefix` too, so compare the job of each
-        // marker.
+        // The prefix alone is not enough, because another job's markers may start with
+        // `name_prefix` too. So also check which job each marker belongs to.
         let is_marker_of_job = |name: &[u8]| {
             marker::job_of(name).is_some_and(|job| marker::common_prefix(job) == name_prefix)
         };

@@ -15,9 +15,10 @@ pub fn is_marker(resource: &[u8]) -> bool {
 pub enum Markers {
     /// Lists each marker as a lock.
     Listed,
-    /// Counts the markers that are committed on any master. A half-written marker is listed, and so
-    /// is a lock that only has a marker's name. A marker costs one read, like any key under the
-    /// prefix.
+    /// Reads each key that is named like a marker, and counts it if any master has it as a
+    /// *committed* marker, the final record of a run. Other keys with such a name are listed as
+    /// locks: a marker that is not committed yet, or an ordinary lock. Counting a marker takes one
+    /// read on each master, as for any other key that the scan finds.
     Counted,
     /// Counts every key that has a marker's name, without reading the key's value.
     CountedByName,
@@ -62,7 +63,7 @@ pub enum Progress {
 }
 
 impl JobMarkers {
-    /// Counts how often each job occurs.
+    /// Counts the markers of each job. `jobs` has one entry for each marker: the name of its job.
     pub(super) fn count(mut jobs: Vec<&[u8]>) -> Vec<Self> {
         jobs.sort_unstable();
         let counts = jobs.chunk_by(PartialEq::eq).map(|same| Self {

@@ -27,12 +27,14 @@ const KEYS_PER_READ: usize = 512;
 
 pub(super) type OnProgress<'a> = &'a (dyn Fn(Progress) + Sync);
 
-/// For the key of each queue, the channels of the processes that wait in the queue on any master.
+/// Maps the key of each queue to the processes that wait in it on any master. A queue names each
+/// process by its pub/sub channel.
 type ChannelsByQueue = BTreeMap<Arc<[u8]>, BTreeSet<String>>;
 
 /// Reads the locks for one listing. A master that has failed is not asked again.
 pub(super) struct LockLister<'a> {
     masters: &'a Masters,
+    /// The fault of each master that has failed, by the master's index.
     faults: BTreeMap<usize, Fault>,
     on_progress: OnProgress<'a>,
 }
@@ -58,6 +60,8 @@ impl<'a> LockLister<'a> {
         key.strip_prefix(prefix).unwrap_or(key)
     }
 
+    /// Runs both passes. Returns the locks, and the number of markers (records of runs) of each
+    /// job.
     pub(super) async fn list(&mut self, search: Search<'_>) -> Result<Overview, AdminError> {
         let found = self.scan(search).await?;
         let locks = self.read_locks(&found.to_read).await?;
@@ -135,8 +139,9 @@ impl<'a> LockLister<'a> {
         Ok(locks.collect())
     }
 
-    /// Describes the holder of one token. Returns `None` unless the token may be on a quorum, or
-    /// keeps other clients from getting a quorum.
+    /// Describes the holder of one token. Returns `None` if the token is not worth listing: it
+    /// looks like application data, or it neither holds the lock nor keeps other clients from
+    /// getting it.
     fn holder_info(
         &self,
         key: &Arc<[u8]>,
@@ -148,8 +153,9 @@ impl<'a> LockLister<'a> {
         // independent masters is a lock.
         let value = Value::parse(copies.token)
             .filter(|value| !value.is_bare_uuid() || copies.count() > 1)?;
-        // Assume that masters which did not answer have the token too. The committed marker of a
-        // job needs no quorum, because one copy proves that the job has run (S25).
+        // Assume that masters which did not answer have the token too. A job's *marker*, the key
+        // that records a run, needs no quorum once it is committed, because one copy proves that
+        // the job has run (S25). A committed marker has the state `MinHold`.
         let is_in_force = copies.has_quorum(self.faults.len())
             || value.state == ValueState::MinHold
                 && marker::job_of(self.without_key_prefix(key)).is_some();
@@ -170,6 +176,8 @@ impl<'a> LockLister<'a> {
         })
     }
 
+    /// Reads the queues at these keys from all working masters, and returns the processes that wait
+    /// in each queue.
     async fn read_queues(&mut self, keys: &[Arc<[u8]>]) -> Result<ChannelsByQueue, AdminError> {
         let mut queues = ChannelsByQueue::new();
         for batch in keys.chunks(KEYS_PER_READ) {
@@ -199,6 +207,8 @@ impl<'a> LockLister<'a> {
         Ok(queues)
     }
 
+    /// Reads these keys from all working masters, and waits until each master has answered or
+    /// failed.
     async fn read_keys<'k>(&mut self, keys: &'k [Arc<[u8]>]) -> Result<Reading<'k>, AdminError>
     where
         'a: 'k,
@@ -213,6 +223,7 @@ impl<'a> LockLister<'a> {
         self.require_quorum().map(|()| reading)
     }
 
+    /// The masters that have not failed during this listing.
     fn working_masters(&self) -> MasterSet {
         self.masters
             .select(|master| !self.faults.contains_key(&master))
@@ -239,8 +250,9 @@ impl<'a> LockLister<'a> {
     }
 }
 
-/// A query for a listing. Masters in quarantine answer too, although they can't vote. `all_members`
-/// reads every member of a read lock or queue, and not just the first.
+/// Builds a query for a listing. Masters in quarantine answer this query too, although they can't
+/// vote. With `all_members`, the query reads every member of a read lock or queue, and not just the
+/// first.
 pub(super) fn admin_query(keys: &[Arc<[u8]>], all_members: bool) -> Query<'_> {
     Query {
         keys,
@@ -258,8 +270,12 @@ fn queue_key(holder: &HolderInfo) -> Arc<[u8]> {
     }
 }
 
-/// Counts the processes that wait for a lock. A process stays in the lock's queue until the process
-/// releases the lock, so the holders are subtracted. Holders of permits are not subtracted.
+/// Counts the processes that wait for a lock or semaphore.
+///
+/// A lock's queue may also contain the holder's process, which leaves only when it releases the
+/// lock. So holders are not counted. A semaphore's queue is different: a process leaves as soon as
+/// none of its tasks waits. So a process in that queue counts as a waiter even if it holds a
+/// permit.
 fn count_waiters(holders: &[HolderInfo], queues: &ChannelsByQueue) -> usize {
     let keys: BTreeSet<_> = holders.iter().map(queue_key).collect();
     let channels = keys.iter().filter_map(|key| queues.get(key)).flatten();

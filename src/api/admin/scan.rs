@@ -26,6 +26,7 @@ pub(super) struct Scan<'a> {
     pub(super) search: Search<'a>,
     pub(super) key_prefix: &'a [u8],
     pub(super) on_progress: OnProgress<'a>,
+    /// The number of `SCAN` replies so far, from all masters together. Used to report progress.
     pub(super) pages_scanned: AtomicUsize,
 }
 
@@ -60,6 +61,7 @@ impl FoundKeys {
 }
 
 impl Scan<'_> {
+    /// Scans one master. Returns the keys that may be locks, and the markers of jobs to count.
     pub(super) async fn run(&self, master: &dyn Master) -> Result<FoundKeys, Fault> {
         let prefix = [self.key_prefix, self.search.name_prefix].concat();
         let mut found = FoundKeys::default();
@@ -70,7 +72,8 @@ impl Scan<'_> {
             let contents = master.read(admin_query(&unclassified, false)).await?;
             for (key, content) in unclassified.into_iter().zip(contents) {
                 match token_state(&content) {
-                    // A committed marker is stored like a lock in its minimum hold.
+                    // The final record of a job's run, a committed marker, is stored like a lock in
+                    // its minimum hold.
                     Some(ValueState::MinHold) if self.is_marker(&key) => found.to_count.push(key),
                     Some(_) => found.to_read.push(key),
                     None => {}
@@ -102,6 +105,7 @@ impl Scan<'_> {
         unclassified
     }
 
+    /// Whether the key is named like the marker of a run. Its value is not checked.
     fn is_marker(&self, key: &[u8]) -> bool {
         marker::job_of(self.without_key_prefix(key)).is_some()
     }

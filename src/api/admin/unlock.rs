@@ -77,14 +77,15 @@ async fn remove_holder(
 ) -> Result<bool, AdminError> {
     let token = Token::stored(&holder.token, lock.kind == LockKind::Shared);
     let command = |action, token| Command::new(action, holder.key.clone(), token);
-    // A release removes the sender from the lock's queue. Sending under a new client name lets a
-    // real waiter in this process keep its place.
+    // A release also removes the sending client from the lock's queue. So send it under a new
+    // client name. If this process is waiting for the lock, it then keeps its place.
     let release = |token| command(Action::ReleaseAndWake(ClientName::fresh()), token);
     let mut was_held = false;
     let resource = as_text(&lock.resource);
     let replies =
         if holder.state == HolderState::MinHold && marker::job_of(&lock.resource).is_some() {
-            // A request restores a missing marker from another master's copy (S25). So all copies
+            // This key is the marker that records a job's run. If it were deleted on one master
+            // after another, a request could restore it from a remaining copy (S25). So all copies
             // are first replaced with a placeholder, and only then deleted.
             let placeholder = TicketId::random();
             let ttl = Ttl::new(2 * ADMIN_COMMAND_TIMEOUT).expect("a valid TTL");
@@ -129,8 +130,8 @@ async fn send_to_all(masters: &Arc<Masters>, command: &Arc<Command>) -> Replies 
     loop {
         let skipped = replies.skipped();
         let broken = replies.broken().without(repeated);
-        // Masters that are known to be down get the full timeout only if there is no quorum without
-        // them.
+        // Masters that are known to be down were skipped at first, and are collected in `down`.
+        // Wait the full timeout for them only if there is no quorum without them.
         let lacks_quorum = masters
             .settings
             .quorum

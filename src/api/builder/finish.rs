@@ -62,8 +62,9 @@ impl Builder {
             return Err(ConfigError::TlsUnused);
         }
         let clock = clock_for(&sources)?;
-        // `longest_overlap` is shared with the clones of this builder, which may have other
-        // masters. So each `Redlock` gets a new value.
+        // `longest_overlap` records how long an old primary may keep granting locks after a
+        // failover. It is in an `Arc`, which clones of this builder share although they may have
+        // other masters. So each `Redlock` gets a new value.
         settings.longest_overlap = LongestOverlap::default();
         settings.masters = sources
             .iter()

@@ -23,17 +23,20 @@ impl Builder {
     /// Without a prefix, a lock's name may be one of your application's keys. The library never
     /// changes such a key, but a collision has these effects:
     ///
-    /// - A master refuses a lock, permit or marker if its key has no expiry, has another type, or
-    ///   is a string of over 256 bytes. If no quorum is left, the request fails with `NotALock`
-    ///   instead of waiting. A semaphore fails only if the keys of all its permits hold such data.
+    /// - A master refuses a lock, a semaphore's permit or a job's marker (the record of a run) if
+    ///   its key has no expiry, has another type, or is a string of over 256 bytes. If no quorum is
+    ///   left, the request fails with `NotALock` instead of waiting. A semaphore fails only if the
+    ///   keys of all its permits hold such data.
     /// - A shorter string with an expiry may be another library's lock, so requests wait until the
     ///   key is gone. At the key of a job's marker, such a string gives `NotALock`.
-    /// - With other data at the key of a lock's queue or of the queue's reservations, locks still
-    ///   work. Waiters use another master's queue, or poll.
+    /// - With other data at the key of a lock's queue, or at the key that reserves permits for a
+    ///   semaphore's waiters, locks still work. Waiters use another master's queue, or poll.
     /// - With other data at the key of a fencing counter, that master grants no fenced lock
     ///   (`Fault::Counter`).
-    /// - With anything but a number of 16 digits at `{<name>}:since`, the quarantine is not
-    ///   shortened.
+    /// - Keys of the form `{<name>}:since` record since when a server has had its data, as a
+    ///   timestamp of 16 digits. Clients use them to shorten the
+    ///   [quarantine](Self::restart_quarantine). Any other value at such a key is ignored, so the
+    ///   quarantine may last longer.
     /// - An application that writes to a lock's key overwrites the lock, or inherits the lock's
     ///   expiry.
     /// - A request reads the whole value at the lock's key, which blocks the server if the value
@@ -58,11 +61,13 @@ impl Builder {
 
     /// Sets how long a request waits for a lock, unless the request sets its own wait.
     ///
-    /// At the default TTL, the default wait outlasts the lock of a crashed holder, and the pause in
-    /// which a master grants no locks after a failover. The default is 15 s on masters that can't
-    /// fail over, 25 s behind Sentinel, 30 s at a fixed address whose server has replicas, and 40 s
-    /// in a cluster. On masters that can fail over, the default wait is prolonged until 5 s after
-    /// such a pause, but at most to twice its length.
+    /// At the default TTL, the default wait outlasts the lock of a crashed holder. It also outlasts
+    /// the pause after a failover, in which a master grants no locks. The default is 15 s on
+    /// masters that can't fail over, 25 s behind Sentinel, 30 s at a fixed address whose server has
+    /// replicas, and 40 s in a cluster.
+    ///
+    /// On masters that can fail over, a request with the default wait keeps waiting until 5 s after
+    /// such a pause has ended. This can at most double the wait.
     #[doc(alias = "timeout")]
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
         self.settings.wait = Some(wait.into());
@@ -79,7 +84,7 @@ impl Builder {
     /// stopped](crate::guide::one_server#work-that-cant-be-stopped), keep the long TTL, and set
     /// [`max_pause`](Self::max_pause).
     ///
-    /// Setting a TTL turns the default of [`survive_failover`](Self::survive_failover) off.
+    /// Once a TTL is set, [`survive_failover`](Self::survive_failover) is off by default.
     ///
     /// The TTL should be at least five times the [`master_timeout`](Self::master_timeout), if you
     /// set one. For a lock that is not auto-extended, the TTL must be several times as long as the
@@ -155,8 +160,9 @@ impl Builder {
     /// - A new client recognises a promotion by `master_replid2` in `INFO`. From Redis 7.0 on, a
     ///   primary with replicas that restarts from a snapshot looks promoted too. The first client
     ///   then waits, however long ago the restart was.
-    /// - An exempt server is still quarantined at its first start, or if the server loses the key
-    ///   `{data}:since`.
+    /// - A server that is exempt because of `appendfsync always` is still quarantined at its first
+    ///   start, or if it loses the key `{data}:since`, which records since when it has had its
+    ///   data.
     /// - On a server with a [false uptime](crate::guide::servers#servers-with-a-false-uptime), the
     ///   first client waits for one quarantine, and `FLUSHDB` starts another. If the server shows
     ///   no id at all, every connection waits.
@@ -165,9 +171,13 @@ impl Builder {
     ///
     /// A [switchover](crate::guide::operations#switchover) is a failover that loses no write. The
     /// new primary needs no quarantine once a client with the same prefix and database has checked
-    /// the switchover. A pause remains, which grows with the difference of the servers' clocks, the
-    /// client's round trip and a lower [`drift_factor`](Self::drift_factor). The check fails in
-    /// these cases:
+    /// that nothing was lost.
+    ///
+    /// Locks still pause briefly, because keys expire early on a new primary whose clock is ahead.
+    /// This pause is longer if the servers' clocks differ more, if the client's round trip is
+    /// longer, or if the [`drift_factor`](Self::drift_factor) is lower.
+    ///
+    /// In these cases the check fails, and the full quarantine applies:
     ///
     /// - No client was running, or a proxy has closed the connections to the old primary.
     /// - The old primary has restarted, accepts writes, or needed a full sync.

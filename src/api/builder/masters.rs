@@ -31,9 +31,10 @@ impl Builder {
     /// are ignored with a warning.
     ///
     /// The client retries a failed connection at least every half second, even if the password was
-    /// refused. If an address moves to another server, the client follows when the connection
-    /// breaks or hangs, or the old server becomes a replica. While the server refuses writes, the
-    /// client opens another connection up to once a second, to see whether the address has moved.
+    /// refused. If an address moves to another server, the client switches to the new server as
+    /// soon as the old connection breaks or hangs, or the old server becomes a replica. While the
+    /// server refuses writes, the client opens another connection up to once a second, to see
+    /// whether the address has moved.
     pub fn masters<U: AsRef<str>>(self, urls: impl IntoIterator<Item = U>) -> Self {
         Route::split(urls).into_iter().fold(self, |builder, url| {
             let source = Route::parse(url.as_ref());

@@ -11,10 +11,10 @@ impl Builder {
     /// that rotate. The provider's login replaces the login in the URLs of masters, cluster nodes
     /// and sentinels.
     ///
-    /// The answer is cached for each server. The provider is asked again halfway to the
-    /// [expiry](Credentials::expires_in), and when a server refuses the login. A new login is first
-    /// tried on a connection of its own. Open connections to masters then authenticate again, and
-    /// keep their locks.
+    /// The provider's answer is cached for each server. The provider is asked again halfway to the
+    /// [expiry](Credentials::expires_in), and when a server refuses the login. The client first
+    /// tries a new login on a separate connection. The open connections to masters then
+    /// authenticate again, and held locks are kept.
     ///
     /// A call that fails, or takes more than five [connect timeouts](Self::connect_timeout), is
     /// retried within a second. Until then open connections keep their login, and a master without

@@ -36,9 +36,9 @@ impl Builder {
     }
 
     /// Sets the time limit for each step of making a connection. The default is 1 s. TCP, TLS and
-    /// the login together are one step, the handshake has two steps, and each query to a sentinel
-    /// or cluster node is a step. A command waits for a connection only within the long [master
-    /// timeout](Self::master_timeout).
+    /// the login together are one step. The library's handshake with the server, which follows, has
+    /// two steps. Each query to a sentinel or cluster node is also a step. A command waits for a
+    /// connection only within the long [master timeout](Self::master_timeout).
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
@@ -49,47 +49,54 @@ impl Builder {
     /// pause consists of the [quarantine](Self::restart_quarantine) and the *overlap*, which is the
     /// time in which an old primary may still grant locks.
     ///
-    /// With a limit, the new server votes this long after the client has found that the server
-    /// accepts writes. A new process counts from the time at which the first client with a limit
-    /// found the server writable. Holders use the pause to put their keys back, so this client
-    /// monitors every lock, even a guard that is not auto-extended.
+    /// With a limit, the new server votes once `longest` has passed since the client found that the
+    /// server accepts writes. A process that starts later does not begin the pause again: it counts
+    /// from when the first client with a limit found the server writable. Holders use the pause to
+    /// put their keys back, so this client monitors every lock, even a guard that is not
+    /// auto-extended.
     ///
-    /// A holder remains the only holder if it can write to the new server within the limit, counted
-    /// from the first write that the server accepts, and if the old primary has stopped granting
-    /// locks by then. If a holder is paused, cut off or refused for longer, a second client can get
-    /// the lock while the first guard is valid. The first holder notices only if the second client
-    /// still holds the lock when the first holder is back. The first holder then gives way.
+    /// A holder remains the only holder on two conditions. It must write to the new server within
+    /// the limit, counted from the first write that the server accepts. And the old primary must
+    /// have stopped granting locks by then. If a holder is paused, cut off or refused for longer, a
+    /// second client can get the lock while the first guard is valid. The first holder notices only
+    /// if the second client still holds the lock when the first holder is back. The first holder
+    /// then loses its lock.
     ///
     /// **Don't use `max_pause` behind a proxy that follows Sentinel.** After a plain
     /// `SENTINEL FAILOVER`, the proxy leads to both primaries for 10 s or more, and a healthy
     /// holder's lock gets a second holder. Use [`sentinel`](Self::sentinel) instead.
     ///
-    /// Use `max_pause` for locks that only save work, whose writes are
-    /// [fenced](crate::Request::fenced), or that [replace a
+    /// Use `max_pause` only for locks that merely avoid duplicate work, for locks whose writes are
+    /// [fenced](crate::Request::fenced), or to [replace a plain
     /// `SET NX`](crate::guide::one_server#work-that-cant-be-stopped), which has no pause at all.
     /// Allow a few seconds: a holder needs up to 0.5 s to reconnect, 1 to 2 s to notice a failover,
     /// and over 5 s if its connection died without a reset.
     ///
-    /// - Set the limit in all clients of a lock. A client without the limit keeps the full pause,
-    ///   but its locks are at the same risk, and its plain guards are not monitored. If such a
-    ///   client is back late, it may end the next holder's lock instead of giving way. This can
-    ///   happen beside clients of release 0.1.4, after two restarts within one lease, or if the
-    ///   client's ACL forbids some keys under the prefix.
-    /// - With such an ACL, the limit has no effect, and the client logs a warning.
+    /// - Set the limit in all clients of a lock. A client without the limit waits out the full
+    ///   pause itself, but other clients can still take its locks once their limit has passed. It
+    ///   also does not monitor its plain guards, and so does not put their keys back.
+    /// - If a holder without the limit reaches the new server late, it may mistake the next
+    ///   holder's key for a stale one, and delete it. This can happen if the next holder runs
+    ///   version 0.1.4, if the server restarts twice within one lease, or if the late holder's ACL
+    ///   forbids some keys under the prefix.
+    /// - The limit needs the keys that end in `}:since`. If a client's ACL forbids them, the limit
+    ///   has no effect in that client, and the client logs a warning.
     /// - Fencing tokens keep their order through a restart if the servers' clocks differ by less
     ///   than the limit.
-    /// - If a master forgets a short minimum hold, or the marker that records a job's run, the
-    ///   quarantine no longer makes up for the loss.
-    /// - A lock that is older than the limit is lost if the new server has a former holder's key,
-    ///   from a snapshot for example.
+    /// - A new server may have forgotten a [minimum hold](crate::Request::min_hold), or the key
+    ///   that records a job's run. If that key was short-lived, the full quarantine outlasts it, so
+    ///   no harm is done. With a limit, the lock can be granted too early, or the job can run
+    ///   again.
+    /// - A lock that was requested longer ago than the limit is lost if the new server has a former
+    ///   holder's key, from a snapshot for example.
     /// - The client repeats recent releases on a new server, and remembers up to 100 000 releases
     ///   for each connection. If a failover loses the release of a process that has ended, the key
     ///   blocks others until it expires.
     /// - [Resuming](crate::Redlock::resume) a ticket still waits for the full quarantine, and the
     ///   default [wait](Self::wait) stays the same.
     ///
-    /// `max_pause` has no effect without the quarantine. [`build`](Self::build) refuses zero, and
-    /// [`Duration::MAX`] is no limit.
+    /// `max_pause` has no effect if [`restart_quarantine`](Self::restart_quarantine) is off. A
+    /// limit of zero makes [`build`](Self::build) fail. [`Duration::MAX`] means no limit.
     ///
     /// ```
     /// use std::time::Duration;
@@ -117,9 +124,11 @@ impl Builder {
     }
 
     /// Sets the fraction of the TTL by which the clocks of a master and the client may drift apart
-    /// during one TTL. The default is 0.01. If masters can fail over, set a factor below the
-    /// default in all clients or in none, because the pause after a switchover depends on the
-    /// factor.
+    /// during one TTL. The default is 0.01.
+    ///
+    /// If masters can fail over and one client has a factor below the default, all clients must
+    /// have that factor. Each client uses its own factor to work out how long a new primary must
+    /// wait after a [switchover](crate::guide::operations#switchover).
     pub fn drift_factor(mut self, factor: f64) -> Self {
         self.drift_factor = factor;
         self

@@ -163,8 +163,7 @@ impl Config {
         }
         let certificate = self.tls_cert_file.as_ref();
         let key = self.tls_key_file.as_ref();
-        // If only one of the two files is set, that file must hold both the certificate and the
-        // key.
+        // If only one of the two files is set, use that file for both the certificate and the key.
         if let Some((certificate, key)) = certificate.or(key).zip(key.or(certificate)) {
             builder = builder.tls_client_certificate(certificate, key);
         }

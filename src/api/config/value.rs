@@ -41,6 +41,7 @@ pub(super) fn urls<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D
     Ok(typed_or_parsed(input, expected, |list| Some(Route::split([list])))?.unwrap_or_default())
 }
 
+/// Reads a list of names, or one string in which commas or white space separate the names.
 pub(super) fn names<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
     let split = |list: &str| {
         let names = list.split(',').flat_map(str::split_whitespace);
@@ -49,6 +50,7 @@ pub(super) fn names<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, 
     Ok(typed_or_parsed(input, "expected a list of names", split)?.unwrap_or_default())
 }
 
+/// Reads a whole number, which may be given as a string.
 pub(super) fn count<'de, D: Deserializer<'de>, T: Deserialize<'de> + FromStr>(
     input: D,
 ) -> Result<Option<T>, D::Error> {
@@ -119,8 +121,9 @@ fn non_empty_string<'de, D: Deserializer<'de>>(
     Ok(text.filter(|text| !text.is_empty()))
 }
 
-/// Parses a duration in any letter case. The unit `M` is refused, because humantime reads `M` as
-/// months, and lowercasing would silently make that minutes.
+/// Parses a duration in any letter case. Only the unit `M` is refused as ambiguous: humantime reads
+/// `M` as months, but this function lowercases the text, which would silently turn months into
+/// minutes.
 fn parse_duration<E: Error>(text: &str) -> Result<Duration, E> {
     if text
         .split(|c: char| !c.is_alphabetic())
@@ -130,11 +133,13 @@ fn parse_duration<E: Error>(text: &str) -> Result<Duration, E> {
             "the unit M is ambiguous: write m for minutes, or months",
         ));
     }
-    // humantime panics on a sum of exactly 2^64 seconds.
+    // Limit the digits, because humantime panics if the parts of a duration add up to exactly 2^64
+    // seconds.
     if text.matches(char::is_numeric).count() > 20 {
         return Err(E::custom("the duration has too many digits"));
     }
-    // humantime reads "1 30s" as 130 seconds.
+    // Refuse a number without a unit before another number, because humantime would read "1 30s" as
+    // 130 seconds.
     let words: Vec<_> = text.split_whitespace().collect();
     let lacks_unit = |pair: &[&str]| {
         pair[0].ends_with(char::is_numeric) && pair[1].starts_with(char::is_numeric)
