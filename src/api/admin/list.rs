@@ -144,7 +144,7 @@ impl Redlock {
             .map(|name| self.coordinator.key(&name))
             .collect();
         let masters = self.coordinator.masters(&Handle::current());
-        LockLister::new(&masters).read_locks(&keys).await
+        LockLister::new(&masters).fetch_locks(&keys).await
     }
 
     /// Like `find`, but reads only the lock's key, and skips the 1 024 keys that a semaphore may
@@ -153,7 +153,7 @@ impl Redlock {
     pub async fn find_without_permits(&self, resource: &[u8]) -> Result<Vec<LockInfo>, AdminError> {
         let masters = self.coordinator.masters(&Handle::current());
         let key = self.coordinator.key(&resource.into());
-        LockLister::new(&masters).read_locks(&[key]).await
+        LockLister::new(&masters).fetch_locks(&[key]).await
     }
 
     /// For the `redquorum` command: whether a request of this client on the current runtime wrote

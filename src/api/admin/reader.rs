@@ -64,7 +64,7 @@ impl<'a> LockLister<'a> {
     /// job.
     pub(super) async fn list(&mut self, search: Search<'_>) -> Result<Overview, AdminError> {
         let found = self.scan(search).await?;
-        let locks = self.read_locks(&found.to_read).await?;
+        let locks = self.fetch_locks(&found.to_read).await?;
         let markers = found
             .to_count
             .iter()
@@ -94,7 +94,7 @@ impl<'a> LockLister<'a> {
     }
 
     /// The second pass: reads the keys on all masters, and groups the holders by lock.
-    pub(super) async fn read_locks(
+    pub(super) async fn fetch_locks(
         &mut self,
         keys: &[Arc<[u8]>],
     ) -> Result<Vec<LockInfo>, AdminError> {
@@ -106,7 +106,7 @@ impl<'a> LockLister<'a> {
                     total: keys.len(),
                 });
             }
-            let reading = self.read_keys(batch).await?;
+            let reading = self.fetch_keys(batch).await?;
             for (key, view) in batch.iter().zip(reading.views()) {
                 let name = self.without_key_prefix(key);
                 for copies in &view.tokens {
@@ -125,7 +125,7 @@ impl<'a> LockLister<'a> {
             }
         }
         let queues: BTreeSet<_> = holders.values().flatten().map(queue_key).collect();
-        let queues = self.read_queues(&Vec::from_iter(queues)).await?;
+        let queues = self.fetch_waiters(&Vec::from_iter(queues)).await?;
         let locks = holders.into_iter().map(|((resource, kind), mut holders)| {
             holders.sort_by_key(|holder| holder.permit);
             let waiters = count_waiters(&holders, &queues);
@@ -178,7 +178,7 @@ impl<'a> LockLister<'a> {
 
     /// Reads the queues at these keys from all working masters, and returns the processes that wait
     /// in each queue.
-    async fn read_queues(&mut self, keys: &[Arc<[u8]>]) -> Result<ChannelsByQueue, AdminError> {
+    async fn fetch_waiters(&mut self, keys: &[Arc<[u8]>]) -> Result<ChannelsByQueue, AdminError> {
         let mut queues = ChannelsByQueue::new();
         for batch in keys.chunks(KEYS_PER_READ) {
             // Permanent faults are ignored. If an ACL forbids the keys of queues, nobody can queue,
@@ -209,7 +209,7 @@ impl<'a> LockLister<'a> {
 
     /// Reads these keys from all working masters, and waits until each master has answered or
     /// failed.
-    async fn read_keys<'k>(&mut self, keys: &'k [Arc<[u8]>]) -> Result<Reading<'k>, AdminError>
+    async fn fetch_keys<'k>(&mut self, keys: &'k [Arc<[u8]>]) -> Result<Reading<'k>, AdminError>
     where
         'a: 'k,
     {
