@@ -326,10 +326,10 @@ impl<'a> PermitCollector<'a> {
         progress: &WaitProgress,
     ) {
         let mut free = self.semaphore.free_permits(most, progress).await;
-        free.retain(|free| {
+        free.retain(|number| {
             lock(held)
                 .iter()
-                .all(|own| permit_number(own) != usize::from(*free))
+                .all(|own| permit_number(own) != usize::from(*number))
         });
         free.truncate(most);
         for batch in free.chunks(MAX_CONCURRENT_ROUNDS) {
@@ -358,7 +358,7 @@ impl<'a> PermitCollector<'a> {
     /// permit, so that both times count from when the set is complete. The extension also detects
     /// permits that were lost.
     async fn restart_earlier_leases(&self, held: &CollectedPermits) {
-        let mut earlier = leases(held);
+        let mut earlier = leases_of(held);
         earlier.pop();
         for lease in &earlier {
             lease.claim().restart_min_hold();
@@ -377,7 +377,7 @@ impl<'a> PermitCollector<'a> {
         tokio::select! {
             biased;
             never = keep_extending(self.turnstile.target(), turnstile_lease) => never,
-            never = keep_extending(&self.semaphore.target, || leases(held)) => never,
+            never = keep_extending(&self.semaphore.target, || leases_of(held)) => never,
         }
     }
 }
@@ -397,7 +397,7 @@ async fn keep_extending(
     }
 }
 
-fn leases(held: &CollectedPermits) -> Vec<Arc<LeaseState>> {
+fn leases_of(held: &CollectedPermits) -> Vec<Arc<LeaseState>> {
     lock(held).iter().map(Guard::lease_state).cloned().collect()
 }
 

@@ -329,7 +329,7 @@ impl<K: Kind> Once<K> {
         let section = |lease| {
             section(RunHandle {
                 lease,
-                marker: marker.name.to_vec(),
+                marker_name: marker.name.to_vec(),
                 period_start: marker.period_start,
             })
         };
@@ -386,7 +386,7 @@ async fn commit_success(marker: Marker, guards: Vec<Guard>) -> Result<Vec<Guard>
 #[derive(Clone)]
 pub struct RunHandle {
     lease: LeaseHandle,
-    marker: Vec<u8>,
+    marker_name: Vec<u8>,
     period_start: Option<SystemTime>,
 }
 
@@ -394,7 +394,7 @@ impl RunHandle {
     /// The name of the marker, the key that records this run. [Unlock](crate::Redlock::unlock) the
     /// marker to allow another run.
     pub fn marker(&self) -> &[u8] {
-        &self.marker
+        &self.marker_name
     }
 
     /// The nominal start of the [period](Request::once_every): a multiple of the period after the
@@ -415,7 +415,7 @@ impl Deref for RunHandle {
 impl fmt::Debug for RunHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RunHandle")
-            .field("marker", &String::from_utf8_lossy(&self.marker))
+            .field("marker", &String::from_utf8_lossy(&self.marker_name))
             .field("lease", &self.lease)
             .finish_non_exhaustive()
     }

@@ -40,11 +40,11 @@ impl<G: GuardSet> PreparedRun<G> {
     /// the run without another `.await`, where a cancellation would leave a committed marker
     /// without a run.
     pub(super) async fn commit(mut self) -> Result<(G, Marker), LockError> {
-        let job = self.guard.first().lease_state();
+        let lease = self.guard.first().lease_state();
         if let Some(pending) = self.pending.take() {
-            pending.commit(&self.marker, job).await?;
+            pending.commit(&self.marker, lease).await?;
         }
-        job.claim().keep_taken_for(self.min_hold);
+        lease.claim().keep_taken_for(self.min_hold);
         Ok((self.guard, self.marker))
     }
 }
@@ -53,7 +53,7 @@ impl<K: Kind> Once<K> {
     /// Acquires the job's lock, and checks the marker. Returns `None` if the job has already run.
     pub(super) async fn prepare_run(&self) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
         let request = &self.request;
-        let prepared = request.run_tracked(|activity| async {
+        let preparing = request.run_tracked(|activity| async {
             self.schedule.check()?;
             let requested = request.coordinator.wall_time();
             let progress = request.begin_wait()?;
@@ -61,7 +61,7 @@ impl<K: Kind> Once<K> {
             // Boxed, so that the request's future is small while it waits for hung masters above.
             Box::pin(self.lock_and_decide(requested, &progress)).await
         });
-        prepared.await
+        preparing.await
     }
 
     /// Acquires the lock and decides whether the job runs, with retries until the request reaches
@@ -108,17 +108,17 @@ impl<K: Kind> Once<K> {
         due_marker: &impl Fn() -> Marker,
         progress: &WaitProgress,
     ) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
-        let job = guard.first().lease_state();
+        let lease = guard.first().lease_state();
         // Clear the minimum hold, so that a skipped run frees the lock at once. `commit` sets it
         // again if the run starts.
-        job.claim().keep_taken_for(Duration::ZERO);
+        lease.claim().keep_taken_for(Duration::ZERO);
         for _ in 0..MAX_DECISIONS_PER_ATTEMPT {
             let marker = due_marker();
-            let decision = marker::decide(&marker, job, self.until_success, progress).await?;
+            let decision = marker::decide(&marker, lease, self.until_success, progress).await?;
             let Decision::Run(pending) = decision else {
                 return Ok(None);
             };
-            if job.loss().is_some() {
+            if lease.loss().is_some() {
                 break;
             }
             // If a later period is due by now, decide again: the marker of the earlier period may
@@ -133,7 +133,7 @@ impl<K: Kind> Once<K> {
                 }));
             }
         }
-        Err(job.refuse_as_too_late())
+        Err(lease.refuse_as_too_late())
     }
 }
 
@@ -158,8 +158,8 @@ async fn fail_unless_already_ran(
         Ok(true) => return Ok(()),
         // The half-written marker also blocks whoever holds the lock now, so report the marker as
         // the cause.
-        Err(pending) if pending.is_busy() && error.is_busy() && progress.met_half_written() => {
-            *error.cause_mut() = marker::explain_refusal(&marker, masters, limit, pending).await;
+        Err(refusal) if refusal.is_busy() && error.is_busy() && progress.met_half_written() => {
+            *error.cause_mut() = marker::explain_refusal(&marker, masters, limit, refusal).await;
         }
         _ => {}
     }
