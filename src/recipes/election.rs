@@ -45,8 +45,8 @@ impl Redlock {
 /// Elects one leader among any number of candidates; see [`Redlock::election`]. A worker usually
 /// needs only [`repeat`](Self::repeat).
 ///
-/// The builder's limits on waiting, attempts and `max_hold` don't apply to an election. All futures
-/// must be polled in a tokio runtime.
+/// The builder's limits on waiting, attempts and `max_hold` don't apply to an election. The futures
+/// of all methods must be polled in a tokio runtime.
 #[derive(Clone, Debug)]
 #[must_use = "an election does nothing until you campaign or watch"]
 pub struct Election {
@@ -58,8 +58,13 @@ pub struct Election {
 }
 
 impl Election {
-    /// Sets how long a dead leader blocks its successor. The default is the builder's TTL, plus the
-    /// margin of [`survive_failover`](crate::Builder::survive_failover); see [`Request::ttl`].
+    /// Sets the TTL of the leader's lock, which is how long a dead leader blocks its successor. The
+    /// default is the builder's TTL; see [`Request::ttl`].
+    ///
+    /// On masters that can fail over, [`survive_failover`](crate::Builder::survive_failover) makes
+    /// the lock's keys outlive the TTL, so that a dead leader blocks for longer. That option is on
+    /// by default, but setting a TTL, here or on the builder, turns the default off. To have both,
+    /// call `survive_failover(true)` on the builder.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.request = self.request.ttl(ttl);
         self
@@ -77,10 +82,10 @@ impl Election {
     /// Runs `step` again and again whenever this candidate leads, until a [drain](Redlock::drain)
     /// or [shutdown](Redlock::shutdown).
     ///
-    /// A *term* is one unbroken period of leadership, and its number is the handle's
-    /// [`fencing_token`](LeaseHandle::fencing_token). The first step of a term starts at once. Each
-    /// further step starts `pause` after the previous step has ended. A step may take longer than
-    /// the TTL.
+    /// A *term* is one unbroken period of leadership. Each step gets a [`LeaseHandle`], whose
+    /// [`fencing_token`](LeaseHandle::fencing_token) is the number of the term. The first step of a
+    /// term starts at once. Each further step starts `pause` after the previous step has ended. A
+    /// step may take longer than the TTL.
     ///
     /// If `step` is an async closure, let the closure borrow what it needs, without `move`. Keep
     /// any state that the step changes in a mutex or an atomic.
@@ -115,10 +120,13 @@ impl Election {
     /// | a drain begins | no new step starts. A running step may finish within the drain's limit. Then the leader resigns, and `repeat` returns `Ok` |
     /// | a shutdown begins, or the drain nears its limit | the step is dropped, and `repeat` returns `Ok`. The drain reports the dropped step as an error |
     ///
-    /// A step must handle its own errors, so that no error ends the worker. Code between two awaits
-    /// can't be stopped, so call [`reserve`](LeaseHandle::reserve) before a write. With a
-    /// [`heartbeat`](Self::heartbeat), `repeat` beats at the start of each step and during the
-    /// pause. A step that can take longer than the heartbeat timeout must call
+    /// A step returns no result, so it must handle its own errors, and no error of a step ends
+    /// `repeat`. When the leadership is lost, a step can be stopped only at an `.await`. So before
+    /// a write, call [`reserve`](LeaseHandle::reserve) to make sure that the lease outlasts the
+    /// write.
+    ///
+    /// With a [`heartbeat`](Self::heartbeat), `repeat` beats at the start of each step and during
+    /// the pause. A step that can take longer than the heartbeat timeout must call
     /// [`beat`](LeaseHandle::beat) itself.
     ///
     /// # Errors
@@ -128,22 +136,26 @@ impl Election {
     /// # Cancel safety
     ///
     /// Dropping the future stops the step halfway, and resigns. To let the step finish, keep
-    /// polling the future during a drain. A whole term runs as one [section](Request::run), so the
-    /// dropped section is reported even if the future is dropped between two steps.
-    // `step` is not an `AsyncFnMut`, because the compiler then can't prove that the future is
-    // `Send` if the step borrows anything.
+    /// polling the future during a drain. Dropping the future during a term is reported like any
+    /// dropped [section](Request::run), even between two steps, because the whole term runs as one
+    /// section.
+    // `step` is not an `AsyncFnMut`. With that bound, the compiler can't prove that the future of
+    // `repeat` is `Send` if the step borrows anything.
     pub async fn repeat<F, S>(&self, pause: Duration, mut step: F) -> Result<(), LockError>
     where
         F: FnMut(LeaseHandle) -> S,
         S: Future<Output = ()>,
     {
+        // `closing` is cancelled when a drain or shutdown begins.
         let closing = &self.redlock.coordinator.activity().closing;
         while !closing.is_cancelled() {
-            // Borrow the step, so that the `async move` block leaves it for the next term.
+            // The `async move` block below must take only a reference, because the next term needs
+            // `step` again.
             let step = &mut step;
             let leading = self.lead(|lease| async move {
-                // Check for a loss here too: a step that blocks its thread can return after the
-                // lock is lost, before `lead` has had a chance to notice.
+                // `lead` stops this loop when the lock is lost, but check for a loss here too. A
+                // step that blocks its thread can return after the loss, before `lead` has had a
+                // chance to notice.
                 while lease.loss().is_none() && !closing.is_cancelled() {
                     lease.beat();
                     step(lease.clone()).await;
@@ -163,8 +175,8 @@ impl Election {
         Ok(())
     }
 
-    /// Sleeps for `pause` between two steps. Beats meanwhile, because the pause may be longer than
-    /// the heartbeat timeout.
+    /// Sleeps for `pause` between two steps. Calls `beat` meanwhile, because the pause may be
+    /// longer than the heartbeat timeout.
     async fn pause_with_beats(&self, lease: &LeaseHandle, pause: Duration) {
         let beating = async {
             loop {
@@ -179,8 +191,8 @@ impl Election {
         }
     }
 
-    /// Waits until this candidate leads, however long other candidates lead or the masters are
-    /// down.
+    /// Waits until this candidate leads. The wait has no time limit, whether another candidate
+    /// leads or the masters are down.
     ///
     /// Unlike [`repeat`](Self::repeat) and [`lead`](Self::lead), the returned [`Leadership`] does
     /// not stop your code when the leadership is lost. Your code must watch for the loss.
@@ -205,8 +217,11 @@ impl Election {
     ///
     /// # Errors
     ///
-    /// Only errors that [waiting can't cure](LockError::is_permanent), such as a missing
-    /// permission.
+    /// - An error that [waiting can't cure](LockError::is_permanent), such as a missing permission.
+    /// - [`LockError::Shutdown`] once a [drain](Redlock::drain) or [shutdown](Redlock::shutdown)
+    ///   has begun.
+    /// - [`LockError::Overloaded`] if too many requests of this process are already waiting to be
+    ///   sent.
     ///
     /// # Cancel safety
     ///
@@ -255,9 +270,9 @@ impl Election {
         self.request.clone().hold(work).await
     }
 
-    /// Returns the current leader, or `None` if no quorum of voting masters names a leader. Use the
-    /// result for routing and display. Only a valid [`Leadership`] entitles a process to act as the
-    /// leader.
+    /// Returns the current leader, or `None` if no quorum of masters agrees on a leader. Only
+    /// masters that may vote count. Use the result for routing and display. Only a valid
+    /// [`Leadership`] entitles a process to act as the leader.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) {
@@ -364,9 +379,10 @@ impl LeaderWatch {
     /// Returns the [leader](Election::leader). The first call returns at once, and each later call
     /// waits until the leader differs from the previous result.
     ///
-    /// The observer polls the masters every 250 ms, so it can miss a shorter term. No change is
-    /// reported while no quorum can say who leads, for example during a restart of the masters and
-    /// the quarantine that follows.
+    /// The observer polls the masters every 250 ms, so it can miss a leader that leads for less
+    /// than that. No change is reported while no quorum can say who leads. That happens, for
+    /// example, while the masters restart, and during the
+    /// [quarantine](crate::Builder::restart_quarantine) that follows.
     ///
     /// # Cancel safety
     ///

@@ -3,10 +3,12 @@
 //! Requests that each hold only some of the permits that they need could deadlock. So a request
 //! holds the semaphore's *turnstile*, an ordinary lock, while it collects permits. Only the holder
 //! of the turnstile has a partial set of permits; every other request has all of its permits or
-//! none. The turnstile ensures progress, not safety: each permit is still a separate lock (S18).
+//! none. The turnstile only prevents deadlocks. Safety does not depend on it, because each permit
+//! is still a separate lock (S18).
 //!
-//! The request's own future extends the turnstile and the permits collected so far. So a request
-//! that is no longer polled blocks other requests for one TTL at most.
+//! The turnstile and the permits collected so far are extended by the request's own future, not in
+//! the background. So if that future is no longer polled, they expire, and block other requests for
+//! one TTL at most.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -47,17 +49,18 @@ impl Request {
     /// clients must use the same `permits`, which may be 1 to 1 024; `wanted` may be 1 to
     /// `permits`.
     ///
-    /// Requests for several permits take turns, so they can't deadlock. During its turn, a request
-    /// queues for each permit alongside the requests for a single permit. The request keeps the
-    /// permits collected so far until the set is complete, or the [wait](Self::wait) is over.
-    /// Meanwhile the request extends these permits, and replaces any permit that is lost. If the
-    /// process dies, its turn and its permits expire. [`try_once`](Self::try_once) succeeds if
-    /// enough permits are free and no other request has the turn.
+    /// Requests for several permits take turns, so they can't deadlock: only one of them collects
+    /// permits at a time. That request queues for each permit alongside the requests for a single
+    /// permit. The request keeps the permits collected so far until it has all of them, or the
+    /// [wait](Self::wait) is over. Meanwhile the request extends these permits, and replaces any
+    /// permit that is lost. If the process dies, its turn and its permits expire.
+    /// [`try_once`](Self::try_once) succeeds if enough permits are free and no other request is
+    /// collecting permits.
     ///
     /// The wait and the number of [attempts](Self::retry) apply to the whole request. The TTL,
     /// [`min_hold`](Self::min_hold) and [`max_hold`](Self::max_hold) count from when the request
-    /// has all its permits. Don't ask while you hold permits of the same resource: the request that
-    /// has the turn may be waiting for your permits.
+    /// has all its permits. Don't make this request while you hold permits of the same semaphore.
+    /// Your request may have to wait for its turn behind a request that waits for your permits.
     ///
     /// ```no_run
     /// # async fn train(_gpus: &[usize]) {}
@@ -94,7 +97,8 @@ impl Kind for SomeOf {
     ) -> Result<Permits, LockError> {
         let collector = PermitCollector::new(request)?;
         let acquired = match request.kind.wanted {
-            // A request for one permit never has a partial set, so it needs no turnstile.
+            // A request for one permit never holds a permit while it waits for another. It can't
+            // deadlock, so it need not take turns with other requests.
             1 => request
                 .acquire(&collector.semaphore, progress)
                 .await
@@ -184,8 +188,8 @@ struct PermitCollector<'a> {
     turnstile: Exclusive<'a>,
 }
 
-/// The permits acquired so far. The mutex lets `collect` add permits while `keep_all_extended`
-/// reads the list.
+/// The permits acquired so far. The list has a mutex because two concurrent futures share it:
+/// `collect` adds permits, and `keep_all_extended` extends them.
 type CollectedPermits = Mutex<Vec<Guard>>;
 
 impl<'a> PermitCollector<'a> {
@@ -199,8 +203,9 @@ impl<'a> PermitCollector<'a> {
             return Err(InvalidRequest::EmptyResource.into());
         }
         let mut target = request.target(&permits::turnstile(&request.resource))?;
-        // No work depends on the turnstile, so the key of a dead holder should expire soon. The key
-        // gets at most the builder's TTL, and no margin for failovers.
+        // If the turnstile's holder dies, the key should expire soon, and losing the turnstile
+        // early endangers no work. So the key gets at most the builder's TTL, and none of the extra
+        // time that lets a lock survive a failover.
         let settings = &request.coordinator.settings;
         let terms = settings.terms(request.options.ttl.min(settings.ttl));
         target.terms = terms.map_err(InvalidRequest::from)?;
@@ -220,8 +225,8 @@ impl<'a> PermitCollector<'a> {
     ) -> Result<Vec<Guard>, Failure> {
         let turnstile = match waiting::acquire(&self.turnstile, progress).await {
             Ok(lease) => Guard::new(lease),
-            // The turnstile's holder is just another waiter, so the error names a holder of a
-            // permit instead.
+            // The wait for the turnstile has failed. The turnstile's holder is itself only waiting
+            // for permits, so let the error name a holder of a permit instead.
             Err(error) if !progress.limits.is_immediate() => {
                 return Err(explain_refusal(&self.semaphore, progress, error)
                     .await
@@ -246,8 +251,8 @@ impl<'a> PermitCollector<'a> {
             }
             never = self.keep_all_extended(&turnstile, &held) => match never {},
         }
-        // The release is awaited, so that a `try_once` right after this request finds the turnstile
-        // free.
+        // Await the release instead of leaving it to the background, so that a `try_once` right
+        // after this request finds the turnstile free.
         if let Ok(Err(error)) = timeout(self.round_timeout(progress), turnstile.release()).await {
             log!(
                 DEBUG,
@@ -276,8 +281,8 @@ impl<'a> PermitCollector<'a> {
         let may_queue = !progress.limits.is_immediate() && !progress.limits.has_attempt_limit();
         let mut has_waited = false;
         while missing() > 0 {
-            // A permit that looks free may have been offered to a waiter. So if others wait, queue
-            // behind them instead of trying the free permits.
+            // A permit that looks free may be meant for a waiting request, which a release has just
+            // woken. So if others wait, queue behind them instead of trying the free permits.
             let defers_to_waiters = may_queue && self.semaphore.has_waiters().await;
             if !defers_to_waiters && missing() > 1 {
                 self.try_free_permits(held, missing(), progress).await;
@@ -316,9 +321,9 @@ impl<'a> PermitCollector<'a> {
         Ok(())
     }
 
-    /// Tries to acquire up to `most` free permits in parallel. Refusals don't count against the
-    /// request's attempts, because the ordinary attempt that follows fails for the same reason, and
-    /// is counted.
+    /// Tries to acquire up to `most` free permits in parallel. A refusal here does not use up one
+    /// of the request's attempts. If permits are still missing, `collect` makes an ordinary attempt
+    /// next, and counts the refusal of that attempt instead.
     async fn try_free_permits(
         &self,
         held: &CollectedPermits,
@@ -354,9 +359,9 @@ impl<'a> PermitCollector<'a> {
         held.push(guard);
     }
 
-    /// Restarts the TTL and the minimum hold of the permits that were acquired before the last
-    /// permit, so that both times count from when the set is complete. The extension also detects
-    /// permits that were lost.
+    /// Extends all permits but the last one acquired, and restarts their `min_hold`. Both the TTL
+    /// and `min_hold` then count from when the request has all its permits. The extension also
+    /// detects permits that were lost.
     async fn restart_earlier_leases(&self, held: &CollectedPermits) {
         let mut earlier = leases_of(held);
         earlier.pop();
@@ -366,7 +371,7 @@ impl<'a> PermitCollector<'a> {
         self.semaphore.target.extend_all(&earlier).await;
     }
 
-    /// How long one more round of this request may wait for the masters.
+    /// How long this request may wait for the masters' replies to one more command.
     fn round_timeout(&self, progress: &WaitProgress) -> Duration {
         progress.round_timeout(&self.semaphore.target.masters, self.request.options.ttl)
     }
@@ -382,12 +387,13 @@ impl<'a> PermitCollector<'a> {
     }
 }
 
-/// Extends each lease that `leases` returns once a quarter of the lease is over. Runs until the
-/// future is dropped.
+/// Keeps leases from expiring, until the future is dropped. A lease is extended when a quarter of
+/// its time has passed. `leases` returns the current list, and is called again for each check.
 async fn keep_extending(
     target: &Target<'_>,
     leases: impl Fn() -> Vec<Arc<LeaseState>>,
 ) -> Infallible {
+    // The usable length of a new lease: the TTL minus the clock drift and the minimum validity.
     let window = target.terms.window();
     loop {
         sleep((window / 8).max(Duration::from_millis(1))).await;

@@ -1,6 +1,9 @@
-//! Checks a ticket before the swap that resumes it. The check is needed for two reasons. A failed
-//! swap would use up the ticket. And a swap alone can't detect that a restarted master has
-//! forgotten an earlier resume (S26).
+//! Checks a ticket before the swap that replaces it with the new holder's token. The check is
+//! needed for two reasons:
+//!
+//! - A swap that fails uses up the ticket.
+//! - A master that restarts from old data can have a used ticket again, and a swap alone can't
+//!   detect that (S26).
 
 use std::slice;
 use std::time::Duration;
@@ -31,12 +34,17 @@ pub(super) struct TicketCheck<'a> {
 }
 
 impl TicketCheck<'_> {
-    /// Returns a master's vote on the swap. The vote counts only if the master was out of
-    /// quarantine before the resume lock was requested. Any resume that the master has forgotten
-    /// was over by then, so the check has seen the effects of that resume on the other masters.
+    /// Returns a master's vote on the swap. The master counts as absent unless its *quarantine*,
+    /// the waiting time after a restart or failover, had ended before this check's `resume_lock`
+    /// was requested.
+    ///
+    /// A restarted master may have forgotten an earlier resume, which then shows only on the other
+    /// masters. That resume may have been still under way during the quarantine, but not after it.
+    /// So only a check that began after the quarantine is sure to see the resume.
     pub(super) fn vote_on_swap(&self, replies: &Replies, master: usize) -> Vote {
         let now = replies.now();
         let quarantine = self.target.masters.settings.quarantine();
+        // The length of a whole quarantine: what remains of one that begins now.
         let quarantine =
             quarantine
                 .in_full()
@@ -49,8 +57,9 @@ impl TicketCheck<'_> {
         }
     }
 
-    /// Returns a master's vote on the check. In addition to the condition of `vote_on_swap`, the
-    /// master must have granted the resume lock, which shows that the master accepts writes.
+    /// Returns a master's vote on whether the ticket exists. The master counts as absent unless it
+    /// has granted `resume_lock`, which shows that the master accepts writes. The rule of
+    /// `vote_on_swap` about the quarantine applies too.
     fn vote_on_check(&self, replies: &Replies, master: usize) -> Vote {
         if self.resume_lock.granted_by().contains(master) {
             self.vote_on_swap(replies, master)
@@ -59,10 +68,12 @@ impl TicketCheck<'_> {
         }
     }
 
-    /// Whether the master has neither restarted nor failed over for at least `time`, and has
-    /// finished its full quarantine, which `max_pause` does not shorten.
+    /// Whether the master has neither restarted nor failed over for at least `time`. The master's
+    /// quarantine must also be over, at its full length even if `max_pause` shortens it for
+    /// ordinary locks.
     fn has_kept_data_for(&self, master: usize, time: Duration) -> bool {
-        // `Ttl::new` refuses less than 1 ms, and such a time must not fall back to `Ttl::MAX`.
+        // Round up to 1 ms, because `Ttl::new` fails for less. The fallback to `Ttl::MAX` is meant
+        // only for times that are too long.
         let time = Ttl::new(time.max(Duration::from_millis(1))).unwrap_or(Ttl::MAX);
         self.target.masters.all[master].full_quarantine(time) == Some(Duration::ZERO)
     }
@@ -102,19 +113,24 @@ impl TicketCheck<'_> {
         }
         match self.ticket.ttl_and_copies() {
             Some((ttl, written)) => self.verify_unused(replies, ttl, written).await,
-            // An older version of this library wrote the ticket without the number of copies, so
-            // only the quarantine guards against a second resume.
+            // An older version of this library wrote the ticket, and did not record how many
+            // masters got it. So `verify_unused` can't be used, and only the masters' quarantine
+            // guards against a second resume.
             None => Ok(()),
         }
     }
 
     /// Checks with [`TicketCopies::allow_resume`] that the ticket was not resumed before. `ttl` is
     /// the ticket's original TTL, and `written` is the number of masters that were sent the ticket.
-    /// A copy is *intact* if its master has neither restarted nor failed over since it got the
-    /// copy.
+    /// A master's copy of the ticket is *intact* if the master has neither restarted nor failed
+    /// over since it got the copy.
     ///
-    /// If the replies so far are not enough, the check reads the age of each doubtful copy. Only if
-    /// the ages are not enough either does the check wait for slow masters, and count again.
+    /// The check takes up to three steps, and stops as soon as the ticket counts as unused:
+    ///
+    /// 1. Count the copies in the replies that have arrived.
+    /// 2. For each copy that is not known to be intact, read how old the copy is. The copy is
+    ///    intact if its master has kept its data for that long.
+    /// 3. Wait for the replies of slow masters, and repeat the first two steps.
     async fn verify_unused(
         &self,
         mut replies: Replies,
@@ -159,8 +175,9 @@ impl TicketCheck<'_> {
                 if self.has_kept_data_for(master, age) {
                     intact.insert(master);
                 } else if self.vote_on_check(&replies, master) == Vote::Yes {
-                    // Only a master that may vote counts as restarted. `has_kept_data_for` is false
-                    // throughout a quarantine, even if the copy is intact.
+                    // `has_kept_data_for` is false throughout a quarantine, even if the copy is
+                    // intact. So count a master as restarted only if its vote counts, which shows
+                    // that its quarantine is over.
                     restarted.insert(master);
                 }
             }
@@ -168,8 +185,8 @@ impl TicketCheck<'_> {
                 return Ok(());
             }
         }
-        // Keep the ticket if the masters that have not answered, or are in quarantine, could still
-        // prove it unused. A later attempt may then succeed.
+        // The ticket could not be shown to be unused. Keep it if a later attempt may still succeed,
+        // with the help of masters that have not answered or are in quarantine now.
         let may_have_ticket = masters.every().without(replies.refused());
         if allows_resume(may_have_ticket, may_have_ticket.without(restarted)) {
             return Err(self.no_quorum_error(&replies, written));
@@ -214,12 +231,13 @@ impl TicketCheck<'_> {
         }
     }
 
+    /// Builds the error for a check that too few masters could confirm. The ticket stays usable.
     fn no_quorum_error(&self, replies: &Replies, needed: usize) -> LockError {
         let Target { masters, terms, .. } = self.target;
         let mut report = replies.report().with_faults_of(&self.resume_lock.report());
-        // With `max_pause`, a master may grant the resume lock while the master is still in the
-        // full quarantine that applies to tickets. Report the quarantine as the reason why the
-        // master has no vote.
+        // Report the quarantine as the reason why a master with the ticket has no vote. The report
+        // of `resume_lock` may not show it: `max_pause` shortens the quarantine for ordinary locks
+        // such as `resume_lock`, but not for tickets.
         for master in replies.agreed().iter() {
             let remaining = masters.all[master].full_quarantine(terms.ttl());
             if let Some(fault) = remaining.and_then(Fault::quarantine) {

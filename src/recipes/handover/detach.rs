@@ -67,24 +67,32 @@ impl Guard {
     /// ```
     ///
     /// `ttl` has the bounds of [`Request::ttl`](crate::Request::ttl), but may exceed
-    /// [`max_ttl`](crate::Builder::max_ttl), and does not lengthen the quarantine of a restarted
-    /// master. Detaching ends automatic extension and any minimum hold, and the
-    /// [handles](Self::lease) of this guard then report [`LossReason::Released`].
+    /// [`max_ttl`](crate::Builder::max_ttl). Detaching ends automatic extension and any [minimum
+    /// hold](crate::Request::min_hold). The [handles](Self::lease) of this guard then report
+    /// [`LossReason::Released`].
     ///
-    /// A master that restarts or fails over takes part in a resume only after its quarantine, so
-    /// `ttl` must cover the quarantine. The price is that a ticket which outlasts the quarantine
-    /// can be resumed a second time, if *all* masters that executed the first resume go back to
-    /// data from before that resume. No client can tell such a rollback from a clean restart. Even
+    /// After a restart or failover, a master is in [quarantine](crate::Builder::restart_quarantine)
+    /// for a while, and can't take part in a resume. So choose a `ttl` that is longer than the
+    /// quarantine, or the ticket may expire before it can be resumed. A long `ttl` does not
+    /// lengthen the quarantine.
+    ///
+    /// A ticket that outlasts the quarantine can be resumed twice in one case: *all* masters that
+    /// executed the first resume go back to older data that still has the ticket, for example by
+    /// restarting from a snapshot. No client can tell that from a restart that lost nothing. Even
     /// then, the lock never has two holders at once.
     ///
     /// # Errors
     ///
-    /// See [`DetachError`]. `detach` first spends up to two seconds on confirming the lock. Then
-    /// two swaps replace the lock's value: first with a pending value, and then with the ticket.
-    /// The masters have two seconds for the swaps, or the master timeout if that is longer. A
-    /// quorum must execute both swaps. Nobody restores a ticket on a master that missed it, so each
-    /// step also waits for slow masters beyond the quorum. With default settings, a step gives up
-    /// on a master after at most 1 s of silence.
+    /// See [`DetachError`]. `detach` takes two steps:
+    ///
+    /// 1. It confirms that a quorum still has the lock, for up to two seconds.
+    /// 2. It swaps the value of the lock's key twice: first to a temporary value, and then to the
+    ///    ticket. A quorum must execute both swaps. The masters have two seconds for that, or the
+    ///    [master timeout](crate::Builder::master_timeout) if that is longer.
+    ///
+    /// The ticket is not sent again to a master that missed it. So each step also waits for slow
+    /// masters after a quorum has answered. With default settings, a step gives up on a master
+    /// after at most 1 s of silence.
     ///
     /// # Panics
     ///
@@ -106,7 +114,7 @@ impl Guard {
         };
         let masters = claim.live_masters();
         // A failed swap loses the lock. So first confirm that a quorum answers and has the token.
-        // The repair also puts the key back on masters that lack it (S9).
+        // `repair` does that, and also puts the key back on masters that lack it (S9).
         let confirming = async {
             let mut pause = REPAIR_PAUSE;
             while self.is_valid() && !repair(lease, &masters).await {
@@ -115,31 +123,34 @@ impl Guard {
             }
         };
         let _ = timeout(SWAP_TIMEOUT, confirming).await;
-        // Only masters that have the token can get the ticket, and nobody restores a ticket later.
-        // So put the token on every master that works, but leave most of the lease for the first
-        // swap.
+        // Only masters that have the token can get the ticket, and the ticket is never sent again.
+        // So put the token on every master that works. Spend at most a quarter of the remaining
+        // lease on this, because the first swap must finish within the lease.
         let grace = masters.long_timeout(claim.ttl().as_duration());
         self.repair_everywhere(&masters, grace.min(self.remaining() / 4))
             .await;
         let holder_lease = lease.lease();
-        // End the lease before the swap, because the swap may shorten the key's TTL. If the lock
-        // was lost before, `end` returns the earlier reason.
+        // End the lease before the swap, because the swap may make the key expire before the lease
+        // would. If the lock is already lost, `end` returns the reason for that loss instead of
+        // `Released`.
         if !self.is_valid() || lease.end(LossReason::Released) != LossReason::Released {
             let report = RoundReport::default();
             return Err(DetachError::Lost { report });
         }
         lease.telemetry.set_detached();
-        // With a minimum hold, a release would leave the key in place. Clear the hold, so that
-        // dropping the guard deletes the old token from masters that missed the swap.
+        // Dropping the guard must delete the old token from masters that missed the swap. With a
+        // `min_hold`, that release would leave the key in place, so turn `min_hold` off.
         claim.keep_taken_for(Duration::ZERO);
         let key = &claim.key;
         let pending_id = TicketId::random();
-        // Returns the replies, and a `Cleanup` that deletes the new value when it is dropped.
+        // Asks the recipients to replace the value `from` with the value `to`. Returns the replies,
+        // and a `Cleanup`. Dropping the `Cleanup` deletes the new value from the masters.
         let send_swap = |recipients, from: &Token, to, terms: Terms| {
             let action = Action::Swap(terms.ttl(), Swap::Detach(to));
             let command = Command::new(action, key.clone(), from.clone());
             let mut swaps = Replies::send_to(recipients, &masters, &command);
-            // Ask silent masters too, because a master that is only slow should get the ticket.
+            // `send_to` skips masters whose earlier replies are overdue. Ask them too, because a
+            // master that is only slow should get the ticket.
             swaps.ask_skipped(swaps.silent());
             (swaps, Cleanup::new(claim, key, to.token(), terms.ttl()))
         };
@@ -148,20 +159,22 @@ impl Guard {
             let report = swaps.report();
             DetachError::Lost { report }
         };
-        // Slow masters get a grace period, counted from the quorum's verdict. The grace period is
-        // at most a tenth of the ticket's TTL, which may be less than one round trip. Counted from
-        // the send, the grace period could be over before the first reply.
+        // Returns how long to wait for slow masters, counted from when the swap was sent: the time
+        // that the quorum took, plus a grace period. The quorum's time is added because the grace
+        // period alone can be shorter than one round trip: it is at most a tenth of `ttl`.
         let limit_with_grace =
             |swaps: &Replies| (swaps.elapsed() + grace.min(ttl / 10)).min(SWAP_TIMEOUT / 2);
 
-        // If this process dies between the swaps, nobody has a ticket, and the pending value blocks
-        // the lock until it expires. So the pending value gets a short TTL, not the ticket's TTL.
+        // The first swap writes a temporary value, the *pending* value. If this process dies
+        // between the swaps, nobody has a ticket, and the pending value blocks the lock until it
+        // expires. So the pending value gets a short TTL, not the ticket's TTL.
         let time_for_both_swaps = 2 * SWAP_TIMEOUT.max(masters.short_timeout());
         let pending_ttl = ttl.min(masters.settings.ttl.max(time_for_both_swaps));
         let pending_terms = ticket_terms(&masters.settings, pending_ttl).unwrap_or(terms);
 
-        // The first swap replaces the holder's token with the pending value. Its cleanup is never
-        // cancelled, so the pending value is also deleted from masters that miss the second swap.
+        // The first swap replaces the holder's token with the pending value. When this function
+        // ends, even with success, `_pending_cleanup` deletes the pending value from masters that
+        // have missed the second swap.
         let (mut first_swap, _pending_cleanup) =
             send_swap(masters.every(), claim.token(), pending_id, pending_terms);
         let decided = await_verdict(
@@ -187,8 +200,9 @@ impl Guard {
             .await;
         first_swap.cancel_as_timed_out();
         let confirmed = first_swap.agreed();
-        // The slower masters' confirmations count only if the pending value still held the lock on
-        // a quorum when they arrived (S26).
+        // `confirmed` includes masters that replied after the quorum. Their replies can be trusted
+        // only if nobody else can have held the lock by then. So the pending value must still be
+        // valid on a quorum (S26).
         if !pending_lease.is_valid(first_swap.now()) {
             return Err(report_lost(&first_swap));
         }
@@ -246,8 +260,8 @@ impl Guard {
     }
 }
 
-/// Validates a ticket's TTL, and returns the terms for a swap with this TTL. `max_ttl` does not
-/// apply, because no work relies on a detached lock.
+/// Validates a ticket's TTL, and returns it with the configured clock drift and minimum validity.
+/// `max_ttl` does not apply, because nobody works under a lock while it is detached.
 fn ticket_terms(settings: &Settings, ttl: Duration) -> Result<Terms, InvalidTime> {
     Ok(Terms::new(
         Ttl::new(ttl)?,

@@ -1,19 +1,21 @@
-//! Hands a lock to another process. Three compare-and-swap rounds change the value of the lock's
-//! key:
+//! Hands a lock to another process. The holder *detaches* the lock and gets a *ticket*, with which
+//! the other process *resumes* the lock. On the way, the value of the lock's key changes three
+//! times, each time by a compare-and-swap on the masters:
 //!
 //! ```text
 //! the holder's token ──detach──► a pending value ──detach──► the ticket's value ──resume──► a fresh token
 //! ```
 //!
-//! Nobody extends or restores the pending value or the ticket's value. So each master has the
-//! ticket at most once, and at most one resumer gets a quorum. Late commands of the old holder
-//! carry the old token, and can't touch any later value.
+//! The pending value and the ticket's value are never extended, and never put back on a master that
+//! lacks them. So each master gets the ticket at most once, and at most one process can resume the
+//! ticket on a quorum. Late commands of the old holder carry the old token, and can't touch any
+//! later value.
 //!
-//! `detach` needs two swaps because of delayed commands. A delayed `SET` can put the holder's token
-//! on a master after another client has held the lock there, and the first swap then succeeds on
-//! that master. So the ticket goes only to masters that confirmed the pending value while the lock
-//! was still held. On a master that has the ticket, the key has been occupied ever since, so nobody
-//! can have held the lock in between.
+//! `detach` needs two swaps, because the holder's token on a master does not prove that the holder
+//! has had the key there all along. A delayed `SET` can put the token on a master after another
+//! client has held the lock there, and the first swap then succeeds on that master. So the ticket
+//! goes only to masters that confirmed the pending value while the lock was still held. On those
+//! masters the key has been occupied ever since, so nobody can have held the lock in between.
 
 mod check;
 mod detach;
@@ -28,10 +30,12 @@ pub use self::ticket::{InvalidTicket, Ticket};
 use crate::core::{AcquireRound, Lease, MasterSet, Refusal, Terms, Vote};
 use crate::round::replies::Replies;
 
-/// Waits until a quorum has agreed to a command that was sent to the `asked` masters, or until the
-/// round has failed. The timeout is `limit`, but at least the short master timeout and at most the
-/// validity that `terms` allow. `vote_of` turns each master's reply into a vote. `purpose` and
-/// `key` are for the log.
+/// Waits until a quorum has agreed to a command, or until that has failed. The command must already
+/// have been sent to the `asked` masters.
+///
+/// The timeout is `limit`, raised to at least the short master timeout, and then capped at the time
+/// in which a lease with these `terms` can still be won. `vote_of` turns each master's reply into a
+/// vote. `purpose` and `key` are for the log.
 async fn await_verdict(
     purpose: &str,
     key: &[u8],

@@ -42,8 +42,9 @@ impl Redlock {
     /// ```
     ///
     /// At most one request for a ticket succeeds, and only if nobody has held the lock since the
-    /// detach; see [`Guard::detach`] for the one exception. The request [waits](Request::wait) for
-    /// a quorum of masters, and for other requests with the same ticket to finish.
+    /// detach. The one exception is a rollback of the masters' data; see [`Guard::detach`]. The
+    /// request [waits](Request::wait) for a quorum of masters, and for other requests with the same
+    /// ticket to finish.
     ///
     /// A ticket can be resumed only while a quorum of masters stores it. If a crash leaves copies
     /// of the ticket that block the lock, [`list`](Self::list) shows the copies, and
@@ -51,10 +52,13 @@ impl Redlock {
     ///
     /// # Errors
     ///
-    /// [`LockError::TicketGone`] if the ticket has expired or was used, or if the quorum failed
-    /// during the swap that replaces the ticket with the new holder's token. After any other error
-    /// of a [request](Request), the ticket stays usable, except that a shutdown acts like dropping
-    /// the request. A [drain](Self::drain) lets a request finish once the swap has begun.
+    /// [`LockError::TicketGone`] if the ticket has expired or was used. The error is also
+    /// `TicketGone` if no quorum confirms the *swap*, the command that replaces the ticket with the
+    /// new holder's token, although some master may have executed it.
+    ///
+    /// After any other error of a [request](Request), the ticket stays usable. The exception is a
+    /// [shutdown](Self::shutdown), which has the same effect as dropping the request. A
+    /// [drain](Self::drain) lets a request finish once the swap has begun.
     ///
     /// # Cancel safety
     ///
@@ -75,6 +79,8 @@ impl sealed::Sealed for Resume {}
 impl Kind for Resume {
     type Guard = Guard;
 
+    // A drain, which is a graceful shutdown, normally cancels a request at once. Cancelling a swap
+    // would waste the ticket, so `acquire` below watches for the drain itself.
     const HANDLES_DRAIN: bool = true;
 
     async fn acquire(request: &Request<Self>, progress: &WaitProgress) -> Result<Guard, LockError> {
@@ -88,7 +94,8 @@ impl Kind for Resume {
             min_hold: Ttl::new(request.options.min_hold).ok(),
             drain_must_wait: watch::Sender::new(false),
         };
-        // A swap uses up the ticket, so a drain must let a request finish once the swap has begun.
+        // Completes when a drain has begun and the request may be cancelled. A swap uses up the
+        // ticket, so the request must be left to finish once its swap has begun.
         let drained = async {
             request.coordinator.activity().closing.cancelled().await;
             let _ = resumer
@@ -107,8 +114,8 @@ impl Kind for Resume {
     }
 }
 
-/// A request to resume a ticket. The request queues for `resume_lock`, so it does not wait behind
-/// the requests for the detached lock.
+/// A request to resume a ticket. The request waits in the queue of `resume_lock`, and not behind
+/// the ordinary requests that wait for the detached lock.
 struct Resumer<'a> {
     ticket: &'a Ticket,
     /// The detached lock.
@@ -117,9 +124,11 @@ struct Resumer<'a> {
     /// could each swap the ticket on two of four masters. The ticket would be used up, and neither
     /// resumer would have a quorum.
     resume_lock: Exclusive<'a>,
-    /// The request's minimum hold, if any, which the swap itself applies.
+    /// The request's `min_hold`, if any. The swap gives the key at least this TTL, because a
+    /// separate command could fail after the ticket is used up.
     min_hold: Option<Ttl>,
-    /// True during a swap, and after a swap has succeeded.
+    /// Whether a drain must let this request finish instead of cancelling it. True during a swap,
+    /// and after a swap has succeeded.
     drain_must_wait: watch::Sender<bool>,
 }
 
@@ -138,10 +147,13 @@ impl Resumer<'_> {
         } = target;
         let swap = Swap::Resume(ticket.id, self.min_hold);
         let mut claim = attempt::send_to_all(target, Action::Swap(terms.ttl(), swap));
-        // The cleanup deletes the ticket from masters that miss the swap, which would otherwise
-        // refuse this lock until the ticket expires. The cleanup must be dropped before the claim,
-        // because the claim's release wakes the next waiter.
+        // When dropped, `cleanup` deletes the ticket from masters that missed the swap. Those
+        // masters would otherwise refuse this lock until the ticket expires. After a failure,
+        // `cleanup` must be dropped before `claim`, because dropping `claim` releases the lock and
+        // wakes the next waiter.
         let cleanup = Cleanup::new(&claim, key, ticket.id.token(), terms.ttl());
+        // `takes` returns the masters' replies to the command that acquires the lock, here the
+        // swap.
         let swaps = claim.takes();
         let vote_of = |swaps: &Replies, master| check.vote_on_swap(swaps, master);
         let lease = match await_verdict(
@@ -202,8 +214,9 @@ impl Contender for Resumer<'_> {
         check.run().await?;
         self.drain_must_wait.send_replace(true);
         let swapped = self.swap(&check).await;
-        // After a successful swap the ticket is used up, so a drain must also wait until the
-        // request has returned the guard.
+        // After a successful swap the ticket is used up, so a drain must keep waiting until the
+        // request has returned the guard. After a failed swap, a drain may cancel the request
+        // again.
         self.drain_must_wait.send_replace(swapped.is_ok());
         swapped
     }

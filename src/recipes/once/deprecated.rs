@@ -43,7 +43,8 @@ impl Request<Fenced> {
 ///
 /// # Cancel safety
 ///
-/// Dropping the future releases the lock, and does not use up the period.
+/// Dropping the future releases the lock, and the job can still run in this period. For the one
+/// exception, see the cancel safety of [`Once::run`].
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 #[deprecated(note = "use `Once`")]
@@ -57,7 +58,8 @@ pub struct OncePer<K = Plain>(Once<K>);
 pub struct Run<G = Guard> {
     /// The job's lock. Keep the guard until the job ends.
     pub guard: G,
-    /// The nominal start of the period: a multiple of the period after the Unix epoch.
+    /// The start of the period, without the [skew](Once::skew): a multiple of the period after the
+    /// Unix epoch.
     pub period_start: SystemTime,
     /// The name of the marker, the key that records this period's run.
     /// [Unlock](crate::Redlock::unlock) the marker to allow another run in this period.

@@ -1,10 +1,13 @@
 //! Runs a job once for a name, or once in each period.
 //!
 //! The job's lock keeps runs from overlapping, and a key called the [marker](crate::round::marker)
-//! records that a run has happened. The holder of the lock reads the marker, and skips the run if
-//! any master has a committed marker (S25). Otherwise the holder [commits](crate::kinds::marker)
-//! the marker: by default before the run, and with `until_success` after the run has succeeded. All
-//! these steps are one request, with one wait and one place in the lock's queue.
+//! records that a run has happened. A marker is *pending* while the run may still be called off,
+//! and *committed* once the run counts.
+//!
+//! The holder of the lock reads the marker, and skips the run if any master has a committed marker
+//! (S25). Otherwise the holder [commits](crate::kinds::marker) the marker: by default before the
+//! run, and with `until_success` after the run has succeeded. All these steps belong to one
+//! request, so they share one limit on waiting and one place in the lock's queue.
 
 mod deprecated;
 mod schedule;
@@ -45,8 +48,8 @@ impl Request<Plain> {
     /// ```
     ///
     /// Runs under one lock don't overlap, so give independent work different locks, such as one
-    /// lock for each order. The name must not be empty. The locks `j` and `{j}` share their record
-    /// of runs, so a name that has run under one of these locks has also run under the other.
+    /// lock for each order. The name must not be empty. A lock named `j` and a lock named `{j}`
+    /// share their record of runs. So a run under one of these locks also counts under the other.
     ///
     /// The masters remember the run for `remember_for`, unless they [lose their
     /// data](crate::guide::jobs#how-long-the-masters-remember). The time counts from the start of
@@ -78,11 +81,12 @@ impl Request<Plain> {
     /// ```
     ///
     /// The period is 100 ms to 366 days, in whole milliseconds. Periods count from the Unix epoch
-    /// on the caller's wall clock, and begin early by the [skew](Once::skew). For calendar weeks,
-    /// months or local days, pass the date to `once`.
+    /// on the caller's wall clock. Each period begins a little early, by the time that
+    /// [`skew`](Once::skew) sets. For calendar weeks, months or local days, pass the date to `once`
+    /// as the name.
     ///
-    /// A run belongs to the period in which the request is first polled. A request that is still
-    /// waiting when the following period ends competes for the current period instead.
+    /// A run belongs to the period in which the request is first polled. If the request waits so
+    /// long that the next period ends too, the run belongs to the current period instead.
     pub fn once_every(self, period: Duration) -> Once {
         Once::new(self, Schedule::periodic(period))
     }
@@ -199,20 +203,25 @@ impl<K: Kind> Once<K> {
     /// Sets how long to wait while another run holds the lock, or while no quorum of masters is
     /// available; see [`Request::wait`].
     ///
-    /// A single master may have the last copy of the marker. So a request that has the lock also
-    /// waits for each slow master, however short the request's wait is. The request gives up on a
-    /// master that has been silent for one second, or for the [master
-    /// timeout](crate::Builder::master_timeout). If the connection to the master is replaced
-    /// meanwhile, the request waits for the new connection, and asks once more.
+    /// The request can take longer than `wait`. Once the request has the lock, it asks all masters
+    /// for the *marker*, the key that records an earlier run. The request waits for slow masters
+    /// too, because a slow master may be the only one that still has the marker.
+    ///
+    /// The request gives up on a master that has been silent for one second, or for the [master
+    /// timeout](crate::Builder::master_timeout) if you have set one. If the client reconnects to a
+    /// master meanwhile, the request waits for the new connection, and asks that master once more.
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
         self.request = self.request.wait(wait);
         self
     }
 
-    /// Sets how long before its nominal start each [period](Request::once_every) begins, so that a
-    /// host that starts the job a little early still runs it for the intended period. The default
-    /// skew is 30 s, or half the period if that is less. The skew must be less than the period, and
-    /// the same in all clients. The skew has no effect on a named run.
+    /// Makes each [period](Request::once_every) begin early by `skew`, so that a host that starts
+    /// the job a little early still runs it for the intended period. For example, with a skew of
+    /// 30 s, the hour from 12:00 begins at 11:59:30.
+    ///
+    /// The default skew is 30 s, or half the period if that is less. The skew must be less than the
+    /// period, and the same in all clients. The skew has no effect on a job made by
+    /// [`Request::once`].
     pub fn skew(mut self, skew: Duration) -> Self {
         self.schedule.set_skew(skew);
         self
@@ -236,18 +245,19 @@ impl<K: Kind> Once<K> {
     /// # Cancel safety
     ///
     /// Dropping the future drops the section and releases the lock. If the section has not started,
-    /// the request does not count as a run, with one exception. By default, the marker is committed
-    /// in the last round trip before the section starts. If the future is dropped during this round
-    /// trip, the marker is removed again, but a duplicate request that arrives before the removal
-    /// gets `AlreadyRan`. The duplicate may also copy the marker back, so that the job counts as
-    /// run.
+    /// the request does not count as a run, with one exception.
     ///
-    /// With `until_success`, a section that has already succeeded is still recorded, in the
-    /// background.
+    /// The exception is the last round trip before the section starts. By default, this round trip
+    /// *commits* the marker, which records the run on the masters. If the future is dropped during
+    /// the commit, the marker is removed again. But another request for the same run may read the
+    /// marker before the removal, and then gets `AlreadyRan`. That request may also copy the marker
+    /// back to the masters, so that the job counts as run although the section never started.
     ///
-    /// Web handlers should use [`run_spawned`](Self::run_spawned). If the future of `run_spawned`
-    /// is dropped before the commit, nothing has happened. From the commit on, the request
-    /// continues without its caller.
+    /// With `until_success`, the marker is committed after the section has succeeded. If the future
+    /// is dropped during that commit, the commit continues in the background.
+    ///
+    /// Web handlers should use [`run_spawned`](Self::run_spawned), where dropping the future
+    /// interrupts neither the commit nor the section.
     #[allow(
         clippy::manual_async_fn,
         reason = "the future of an `async fn` would store `self` twice"
@@ -259,8 +269,8 @@ impl<K: Kind> Once<K> {
         E: From<HoldError>,
     {
         async move {
-            // Boxed, and awaited after the `match` has dropped its temporaries, so that the request's
-            // future is small while it waits for the lock.
+            // Keep this future small while it waits for the lock. For that, `run_prepared` is
+            // boxed, and is awaited only after the `match` has dropped its temporaries.
             let running = match self.prepare_run().await.map_err(HoldError::Lock)? {
                 Some(prepared) => Box::pin(self.run_prepared(prepared, section)),
                 None => return Ok(Outcome::AlreadyRan),
@@ -269,8 +279,8 @@ impl<K: Kind> Once<K> {
         }
     }
 
-    /// Like [`run`](Self::run), with the same errors, but a section that has started finishes even
-    /// if the caller's future is dropped. Panics and cancel safety are the same as for
+    /// Like [`run`](Self::run), with the same errors, but spawns the section as a task, which
+    /// finishes even if the caller's future is dropped. Panics are the same as for
     /// [`Request::run_spawned`].
     ///
     /// ```no_run
@@ -287,6 +297,14 @@ impl<K: Kind> Once<K> {
     ///     }
     /// }
     /// ```
+    ///
+    /// # Cancel safety
+    ///
+    /// The task is spawned once the request has acquired the lock, has found no earlier run, and is
+    /// ready to start the section. Dropping the future before then withdraws the request and
+    /// releases the lock, and no run is counted. Dropping the future later only discards the
+    /// result: the task still runs the section, and records the run as usual. A discarded error is
+    /// logged without its text, so log errors inside the section.
     #[allow(
         clippy::manual_async_fn,
         reason = "the future of an `async fn` would store `self` twice"
@@ -301,8 +319,8 @@ impl<K: Kind> Once<K> {
         async move {
             let running = match self.prepare_run().await.map_err(HoldError::Lock)? {
                 Some(prepared) => {
-                    // The spawned task also commits the marker, so that a dropped caller can't stop the
-                    // request between the commit and the section.
+                    // The commit of the marker is part of the spawned task. Otherwise the caller
+                    // could drop this future after the commit, and the section would never start.
                     let lease = prepared.lease().clone();
                     spawn_section(lease, Box::pin(self.run_prepared(prepared, section)))
                 }
@@ -355,13 +373,13 @@ impl<K: Kind> Once<K> {
 /// Commits the marker of a successful run, and returns the job's guards. If the future is dropped,
 /// the commit continues in the background.
 async fn commit_success(marker: Marker, guards: Vec<Guard>) -> Result<Vec<Guard>, HoldError> {
-    /// Moves an unfinished commit to a background task. The task owns the guards, so the lock is
-    /// released only after the commit.
+    /// If dropped before the commit has finished, repeats the commit in a background task. The task
+    /// owns the guards, so the lock is released only after the commit.
     struct CommitOnDrop(Option<(Marker, Vec<Guard>)>);
 
     impl Drop for CommitOnDrop {
         fn drop(&mut self) {
-            // A forked child must not act on its parent's lock (S17).
+            // After a `fork`, the child process must not act on its parent's lock (S17).
             if let Some((marker, guards)) = self.0.take()
                 && !guards[0].lease_state().masters().is_forked()
             {
@@ -381,7 +399,7 @@ async fn commit_success(marker: Marker, guards: Vec<Guard>) -> Result<Vec<Guard>
     Ok(guards)
 }
 
-/// The argument of the section of [`Once::run`]. The handle says which run this is, and
+/// The handle that [`Once::run`] passes to its section. The handle says which run this is, and
 /// dereferences to the [`LeaseHandle`] of the job's lock.
 #[derive(Clone)]
 pub struct RunHandle {
@@ -397,8 +415,8 @@ impl RunHandle {
         &self.marker_name
     }
 
-    /// The nominal start of the [period](Request::once_every): a multiple of the period after the
-    /// Unix epoch. `None` for a named run.
+    /// The start of the run's [period](Request::once_every), without the [skew](Once::skew): a
+    /// multiple of the period after the Unix epoch. `None` for a job made by [`Request::once`].
     pub fn period_start(&self) -> Option<SystemTime> {
         self.period_start
     }

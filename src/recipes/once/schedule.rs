@@ -21,7 +21,7 @@ pub(super) enum Schedule {
     },
     Periodic {
         period: Duration,
-        /// How long before its nominal start each period begins.
+        /// How much earlier each period begins. With 30 s, the hour from 12:00 begins at 11:59:30.
         skew: Duration,
     },
 }
@@ -33,7 +33,7 @@ impl Schedule {
     }
 
     pub(super) fn periodic(period: Duration) -> Self {
-        // A marker's name has the period in whole milliseconds, so cut off the rest.
+        // Round the period down to whole milliseconds, the unit that it has in the marker's name.
         let sub_millis = Duration::from_nanos((period.subsec_nanos() % 1_000_000).into());
         Self::Periodic {
             period: period - sub_millis,
@@ -64,9 +64,12 @@ impl Schedule {
         }
     }
 
-    /// Returns a function that computes the *due* marker: the marker of the run that the request
-    /// competes for at the time of the call. `requested` is when the request began. For a periodic
-    /// job, the due marker changes if the request waits beyond the end of the next period.
+    /// Returns a function that computes the *due* marker: the marker of the run that the request is
+    /// for at the moment. `requested` is when the request began.
+    ///
+    /// For a named run, the due marker never changes. For a periodic job, it is at first the marker
+    /// of the period in which the request began. Once the next period has ended too, it is the
+    /// marker of the current period.
     pub(super) fn due_marker_fn(
         &self,
         lock: &Target<'_>,

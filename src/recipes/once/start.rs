@@ -1,4 +1,5 @@
-//! Acquires a job's lock, and decides from the run's marker whether the job runs or is skipped.
+//! Acquires a job's lock, and decides whether the job runs or is skipped. The decision depends on
+//! the *marker*, the key that records an earlier run.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,20 +15,24 @@ use crate::waiting::marker::until_job_has_run;
 use crate::waiting::progress::{Failure, WaitProgress};
 use crate::{Kind, LockError};
 
-/// How many times one attempt may decide whether the job runs. The decision is repeated if a later
-/// period has become due meanwhile. The first decision may be delayed by a hung master, and the
-/// second decision may begin just before its period ends. The third decision has a whole period of
-/// time.
+/// How many times `decide_under_lock` may read a marker and decide whether the job runs.
+///
+/// Each period of a job has its own marker. If the request moves on to a later period while it
+/// reads a marker, it must decide again with the later period's marker. That can happen twice in a
+/// row: a hung master delays the first read, and the second read begins just before its period
+/// ends. The third read then begins early in a period, and so has enough time.
 const MAX_DECISIONS_PER_ATTEMPT: usize = 3;
 
 /// A run that may start: the job's lock is held, and the marker shows no earlier run.
 pub(super) struct PreparedRun<G> {
     /// The marker that is written but not committed yet; `None` with `until_success`. This field is
-    /// declared before `guard`, so that a drop removes the marker before the lock is released.
+    /// declared before `guard`, so that dropping the struct removes the marker before the lock is
+    /// released.
     pending: Option<PendingMarker>,
     guard: G,
     marker: Marker,
-    /// The request's minimum hold, which applies only if the run starts.
+    /// The request's `min_hold`: how long the lock stays taken even if it is released earlier.
+    /// `commit` applies this time, so that it has no effect unless the run starts.
     min_hold: Duration,
 }
 
@@ -36,9 +41,12 @@ impl<G: GuardSet> PreparedRun<G> {
         self.guard.first().lease_state()
     }
 
-    /// Commits any pending marker, and returns the job's lock and the marker. The caller must start
-    /// the run without another `.await`, where a cancellation would leave a committed marker
-    /// without a run.
+    /// Commits the pending marker, if there is one, so that other clients skip this run. Returns
+    /// the job's lock and the marker.
+    ///
+    /// The caller must not `.await` anything between this call and the start of the run. If the
+    /// caller were cancelled at such an `.await`, the job would count as run without having
+    /// started.
     pub(super) async fn commit(mut self) -> Result<(G, Marker), LockError> {
         let lease = self.guard.first().lease_state();
         if let Some(pending) = self.pending.take() {
@@ -58,15 +66,15 @@ impl<K: Kind> Once<K> {
             let requested = request.coordinator.wall_time();
             let progress = request.begin_wait()?;
             hang::delay_during_hang(&request.coordinator, activity, &progress).await;
-            // Boxed, so that the request's future is small while it waits for hung masters above.
+            // Boxed, so that this future stays small while `delay_during_hang` makes it wait.
             Box::pin(self.lock_and_decide(requested, &progress)).await
         });
         preparing.await
     }
 
-    /// Acquires the lock and decides whether the job runs, with retries until the request reaches
-    /// its limits. Returns `None` if the job has already run. `requested` is when the request
-    /// began, as time since the Unix epoch.
+    /// Acquires the lock, and decides whether the job runs. Retries until the request's wait or
+    /// attempts are used up. Returns `None` if the job has already run. `requested` is when the
+    /// request began, as time since the Unix epoch.
     async fn lock_and_decide(
         &self,
         requested: Duration,
@@ -76,18 +84,20 @@ impl<K: Kind> Once<K> {
         let schedule = &self.schedule;
         let lock = &request.target(&request.resource)?;
         let due_marker = &schedule.due_marker_fn(lock, requested);
-        // The marker's key is longer than the lock's key, so it needs a check of its own.
+        // Validate the marker's key too: it is longer than the lock's key, and may be too long.
         request.validate(&due_marker().name)?;
         let attempt = || async move {
             let interval = schedule.min_repeat_interval();
-            // A waiting request needs no lock once another client has committed the marker.
+            // Stop waiting for the lock as soon as the marker shows that another client has run the
+            // job.
             let guard = tokio::select! {
                 biased;
                 acquired = K::acquire(request, progress) => acquired?,
                 () = until_job_has_run(lock, due_marker.clone(), interval, progress) => return Ok(None),
             };
-            // If the decision fails, the lock is released before the retry, because another client
-            // may be able to reach the masters.
+            // If no decision is reached, the lock is released before the retry. Another client may
+            // be able to reach the masters that this client could not, and gets its chance
+            // meanwhile.
             let decided = self.decide_under_lock(guard, due_marker, progress).await;
             decided.map_err(Failure::Retry)
         };
@@ -100,8 +110,9 @@ impl<K: Kind> Once<K> {
         }
     }
 
-    /// Decides from the marker whether the job runs. `guard` is the job's lock. `due_marker`
-    /// returns the marker that is due now.
+    /// Decides from the marker whether the job runs, and returns `None` if the job has already run.
+    /// `guard` is the job's lock. `due_marker` returns the marker of the run that the request is
+    /// for. For a periodic job, that marker can change as time passes.
     async fn decide_under_lock(
         &self,
         guard: K::Guard,
@@ -109,8 +120,8 @@ impl<K: Kind> Once<K> {
         progress: &WaitProgress,
     ) -> Result<Option<PreparedRun<K::Guard>>, LockError> {
         let lease = guard.first().lease_state();
-        // Clear the minimum hold, so that a skipped run frees the lock at once. `commit` sets it
-        // again if the run starts.
+        // Turn the request's `min_hold` off, so that releasing the lock after a skipped run frees
+        // the lock at once. `PreparedRun::commit` turns it on again if the run starts.
         lease.claim().keep_taken_for(Duration::ZERO);
         for _ in 0..MAX_DECISIONS_PER_ATTEMPT {
             let marker = due_marker();
@@ -121,8 +132,9 @@ impl<K: Kind> Once<K> {
             if lease.loss().is_some() {
                 break;
             }
-            // If a later period is due by now, decide again: the marker of the earlier period may
-            // be missing only because it has just expired.
+            // Run only if the request is still for the same period. Otherwise decide again for the
+            // later period: the earlier period's marker may be missing only because it has just
+            // expired.
             if marker.period_start.is_none() || due_marker().name == marker.name {
                 let min_hold = self.request.options.min_hold;
                 return Ok(Some(PreparedRun {
@@ -137,9 +149,9 @@ impl<K: Kind> Once<K> {
     }
 }
 
-/// Reads the marker once more if the request failed because of another client's lock or
-/// half-written marker. Returns `Ok` if the marker shows that the job has already run, and
-/// otherwise returns the request's error.
+/// Turns a failed request into `Ok` if the job has already run, and otherwise returns the request's
+/// error. To find out, reads the marker once more, but only if the request was blocked by another
+/// client's lock or half-written marker.
 async fn fail_unless_already_ran(
     mut error: LockError,
     lock: &Target<'_>,
@@ -156,8 +168,9 @@ async fn fail_unless_already_ran(
     let limit = progress.round_timeout(masters, lock.terms.ttl().as_duration());
     match marker.is_committed(masters, limit, limit).await {
         Ok(true) => return Ok(()),
-        // The half-written marker also blocks whoever holds the lock now, so report the marker as
-        // the cause.
+        // The lock is busy, but the marker is also still half-written, as an earlier attempt had
+        // found. That marker blocks the lock's current holder too, so report the marker as the
+        // cause instead of the busy lock.
         Err(refusal) if refusal.is_busy() && error.is_busy() && progress.met_half_written() => {
             *error.cause_mut() = marker::explain_refusal(&marker, masters, limit, refusal).await;
         }
