@@ -21,8 +21,9 @@ use std::time::Duration;
 use fork::{Fork, fork, waitpid};
 use futures::FutureExt;
 use libtest_mimic::{Arguments, Trial};
+use metrics::with_local_recorder;
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
-use redquorum::{Guard, LockError, Redlock, blocking};
+use redquorum::{DetachError, ExtendError, Guard, LockError, Redlock, blocking};
 use redquorum_test_support as support;
 use support::fleet::Fleet;
 use support::wait::{LIMIT, LONG_TTL, eventually, finished};
@@ -114,7 +115,15 @@ fn a_worker_drops_its_copies() {
         let (lock, runtime) = copied.take().unwrap();
         assert!(lock.loss().is_some() && lock.lost_token().is_cancelled());
         assert!(lock.lost().now_or_never().is_some());
-        drop((lock, runtime));
+        let recorder = DebuggingRecorder::new();
+        let extended = with_local_recorder(&recorder, || lock.extend(LONG_TTL).now_or_never());
+        assert!(matches!(extended, Some(Err(ExtendError::Lost { .. }))));
+        let counted = recorder.snapshotter().snapshot().into_vec();
+        assert!(counted.is_empty(), "the parent's lock was counted as lost");
+        // This drops the guard.
+        let detached = lock.detach(LONG_TTL).now_or_never();
+        assert!(matches!(detached, Some(Err(DetachError::Lost { .. }))));
+        drop(runtime);
         single_threaded().block_on(async {
             drop(redlock.lock("worker").await.unwrap());
             finished(redlock.settled()).await;

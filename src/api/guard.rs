@@ -197,8 +197,14 @@ impl Guard {
     /// but a later release still removes the key.
     #[doc(alias("renew", "refresh"))]
     pub async fn extend(&self, ttl: Duration) -> Result<Duration, ExtendError> {
+        let terms = self.lease.masters().settings.terms(ttl)?;
+        if self.lease.masters().is_forked() {
+            // The lock belongs to the parent, and a thread of the parent may have held one of its
+            // mutexes at the fork.
+            let (elapsed, report) = Default::default();
+            return Err(ExtendError::Lost { elapsed, report });
+        }
         let masters = self.lease.claim().live_masters();
-        let terms = masters.settings.terms(ttl)?;
         monitor::start_if_long(&self.lease, ttl);
         let timeout = masters.long_timeout(self.lease.claim().ttl().as_duration());
         // Finds the masters where this holder may put its key back, because their server has

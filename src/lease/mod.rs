@@ -13,8 +13,8 @@
 //! - an extension or repair (`extend.rs`), or a check (`monitor/check.rs`), that finds the key gone
 //!   from too many masters. These also delete the key from the other masters.
 //!
-//! In a forked child, the parent's leases count as expired. The child never calls `end` for them,
-//! unless it tries to extend one.
+//! In a forked child, the parent's leases count as expired, and the child never calls `end` for
+//! them.
 //!
 //! **Who wakes the holder.** `end` wakes every waiting holder, and cancels the `lost_token`.
 //! `renew` wakes them too, if the lease got shorter or `reserve` waits for the extension. A waiting

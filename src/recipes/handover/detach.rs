@@ -112,6 +112,12 @@ impl Guard {
             Ok(terms) => terms,
             Err(cause) => return Err(DetachError::Invalid { cause, guard: self }),
         };
+        if lease.masters().is_forked() {
+            // The lock belongs to the parent, and a thread of the parent may have held one of its
+            // mutexes at the fork.
+            let report = RoundReport::default();
+            return Err(DetachError::Lost { report });
+        }
         let masters = claim.live_masters();
         // A failed swap loses the lock. So first confirm that a quorum answers and has the token.
         // `repair` does that, and also puts the key back on masters that lack it (S9).
