@@ -24,11 +24,11 @@ test: ## Run the tests on local masters; ALL=1 adds the slow ones
 test-root: ## Run the tests that need root on Linux, with sudo unless you are root
 	scripts/test-root
 
-test-long: ## Run the long tests of the library and the command line, one at a time
+test-long: ## Run the long tests on an idle machine, three at a time; THREADS=1 takes two hours
 	scripts/build-released
 	@scripts/need redis-server haproxy jq busybox
 	scripts/install-server valkey-server=9.1
-	cargo test --locked --no-fail-fast -- long_ --ignored --nocapture --test-threads=1
+	cargo test --locked --no-fail-fast -- long_ --ignored --show-output --test-threads=$(or $(THREADS),3)
 
 build-hosts: ## Build the host applications against the packaged crate; LATEST=1 resolves their dependencies anew
 	LATEST=$(LATEST) LINT=$(LINT) scripts/build-hosts $(HOSTS)

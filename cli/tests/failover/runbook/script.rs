@@ -58,8 +58,10 @@ impl Run {
 async fn run(group: &Group, environment: &[(&str, &str)]) -> Run {
     let calls = NamedTempFile::new().unwrap();
     let sentinel = group.sentinels[0].addr().to_string();
-    let mut script = Command::new("bash");
+    // A shell's background job ignores SIGINT, and bash can't trap a signal that it was born ignoring.
+    let mut script = Command::new("env");
     script
+        .args(["--default-signal", "bash"])
         .args(["-c", LAUNCH, "launch", &sentinel, GROUP])
         .current_dir(ROOT)
         .env("CALLS", calls.path())
