@@ -23,7 +23,9 @@ mod release;
 mod renewal;
 mod repair;
 mod round;
+mod switchover;
 mod tenure;
+mod ticket;
 mod ttl;
 
 use std::time::Duration;
