@@ -9,6 +9,7 @@
 mod acquire;
 mod admission;
 mod backoff;
+mod deprecated;
 mod drift;
 mod extend;
 mod fence;
