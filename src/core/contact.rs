@@ -52,4 +52,19 @@ mod tests {
             }
         }
     }
+
+    #[test]
+    fn s23_two_other_sentinels_or_all_replicas_make_up_for_a_majority() {
+        let is_informed = |heard, hears_all_replicas| {
+            let contact = Contact {
+                sentinels: 7,
+                heard,
+                hears_all_replicas,
+            };
+            assert!(!contact.has_majority());
+            contact.is_informed()
+        };
+        assert!(is_informed(3, false) && is_informed(1, true));
+        assert!(!is_informed(2, false));
+    }
 }

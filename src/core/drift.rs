@@ -79,3 +79,15 @@ pub struct InvalidDrift {
     /// The factor that was given.
     pub factor: f64,
 }
+
+#[cfg(test)]
+#[cfg(feature = "redis")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_factor_is_the_one_that_was_given() {
+        let drift = Drift::new(0.25, Duration::from_millis(2)).unwrap();
+        assert_eq!(drift.factor(), 0.25);
+    }
+}

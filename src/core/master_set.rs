@@ -93,3 +93,16 @@ impl MasterSet {
         self.0 == 0
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Bounded, so that an iterator without an end fails here, before the laws hang on it.
+    #[test]
+    fn each_master_is_listed_once_in_ascending_order() {
+        let masters = [1, 2, 5, 63];
+        let set = MasterSet::of(MasterSet::CAPACITY, |master| masters.contains(&master));
+        assert_eq!(set.iter().take(5).collect::<Vec<_>>(), masters);
+    }
+}

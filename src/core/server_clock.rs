@@ -121,6 +121,13 @@ mod tests {
     }
 
     #[test]
+    fn s27_a_reading_may_be_two_milliseconds_off() {
+        let is_jump = |time| jumps([[0, 5000, 0], [0, time, 0]]);
+        let times = [4997, 4998, 5002, 5003];
+        assert_eq!(times.map(is_jump), [true, false, false, true]);
+    }
+
+    #[test]
     fn s27_a_gradual_correction_counts_if_it_exceeds_the_drift() {
         let at_rate = |percent| jumps((0..20).map(|n| [100 * n, percent * n, 100 * n]));
         assert_eq!([98, 99, 101, 102].map(at_rate), [true, false, false, true]);

@@ -268,6 +268,18 @@ fn reopened(mut round: AcquireRound, now: Moment) -> AcquireRound {
 }
 
 #[test]
+fn only_a_round_that_was_refused_as_taken_may_be_tied() {
+    for (vote, expected) in [(Yes, false), (No, true), (Absent, false)] {
+        let mut round = example();
+        for master in 0..3 {
+            assert!(!round.may_be_tied());
+            round.vote(master, vote, at_millis(2));
+        }
+        assert_eq!(round.may_be_tied(), expected, "{vote:?}");
+    }
+}
+
+#[test]
 fn s07_a_tie_break_asks_only_masters_that_cannot_have_set_the_key() {
     use TieReply::{Awaited, Skipped, Voted};
     let replies = [Voted(Yes), Voted(No), Voted(Absent), Skipped, Awaited];

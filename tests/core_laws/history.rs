@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use redquorum::core::{
-    Age, Grant, History, Identity, Lease, Overlaps, Quarantine, Sighting, Takeover, Term, Ttl,
+    Age, Grant, History, Identity, Lease, LimitedPause, Overlaps, Quarantine, Sighting, Takeover,
+    Term, Ttl,
 };
 
 use crate::at_millis;
+use crate::record::{ms, ttl};
 
 const QUARANTINE: Quarantine = Quarantine::of(Duration::ZERO);
 
@@ -84,4 +86,52 @@ fn s20_a_connection_dates_a_takeover_by_when_it_moved_to_the_new_server() {
 fn s20_there_is_no_takeover_without_a_quarantine() {
     let term = enter(&mut History::default(), "a", true, Overlaps::default(), 0);
     assert_eq!(term.takeover(Quarantine::OFF), None);
+}
+
+#[test]
+fn a_history_is_empty_until_a_server_is_found() {
+    let history = &mut History::default();
+    assert!(history.is_empty());
+    enter(history, "a", false, Overlaps::default(), 0);
+    assert!(!history.is_empty());
+}
+
+#[test]
+fn s13_with_a_limit_a_server_votes_once_it_is_that_old_and_its_pause_is_over() {
+    let now = at_millis(100);
+    let term = Term::new(Age::since(at_millis(0)), ms(500), now);
+    let running = LimitedPause::Running(Age::since(at_millis(50)));
+    for (limit, pause, expected) in [
+        (None, LimitedPause::Over, 1_400),
+        (Some(300), LimitedPause::Over, 200),
+        (Some(100), LimitedPause::Over, 0),
+        (Some(300), running, 250),
+        (Some(300), LimitedPause::NotBegun, 300),
+        (Some(300), LimitedPause::Forbidden, 1_400),
+        (Some(9_000), LimitedPause::NotBegun, 1_400),
+    ] {
+        let quarantine = QUARANTINE.with_max_pause(limit.map(ms));
+        let left = term.with_pause(pause).votes_in(quarantine, ttl(1_000), now);
+        assert_eq!(left, ms(expected), "{limit:?}, {pause:?}");
+    }
+}
+
+#[test]
+fn s20_a_quarantine_dates_a_takeover_by_the_age_of_the_server() {
+    let (age, now) = (Age::known(ms(30), at_millis(130)), at_millis(150));
+    let at_100 = Takeover::new(Age::since(at_millis(100)), ms(10), at_millis(100));
+    let quarantine = QUARANTINE.with_overlap(ms(10));
+    assert_eq!(quarantine.takeover(age, now), Some(at_100));
+    assert_eq!(Quarantine::OFF.takeover(age, now), None);
+}
+
+#[test]
+fn s22_a_failover_is_a_takeover_with_an_overlap() {
+    let is_failover_after = |overlap, time| {
+        let at = at_millis(100);
+        Takeover::new(Age::since(at), ms(overlap), at).is_failover_after(at_millis(time))
+    };
+    let after = [99, 100, 101].map(|time| is_failover_after(10, time));
+    assert_eq!(after, [true, false, false]);
+    assert!(!is_failover_after(0, 99), "a restart");
 }

@@ -35,6 +35,17 @@ fn ten_seconds_are_worth_9_898_milliseconds() {
 }
 
 #[test]
+fn a_moment_is_printed_as_its_distance_from_the_origin() {
+    assert_eq!(format!("{:?}", at_millis(1_500)), "Moment(1.5s)");
+}
+
+#[test]
+fn a_round_has_the_ttl_less_the_drift_and_the_smallest_validity_to_win() {
+    let window = Ask::millis(1_000, 12, 300).terms().window();
+    assert_eq!(window, Duration::from_millis(688));
+}
+
+#[test]
 fn s02_a_lease_is_not_valid_at_its_deadline() {
     let lease = Lease::until(at_millis(100));
     assert!(lease.is_valid(at_millis(99)));

@@ -296,6 +296,27 @@ fn s09_repairs_of_one_master_back_off_without_delaying_another() {
 }
 
 #[test]
+fn s20_with_a_limited_pause_the_repairs_of_a_restarted_master_stay_frequent() {
+    for (limit, restarted, longest) in [
+        (Some(ms(300)), &[0][..], 160),
+        (Some(ms(300)), &[], 2_500),
+        (None, &[0], 2_500),
+    ] {
+        let mut record = held([granted(0), TakeStatus::Missed, granted(0)]);
+        let mut servers = Servers::replaced(restarted, 0);
+        servers.quarantine = servers.quarantine.with_max_pause(limit);
+        let now = at_millis(200);
+        let pauses = (0..20).map(|_| {
+            record.schedule_repairs(&servers, now, set(&[0, 1]));
+            let pause = record.repair_due_in(now);
+            record.record_repair(now);
+            pause
+        });
+        assert_eq!(pauses.max(), Some(Some(ms(longest))), "{limit:?}");
+    }
+}
+
+#[test]
 fn s09_a_scheduled_repair_waits_for_its_turn_unless_the_master_leaves() {
     let mut record = held([TakeStatus::Missed, granted(0), granted(0)]);
     let mut servers = Servers::healthy();

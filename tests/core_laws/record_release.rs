@@ -177,6 +177,47 @@ fn p4_what_the_owner_learns() {
 }
 
 #[test]
+fn p4_a_key_that_is_missing_only_after_the_lease_may_have_expired() {
+    use ReleaseOutcome::{Expired, Gone, Released, Unconfirmed};
+    use TakeStatus::Declined;
+    // The request on master 0, the masters that removed the key, and when each of the others said
+    // that it has none. The lease ends at 1 000 ms.
+    for (given, expected) in [
+        ((granted(0), &[][..], [Some(999), Some(999), None]), Gone),
+        (
+            (granted(0), &[], [Some(999), Some(1_000), None]),
+            Unconfirmed,
+        ),
+        (
+            (granted(0), &[2], [Some(1_000), Some(1_000), None]),
+            Unconfirmed,
+        ),
+        (
+            (granted(0), &[2], [Some(999), Some(1_000), None]),
+            Unconfirmed,
+        ),
+        ((Declined, &[2], [Some(999), Some(1_000), None]), Released),
+        ((Declined, &[], [Some(999), Some(1_000), None]), Unconfirmed),
+        ((Declined, &[2], [Some(999), Some(999), None]), Gone),
+    ] {
+        let (take, removed, arrivals) = given;
+        let mut record = held([take, granted(0), granted(0)]);
+        let asked = at_millis(900);
+        let mut release = record.release(OWN, asked);
+        release.record_replies(set(removed), set(&[0, 1]));
+        let arrived = |master: usize| arrivals[master].map(at_millis);
+        let outcome = |verdict, was_valid| {
+            let servers = Servers::healthy();
+            record.timed_release_outcome(&servers, (asked, arrived), &release, verdict, was_valid)
+        };
+        let not_held = [true, false].map(|was_valid| outcome(ReleaseVerdict::NotHeld, was_valid));
+        assert_eq!(not_held, [expected, Expired], "{given:?}");
+        assert_eq!(outcome(ReleaseVerdict::Released, true), Released);
+        assert_eq!(outcome(ReleaseVerdict::Unconfirmed, true), Unconfirmed);
+    }
+}
+
+#[test]
 fn s07_a_master_with_a_grant_may_have_the_key_without_a_recorded_set() {
     let mut record = held([granted(0), granted(0), TakeStatus::Missed]);
     let (grant, _) = record.grant(&Servers::healthy(), 0);
