@@ -117,6 +117,15 @@ fn s22_the_margin_counts_only_on_the_server_right_before_the_new_one() {
 }
 
 #[test]
+fn s22_a_failover_before_the_request_leaves_the_margin() {
+    let history = &mut History::default();
+    promote(history, "a", 0);
+    let mut grant = acquire(takeover(promote(history, "b", 50)), 100);
+    let c = promote(history, "c", 101);
+    assert!(extend(&mut grant, c, (102, 102), OVERLAP));
+}
+
+#[test]
 fn s22_a_late_reply_is_no_proof_of_a_key_on_the_new_server() {
     let history = &mut History::default();
     let mut grant = acquire(takeover(promote(history, "a", 0)), 100);

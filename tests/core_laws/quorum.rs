@@ -1,5 +1,5 @@
 use proptest::prelude::*;
-use redquorum::core::{InvalidQuorum, MasterSet, Quorum};
+use redquorum::core::{InvalidQuorum, MasterSet, Quorum, Tally, Vote};
 
 use crate::{quorums, three_of_five};
 
@@ -92,6 +92,17 @@ fn three_of_five_is_met_by_three_and_blocked_by_three() {
     let quorum = three_of_five();
     assert!(!quorum.is_met_by(2) && quorum.is_met_by(3));
     assert!(!quorum.is_blocked_by(2) && quorum.is_blocked_by(3));
+}
+
+#[test]
+fn no_verdict_is_expected_before_enough_votes_to_block_a_quorum() {
+    for (needed, expected) in [(3, [3, 2, 1, 1, 1]), (4, [2, 1, 1, 1, 1]), (5, [1; 5])] {
+        let mut tally = Tally::new(Quorum::new(5, needed).unwrap());
+        for (master, missing) in expected.into_iter().enumerate() {
+            assert_eq!(tally.missing(), missing, "{tally:?}");
+            tally.count(master, Vote::Yes);
+        }
+    }
 }
 
 #[test]

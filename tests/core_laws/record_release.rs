@@ -3,7 +3,7 @@
 use redquorum::core::record::{
     LockRecord, MastersView, PendingRelease, ReleaseOutcome, TakeStatus, Via,
 };
-use redquorum::core::{Refusal, ReleaseVerdict};
+use redquorum::core::{Grant, Refusal, ReleaseVerdict};
 
 use super::at_millis;
 use super::record::{Servers, granted, held, ms, set, terms, ttl, until};
@@ -224,6 +224,16 @@ fn s07_a_master_with_a_grant_may_have_the_key_without_a_recorded_set() {
     record.set_grant(2, grant);
     let release = record.release(OWN, at_millis(1));
     assert!(release.retries().background.contains(2));
+}
+
+#[test]
+fn s07_a_dropped_grant_leaves_a_retry_only_where_the_request_was_granted() {
+    let mut record = held([granted(0), granted(0), TakeStatus::Declined]);
+    for master in [1, 2] {
+        record.set_grant(master, Grant::default());
+    }
+    let release = record.release(OWN, at_millis(1));
+    assert_eq!(release.retries().background, set(&[0, 1]));
 }
 
 #[test]

@@ -341,6 +341,7 @@ fn s27_the_new_primary_inherits_the_vote_and_the_rest_of_the_quarantine() {
     client.accept(22_000, 22_000);
     let after = client.find(&new_primary(), true, 22_000);
     assert_eq!(state(after), (true, ms(8_000), true));
+    assert!(grant.allows_reclaim(takeover(after), now));
     assert!(after.is_same(before));
 }
 
