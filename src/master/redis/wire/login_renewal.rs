@@ -9,15 +9,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{RedisResult, Value, pipe};
-use tokio::sync::Mutex;
+use tokio::sync::RwLock;
 
 /// Whether a connection's replies still belong to its commands.
 #[derive(Default)]
 pub(super) struct LoginRenewal {
     /// Set before an `AUTH` is sent, and cleared only by its `OK`.
     is_unconfirmed: AtomicBool,
-    /// Locked while the reply to an `AUTH` is awaited.
-    running: Mutex<()>,
+    /// Write-locked while the reply to an `AUTH` is awaited. A mutex would let the waiting replies
+    /// go one by one, and stop at one that the sender is not polling.
+    running: RwLock<()>,
 }
 
 impl LoginRenewal {
@@ -29,7 +30,7 @@ impl LoginRenewal {
         user: Option<&str>,
         password: &str,
     ) -> bool {
-        let _running = self.running.lock().await;
+        let _running = self.running.write().await;
         if self.is_unconfirmed.swap(true, Ordering::SeqCst) {
             return false;
         }
@@ -49,7 +50,7 @@ impl LoginRenewal {
             return Ok(());
         }
         // Boxed, to keep the future of every command small.
-        let _over = Box::pin(self.running.lock()).await;
+        let _over = Box::pin(self.running.read()).await;
         if self.is_unconfirmed.load(Ordering::SeqCst) {
             let cause = "the server did not confirm a new login";
             return Err(io::Error::new(io::ErrorKind::ConnectionAborted, cause).into());
@@ -60,7 +61,10 @@ impl LoginRenewal {
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+
     use ::redis::{AsyncConnectionConfig, IntoConnectionInfo, RedisConnectionInfo, cmd};
+    use futures::FutureExt;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
@@ -100,6 +104,20 @@ mod tests {
         let (is_confirmed, first) = renew_and_set(b"+PONG\r\n$-1\r\n+OK\r\n").await;
         assert!(!is_confirmed);
         assert!(first.is_err(), "the refused SET got {first:?}");
+    }
+
+    /// The sender polls a new batch once, and from then on only the oldest.
+    #[tokio::test]
+    async fn a_reply_does_not_wait_for_another_that_nobody_polls() {
+        let renewal = LoginRenewal::default();
+        let running = renewal.running.write().await;
+        renewal.is_unconfirmed.store(true, Ordering::SeqCst);
+        let (mut newer, mut oldest) = (pin!(renewal.check_reply()), pin!(renewal.check_reply()));
+        assert!(newer.as_mut().now_or_never().is_none());
+        assert!(oldest.as_mut().now_or_never().is_none());
+        renewal.is_unconfirmed.store(false, Ordering::SeqCst);
+        drop(running);
+        assert!(matches!(oldest.now_or_never(), Some(Ok(()))));
     }
 
     #[tokio::test]
