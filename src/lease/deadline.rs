@@ -23,8 +23,8 @@ use crate::settings::timing::SUSPENSION_POLL;
 /// Waits until one of the leases is over, or has no more than `margin` left.
 pub(crate) async fn expiring(leases: Vec<Arc<LeaseState>>, margin: Duration) {
     let check = || match time_until_margin(&leases, margin) {
-        // While the machine is suspended, the lease clock advances but tokio's timers don't. So
-        // wake up regularly and compare.
+        // Sleep for at most `SUSPENSION_POLL`. While the machine is suspended, the lease runs down
+        // but tokio's timers stand still, so one long sleep could end too late.
         Some(spare) => ControlFlow::Continue(spare.min(SUSPENSION_POLL)),
         None => ControlFlow::Break(()),
     };
@@ -49,8 +49,8 @@ fn time_until_margin(leases: &[Arc<LeaseState>], margin: Duration) -> Option<Dur
 }
 
 /// Waits until the lease is over, and returns why. The first poll starts the monitor, which from
-/// then on notices a loss even while nobody polls. The monitor's scheduler also notices a deadline
-/// that has passed while the machine was suspended.
+/// then on notices a loss even while nobody polls. The monitor also notices a deadline that has
+/// passed while the machine was suspended, because its timer, unlike tokio's, counts that time.
 pub(crate) async fn lost(lease: Arc<LeaseState>) -> LossReason {
     if let Some(loss) = lease.loss() {
         return loss;
@@ -74,8 +74,8 @@ pub(crate) fn lost_token(lease: &Arc<LeaseState>) -> CancellationToken {
         token.cancel();
     } else if is_new {
         monitor::start(lease);
-        // Checking the token does not check the deadline. So a task waits for the deadline and then
-        // calls `end`, which cancels the token.
+        // A `CancellationToken` knows nothing of the deadline. So spawn a task that waits for the
+        // deadline and then calls `end`, which cancels the token.
         deadline_runtime(lease).spawn(lost(lease.clone()));
     }
     token
@@ -83,6 +83,7 @@ pub(crate) fn lost_token(lease: &Arc<LeaseState>) -> CancellationToken {
 
 /// Waits until `check` returns `Break`. `Continue` carries the longest time to sleep before the
 /// next check. `check` also runs at each poll, and whenever the future from `changed` completes.
+/// The sleep uses a tokio timer of the caller's own, so that it does not depend on the monitor.
 pub(super) async fn wait_with_own_timer<T, C: Future>(
     lease: &LeaseState,
     check: impl Fn() -> ControlFlow<T, Duration>,
@@ -135,9 +136,9 @@ fn has_usable_timer(lease: &LeaseState) -> bool {
     if !matches!(masters.clock, Clock::System) {
         return true;
     }
-    // Find out whether the runtime is shutting down. If the lock's connections run on this runtime,
-    // their end shows that in time, because a shutdown drops tasks before it stops timers. This
-    // test is cheaper than `is_runtime_ending`, which spawns a task.
+    // Find out whether the runtime is shutting down. If the tasks of the lock's connections run on
+    // this runtime, check whether they have ended: a shutdown drops tasks before it stops timers.
+    // That check is cheaper than `is_runtime_ending`, which spawns a task.
     let is_ending = if Some(masters.runtime.id()) == lease.request_runtime {
         masters.have_ended()
     } else {
@@ -146,9 +147,9 @@ fn has_usable_timer(lease: &LeaseState) -> bool {
     !is_ending && !masters.clock.is_tokio_paused()
 }
 
-/// The runtime for a holder's timer if the holder's current runtime can't be trusted. The result
-/// runs on a second background thread, because the library's thread may be stuck. The library's
-/// thread is used only if no second thread can be spawned.
+/// The runtime for a holder's timer if the timers of the holder's current runtime can't be trusted.
+/// The returned runtime has a thread of its own, because the library's usual background thread may
+/// be stuck. The usual thread is used only if no second thread can be spawned.
 fn fallback_runtime(lease: &LeaseState) -> Handle {
     let spare = match lease.masters().clock {
         Clock::System => background::second_runtime(),

@@ -1,5 +1,5 @@
-//! One round that extends a lock on all masters (S9, S10). The round also *repairs* the lock: it
-//! puts the key back on masters that lack it.
+//! Extends a lock in one *round*: sends the command to all masters, and counts their votes (S9,
+//! S10). The round also *repairs* the lock: it puts the key back on masters that lack it.
 
 use std::mem;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ impl Purpose {
 struct ExtensionVotes {
     lease: Arc<LeaseState>,
     extension: Extension,
-    /// The replies to the `SET`s that were sent first, to masters that may lack the key.
+    /// The replies to the `SET NX` that precedes the extension on masters that may lack the key.
     sets: Sets,
     /// The masters whose reply has been turned into a vote.
     counted: MasterSet,
@@ -48,8 +48,9 @@ struct ExtensionVotes {
 }
 
 impl VoteCounter for ExtensionVotes {
-    /// Stores the masters' faults as they arrive, because another thread may end the lease at any
-    /// time, and needs the faults to explain the loss.
+    /// Adds the replies so far to the lease's log of failed extensions. This can't wait for the end
+    /// of the round: another thread may end the lease at any time, and reads that log to explain
+    /// the loss.
     fn review(&mut self, replies: &mut Replies) {
         // Replies no longer matter once another extension has renewed the lease.
         if self.purpose != Purpose::Repair && self.lease.lease() == self.extension.old {
@@ -59,6 +60,8 @@ impl VoteCounter for ExtensionVotes {
         }
     }
 
+    /// Turns one master's reply into its vote, and stores the reply in the lock's record. Also
+    /// calls the repair hook if the key may just have been put back on that master.
     fn count(&mut self, replies: &Replies, master: usize) -> Vote {
         self.counted.insert(master);
         let Some((answer, arrived)) = replies.answer(master).zip(replies.arrived(master)) else {
@@ -94,10 +97,12 @@ impl VoteCounter for ExtensionVotes {
 }
 
 impl ExtensionVotes {
-    /// Whether the key may just have been put back on this master. That is so if this round has
-    /// sent the master a `SET`. It is also so if the lock's record has no valid grant from the
-    /// master: an earlier round may have set the key, and been dropped before it recorded the
-    /// reply.
+    /// Whether this master may have had the key put back, so that the repair hook must run for it.
+    /// There are two cases:
+    ///
+    /// - This round has sent the master a `SET` to put the key back.
+    /// - The lock's record shows no yes from the master that is still valid. An earlier round may
+    ///   have put the key back, and then been cancelled before it recorded the master's reply.
     fn is_repaired(&self, masters: &Masters, master: usize) -> bool {
         let lease = &self.lease;
         let lacking = lease.with_record(|record, now| record.without_grant(masters, now));
@@ -112,7 +117,8 @@ impl ExtensionVotes {
         })
     }
 
-    /// Counts the replies that come after the verdict. If a quorum has confirmed the lock, asks the
+    /// Counts the replies that come after the round was decided, until `limit` after the round's
+    /// start. `is_confirmed` says that a quorum has confirmed the lock. In that case, also asks the
     /// monitor to put the key back on the masters that lack it.
     async fn count_late_replies(
         mut self,
@@ -142,8 +148,10 @@ impl ExtensionVotes {
 }
 
 /// Extends the lease to the TTL of `terms`, if a quorum of `masters` answers within `limit`.
-/// Returns the remaining lease. Several extensions may safely run at a time: one of them may
-/// shorten the lease, but none shortens the key's TTL on a master.
+/// Returns the remaining lease.
+///
+/// Several extensions may safely run at a time. An extension with a short TTL may shorten the
+/// lease, but never shortens the key's TTL on a master, so it can't undo another extension there.
 pub(crate) async fn extend(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
@@ -153,8 +161,9 @@ pub(crate) async fn extend(
     run_extension(lease, masters, terms, limit, Purpose::Extend).await
 }
 
-/// Like [`extend`], for use while another extension is waiting. Waits only for the short timeout,
-/// and never asks masters that are silent or disconnected. Returns whether the lease was renewed.
+/// Like [`extend`], for use while another extension waits for a hung master. Waits only for the
+/// short timeout (normally 50 ms), and never asks masters that are known to be unresponsive or
+/// disconnected. Returns whether the lease was renewed.
 pub(super) async fn extend_in_parallel(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
@@ -171,7 +180,8 @@ pub(super) async fn extend_in_parallel(
 pub(crate) async fn repair(lease: &Arc<LeaseState>, masters: &Arc<Masters>) -> bool {
     let left = lease.remaining();
     let drift = masters.settings.drift;
-    // A key must outlive the lease by the drift allowance.
+    // Give the key the rest of the lease as its TTL, plus the allowance for clock drift, so that
+    // the key outlives the lease even on a master whose clock runs fast.
     let ttl = Ttl::new(left).and_then(|ttl| Ttl::new(left.saturating_add(drift.of(ttl))));
     let Ok(Ok(terms)) = ttl.map(|ttl| Terms::new(ttl, drift, Duration::ZERO)) else {
         // The lease ends within about a millisecond, which is too short for a TTL.
@@ -182,8 +192,9 @@ pub(crate) async fn repair(lease: &Arc<LeaseState>, masters: &Arc<Masters>) -> b
     repairing.await.is_ok()
 }
 
-/// Runs one extension round, and applies its verdict to the lease. If a former holder's keys have
-/// made the round fail, removes those keys and runs one more round (S24).
+/// Runs one extension round, and renews or ends the lease as the votes say. The round can fail
+/// because a restarted or failed-over master still has a former holder's key. This function then
+/// deletes such *stale* keys, and runs one more round (S24).
 async fn run_extension(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
@@ -223,15 +234,16 @@ async fn run_extension(
         counter.review(&mut replies);
         let refusers = counter.extension.voted_no;
         if !refusers.is_empty() && mem::take(&mut may_remove_stale_keys) {
-            // Look for stale keys also on masters that have not answered yet, because the next
-            // round may need their votes.
+            // A no may be due to a former holder's key. Look for such stale keys on every master
+            // that has not said yes, even if it has not answered yet, because the next round may
+            // need its vote.
             let not_extended = masters.every().without(replies.agreed());
             let removal = Box::pin(remove_stale_keys(lease, masters, not_extended, refusers)).await;
             let may_repeat = purpose == Purpose::Repair || lease.may_extend();
             if removal == StaleKeyRemoval::Done && may_repeat {
                 continue;
             }
-            // A refusal that a stale key has caused does not prove that the lock is lost.
+            // If a stale key may have caused a no, the votes don't prove that the lock is lost.
             let is_gone = verdict == ExtendVerdict::Lost(LeaseLoss::Gone);
             if is_gone && removal != StaleKeyRemoval::NothingStale {
                 verdict = ExtendVerdict::Unknown;
@@ -287,9 +299,10 @@ fn apply_verdict(
     result
 }
 
-/// How long a round of the monitor waits for the masters: the long timeout or a quarter of the
-/// remaining lease, whichever is longer. A quarter leaves time for retries. The wait ends at least
-/// [`LOSS_MARGIN`] before the deadline.
+/// How long a background extension or repair waits for the masters. That is the long timeout (by
+/// default a tenth of the TTL, from 50 ms to 1 s) or a quarter of the remaining lease, whichever is
+/// longer. A quarter leaves time for retries. The wait ends at least [`LOSS_MARGIN`] before the
+/// deadline.
 pub(super) fn background_timeout(lease: &LeaseState, masters: &Masters) -> Duration {
     let left = lease.validity();
     masters

@@ -39,6 +39,7 @@ pub(super) struct ExtensionLog {
 /// agree in different rounds don't make a quorum.
 #[derive(Clone, Default)]
 struct MasterReplyLog {
+    /// The master has said yes to at least one of these extensions.
     has_agreed: bool,
     /// The master's last failure was a no vote without a fault: it did not have our key.
     lacked_lock: bool,
@@ -53,6 +54,8 @@ struct MasterReplyLog {
 }
 
 impl MasterReplyLog {
+    /// Adds this master's `vote` and `fault` in one extension. `replies` supplies the time at which
+    /// that extension was sent.
     fn record(&mut self, vote: Vote, fault: Option<Fault>, replies: &Replies) {
         match (vote, fault) {
             (Vote::Absent, None | Some(Fault::TimedOut { .. } | Fault::Silent { .. })) => {
@@ -89,19 +92,23 @@ impl ExtensionLog {
         (0..replies.masters().all.len()).map(fault_of).collect()
     }
 
+    /// Adds one extension's replies to the log. `faults` is the result of `faults_of` for them.
     pub(super) fn record(&mut self, replies: &Replies, faults: Vec<Option<Fault>>) {
         for (master, fault) in faults.into_iter().enumerate() {
             self.masters[master].record(replies.vote(master), fault, replies);
         }
     }
 
+    /// Forgets which masters have yet to answer, so that their current silence is not reported as a
+    /// fault.
     pub(super) fn forget_silence(&mut self) {
         for log in &mut self.masters {
             log.unanswered_since = None;
         }
     }
 
-    /// Why each master has failed to extend the lock. `None` if none has failed.
+    /// Why each master has failed to extend the lock. `None` if none has failed. `has_ended` says
+    /// whether the lease is over.
     pub(super) fn report(&self, claim: &Claim, has_ended: bool) -> Option<ExtensionFaults> {
         let masters = claim.masters();
         let short = masters.short_timeout();

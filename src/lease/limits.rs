@@ -17,10 +17,12 @@ pub(super) struct ExtensionLimits(Mutex<Option<Deadlines>>);
 struct Deadlines {
     max_hold_ends: Moment,
     heartbeat_deadline: Moment,
+    /// The heartbeat's timeout. Each beat moves `heartbeat_deadline` to this long after the beat.
     heartbeat: Duration,
 }
 
 impl Deadlines {
+    /// The limit that has been reached by the time `at`, if any. `max_hold` takes precedence.
     fn reached(&self, at: Moment) -> Option<LossReason> {
         if self.max_hold_ends <= at {
             return Some(LossReason::MaxHold);
@@ -53,8 +55,9 @@ impl ExtensionLimits {
     /// wake the monitor to resume the extensions.
     pub(super) fn beat(&self, clock: Clock) -> bool {
         lock(&self.0).as_mut().is_some_and(|deadlines| {
-            // Read the time under the mutex. If the monitor has found the heartbeat overdue and
-            // gone to sleep, this call then finds the heartbeat overdue too.
+            // Read the time under the mutex, so that it is no earlier than the time of the
+            // monitor's last check. If the monitor has found the heartbeat overdue and gone to
+            // sleep, this call then finds the heartbeat overdue too, and has the monitor woken.
             let now = clock.now();
             let was_late = deadlines.reached(now) == Some(LossReason::MissedHeartbeat);
             deadlines.heartbeat_deadline = now.after(deadlines.heartbeat);

@@ -8,7 +8,8 @@ use super::ExtensionFaults;
 use crate::error::report::{LeaseEnd, RoundReport};
 use crate::runtime::rounded::Rounded;
 
-/// The summary of losses for which this process is to blame, and not the masters.
+/// The text that follows the count when many losses are logged as one line, as in "12 locks were
+/// lost while …". Used if a lease ran out because this process was paused or overloaded.
 const LOST_IN_A_PAUSE: &str = "locks were lost while this process was paused or overloaded";
 
 /// Why a lock is no longer held. Once a loss is reported,
@@ -69,8 +70,8 @@ impl LossReason {
 /// Returns the two texts for the warning about a loss. The first is a summary, which is logged with
 /// a count if many locks are lost at once. The second is the cause of this one loss.
 ///
-/// `paused_for` is how late the process has noticed the deadline. It is set only if that was much
-/// too late.
+/// `paused_for` is how long after the deadline the process has noticed the loss. It is `Some` only
+/// if the delay is so long that the process must have been paused or overloaded.
 pub(super) fn describe(
     reason: &LossReason,
     faults: Option<ExtensionFaults>,

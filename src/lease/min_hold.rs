@@ -41,10 +41,11 @@ impl VoteCounter for MinHoldVotes<'_> {
     }
 }
 
-/// Raises the TTL of a newly acquired lock's key to `min_hold`, on a quorum. Until
-/// `Claim::keep_taken_for` is called, a release still deletes the key, so a failed or cancelled
-/// request leaves no long-lived key. The wait for a quorum is limited to `wait` or the short
-/// timeout, whichever is longer.
+/// Raises the TTL of a newly acquired lock's key to `min_hold`, on a quorum. The wait for the
+/// quorum is limited to `wait` or the short timeout (normally 50 ms), whichever is longer.
+///
+/// A release still deletes the key, until the caller puts the minimum hold into effect with
+/// `Claim::keep_taken_for`. So a failed or cancelled request leaves no long-lived key.
 pub(crate) async fn lengthen_to_min_hold(
     lease: &LeaseState,
     min_hold: Duration,
@@ -69,8 +70,8 @@ pub(crate) async fn lengthen_to_min_hold(
     }
 
     // A quorum has agreed, but give the other masters a moment too: after the release, nobody puts
-    // the key back on a master that lacks it. Masters that are still connecting get extra time,
-    // because connecting takes several round trips.
+    // the key back on a master that lacks it. First wait for the masters that were still
+    // connecting, because connecting takes several round trips. Then wait briefly for all masters.
     let limit = (masters.long_timeout(terms.ttl().as_duration()) / 2).min(lease.remaining() / 20);
     replies
         .await_replies(limit, |master| is_connecting.contains(master))

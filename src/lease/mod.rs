@@ -1,28 +1,35 @@
-//! A held lock, from its grant to its end. Start with [`LeaseState`] in `state.rs`, which the
-//! guard, its handles and the [monitor] share. A *lease* is the time in which the holder may rely
-//! on the lock. Tags such as S11 and P3 name rules in `docs/safety.md`.
+//! A held lock, from its grant to its end. A *lease* is the time in which the holder may rely on
+//! the lock. Start with [`LeaseState`] in `state.rs`. The guard, each `LeaseHandle` and the
+//! [monitor], which does the lock's background work, share that state. Tags such as S11 and P3 name
+//! rules in `docs/safety.md`.
 //!
 //! **Who ends a lease.** Normally the owner does, by a release, by dropping the guard, or by
 //! `detach`. Every end goes through [`LeaseState::end`], whose first caller decides the reason that
 //! the holder sees. A lost lock is ended by:
 //!
-//! - whoever finds that the deadline is a few milliseconds away or past: a waiting holder, the
-//!   monitor, an extension, the metrics thread, the task behind a `lost_token`, or a call such as
-//!   `loss` or `beat`. If nobody looks, the lease is invalid all the same, and `end` runs when the
-//!   guard is dropped;
-//! - an extension or repair (`extend.rs`), or a check (`monitor/check.rs`), that finds the key gone
-//!   from too many masters. These also delete the key from the other masters.
+//! - `expire_if_due`, once the deadline is at most 5 ms away. A waiting holder, the monitor, `loss`
+//!   and `beat` call it;
+//! - an extension or repair (`extend.rs`) that finds the lease expired, or the key gone from too
+//!   many masters. In both cases it also deletes the key from the masters that still have it;
+//! - a check (`monitor/check.rs`) that finds the key gone from too many masters. It also deletes
+//!   the remaining keys;
+//! - the metrics thread, if it finds that the deadline has passed.
 //!
-//! In a forked child, the parent's leases count as expired, and the child never calls `end` for
-//! them.
+//! If nobody looks at an expired lease, the lease is invalid all the same, and `end` runs when the
+//! guard is released or dropped.
 //!
-//! **Who wakes the holder.** `end` wakes every waiting holder, and cancels the `lost_token`.
-//! `renew` wakes them too, if the lease got shorter or `reserve` waits for the extension. A waiting
-//! holder also has its own timer for the deadline (`deadline.rs`), in case the library's thread is
-//! stuck.
+//! In a forked child, the parent's leases count as expired, and `end` must not run. `end` does not
+//! check for a fork. The callers in `api/` do, and so do `detach`, `loss` and
+//! `release_in_background`.
+//!
+//! **Who wakes the holder.** A holder *waits* in `lost`, `expiring` or `reserve`. `end` wakes every
+//! waiting holder, and cancels the `lost_token`. `renew` wakes them too, if an extension has
+//! shortened the lease or `reserve` waits for the extension. A waiting holder also has its own
+//! timer for the deadline (`deadline.rs`), in case the library's background thread is stuck.
 //!
 //! **When the memory is freed.** When the last `Arc<LeaseState>` is dropped. The guard, its handles
-//! and the futures of `lost` and `expiring` have one each. The library has these:
+//! and the futures of `lost` and `expiring` have one each. The code in `api/` that runs a
+//! *section*, the user's code under a lock, holds references too. The background work has these:
 //!
 //! | reference | is dropped |
 //! |---|---|

@@ -13,7 +13,7 @@ use super::deadline::wait_with_own_timer;
 use crate::error::LeaseTooShort;
 
 /// Makes sure that each lease lasts for `wanted` from now. If one lease is too short, all are
-/// extended, because the other leases get shorter during the wait.
+/// extended, because the others could become too short while that one is being extended.
 pub(crate) async fn reserve(
     leases: &[Arc<LeaseState>],
     wanted: Duration,
@@ -40,8 +40,8 @@ fn can_extend_to(lease: &LeaseState, wanted: Duration) -> bool {
 /// this call, or is over.
 async fn extend_now(lease: &Arc<LeaseState>) {
     let deadline = lease.terms().lease(lease.now()).deadline();
-    // An extension that began before this call renews the lease, but not up to `deadline`. `check`
-    // then runs again, and asks for another extension.
+    // `check` asks for an extension until the lease reaches `deadline`. One request may not be
+    // enough: an extension that began before this call renews the lease, but to an earlier time.
     let check = || match lease.expire_if_due() {
         Ok(left) if lease.request_extension(deadline) => ControlFlow::Continue(left),
         _ => ControlFlow::Break(()),

@@ -7,9 +7,9 @@
 //! time nobody else can hold the lock, or have this master's vote. So any other token that B reads
 //! there is stale for good.
 //!
-//! There is one exception. A client with `max_pause` can let the new server vote before its
-//! quarantine is over, and the server may then have granted the lock to that client. B deletes
-//! nothing on such a server.
+//! There is one exception. Normally the new server grants no locks for a while, its *quarantine*. A
+//! client with the setting `max_pause` can end the quarantine early, and the server may then have
+//! granted the lock to that client. B deletes nothing on such a server.
 
 use std::slice;
 use std::sync::Arc;
@@ -47,8 +47,9 @@ pub(super) async fn remove_stale_keys(
     among: MasterSet,
     refusers: MasterSet,
 ) -> StaleKeyRemoval {
-    // A master may stop answering right after it has voted no. We then can't read its key to prove
-    // that the key is stale, so the removal must be tried again later.
+    // A restarted or failed-over master may stop answering right after it has voted no. We then
+    // can't read its key to prove that the key is stale. In that case `fallback` makes the result
+    // at least `RetryLater`.
     let reclaimable = lease.with_record(|record, now| record.reclaimable(&**masters, now));
     let mut refusers = refusers.intersection(reclaimable).iter();
     let fallback = if refusers.any(|master| masters.all[master].outage().is_some()) {
@@ -88,18 +89,19 @@ async fn remove_stale_key(
     if is_shared && own.is_shared() {
         return StaleKeyRemoval::NothingStale;
     }
-    // Delete nothing if a client with `max_pause` has let this server vote during its quarantine,
-    // because the token may then be valid. Such a client sets a flag on the server before it writes
-    // its token. So the flag is read after the key: if we have seen that client's token, we also
-    // see the flag.
+    // Delete nothing if a client with `max_pause` has let this new server grant locks early,
+    // because the token that we have read may then be valid. Such a client sets a flag on the
+    // server before it writes its token, and `has_voted_early` reads that flag. We read the flag
+    // after the key: if we have seen that client's token, we also see the flag.
     let has_voted_early = masters.all[master].has_voted_early(query.timeout);
     match timeout(query.timeout, has_voted_early).await {
         Ok(Ok(false)) => {}
         Ok(Ok(true)) => return StaleKeyRemoval::NothingStale,
         Ok(Err(_)) | Err(_) => return StaleKeyRemoval::RetryLater,
     }
-    // Check again that the lease and this master's old grant are still valid. The tokens are known
-    // to be stale only if both have outlasted the read.
+    // Check again that our lease is valid, and that the time for which this master's previous
+    // server granted us the lock has not ended. If both have outlasted the read, nobody else can
+    // hold the lock here. Otherwise the tokens that we have read may not be stale.
     if !masters_safe_to_clean(lease, masters).contains(master) {
         return StaleKeyRemoval::RetryLater;
     }

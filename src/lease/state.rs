@@ -35,6 +35,8 @@ use crate::settings::timing::LOSS_MARGIN;
 /// `status`, `limits`, `schedule` and `telemetry` have a mutex each. No code locks two of them at a
 /// time, so they need no lock order.
 pub(crate) struct LeaseState {
+    /// The lock's key and token, and what is known about them on each master. Commands for the lock
+    /// are sent through the claim.
     pub(super) claim: Box<Claim>,
     resource: Arc<[u8]>,
     /// The tokio runtime on which the lock was requested. The request has used timers, so this
@@ -43,7 +45,9 @@ pub(crate) struct LeaseState {
     status: Mutex<Status>,
     /// Notified when the lease ends, is shortened, or gets the extension that its holder waits for.
     changed: Notify,
+    /// The `max_hold` and heartbeat limits of automatic extension.
     pub(super) limits: ExtensionLimits,
+    /// When the monitor, which does the lock's background work, runs next.
     pub(super) schedule: MonitorSchedule,
     pub(crate) telemetry: HoldTelemetry,
     /// The permit's number, if the lock is a semaphore permit.
@@ -56,8 +60,8 @@ type RepairHook = Box<dyn Fn(&Arc<Masters>, usize) + Send + Sync>;
 
 /// The deadline, and the facts that must change together with the deadline.
 struct Status {
-    /// The time until which the holder may rely on the lock. Once `loss` is set, that time is in
-    /// the past.
+    /// The time until which the holder may rely on the lock. When `end` sets `loss`, it also moves
+    /// this time into the past.
     lease: Lease,
     /// Why the lease has ended. Once set, the reason never changes.
     loss: Option<LossReason>,
@@ -70,8 +74,10 @@ struct Status {
     cancel_on_end: Option<CancellationToken>,
 }
 
-// The beginning of a lease, and what never changes.
+// Creating the state, and access to the parts that stay the same while the lock is held.
 impl LeaseState {
+    /// Creates the state of a lock that was just acquired. `claim` has the lock's key and token,
+    /// and `lease` has its first deadline.
     pub(crate) fn new(mut claim: Box<Claim>, resource: Arc<[u8]>, lease: Lease) -> Arc<Self> {
         claim.record_win(lease);
         let lease = Arc::new(Self {
@@ -96,6 +102,7 @@ impl LeaseState {
         lease
     }
 
+    /// The lock's key and token, and what is known about them on each master.
     pub(crate) fn claim(&self) -> &Claim {
         &self.claim
     }
@@ -124,6 +131,7 @@ impl LeaseState {
         self.claim.fence
     }
 
+    /// Stores which permit of a semaphore this lock is. Only the first call has an effect.
     pub(crate) fn set_permit(&self, number: usize) {
         self.permit.get_or_init(|| number);
     }
@@ -132,9 +140,9 @@ impl LeaseState {
         self.permit.get().copied()
     }
 
-    /// Sets a hook that is called for each master on which the lock's key is put back. The hook
-    /// restores related keys there, such as the marker that says that a job has run. Only the first
-    /// call has an effect.
+    /// Sets a hook that is called for each master on which the lock's key is put back, for example
+    /// after a restart. The hook restores related keys there, such as the key with which `once`
+    /// records that a job has run. Only the first call has an effect.
     pub(crate) fn set_repair_hook(
         &self,
         hook: impl Fn(&Arc<Masters>, usize) + Send + Sync + 'static,
@@ -152,7 +160,8 @@ impl LeaseState {
         self.claim.with_record(|record| apply(record, self.now()))
     }
 
-    /// Spawns a task that outlives the caller's runtime.
+    /// Spawns a task on the library's background runtime, so that the task goes on even if the
+    /// caller's runtime ends.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.claim.background_runtime().spawn(task);
     }
@@ -164,6 +173,8 @@ impl LeaseState {
 
 // The deadline, and how extensions move it.
 impl LeaseState {
+    /// The current lease, which is only a deadline. That deadline is in the past once `end` has
+    /// run.
     pub(crate) fn lease(&self) -> Lease {
         self.status().lease
     }
@@ -193,15 +204,15 @@ impl LeaseState {
         Ok(())
     }
 
-    /// Fails the request because this lease has run out before the request was complete, for
-    /// example while the request waited for further locks. Returns the request's error.
+    /// Marks the lock request as failed, and returns its error. Call this if the lease has run out
+    /// before the caller got the lock, for example while the request waited for further locks.
     pub(crate) fn refuse_as_too_late(&self) -> LockError {
         let (claim, terms) = (&self.claim, self.terms());
         claim.refused(Refusal::TooLate, claim.report(), &self.resource, terms)
     }
 
-    /// Fails the request like `refuse_as_too_late` if the lease has `min_validity` or less left.
-    /// Returns `None` if enough is left.
+    /// Fails the lock request, and returns its error, if no more than the setting `min_validity` is
+    /// left of the lease. Returns `None` if enough is left.
     pub(crate) fn refuse_if_used_up(&self) -> Option<LockError> {
         let is_used_up = self.remaining() <= self.masters().settings.min_validity;
         is_used_up.then(|| self.refuse_as_too_late())
@@ -214,8 +225,8 @@ impl LeaseState {
         monitor::run_soon(self);
     }
 
-    /// Records a heartbeat. After the deadline a heartbeat changes nothing, not even the reason for
-    /// the loss.
+    /// Records a heartbeat, and resumes automatic extension if the heartbeat was overdue. After the
+    /// deadline a heartbeat changes nothing, not even the reason for the loss.
     pub(crate) fn beat(self: &Arc<Self>) {
         if self.loss().is_none() && self.limits.beat(self.masters().clock) {
             monitor::run_soon(self);
@@ -242,19 +253,20 @@ impl LeaseState {
         true
     }
 
+    /// Whether the holder has called `reserve`, and still waits for the extension.
     pub(super) fn wants_extension(&self) -> bool {
         self.status().wants_extension
     }
 
-    /// Moves the deadline to that of `new`, which a quorum has confirmed. Returns `false` if the
-    /// lease is over, because no extension revives a lease.
+    /// Applies a successful `extension`: replaces the lease with `new`, which a quorum has
+    /// confirmed. Returns `false` if the lease is over, because no extension revives a lease.
     pub(super) fn renew(self: &Arc<Self>, extension: &Extension, new: Lease) -> bool {
         let mut status = self.status();
         if status.loss.is_some() {
             return false;
         }
         status.extension_log = None;
-        // Extensions may overlap, so a reply may confirm an older lease than the current one.
+        // Keep the current lease if a concurrent extension has renewed it to a later deadline.
         if !extension.replaces(status.lease, new) {
             return true;
         }
@@ -262,8 +274,9 @@ impl LeaseState {
         status.lease = new;
         let was_wanted = mem::take(&mut status.wants_extension);
         drop(status);
-        // A waiting holder has set its timer to the old deadline. After a normal extension that
-        // timer merely fires early, so the holder need not be woken.
+        // Wake a waiting holder only if necessary. Its timer is set to the old deadline, which is
+        // too late if the lease got shorter. If the lease got longer, the timer merely fires early.
+        // A holder in `reserve` waits for this very renewal.
         if is_shorter || was_wanted {
             self.changed.notify_waiters();
         }
@@ -287,8 +300,8 @@ impl LeaseState {
         }
     }
 
-    /// Stops blaming the masters for unanswered extensions. Call this after the process was paused,
-    /// because a paused process can't read replies.
+    /// Stops counting unanswered extensions as faults of the masters. Call this after the process
+    /// was paused: it could not read replies then, so the masters may not be to blame.
     pub(super) fn forget_silence(&self) {
         if let Some(log) = &mut self.status().extension_log {
             log.forget_silence();
@@ -321,9 +334,10 @@ impl LeaseState {
     /// Ends the lease, wakes all who wait for that, and stops the background work. Returns `reason`,
     /// or the earlier reason if the lease was already over.
     pub(crate) fn end(&self, reason: LossReason) -> LossReason {
-        // The holder may exit the process or drop the guard as soon as it sees the loss, which is
-        // before `log_loss` below has run. So prepare for that warning first: `announce` makes an
-        // exit wait for the warning, and the second value keeps the guard's tracing span open.
+        // Prepare for the warning that `log_loss` logs below. The holder can see the loss before
+        // that call, and may at once exit the process or drop the guard. `announce` makes an exit
+        // wait for the warning. The reference from `holders_span` keeps the guard's tracing span
+        // open for the warning.
         let is_loss = reason != LossReason::Released;
         let _kept_for_warning = is_loss.then(|| (log::announce(), self.telemetry.holders_span()));
         let mut status = self.status();
@@ -342,7 +356,7 @@ impl LeaseState {
         self.changed.notify_waiters();
 
         let reported = match &reason {
-            // The lease had expired unnoticed before the release.
+            // The lease had expired unnoticed before the release, so log and count a loss.
             LossReason::Released if !lease.is_valid(self.now()) => &LossReason::Expired,
             reason => reason,
         };
@@ -375,18 +389,20 @@ impl LeaseState {
         }
     }
 
-    /// Ends the lease, and deletes the key from the masters that still have it. Sends nothing if
-    /// the owner is already releasing the lock. The owner learns from the replies to its release
-    /// whether the lock was still held. If this call deleted the key first, the lock would look
-    /// lost.
+    /// Ends the lease of a lost lock, and deletes the key from the masters that still have it.
+    ///
+    /// Sends nothing if the owner is already releasing the lock. The replies to the owner's release
+    /// show whether the lock was still held. If this call deleted the key first, those replies
+    /// would wrongly show a loss.
     pub(super) fn end_and_release(&self, reason: LossReason) {
         if self.end(reason) != LossReason::Released {
             self.claim.release_lost();
         }
     }
 
-    /// Ends the lease if its deadline is less than [`LOSS_MARGIN`] away, so that the holder stops
-    /// in time. Returns the time until that point, or else why the lease has ended.
+    /// Ends the lease if its deadline is at most [`LOSS_MARGIN`] away, so that the holder stops in
+    /// time. While the lease lasts, returns `Ok` with the time left, minus that margin. Once the
+    /// lease is over, returns `Err` with the reason.
     pub(super) fn expire_if_due(&self) -> Result<Duration, LossReason> {
         let now = self.now();
         let status = self.status();
@@ -402,20 +418,21 @@ impl LeaseState {
         }
     }
 
-    /// Why the lease has come to its deadline: `max_hold` or a missed heartbeat has stopped the
-    /// extensions, or else simply `Expired`.
+    /// The reason to report for a lease that has come to its deadline. That is `MaxHold` or
+    /// `MissedHeartbeat` if such a limit has stopped the extensions, and otherwise `Expired`.
     pub(super) fn reason_for_expiry(&self) -> LossReason {
-        // If the process was suspended, a limit may have been reached only after the deadline. Such
-        // a limit is not the cause.
+        // Check the limits as of the deadline, if that has passed. A suspended process gets here
+        // late, and a limit that was reached only after the deadline did not cause the loss.
         let expired_at = self.now().min(self.lease().deadline());
         self.limits
             .reached(expired_at)
             .unwrap_or(LossReason::Expired)
     }
 
-    /// Why the lease is over, or `None` while the lease lasts. This call itself ends a lease that
-    /// is due; see [`Self::expire_if_due`]. A forked child always gets `Expired` without locking
-    /// the mutex, which a thread of the parent may have held at the fork.
+    /// Why the lease is over, or `None` while the lease lasts. If the deadline is a few
+    /// milliseconds away or past, this call ends the lease, through [`Self::expire_if_due`]. A
+    /// forked child always gets `Expired` without locking the mutex, which a thread of the parent
+    /// may have held at the fork.
     pub(crate) fn loss(&self) -> Option<LossReason> {
         if self.masters().is_forked() {
             Some(LossReason::Expired)
@@ -437,8 +454,9 @@ impl LeaseState {
         (token.get_or_insert_default().clone(), is_new)
     }
 
-    /// Runs `work`, but drops it and returns `None` as soon as the lease has ended. Dropping a
-    /// round cancels its unsent commands, so that no key is extended after the end (S12).
+    /// Runs `work`, but drops it and returns `None` as soon as the lease has ended. If `work` is an
+    /// extension, dropping it cancels its unsent commands, so that no key is extended after the end
+    /// (S12).
     pub(crate) async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;

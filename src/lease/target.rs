@@ -44,9 +44,12 @@ impl Target<'_> {
         }
     }
 
-    /// Creates the lease for an exclusive lock whose attempt has won. The holder stays at the head
-    /// of the local queue until the release, so that other tasks of this process wait without
-    /// asking the masters.
+    /// Creates the `LeaseState` of an exclusive lock that was just acquired. `claim` has the lock's
+    /// key and token.
+    ///
+    /// The tasks of this process that want the same lock wait in a local queue, and `place` is the
+    /// holder's entry in it. If there is none, one is created. The holder stays at the head of the
+    /// queue until the release, so that the other tasks wait without asking the masters.
     pub(crate) fn hold(
         &self,
         claim: Box<Claim>,
@@ -58,8 +61,8 @@ impl Target<'_> {
         LeaseState::new(claim, self.resource.clone(), lease)
     }
 
-    /// Extends the leases to this target's TTL. Errors need no handling here: a lease whose lock is
-    /// found lost ends, and a lease without a verdict keeps its deadline.
+    /// Extends the leases to this target's TTL. Errors need no handling here: an extension that
+    /// finds its lock lost ends the lease, and any other failure leaves the deadline as it is.
     pub(crate) async fn extend_all(&self, leases: &[Arc<LeaseState>]) {
         let limit = self.masters.long_timeout(self.terms.ttl().as_duration());
         for batch in leases.chunks(MAX_CONCURRENT_ROUNDS) {

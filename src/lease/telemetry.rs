@@ -23,6 +23,7 @@ use crate::runtime::mutex::lock;
 use crate::runtime::scheduler::{Timer, new_timer_id};
 use crate::settings::timing::{LONG_HOLD, SUSPENSION_POLL};
 
+/// The message of the warning about a lost lock.
 const LOST: &str = "a lock was lost";
 
 /// What the log and the metrics need to know about one lock. The phases make sure that the lock's
@@ -43,6 +44,7 @@ enum Phase {
         /// The timer for the warning about a long hold. The field stays set after the timer has
         /// fired, so that each lock gets only one warning.
         long_hold_timer: Option<Timer>,
+        /// Counts the lock in the gauge of held locks, until this value is dropped.
         #[cfg(feature = "metrics")]
         _held_gauge: metrics::GaugeGuard,
     },
@@ -71,7 +73,8 @@ impl HoldTelemetry {
         }
     }
 
-    /// Puts later warnings about this lock into the current span, until the result is dropped.
+    /// Remembers the current tracing span, so that later warnings about this lock are logged in it.
+    /// That lasts until the result is dropped.
     pub(crate) fn capture_span(&self) -> Option<Arc<HoldersSpan>> {
         let span = HoldersSpan::capture()?;
         self.holders_span.get_or_init(|| Arc::downgrade(&span));
@@ -99,8 +102,9 @@ impl HoldTelemetry {
         }
     }
 
-    /// Cancels the warning about a long hold, and counts a loss. A release is counted later, by
-    /// [`report_release`].
+    /// Records that the lease has ended, and cancels the warning about a long hold. A loss is
+    /// counted in the metrics now. A release is counted later, by [`report_release`], because the
+    /// replies to the release may still show a loss.
     pub(super) fn end(&self, claim: &Claim, reason: &LossReason) {
         #[cfg(feature = "metrics")]
         let held_for = claim.masters().clock.now().since(claim.asked_at());
@@ -112,8 +116,9 @@ impl HoldTelemetry {
             },
             _ => Phase::Counted,
         };
-        // Dropping the gauge in `before` may run the program's metrics recorder, which must not run
-        // under our mutex (S28). So `before` is dropped only after the mutex is unlocked.
+        // Keep the old phase in `before`, so that it is dropped only after the mutex is unlocked.
+        // Dropping it lowers the gauge of held locks. That may run the program's metrics recorder,
+        // which must not run under our mutex (S28).
         let before = mem::replace(&mut *lock(&self.phase), next);
         debug_assert!(matches!(before, Phase::Held { .. }), "a lease ends once");
         if let Phase::Held {
@@ -129,8 +134,9 @@ impl HoldTelemetry {
         }
     }
 
-    /// Counts how a released lock has ended. Returns `false` if the lock was counted before, or was
-    /// lost before its release.
+    /// Counts the end of a released lock in the metrics, under `reason`. Returns `false`, and
+    /// counts nothing, if the end was counted before: by an earlier call, or as a loss before the
+    /// release.
     #[cfg_attr(not(feature = "metrics"), expect(unused_variables))]
     fn count_release(&self, reason: &LossReason) -> bool {
         let mut phase = lock(&self.phase);
@@ -146,6 +152,8 @@ impl HoldTelemetry {
         true
     }
 
+    /// Notes that `detach` is handing the lock to another process, so that a release that finds no
+    /// token is not reported as a loss. Call this after the lease has ended.
     pub(crate) fn set_detached(&self) {
         if let Phase::Releasing { is_detached, .. } = &mut *lock(&self.phase) {
             *is_detached = true;
@@ -171,8 +179,8 @@ pub(crate) fn start_hold(lease: &Arc<LeaseState>) {
         .schedule_long_hold_warning(lease, lease.lease());
 }
 
-/// Logs a warning about this lock, inside the holder's span. If many such warnings come at once,
-/// they are only counted, under `kind`.
+/// Logs a warning about this lock, inside the holder's tracing span. If many warnings of the same
+/// `kind` come at once, the later ones are only counted, and the count is logged.
 pub(crate) fn warn(
     lease: &LeaseState,
     kind: IncidentKind,
@@ -206,8 +214,9 @@ pub(super) fn log_loss(lease: &LeaseState, reason: &LossReason, late_by: Duratio
     warn(lease, IncidentKind::Loss(summary), LOST, Some(cause));
 }
 
-/// Counts the end of a released lock. If the replies to the release show that the lock was already
-/// lost, pass them as `loss`, and the loss is logged too. Only the first call has an effect.
+/// Counts the end of a released lock in the metrics. If the replies to the release show that the
+/// lock was already lost, pass them as `loss`, and the loss is logged too. Only the first call has
+/// an effect.
 pub(crate) fn report_release(lease: &LeaseState, loss: Option<RoundReport>) {
     let reason = loss.map_or(LossReason::Released, |report| LossReason::Gone { report });
     if lease.telemetry.count_release(&reason) && reason != LossReason::Released {
@@ -215,8 +224,9 @@ pub(crate) fn report_release(lease: &LeaseState, loss: Option<RoundReport>) {
     }
 }
 
-/// Logs and counts a lock that was lost in `detach`. `swaps` are the replies to the command that
-/// should have replaced the lock's token by a ticket.
+/// Logs and counts a lock that was lost in `detach`. `detach` hands a lock to another process by
+/// replacing the token in the key with a *ticket*. `swaps` are the masters' replies to that
+/// command.
 pub(crate) fn report_failed_detach(lease: &LeaseState, swaps: &Replies) {
     let quorum = swaps.masters().settings.quorum;
     if quorum.is_blocked_by(swaps.refused().len()) {
@@ -243,8 +253,9 @@ pub(crate) fn count_extension(result: &Result<Duration, crate::ExtendError>) {
     metrics::record(Measurement::Extension { outcome });
 }
 
-/// Reports a release that nobody awaits, such as that of a dropped guard. The replies may show that
-/// the lock was already lost.
+/// Counts a release once its replies are in, and logs a loss if they show that the lock was already
+/// lost. This matters if nobody awaits the release, as when a guard is dropped. `Guard::release`
+/// normally reports first, and this report then has no effect.
 impl ReleaseObserver for LeaseState {
     fn on_finished(&self, replies: &Replies, pending: &PendingRelease) {
         let masters = &**replies.masters();
@@ -274,9 +285,10 @@ impl Wake for LongHoldWarning {
     }
 }
 
-/// Whether the metrics thread may read the lock's age. It may not in a simulation, nor on a test's
-/// clock while a leak detector is active. The thread keeps the lease in memory for a moment of real
-/// time. A test's paused clock can advance far in that moment, so the detector would report a leak.
+/// Whether the metrics thread may read the lock's age. The answer is no in a simulation, and on a
+/// test's clock while a `LeakDetector` is active. To read the age, the thread keeps the lease in
+/// memory for a moment of real time. A test's paused clock can advance far in that moment, so the
+/// detector would report the lease as leaked.
 #[cfg(feature = "metrics")]
 fn may_be_sampled(clock: Clock) -> bool {
     #[cfg(feature = "testing")]
@@ -288,6 +300,8 @@ fn may_be_sampled(clock: Clock) -> bool {
 
 #[cfg(feature = "metrics")]
 impl Sampled for LeaseState {
+    /// Updates the age of the oldest held lock in `sample`, or ends this lease if it has expired.
+    /// The metrics thread calls this periodically.
     fn add_to(&self, sample: &mut Sample) {
         // Enter the lock's runtime, because with in-memory masters the time comes from that
         // runtime's clock.

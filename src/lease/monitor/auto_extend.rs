@@ -15,6 +15,7 @@ use crate::settings::timing::{EXTENSION_GRID, REPAIR_PAUSE};
 
 /// The timing of one lock's extensions.
 pub(super) struct ExtensionTiming {
+    /// The TTL, drift and minimum validity that each extension asks for.
     terms: Terms,
     /// When to retry an extension that got no verdict, because too few masters answered.
     retry_at: Option<Moment>,
@@ -24,8 +25,9 @@ pub(super) struct ExtensionTiming {
 }
 
 impl ExtensionTiming {
-    /// A lock with a short TTL is never aligned to batches, because that would make its extensions
-    /// much more frequent.
+    /// If `batches_extensions` is set, the lock's extensions are sent a little early, together with
+    /// those of other locks. A lock with a short TTL ignores the flag, because sending early would
+    /// make its extensions much more frequent.
     pub(super) fn new(terms: Terms, batches_extensions: bool) -> Self {
         Self {
             terms,
@@ -72,8 +74,9 @@ impl ExtensionTiming {
         self.retry_at = self.retry_at.map(|retry_at| retry_at.min(soon));
     }
 
-    /// Whether an extension may be sent before it is due. Such an extension must not shorten a
-    /// lease that the holder has extended with a longer TTL.
+    /// Whether an extension may be sent before it is due. The answer is no if extensions are not
+    /// wanted or allowed at all. It is also no if the extension would shorten the lease, which can
+    /// happen after the holder has called `extend` with a longer TTL.
     pub(super) fn may_extend_early(&self, lease: &LeaseState) -> bool {
         self.due_in(lease).is_some()
             && self.terms.lease(lease.now()).deadline() >= lease.lease().deadline()
@@ -98,11 +101,15 @@ impl ExtensionTiming {
         }
     }
 
+    /// Makes one attempt to extend the lease, and counts the result in the metrics. If the attempt
+    /// shows neither a renewal nor a loss, sets `retry_at`. Despite the name, the attempt may send
+    /// further extensions while the first one waits for a hung master.
     async fn extend_once(&mut self, lease: &Arc<LeaseState>, masters: &Arc<Masters>) {
         self.retry_at = None;
         // While the first extension waits for a hung master, another master may become usable,
-        // perhaps only for a moment: it reconnects, or another client's key there goes away. A
-        // second extension then runs in parallel to use that chance.
+        // perhaps only for a moment: it reconnects, or another client's key there goes away. The
+        // schedule reports such a master as a *suspect*. `second_extension` then extends the lease
+        // in parallel, to use that chance.
         let mut consumed_suspects = MasterSet::EMPTY;
         let second_extension = async {
             loop {

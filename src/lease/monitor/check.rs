@@ -16,10 +16,10 @@ use crate::settings::timing::SHORT_TIMEOUT;
 
 /// Ends the lease if the key is gone from so many masters that the others make no quorum.
 ///
-/// First reads the key on the `suspects`, the masters that may have lost it. That read also asks
-/// each master to report the key's next change, so masters without `CLIENT TRACKING` are left out.
-/// If a suspect lacks the key or times out, a second read goes to all masters that have not timed
-/// out.
+/// First reads the key on the `suspects`, the masters that may have lost it. Through Redis's
+/// `CLIENT TRACKING`, that read also subscribes to the key's next change. Suspects without that
+/// feature are not read. If a suspect lacks the key or times out, a second read goes to all masters
+/// that have not timed out.
 pub(super) async fn check_for_loss(
     lease: &Arc<LeaseState>,
     masters: &Arc<Masters>,
@@ -38,8 +38,9 @@ pub(super) async fn check_for_loss(
         end_as_gone(lease, &replies);
     } else if is_gone(lease, &replies, replies.refused().union(late)) {
         log("undecided, as masters are late");
-        // Check the late masters again in the next run, because they won't report the same change
-        // twice. A master that hangs is skipped until it answers again.
+        // The lock is lost if the masters that timed out lack the key too. Mark them to be read
+        // again in the monitor's next run, because they won't report the same change twice. That
+        // read skips a hung master until the master answers again.
         lease.clone().suspect(late);
     } else {
         log("kept, as a quorum may still have the lock");
@@ -50,8 +51,8 @@ pub(super) async fn check_for_loss(
 /// may wait for a hung master for seconds, and the monitor starts no other round meanwhile, so a
 /// loss would otherwise be noticed late.
 ///
-/// The future is boxed to keep the monitor's task small, because thousands of monitors may be
-/// waiting for a slot.
+/// The future is boxed to keep the monitor's task small, because thousands of those tasks may be
+/// waiting for their turn to run a round (`slot.rs`).
 pub(super) fn run_unless_lost<'a>(
     lease: &'a LeaseState,
     masters: &'a Arc<Masters>,
@@ -80,8 +81,8 @@ async fn until_lost(lease: &LeaseState, masters: &Arc<Masters>) {
         {
             return end_as_gone(lease, replies);
         }
-        // A read lock's key changes whenever a reader comes or goes, so a change is no sign of a
-        // loss.
+        // Start a new check if another master may have lost the key, except for a read lock. A read
+        // lock's key changes whenever a reader comes or goes, so a change is no sign of a loss.
         if lease.schedule.take_has_new_suspect() && !lease.claim.token().is_shared() {
             latest_check = Some(lease.claim.check(masters, masters.every()));
         }

@@ -24,7 +24,8 @@ use crate::settings::timing::{DEFAULT_TTL, LONG_LEASE_DELAY, MONITOR_DELAY, POLL
 /// batches.
 const MIN_LOCKS_FOR_BATCHING: usize = 64;
 
-/// Starts the monitor after a short delay, because most leases end within a few milliseconds.
+/// Starts the monitor after a short delay, because most leases end within a few milliseconds and
+/// need no monitor. Does nothing if the monitor has run before.
 pub(super) fn start(lease: &Arc<LeaseState>) {
     if !lease.schedule.is_watching() {
         run_within(lease, MONITOR_DELAY);
@@ -34,15 +35,15 @@ pub(super) fn start(lease: &Arc<LeaseState>) {
 /// Starts the monitor of a new lease if the key may have to be set on further masters, or put back.
 /// Such a lease needs a monitor even without automatic extension or a waiting holder.
 pub(super) fn start_if_at_risk(lease: &Arc<LeaseState>) {
-    // Some masters have refused the lock, as in a tie, so only a bare quorum may have the key. If
-    // one master of that quorum forgot the key, a second holder could win. The monitor sets the key
-    // on the other masters.
+    // Some masters have refused the lock, for example because several clients asked at once. So the
+    // key may be on just enough masters for a quorum. If one of those forgot the key, a second
+    // holder could win. The monitor sets the key on the other masters.
     if !lease.claim.refused_by().is_empty() {
         start(lease);
     }
-    // With `max_pause`, a restarted master votes again after that time, even if this lease is still
-    // valid. The key must be back on the master by then. So the monitor starts within a tenth of
-    // `max_pause`, which leaves the rest of the time for putting the key back.
+    // The setting `max_pause` lets a restarted master grant locks again after that pause, even if
+    // this lease is still valid. The key must be back on the master by then. So the monitor starts
+    // within a tenth of `max_pause`, which leaves the rest of the time for putting the key back.
     if let Some(pause) = lease.masters().settings.quarantine().max_pause() {
         run_within(lease, LONG_LEASE_DELAY.min(pause / 10));
     }
@@ -59,8 +60,8 @@ pub(crate) fn start_if_long(lease: &Arc<LeaseState>, ttl: Duration) {
     }
 }
 
-/// Like [`start`], but a monitor that has run before runs again at once. Call this after the owner
-/// has changed the lease or its limits.
+/// Makes the monitor run at once if it has run before, and otherwise after the same short delay as
+/// [`start`]. Call this after the owner has changed the lease or its limits.
 pub(super) fn run_soon(lease: &Arc<LeaseState>) {
     if lease.schedule.is_watching() {
         run_within(lease, Duration::ZERO);
@@ -69,7 +70,8 @@ pub(super) fn run_soon(lease: &Arc<LeaseState>) {
     }
 }
 
-/// Makes the monitor set the key on these masters soon.
+/// Makes the monitor set the key soon on the `lacking` masters. To do so, acts as if each of them
+/// had reported a change of the key.
 pub(super) fn request_repair(lease: &Arc<LeaseState>, lacking: MasterSet) {
     for master in lacking.iter() {
         start(lease);
@@ -81,7 +83,7 @@ pub(super) fn request_repair(lease: &Arc<LeaseState>, lacking: MasterSet) {
 /// Makes the monitor run after `delay` at the latest, unless the lease is over.
 fn run_within(lease: &Arc<LeaseState>, delay: Duration) {
     if let Ok(left) = lease.expire_if_due() {
-        // A short lease must still have time for its first extension.
+        // Wait for at most a third of the lease, so that even a short one is extended in time.
         let at = lease.now().after(delay.min(left / 3));
         lease.schedule.run_no_later_than(lease, at);
     }
@@ -89,11 +91,13 @@ fn run_within(lease: &Arc<LeaseState>, delay: Duration) {
 
 /// The monitor's state between runs.
 struct Monitor {
+    /// The connections of the library's thread.
     masters: Arc<Masters>,
     auto_extend: ExtensionTiming,
-    /// The last run has found a restarted or failed-over master that must get the key back. Such a
-    /// repair is called a *reclaim*, because it also wins back the master's vote (S20). The monitor
-    /// polls while this is set, because no notification may come after a failed reclaim.
+    /// The last run has found a restarted or failed-over master that must get the key back. Putting
+    /// it back is called a *reclaim*, because it also wins back the master's vote (S20). While this
+    /// is set, the monitor runs at least once a second, because after a failed reclaim there may be
+    /// no notification that wakes the monitor.
     must_poll_for_reclaim: bool,
 }
 
@@ -128,8 +132,8 @@ impl Monitor {
     }
 
     async fn extend_if_due(&mut self, lease: &Arc<LeaseState>) {
-        // `is_due` is checked twice, because `max_hold` or the heartbeat may run out during the
-        // wait for a slot.
+        // `acquire_slot` waits while too many background rounds are in flight. `max_hold` or the
+        // heartbeat may run out during that wait, so `is_due` is checked again after it.
         if self.auto_extend.is_due(lease)
             && let Some(_slot) = acquire_slot(lease, &self.masters).await
             && self.auto_extend.is_due(lease)
@@ -156,8 +160,8 @@ impl Monitor {
         if repair_due_in == Some(Duration::ZERO)
             && let Some(_slot) = acquire_slot(lease, masters).await
         {
-            // Extend the lock if that is allowed now. An extension puts the key back just as a
-            // repair does, and also renews the lease.
+            // Prefer an extension to a plain repair, if one is allowed now. An extension puts the
+            // key back too, and also renews the lease.
             let repairing = async {
                 if self.auto_extend.may_extend_early(lease) {
                     self.auto_extend.extend(lease, masters).await;
@@ -168,8 +172,8 @@ impl Monitor {
             run_unless_lost(lease, masters, repairing).await;
             lease.with_record(LockRecord::record_repair);
         }
-        // A read lock's key changes whenever a reader comes or goes, so a change is no sign of a
-        // loss.
+        // Skip the check for a read lock. Its key changes whenever a reader comes or goes, so a
+        // change is no sign of a loss.
         if suspects.is_empty() || lease.claim.token().is_shared() {
             return;
         }

@@ -20,24 +20,26 @@ use crate::runtime::scheduler::new_timer_id;
 
 /// Makes sure that at most one monitor runs for a lease, and that no reason to run it is missed.
 ///
-/// The schedule registers the lease in two places, each of which keeps the lease in memory: with
-/// the scheduler while the phase is `IdleUntil`, and among the watched keys while
-/// `watching_masters` is set. [`stop`](Self::stop) removes both entries, and nothing is registered
-/// after that.
+/// The schedule stores a reference to the lease in two places, each of which keeps the lease in
+/// memory. The scheduler has one in the monitor's timer, while the phase is `IdleUntil`. The table
+/// of watched keys has one while `watching_masters` is set. [`stop`](Self::stop) removes both, and
+/// no reference is stored after that.
 #[derive(Default)]
 pub(in crate::lease) struct MonitorSchedule {
     state: Mutex<ScheduleState>,
-    /// Notifies a running extension that a master was added to [`ScheduleState::suspects`].
+    /// Notifies a running extension that another master may have lost the key, and was added to
+    /// [`ScheduleState::suspects`].
     suspect_added: Notify,
 }
 
 #[derive(Default)]
 struct ScheduleState {
     phase: Phase,
-    /// Assigned at its first use; see [`Self::id`].
+    /// A unique number, under which the monitor's timer is stored in the scheduler, and the lease
+    /// in the table of watched keys. `None` until [`Self::id`] is first called.
     id: Option<u64>,
-    /// The connections whose reports of changed keys reach this lease. Set by the monitor's first
-    /// run.
+    /// The connections on which this lease watches its key: the masters report changes of the key
+    /// over them. Set by the monitor's first run.
     watching_masters: Option<Arc<Masters>>,
     /// The monitor's state between runs.
     idle_monitor: Option<Box<Monitor>>,
@@ -54,6 +56,7 @@ struct ScheduleState {
 enum Phase {
     #[default]
     NotStarted,
+    /// The monitor has no task, and its timer is set for this time.
     IdleUntil(Moment),
     Running,
     /// Something changed during the current run, so the monitor must run again.
@@ -78,6 +81,7 @@ impl ScheduleState {
         }
     }
 
+    /// Enters the idle phase, and sets a timer that runs the monitor at the time `at`.
     fn idle_until(&mut self, at: Moment, lease: &Arc<LeaseState>) {
         self.enter(Phase::IdleUntil(at), &lease.claim);
         lease.claim.set_timer((at, self.id()), lease.clone().into());
@@ -85,10 +89,13 @@ impl ScheduleState {
 }
 
 impl MonitorSchedule {
+    /// Whether a run of the monitor was ever scheduled, or the schedule was stopped.
     pub(in crate::lease) fn is_started(&self) -> bool {
         lock(&self.state).phase != Phase::NotStarted
     }
 
+    /// Whether the lease is subscribed to changes of its key. That is so from the monitor's first
+    /// run until the lease ends.
     pub(super) fn is_watching(&self) -> bool {
         lock(&self.state).watching_masters.is_some()
     }
@@ -130,8 +137,9 @@ impl MonitorSchedule {
         );
         (state.phase != Phase::Stopped).then(|| {
             state.watching_masters = Some(masters.clone());
-            // Make the first run check the key on all masters. A master reports changes of the key
-            // only after such a check, and the key may be gone already.
+            // Treat all masters as if they might have lost the key, so that the first run reads the
+            // key on them. A master reports changes of the key only after such a read, and the key
+            // may be gone already.
             state.suspects = masters.every();
             let watch_id = (lease.claim.key.clone(), state.id());
             masters.watches.insert(watch_id, lease.clone())
@@ -168,7 +176,8 @@ impl MonitorSchedule {
         let mut state = lock(&self.state);
         state.enter(Phase::Stopped, claim);
         state.idle_monitor = None;
-        // A monitor that is still running would otherwise check the key of a lock that is over.
+        // Forget which masters may have lost the key. A monitor that is still running would
+        // otherwise check the key on them, although the lease is over.
         state.suspects = MasterSet::EMPTY;
         state.has_new_suspect = false;
         if let Some(masters) = state.watching_masters.take() {
@@ -176,10 +185,12 @@ impl MonitorSchedule {
         }
     }
 
+    /// Returns the *suspects*, the masters that may have lost the key, and clears that set.
     pub(super) fn take_suspects(&self) -> MasterSet {
         mem::take(&mut lock(&self.state).suspects)
     }
 
+    /// Whether a master was reported as a suspect since the last call.
     pub(super) fn take_has_new_suspect(&self) -> bool {
         mem::take(&mut lock(&self.state).has_new_suspect)
     }
@@ -189,7 +200,7 @@ impl MonitorSchedule {
     }
 }
 
-/// The monitor's timer has fired.
+/// The lease is itself the waker of its monitor's timer: when the timer fires, the monitor runs.
 impl Wake for LeaseState {
     fn wake(self: Arc<Self>) {
         self.schedule.run_now(&self);
@@ -197,6 +208,7 @@ impl Wake for LeaseState {
 }
 
 impl Watcher for LeaseState {
+    /// Notes that these masters may have lost the key, and makes the monitor check them.
     fn suspect(self: Arc<Self>, masters: MasterSet) {
         let mut state = lock(&self.schedule.state);
         state.suspects = state.suspects.union(masters);

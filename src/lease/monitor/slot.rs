@@ -10,9 +10,10 @@ use tokio::time::timeout;
 use crate::coordinator::Masters;
 use crate::lease::LeaseState;
 
-/// Waits for a slot to run one round, in order of arrival. The slot is held until the result is
-/// dropped. After half of the remaining lease the round may run without a slot, so that a short
-/// lease does not expire in the queue behind long ones. Returns `None` if the lease is over.
+/// Waits for a *slot*, the permission to run one background round. Slots are given out in order of
+/// arrival, and are held until the result is dropped. After waiting for half of the remaining
+/// lease, returns without a slot and lets the round run anyway, so that a short lease does not
+/// expire in the queue behind long ones. Returns `None` if the lease is over.
 pub(super) async fn acquire_slot<'a>(
     lease: &LeaseState,
     masters: &'a Masters,
