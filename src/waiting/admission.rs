@@ -1,9 +1,10 @@
 //! Admission control: new requests wait while the masters, the caller's runtime or the library's
 //! thread are overloaded. Extensions and releases never wait here, so held locks come first.
 //!
-//! Counting unanswered commands does not reveal an overloaded client: the replies have arrived, but
-//! the tasks wait for the CPU while their leases run out. So active requests are counted too. Each
-//! active request holds a [`Pass`] until the request ends or has to wait for its lock.
+//! The load on the masters is measured by their unanswered commands. That number does not reveal an
+//! overloaded client: the replies have arrived, but the tasks wait for the CPU while their leases
+//! run out. So active requests are counted too. Each active request holds a [`Pass`] until the
+//! request ends or has to wait for its lock.
 
 use std::sync::Arc;
 
@@ -16,15 +17,15 @@ use crate::runtime::passes::Pass;
 use crate::settings::timing::{ADMISSION_SILENCE, ADMISSION_WAIT};
 
 /// New requests wait while this many requests are active. They also wait while the masters are
-/// overloaded: no quorum of them has fewer than this many unanswered commands each.
+/// overloaded, which means that every quorum includes a master with this many unanswered commands.
 const BACKLOG_LIMIT: usize = 1_024;
 
-/// New requests also wait while the library's thread has this many rounds for held locks in flight
-/// or overdue.
+/// New requests also wait while this many extensions, repairs and checks of held locks are in
+/// flight or waiting to start on the library's background thread.
 const MONITOR_ROUNDS_LIMIT: usize = 16_384;
 
 /// At most this many requests of one runtime wait for admission. Further requests fail with
-/// `Overloaded`.
+/// `Overloaded`. `hang.rs` uses the same limit for its own queue, but lets further requests go on.
 pub(super) const MAX_WAITING: usize = 65_536;
 
 /// Admits the request if there is room and no earlier request is waiting. Returns whether the
@@ -63,7 +64,7 @@ pub(crate) async fn enter(
         })
 }
 
-/// A pass, if there is room for one more request.
+/// Returns a `Pass`, which counts its request as active, if there is room for one more request.
 fn try_issue_pass(masters: &Masters) -> Option<Pass> {
     let (pass, under_way) = masters.gate.passes.issue();
     let has_room = under_way < BACKLOG_LIMIT
@@ -80,9 +81,10 @@ fn are_monitors_behind(masters: &Masters) -> bool {
     masters.background.monitor_rounds.len() >= MONITOR_ROUNDS_LIMIT
 }
 
-/// How many more requests may be admitted while `under_way` requests are active. Only the quorum of
-/// working masters with the fewest unanswered commands counts, so that a slow minority delays
-/// nobody.
+/// How many more requests may be admitted while `under_way` requests are active.
+///
+/// A master's *backlog* is its number of unanswered commands. Only the smallest backlogs count, as
+/// many as make a quorum of working masters. So a slow minority delays nobody.
 fn free_capacity(masters: &Masters, under_way: usize) -> usize {
     if are_monitors_behind(masters) {
         return 0;
@@ -91,7 +93,8 @@ fn free_capacity(masters: &Masters, under_way: usize) -> usize {
     let working = masters.all.iter().filter(|master| master.can_vote());
     let mut backlogs: Vec<usize> = working.map(|master| master.backlog()).collect();
     backlogs.sort_unstable();
-    // Without a working quorum, requests are admitted so that they can report the outage.
+    // Take the largest backlog of that quorum. If too few masters work, use those that do, or zero.
+    // Requests are then still admitted, so that they can report the outage.
     let backlog = backlogs.get(quorum.needed() - 1).or(backlogs.last());
     let mut load = backlog.copied().unwrap_or(0);
     // Count the active requests too, unless there is an outage. A short silence of the masters is

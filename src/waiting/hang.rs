@@ -1,9 +1,9 @@
 //! Limits the memory of a process that makes very many requests while the masters hang.
 //!
-//! Each attempt would only time out, and a request needs three times as much memory once it has
-//! begun to make attempts. So new requests wait here, in order of arrival, until a quorum answers
-//! again. In the last second of its wait a request makes attempts anyway, so that its error reports
-//! the real state of the masters.
+//! During a hang, each attempt would only time out. And a request needs three times as much memory
+//! once it has begun to make attempts. So new requests wait here, in order of arrival, until a
+//! quorum answers again. In the last second of its wait a request makes attempts anyway, so that
+//! its error reports the real state of the masters.
 
 use std::sync::Arc;
 
@@ -17,14 +17,16 @@ use crate::master::Fault;
 use crate::runtime::activity::Activity;
 use crate::settings::timing::{ADMISSION_SILENCE, LONG_TIMEOUT};
 
-/// No request waits here unless the process has more requests and guards than this.
+/// New requests are delayed during a hang only if the number of pending requests plus live guards
+/// exceeds this threshold. The number covers one `Redlock` and its clones in this process.
 const DELAY_THRESHOLD: usize = 1_024;
 
 /// Once the hang is over, the waiting requests are let go in batches of this size.
 const WAKE_BATCH_SIZE: usize = 256;
 
-/// Returns when the request should make its first attempt. Nothing has been sent, so dropping the
-/// future leaves nothing behind.
+/// Delays a new request while the masters hang, if there are very many requests. Returns when the
+/// request should make its first attempt, which is normally at once. Nothing has been sent, so
+/// dropping the future leaves nothing behind.
 pub(crate) async fn delay_during_hang(
     coordinator: &Coordinator,
     activity: &Activity,
@@ -38,8 +40,8 @@ pub(crate) async fn delay_during_hang(
     };
     let masters = coordinator.masters(&runtime);
     let longest_delay = progress.left().saturating_sub(LONG_TIMEOUT);
-    // Only attempts can use up a number of attempts or measure an outage, so a request with either
-    // limit must not wait here.
+    // A request with an attempt limit or a `max_outage` must not wait here. It has to make attempts
+    // to reach either limit.
     let needs_attempts =
         progress.limits.has_attempt_limit() || progress.limits.max_outage.is_some();
     let must_wait = masters.hang_gate.waiting() > 0 || is_quorum_hung(&masters);
@@ -49,6 +51,7 @@ pub(crate) async fn delay_during_hang(
     #[cfg(feature = "metrics")]
     let _waiting_gauge = crate::metrics::GaugeGuard::waiting();
     let watched = Arc::downgrade(&masters);
+    // While requests wait, the gate calls `room` periodically to learn how many it may wake.
     let room = move |_| match watched.upgrade() {
         Some(masters) if is_quorum_hung(&masters) => 0,
         _ => WAKE_BATCH_SIZE,

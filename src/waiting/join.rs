@@ -3,9 +3,9 @@
 //! master's reply says whether to try now or to sleep.
 //!
 //! All clients rank the masters of a key in the same order (`core/lead.rs`). A waiter queues on the
-//! highest-ranked of its *candidates*, which are normally all masters. From a refusal until the
-//! next poll, the candidates are only the masters that refused. A waiter for a permit usually keeps
-//! all masters as candidates even then.
+//! highest-ranked of its *candidates*, which are normally all masters. After a refused attempt, the
+//! candidates are only the masters that refused, until the poll interval (1 s) is over. A waiter
+//! for a permit usually keeps all masters as candidates even then.
 //!
 //! 1. `join.lua` adds the process to the queue and notifies the holder. The holder's token names
 //!    its pub/sub channel.
@@ -13,18 +13,19 @@
 //! 3. That process makes an ordinary attempt. If somebody else was faster, it keeps its position.
 //!
 //! The first waiter also wakes when the key expires. If the first waiter's process is stopped, the
-//! next waiter removes that process from the queue after about 1.25 s. Another library's holder
-//! wakes nobody, so the first waiter behind such a holder asks the master to track the key.
+//! next waiter removes that process from the queue after about 1.25 s. A holder that uses another
+//! library wakes nobody, so the first waiter then asks the master to report changes of the key
+//! (`CLIENT TRACKING`).
 //!
 //! A master that hangs wakes nobody. So a waiter probes its queue's master, and joins elsewhere if
 //! there is no reply. The probes end after two seconds: by then, waiting for the next poll adds
 //! little to the wait.
 //!
 //! A new request normally makes an attempt before it joins. But a request for an exclusive lock or
-//! a permit joins first if its process has woken another process, or has given up waiting, within
-//! the last 100 ms (`coordinator/local_queues.rs`). Otherwise requests that are cancelled and made
-//! again would overtake the woken process. `try_once` and the last attempt of a wait ignore the
-//! queue.
+//! a permit joins first if, within the last 100 ms, its process has woken another process or has
+//! given up waiting (`coordinator/local_queues.rs`). Other processes may be waiting then. Without
+//! this rule, a request that is cancelled and made again would overtake them. `try_once` and the
+//! last attempt of a wait ignore the queue.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -51,16 +52,21 @@ pub(super) struct Joiner<'a> {
     pub(super) masters: &'a Arc<Masters>,
     pub(super) key: &'a Arc<[u8]>,
     pub(super) access: Access,
+    /// When the request began to wait. The time since then decides its position in a master's
+    /// queue.
     pub(super) began: Instant,
     /// The least time to wait for a master's reply. The value grows when masters are slow.
     pub(super) min_timeout: Duration,
-    /// The join that the preferred master has not answered in time.
+    /// The join that was sent to the first master that did not answer in time. If that master still
+    /// answers, the waiter moves back to its queue.
     late_join: Option<Box<Replies>>,
     /// When a master first told this request to sleep.
     first_queued_at: Option<Instant>,
-    /// The master that tracks the key for this waiter (`CLIENT TRACKING`).
+    /// The master that was asked to report the key's next change to this waiter
+    /// (`CLIENT TRACKING`).
     tracking_master: Option<usize>,
-    /// The schedule that limits how often this waiter asks for tracking; see `pace_tracking`.
+    /// Rate-limits the waiter's requests for such reports. Each request moves this time forward by
+    /// `TRACKING_INTERVAL`. The waiter sleeps while the time is more than `TRACKING_BURST` ahead.
     next_tracking: Instant,
 }
 
@@ -84,9 +90,10 @@ impl<'a> Joiner<'a> {
     /// clients share.
     pub(super) async fn join(&mut self, place: &Place, mut plan: JoinPlan) -> StepResult {
         let masters = self.masters;
-        // A master that has missed a timeout counts as silent until it answers the connection's own
-        // probe. If all candidates are silent but the other masters make a quorum, queue on one of
-        // the others. Otherwise wait for a silent master to answer, which wakes this task.
+        // A master that has missed a timeout counts as *silent* until it answers again. If all
+        // candidates are silent but the reachable masters make a quorum, queue on one of those.
+        // Without such a quorum, wait up to a poll interval for a silent master to answer, which
+        // wakes this task.
         let is_silent =
             |master: usize| matches!(masters.all[master].outage(), Some(Fault::Silent { .. }));
         if plan.candidates.iter().all(is_silent) {
@@ -112,8 +119,9 @@ impl<'a> Joiner<'a> {
                 .tracked_permit
                 .filter(|_| masters.all[master].tracks_keys());
             place.with_queue(|queue| queue.join_master(master, tracked.is_some()));
-            // Tracking starts before the join reads the key, so that no release falls between the
-            // two.
+            // If the plan asks for `CLIENT TRACKING`, send `Check`, a read that makes the master
+            // report the key's next change. Send it before the join, so that no release can fall
+            // between the join's own read of the key and the start of the reports.
             let is_new = self.tracking_master != Some(master);
             self.tracking_master = tracked.map(|_| master);
             let _tracking = tracked.filter(|_| is_new).map(|permit| match self.access {
@@ -140,12 +148,16 @@ impl<'a> Joiner<'a> {
             }
             plan.candidates = plan.candidates.without(MasterSet::only(master));
         }
+        // No master has accepted the join. If a join timed out after less than a poll interval, the
+        // waiter will join again with a longer timeout.
         match expired_timeout {
             Some(limit) if limit < POLL_INTERVAL => {
                 self.min_timeout = (2 * limit).clamp(Duration::from_millis(1), POLL_INTERVAL);
                 StepResult::JoinTimedOut
             }
-            // Fall back to attempts, because only an attempt detects that masters are silent.
+            // Either no master keeps a queue for this client, or a join has timed out after a whole
+            // poll interval. `NoQueue` makes the waiter go on with attempts instead of joins. An
+            // attempt marks a master that does not answer as silent, but a join does not.
             _ => StepResult::NoQueue,
         }
     }
@@ -167,9 +179,10 @@ impl<'a> Joiner<'a> {
         }
     }
 
-    /// Probes the queue's master at growing intervals, and returns `true` as soon as that master
-    /// does not respond. Returns `false` once the interval has grown to that of the polls, or if no
-    /// other master could keep the queue.
+    /// Probes the master that keeps the queue, at growing intervals. Returns `true` as soon as that
+    /// master does not respond. Returns `false` once the interval has grown to `POLL_INTERVAL`, or
+    /// if no other master could keep the queue. Each interval is half the time since `queued_at`,
+    /// but at least `SHORTEST_PROBE_PAUSE`.
     async fn queue_master_hangs(&self, place: &Place, queued_at: Instant) -> bool {
         let joined = place.with_queue(|queue| queue.wake_source().master());
         let Some(master) = joined.flatten() else {
@@ -188,9 +201,9 @@ impl<'a> Joiner<'a> {
         }
     }
 
-    /// Sleeps if this waiter asks for `CLIENT TRACKING` too often. Each such request leads to at
-    /// most one wake-up, so this limits the wake-ups from a key that changes all the time, such as
-    /// an application's counter.
+    /// Sleeps if this waiter asks a master too often to report the key's next change
+    /// (`CLIENT TRACKING`). Each such request leads to at most one wake-up. So the sleep limits the
+    /// wake-ups from a key that changes all the time, such as an application's counter.
     async fn pace_tracking(&mut self) {
         let now = Instant::now();
         if self.next_tracking > now + TRACKING_BURST {
@@ -211,8 +224,9 @@ impl<'a> Joiner<'a> {
             return Action::Join(join, unresponsive_score);
         };
         let tasks = place.with_queue(|queue| {
-            // Tell the local queue that its head, this task, is still running. The other tasks
-            // would otherwise start to try out of turn, and each would search all permits.
+            // Tell the local queue that its head, this task, is still running. Otherwise the other
+            // tasks would stop waiting for it and make attempts, each of which searches all
+            // permits.
             queue.confirm_head_is_active();
             queue.task_count()
         });
@@ -224,6 +238,8 @@ impl<'a> Joiner<'a> {
         }
     }
 
+    /// Sends a command for `key` to one master. The command has a placeholder token, which says
+    /// only whether the request is for a read lock.
     fn send(&self, master: usize, action: Action, key: Arc<[u8]>) -> Replies {
         let command = Command::new(action, key, Token::none(self.access == Access::Shared));
         Replies::send_to(MasterSet::only(master), self.masters, &command)

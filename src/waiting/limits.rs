@@ -9,9 +9,11 @@ use crate::settings::{Retry, Wait};
 
 /// The options of a request that limit its wait.
 pub(crate) struct WaitLimits {
-    /// `None` for the default wait, whose length depends on the masters.
+    /// How long the request may wait. `None` for the default wait, which is longer if masters can
+    /// fail over.
     pub(super) wait: Option<Wait>,
     pub(super) max_attempts: Option<u32>,
+    /// The request gives up once its attempts have found no quorum for this long.
     pub(super) max_outage: Option<Duration>,
     /// The user has set both the number of attempts and the backoff. Such a request is called
     /// *paced*; see `paced.rs`.
@@ -39,7 +41,8 @@ impl WaitLimits {
         matches!(self.wait, Some(Wait::No | Wait::For(Duration::ZERO)))
     }
 
-    /// Whether the request gives up at its first clear refusal, and never queues.
+    /// Whether the request never queues, and gives up as soon as an attempt is refused. It may
+    /// still repeat an attempt that did not show whether the lock is free (`undecided.rs`).
     pub(crate) fn is_single_attempt(&self) -> bool {
         self.wait == Some(Wait::No)
     }

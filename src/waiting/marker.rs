@@ -16,22 +16,22 @@ use crate::round::marker::{Marker, committed_copy, limit_for_all};
 use crate::round::read::Reading;
 use crate::settings::timing::{FIRST_MARKER_POLL, POLL_INTERVAL};
 
-/// Reads the marker without holding the lock. `true` proves that the job has run. `false` proves
-/// nothing, because a run may be under way.
+/// Reads the job's marker, the key that records a run, without holding the lock. `true` proves that
+/// the job has run. `false` proves nothing, because a run may be under way.
 async fn has_run(lock: &Target<'_>, marker: Marker, progress: &WaitProgress) -> bool {
     let limit = progress.round_timeout(&lock.masters, lock.terms.ttl().as_duration());
     let is_committed = marker.is_committed(&lock.masters, limit, limit);
     matches!(Box::pin(is_committed).await, Ok(true))
 }
 
-/// Returns when the job's marker is found committed, which shows that the job has run. Poll this
-/// future after the lock request, in the same task.
+/// Returns when the job is found to have run, which a committed *marker* key shows. Poll this
+/// future in the same task as the lock request, and after it.
 ///
 /// Once the lock request has queued, this future reads the marker once. After that, the first of
-/// the lock's waiters polls for all of them.
+/// the lock's waiters in this process polls the markers for all of them.
 ///
-/// `marker` returns the marker of the named run or of the current period. A committed marker stays
-/// for at least `span`.
+/// `marker` returns the marker to look for. For a periodic job, that marker changes with each
+/// period. A committed marker stays for at least `span`, which limits the interval between polls.
 pub(crate) async fn until_job_has_run(
     lock: &Target<'_>,
     marker: impl Fn() -> Marker + Send + Sync + 'static,
@@ -64,7 +64,8 @@ pub(crate) async fn until_job_has_run(
 }
 
 /// Waits until `waiter` is the first of the lock's waiters in this process. Then polls the markers
-/// of all those waiters, at intervals that double up to `longest`.
+/// of all those waiters, and notifies each waiter whose marker shows that its job has run. The
+/// intervals double up to `longest`.
 async fn poll_markers(
     masters: &Masters,
     waiter: &MarkerWaiter<'_>,

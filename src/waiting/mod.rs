@@ -2,15 +2,16 @@
 //! [`retry_until_acquired`] is the retry loop for every kind of lock.
 //!
 //! A refused request waits in two queues: the *local queue* of this process's tasks
-//! (`coordinator/local_queue.rs`), and the queue of processes on one master. Both are hints (S19):
-//! they decide who tries when, never who holds the lock.
+//! (`coordinator/local_queue.rs`), and the queue of processes on one master. The first task of the
+//! local queue, its *head*, *joins* the master's queue for all the tasks. Both queues are hints
+//! (S19): they decide who tries when, never who holds the lock.
 //!
 //! Tags such as S11 and P3 name rules in `docs/safety.md`.
 //!
 //! | file | what it has |
 //! |---|---|
 //! | `admission.rs` | delays new requests while the masters or the client are overloaded |
-//! | `hang.rs` | delays new requests if there are very many, while the masters hang |
+//! | `hang.rs` | delays new requests while the masters hang, if there are very many requests |
 //! | `steps.rs` | pure functions that choose a waiting request's next step |
 //! | `waiter.rs` | carries those steps out, between two attempts |
 //! | `join.rs` | joins the queue of processes on a master, and leaves a master that hangs |
@@ -59,11 +60,15 @@ pub(crate) trait Contender: Sync {
     /// The lock under whose key the request queues.
     fn target(&self) -> &Target<'_>;
 
+    /// Whether the request wants an exclusive lock, a read lock or a permit of a semaphore.
     fn access(&self) -> Access;
 
-    /// Makes one attempt. `place` is the request's position in the local queue. The attempt may
-    /// take `place` away, to keep the position while the lock is held or to let the next task go
-    /// ahead. If the attempt then fails, the request re-enters the local queue at its old position.
+    /// Makes one attempt. `place` is the request's position in the local queue, where the tasks of
+    /// this process wait for the lock.
+    ///
+    /// The attempt may take the value out of `place`. It does so to keep the position while the
+    /// lock is held, or to let the next task go ahead. If the attempt then fails, the request
+    /// re-enters the local queue at its old position.
     fn attempt(
         &self,
         trigger: Trigger,
@@ -79,11 +84,12 @@ pub(crate) enum Trigger {
     First,
     /// The request was woken, is polling, or has reached the end of its wait.
     Retry,
-    /// The lock may be free, and no process in the master's queue was woken for it. So this attempt
-    /// must not give way to those processes, or nobody would take the lock.
+    /// The lock may be free, but none of the processes that queue for it on a master was woken. A
+    /// reader normally gives way to those processes. This attempt must not, or nobody would take
+    /// the lock.
     IgnoringQueue,
-    /// The semaphore permit with this number was offered to the request: by its holder's release,
-    /// or by a master when the request joined that master's queue.
+    /// The request was told that the semaphore permit with this number is free. That *offer* comes
+    /// from the permit's release, or from a master's reply when the request joins its queue.
     Permit(u16),
 }
 
@@ -110,8 +116,8 @@ pub(crate) async fn acquire<C: Contender>(
     };
     let mut refused = None;
     // A request with a limited number of attempts makes the first attempt at once, even if other
-    // tasks are ahead. If the user has also set the backoff, the attempt may only be counted and
-    // not sent; see `paced.rs`.
+    // tasks are ahead. But if the user has also set the backoff, `skip_attempt` may count that
+    // attempt without sending it, so that the request does not overtake those tasks.
     let mut tries_now = is_first || progress.limits.has_attempt_limit();
     if tries_now
         && !is_first
@@ -133,10 +139,11 @@ pub(crate) async fn acquire<C: Contender>(
         (contender.access(), &refused)
         && report.count(Vote::Yes) > 0
     {
-        // Wake this process's first waiter, so that it looks for a free permit again. A release
-        // normally offers the permit to a waiter, but a master makes no offer if the permit's key
-        // has another token. This failed attempt had its token on some masters for a moment, so a
-        // release in that moment may have left the permit free without telling anybody.
+        // Wake this process's first waiter, so that it looks for a free permit again. The failed
+        // attempt had its token in the permit's key on some masters for a moment, and the holder
+        // may have released the permit in that moment. A release normally tells a waiter that the
+        // permit is free, but not if the key has another token. So the permit may be free with no
+        // waiter told.
         masters.local_queues.on_released(key);
     }
     retry_until_acquired(contender, &mut place, &mut refused, progress).await
@@ -161,9 +168,10 @@ pub(crate) async fn acquire<C: Contender>(
 ///   tries after each jittered backoff unless others are ahead, and earlier if it is woken and
 ///   finds the lock free.
 ///
-/// A holder that uses another library wakes nobody. The waiter then relies on `CLIENT TRACKING`, or
-/// else polls the queue's master after each jittered backoff. [`WaitLimits::jittered_backoff`]
-/// draws all these delays, except the one in step 1 below.
+/// A holder that uses another library wakes nobody. The waiter then asks the queue's master to
+/// report changes of the key (`CLIENT TRACKING`), or else polls that master after each jittered
+/// backoff. [`WaitLimits::jittered_backoff`] draws all these delays, except the one in step 1
+/// below.
 ///
 /// Of the tasks of one process, only the head of the local queue does all this. The other tasks
 /// sleep until their turn, except to use up a limited number of attempts, to check for an outage,
@@ -182,9 +190,10 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
     let mut waiter = Waiter::new(masters, key, access);
     let mut arrival = None;
     let mut undecided = UndecidedRetries::default();
-    // A paced request uses up only one attempt in each backoff (its *pause*; see `paced.rs`). A
-    // request for several locks can get one lock during a pause, and then find the next lock busy.
-    // Discard that refusal, so that the same pause goes on and no attempt is used up.
+    // If the user has set the attempts and the backoff, the request uses up only one attempt in
+    // each backoff, or *pause* (`paced.rs`). A request for several locks can get one lock during a
+    // pause, and then come here because the next lock is busy. Discard that refusal, so that the
+    // same pause goes on and no attempt is used up.
     if let Some(pause) = progress.pause()
         && Instant::now() < pause.ends
     {
@@ -207,7 +216,9 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
             }
         }
 
-        // 2. Give up if the time or the attempts are used up, or if waiting can't help.
+        // 2. Give up if the time or the attempts are used up, or if waiting can't help. For
+        //    example, waiting can't help if the key holds an application's data, so check the key
+        //    first.
         if let Some(error) = &*refused
             && !progress.left().is_zero()
             && waiter.take_due_key_check(error)
@@ -220,8 +231,9 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
             record_refusal_and_check_limits(error, place.as_ref(), progress)?;
         }
 
-        // 3. If the masters answered with an error, a paced request (`paced.rs`) sleeps for its
-        //    whole backoff. It leaves the local queue meanwhile, so as not to hold up other tasks.
+        // 3. If the user has set the attempts and the backoff, and the masters answered with an
+        //    error, sleep for the whole backoff (`pause`). Leave the local queue meanwhile, so as
+        //    not to hold up other tasks.
         if let Some(pause) = progress.pause().filter(|pause| pause.ignores_wake_ups) {
             if let Some(place) = place.take() {
                 place.forgo_turn();
@@ -257,8 +269,8 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
                 (trigger.unwrap_or(Trigger::Retry), slot)
             }
             // A request with a `max_outage` also makes attempts to check for an outage. These
-            // bypass the limit on concurrent attempts, because in an outage all slots may be held
-            // by attempts that are timing out.
+            // attempts take no slot of `attempt_throttle`, which limits concurrent attempts. In an
+            // outage, all slots may be held by attempts that are timing out.
             () = progress.outage().until_check_is_due(queued) => (Trigger::Retry, None),
         };
 
@@ -270,7 +282,8 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
     }
 }
 
-/// Makes one attempt. A success also ends the outage that `max_outage` measures.
+/// Makes one attempt for the retry loop, and records a success in `progress`. A success shows that
+/// a quorum works, so it resets the outage timer that is compared with the request's `max_outage`.
 async fn attempt_again(
     contender: &impl Contender,
     trigger: Trigger,
@@ -296,9 +309,11 @@ async fn check_key_is_a_lock(
     }
 }
 
-/// Counts a refusal, and returns an error if the request must give up. If that error is `NoQuorum`,
-/// tells the other tasks of the local queue about the outage. A wait that has run out tells them
-/// nothing, because the end of the wait may have cut the attempt short.
+/// Counts a refusal, and returns an error if the request must give up.
+///
+/// If that error is `NoQuorum`, tells the other tasks of the local queue about the outage. If the
+/// error is `WaitedTooLong`, tells them nothing: the last attempt may have lacked a quorum only
+/// because the end of the wait cut it short.
 fn record_refusal_and_check_limits(
     refused: LockError,
     place: Option<&Place>,
@@ -311,6 +326,8 @@ fn record_refusal_and_check_limits(
         if matches!(error, LockError::NoQuorum { .. }) {
             place.with_queue(|queue| queue.record_refusal(RefusalKind::NoQuorum));
         }
+        // The request leaves because of a fault, which is no sign that other processes wait for the
+        // lock. `forgo_turn` records that, so that the next request may try at once.
         if progress.limits.is_paced && !is_busy {
             place.forgo_turn();
         }
@@ -337,9 +354,10 @@ pub(crate) async fn explain_refusal(
     progress: &WaitProgress,
     error: LockError,
 ) -> LockError {
-    // Decide whether the error should name the holder by its `owner` label, which takes a read of
-    // every key. After a wait, that read adds little, so it is always made. A request that does not
-    // wait makes the read only for a single key, and only if this client has an `owner` too.
+    // Decide whether the error should name the holder by its `owner` label. Finding the label takes
+    // a read of the lock's key, or of every permit's key. After a wait, that read adds little time,
+    // so it is always made. A request that does not wait makes the read only if it is not for a
+    // permit, and only if this client has an `owner` label itself.
     let has_labels = contender.target().masters.settings.owner.is_some();
     let has_one_key = !matches!(contender.access(), Access::OneOf(_));
     let wants_label = !progress.limits.is_immediate() || has_labels && has_one_key;

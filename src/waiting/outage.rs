@@ -2,9 +2,9 @@
 //! how long the outage has lasted.
 //!
 //! Only an attempt shows whether a quorum votes, and a waiter normally makes no attempts while the
-//! lock is held. So in each local queue, one request with a `max_outage` makes an attempt every
-//! second. If that attempt finds no quorum or takes too long, all such requests make attempts of
-//! their own.
+//! lock is held. So among this process's requests for one lock, one request with a `max_outage`
+//! makes an attempt every second. If that attempt finds no quorum or takes too long, all such
+//! requests make attempts of their own.
 
 use std::future::pending;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! A request is *paced* if the user has set both its number of attempts and its backoff.
 //!
 //! Such a request uses up one attempt after each *pause*, which is a jittered backoff. During the
-//! pause the request waits in the queues like any other, so that it gets its turn (P3). But many
-//! wake-ups are false alarms, which would use up the attempts. So a woken request reads the key
-//! first, and ends the pause early only if the lock is free.
+//! pause the request waits in the queues like any other, so that it gets its turn (P3). But after
+//! many wake-ups the lock is not free, and trying each time would use up the attempts. So a woken
+//! request reads the key first, and ends the pause early only if the lock is free.
 //!
 //! If a pause ends while another request is ahead in a queue, the attempt is *skipped*: it counts
 //! towards the limit, but nothing is sent. A real attempt could arrive just after a release, and
@@ -21,8 +21,9 @@ use crate::lease::target::Target;
 use crate::master::read::{Content, Query};
 use crate::round::read::Reading;
 
-/// Waits until the pause ends or the lock is found free. If the attempt after the pause is skipped,
-/// the next pause follows at once.
+/// Waits until the backoff `pause` ends or the lock is found free. If another request is ahead when
+/// the pause ends, the attempt may be counted without being sent. The next pause then follows at
+/// once.
 pub(super) async fn until_next_attempt(
     mut pause: PacedPause,
     contender: &impl Contender,
@@ -52,7 +53,7 @@ pub(super) async fn until_next_attempt(
 }
 
 /// If the request is queued behind another request, counts an attempt without sending it, and
-/// returns the next pause. Returns `None` if the attempt must be sent.
+/// returns the backoff that now begins. Returns `None` if the attempt must be sent.
 pub(super) fn skip_attempt(place: &Place, progress: &WaitProgress) -> Option<PacedPause> {
     // A request that has made no attempt yet comes here only if other tasks are known to be ahead.
     let is_behind = progress.attempts() == 0 || progress.is_behind_others();
@@ -63,8 +64,10 @@ pub(super) fn skip_attempt(place: &Place, progress: &WaitProgress) -> Option<Pac
 }
 
 /// Reads the key, and returns whether this request could get the lock on a quorum of voting
-/// masters. The read stands in for an attempt. So it also tells `waiter` which masters have the
-/// lock taken, or that no quorum has answered, and `waiter` chooses its queue from that.
+/// masters.
+///
+/// Like a refused attempt, the read also tells `waiter` on which masters the lock is taken, or that
+/// no quorum has answered. From that, `waiter` chooses the master on which it queues.
 async fn is_free(
     contender: &impl Contender,
     waiter: &mut Waiter<'_>,

@@ -25,7 +25,7 @@ use crate::settings::timing::{FOR_EVER, WAIT_AFTER_QUARANTINE};
 
 /// The progress of one request, from its start to its result.
 ///
-/// The attempts of a request for several locks run side by side, so the changing part has a mutex.
+/// A request for several locks makes its attempts concurrently, so `state` is behind a mutex.
 pub struct WaitProgress {
     pub(crate) limits: WaitLimits,
     began: Instant,
@@ -41,27 +41,34 @@ struct RetryState {
     /// Counts the request as active for [admission control](super::admission), until the request is
     /// refused or enters the local queue.
     pass: Option<Pass>,
+    /// How many attempts have failed, including those that were counted without being sent.
     attempts: u32,
-    /// How much longer the default wait has become because of a quarantine.
+    /// How much the default wait was lengthened, to outlast the time in which restarted masters may
+    /// not vote (their *quarantine*).
     extra_wait: Duration,
-    /// For how much longer a quorum is impossible, because restarted masters are in quarantine
-    /// (S13).
+    /// The least time from the last refusal until a quorum is possible, because restarted masters
+    /// may not vote yet (S13). Zero if that was not the cause of the refusal.
     min_time_until_quorum: Duration,
+    /// Measures for how long the attempts have found no quorum, so that the request can give up
+    /// after its `max_outage`.
     outage: OutageLimit,
-    /// The pause after the last refusal, if the request is paced.
+    /// The backoff from the last failed attempt to the next attempt. `None` before the first
+    /// failure, and always unless the user has set both the number of attempts and the backoff.
     pause: Option<PacedPause>,
     /// Another request was ahead, in the local queue or the master's, when this request last
     /// looked.
     is_behind_others: bool,
     /// The request has entered the local queue at least once.
     has_queued: bool,
-    /// Some attempt has failed with `HalfWritten`; see [`WaitProgress::met_half_written`].
+    /// Some attempt has failed with `HalfWritten`: the key that says that a job has run was
+    /// written, but not committed.
     met_half_written: bool,
     /// The previous attempt's error, if it was `Taken` or `HalfWritten`.
     last_busy_error: Option<Box<LockError>>,
 }
 
-/// The time from a refusal to the next attempt of a paced request; see `paced.rs`.
+/// The backoff between two attempts of a *paced* request, which is a request whose number of
+/// attempts and backoff the user has set (`paced.rs`).
 #[derive(Clone, Copy)]
 pub(super) struct PacedPause {
     pub(super) ends: Instant,
@@ -72,7 +79,8 @@ pub(super) struct PacedPause {
     follows_fault: bool,
 }
 
-/// Why a request has given up locks that it had acquired already.
+/// Why one try to acquire all locks of a request has failed, and whether the request may start
+/// again. The try has given up any locks that it had acquired.
 pub(crate) enum Failure {
     /// The request fails with this error.
     Final(LockError),
@@ -182,9 +190,12 @@ impl WaitProgress {
         Ok(())
     }
 
-    /// Counts an attempt of a paced request without sending the attempt, and begins the next pause.
-    /// Returns `None` if the attempt must be sent, because it is the last one or the previous
-    /// attempt met a fault.
+    /// Counts an attempt without sending it, and returns the backoff that now begins. Only a
+    /// request whose number of attempts and backoff the user has set can skip attempts
+    /// (`paced.rs`).
+    ///
+    /// Returns `None` if the attempt must be sent: the request can't skip attempts, this attempt is
+    /// the last one, or the previous attempt failed for a reason other than a busy lock.
     pub(super) fn record_skipped_attempt(&self) -> Option<PacedPause> {
         let is_over = self.left().is_zero();
         let mut state = lock(&self.state);
@@ -203,16 +214,18 @@ impl WaitProgress {
         state.pause
     }
 
-    /// Lengthens the default wait if so many masters are in quarantine that there is no quorum. The
-    /// wait then ends [`WAIT_AFTER_QUARANTINE`] after the quarantine, but is doubled at most. This
-    /// applies only where masters can fail over.
+    /// Lengthens the default wait if there is no quorum because masters are in *quarantine*: they
+    /// may not vote for a while after a restart or failover. The wait then ends
+    /// [`WAIT_AFTER_QUARANTINE`] after the quarantine, but is doubled at most. This applies only
+    /// where masters can fail over.
     ///
-    /// Normally only the head of a local queue makes attempts, and so learns of a quarantine. The
-    /// head stores the quarantine's end in the coordinator, where the other requests find it.
+    /// Of the tasks that wait for a lock, normally only the first makes attempts, and so learns of
+    /// a quarantine. That task stores the quarantine's end in the coordinator, where the other
+    /// requests find it.
     fn extend_default_wait(&self, min_time_until_quorum: Duration) {
         let overlap = &self.coordinator.settings.longest_overlap;
         // The overlap is the time in which an old primary may still grant locks after a failover.
-        // The default wait includes that time, which is zero if no master can fail over.
+        // So an overlap of zero means that no master can fail over.
         if overlap.get().is_zero() {
             return;
         }
@@ -255,8 +268,9 @@ impl WaitProgress {
         }
     }
 
-    /// How long one more round may wait for masters: the rest of the wait, between the short and
-    /// the long master timeout.
+    /// How long one more command to the masters may wait for their replies. That is the rest of the
+    /// request's wait, but at least `Masters::short_timeout` and at most `Masters::long_timeout`. A
+    /// request that does not wait for a holder gets the long timeout.
     pub(crate) fn round_timeout(&self, masters: &Masters, ttl: Duration) -> Duration {
         let longest = masters.long_timeout(ttl);
         longest
@@ -264,6 +278,7 @@ impl WaitProgress {
             .max(masters.short_timeout())
     }
 
+    /// Returns a copy of the request's `max_outage`, with the start of the current outage, if any.
     pub(super) fn outage(&self) -> OutageLimit {
         lock(&self.state).outage
     }
@@ -274,8 +289,8 @@ impl WaitProgress {
         lock(&self.state).outage.end();
     }
 
-    /// Calls `issue` unless the request has an admission pass already. Returns whether it has a
-    /// pass now.
+    /// Calls `issue` unless the request has a `Pass` already. Admission control (`admission.rs`)
+    /// gives a pass to each request that it lets in. Returns whether the request has a pass now.
     pub(super) fn ensure_pass(&self, issue: impl FnOnce() -> Option<Pass>) -> bool {
         let pass = &mut lock(&self.state).pass;
         *pass = pass.take().or_else(issue);
@@ -289,8 +304,9 @@ impl WaitProgress {
         state.pass = None;
     }
 
-    /// Waits until the request has entered the local queue. This future registers no waker. So poll
-    /// it in the request's own task, after the request's future.
+    /// Waits until the request has entered the local queue. This future registers no waker, and
+    /// relies on the wake-ups of the future that acquires the lock. So poll both futures in the
+    /// same task, and this one second.
     pub(crate) async fn until_queued(&self) {
         poll_fn(|_| {
             if lock(&self.state).has_queued {
@@ -302,14 +318,18 @@ impl WaitProgress {
         .await;
     }
 
+    /// Whether another task or process was ahead in a queue when this request last looked.
     pub(super) fn is_behind_others(&self) -> bool {
         lock(&self.state).is_behind_others
     }
 
+    /// Records whether another process is ahead in the master's queue.
     pub(super) fn record_behind(&self, is_behind: bool) {
         lock(&self.state).is_behind_others = is_behind;
     }
 
+    /// The backoff that began at the last failed attempt, and may be over by now. Always `None`
+    /// unless the user has set both the number of attempts and the backoff.
     pub(super) fn pause(&self) -> Option<PacedPause> {
         lock(&self.state).pause
     }
@@ -325,14 +345,15 @@ impl WaitProgress {
         lock(&self.state).met_half_written
     }
 
+    /// How many attempts have failed, including those that were counted without being sent.
     pub(crate) fn attempts(&self) -> u32 {
         lock(&self.state).attempts
     }
 }
 
 impl RetryState {
-    /// Draws a jittered backoff. An attempt can't succeed while quarantines leave no quorum, so the
-    /// delay lasts at least that long. The delay never exceeds what is left of `max_outage`.
+    /// Draws a jittered backoff. If there is no quorum until restarted masters may vote again, the
+    /// delay lasts at least until then. But the delay never exceeds what is left of `max_outage`.
     fn retry_delay(&self, limits: &WaitLimits) -> Duration {
         let backoff = limits.jittered_backoff(self.attempts.saturating_sub(1));
         backoff
@@ -357,7 +378,7 @@ impl RetryState {
                     refused.to_string()
                 } else {
                     // The error's own text advises a longer wait, which would mislead here: this
-                    // request's wait is long enough.
+                    // request's wait is long enough. So say only how long the masters may not vote.
                     let rest = Rounded(self.min_time_until_quorum);
                     format!("a quarantine of at least another {rest}, after a start or failover")
                 };
@@ -382,8 +403,9 @@ impl RetryState {
 /// Turns `error` into a `Taken` whose report is marked as outdated. This is for a wait whose last
 /// attempt timed out, although the lock was busy when the masters last replied.
 ///
-/// `error` is the request's last `Taken`. If only other tasks have found the lock busy, `error` is
-/// the `NoQuorum` of the attempt that timed out.
+/// `error` is the request's last `Taken`, if it has one. Otherwise only other tasks of this process
+/// have found the lock busy, and `error` is the `NoQuorum` of the attempt that timed out. Any other
+/// error is returned unchanged.
 fn into_last_known_taken(error: LockError) -> LockError {
     let (LockError::Taken {
         resource,

@@ -9,7 +9,10 @@ use crate::master::Fault;
 use crate::round::claim::Claim;
 use crate::round::replies::Replies;
 
-/// Returns the error for an attempt that has failed. May wait for more replies first.
+/// Returns the error for an attempt that has failed with `refused`. If late replies could change
+/// the meaning of that error, waits for them first.
+///
+/// `claim` is the failed attempt: its key, its token, and the masters' replies so far.
 pub(crate) async fn classify_refusal(
     claim: &mut Claim,
     refused: LockError,
@@ -40,9 +43,12 @@ fn needs_late_replies(refused: &LockError) -> bool {
     }
 }
 
-/// Waits for more votes, up to `limit` from the start of the round. Turns `Taken` into `NoQuorum`
-/// if too few masters have voted. A master that has been silent for less than `limit` may just be
-/// slow, and so counts as a voter here.
+/// Waits for more votes on the failed attempt, and updates the report in `refused`. `claim` holds
+/// that attempt's key and token, and collects the masters' replies. The wait normally ends at most
+/// `limit` after the attempt was sent.
+///
+/// Turns `Taken` into `NoQuorum` if too few masters have voted. A master that has been silent for
+/// less than `limit` may just be slow, and so counts as a voter here.
 async fn recount(claim: &mut Claim, mut refused: LockError, limit: Duration) -> LockError {
     let is_taken = refused.is_busy();
     let (LockError::Taken {
@@ -63,9 +69,11 @@ async fn recount(claim: &mut Claim, mut refused: LockError, limit: Duration) -> 
     let needed = *needed;
     let token_hash = report.token_hash;
     let ttl = claim.ttl();
+    // The masters' replies to the command that asked for the lock.
     let takes = claim.takes();
     if takes.agreed().len() >= needed {
-        // A quorum granted the key, so the refusal came from a later round of the attempt.
+        // A quorum granted the key, so these votes did not cause the refusal. It came from a later
+        // step of the attempt, such as the extra step of a fenced lock or a read lock.
         return refused;
     }
     let has_quorum = |takes: &Replies| takes.agreed().union(takes.refused()).len() >= needed;
@@ -74,8 +82,8 @@ async fn recount(claim: &mut Claim, mut refused: LockError, limit: Duration) -> 
     let until = limit.max(takes.last_asked_after() + takes.short_timeout());
     takes.await_reachable(until, None, has_quorum).await;
     // If some masters granted the lock, it may be free, with the votes split between rivals. So
-    // keep waiting, even for a master that has long been silent. The request would wait for that
-    // master too if it had no rival (P2).
+    // keep waiting, even for a master that has long been silent. A free lock must go to one of its
+    // requesters (P2), and a request without rivals would wait for that master too.
     while !takes.agreed().is_empty() && !has_quorum(takes) && takes.may_answer().len() >= needed {
         takes.next_or_time_out(until).await;
     }

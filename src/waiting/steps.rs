@@ -2,9 +2,9 @@
 //! step function for locks and one for permits. `waiter.rs` carries out each [`Step`], and feeds
 //! the outcome back as a [`StepResult`].
 //!
-//! The usual sequence is `AwaitTurn`, `Join`, `Sleep`, `Try`. A sleep lasts one poll interval at
-//! most, unless the process waits for thousands of locks. Without a wake-up, the sequence then
-//! starts again, so a lost notification or a dead process costs no more than that sleep.
+//! The usual sequence is `AwaitTurn`, `Join`, `Sleep`, `Try`. A sleep lasts one poll interval (1 s)
+//! at most, unless the process waits for thousands of locks. If no wake-up comes, the sequence
+//! starts again. So a lost notification or a dead process costs no more than that sleep.
 //!
 //! Two inputs drive the steps. A [`Turn`] comes from the local queue, and says how the task has come
 //! to be first among the tasks of its process. An [`Advice`] is the reply of the queue's master to a
@@ -19,15 +19,15 @@ use crate::core::MasterSet;
 use crate::master::queue::{Advice, FreePermits, Score};
 use crate::settings::timing::POLL_INTERVAL;
 
-/// The waiter backs off after a master has reported the lock free this many times in a row, and
-/// each attempt has failed.
+/// A *false alarm* is a master's report that the lock is free, after which the waiter does not get
+/// the lock. After this many false alarms in a row, the waiter backs off instead of trying at once.
 const MAX_FALSE_ALARMS: u32 = 3;
 
-/// The least time between two reads of the key on masters other than the queue's. It is 1.5 poll
-/// intervals, so the waiter reads at every second poll.
+/// The least time between two reads of the key on masters other than the one where the waiter
+/// queues. It is 1.5 poll intervals, so the waiter reads at every second poll.
 ///
-/// The queue's master alone can be misleading. A dead client may have left its key there, while the
-/// lock is free on a quorum of the other masters.
+/// The waiter needs these reads because its own master can be misleading. A dead client may have
+/// left its key there, while the lock is free on a quorum of the other masters.
 const OTHER_MASTERS_READ_INTERVAL: Duration =
     POLL_INTERVAL.saturating_add(POLL_INTERVAL.checked_div(2).unwrap());
 
@@ -35,8 +35,9 @@ const OTHER_MASTERS_READ_INTERVAL: Duration =
 pub(super) enum Step {
     /// Wait for the tasks of this process that are ahead.
     AwaitTurn,
-    /// Take a permit that was offered to this process, by a release or in the reply to a join. The
-    /// value is the semaphore's number of permits.
+    /// Take one of the permits that were offered to this process, if there is one. A release, or a
+    /// master's reply to `Join`, *offers* a permit by naming it as free. The value is the
+    /// semaphore's number of permits.
     TakeOffer(u16),
     /// Offer these permits to the tasks of this process.
     Offer(FreePermits),
@@ -44,16 +45,17 @@ pub(super) enum Step {
     Join(JoinPlan),
     /// Sleep until woken, or for this long. A process with very many waiters lengthens the sleep.
     Sleep(Duration),
-    /// Like `Sleep`, but end after a jittered backoff, which grows with the number of earlier
-    /// `polls`. This is for a holder that wakes nobody.
+    /// Like `Sleep`, but end after a jittered backoff if that is shorter than `longest`. The
+    /// backoff grows with the number of earlier `polls`. This step is for a holder whose release
+    /// wakes nobody, such as a client of another library.
     SleepUntilPoll {
         longest: Duration,
         polls: u32,
     },
     /// Sleep for a jittered backoff, without joining a master's queue.
     BackOff,
-    /// Read the key on masters other than the queue's. Prefer the masters in this set, which
-    /// refused the last attempt.
+    /// Read the key on masters other than the one where the waiter queues, to see whether the lock
+    /// is free there. Prefer the masters in this set, which refused the last attempt.
     ReadOtherMasters(MasterSet),
     Try(Trigger),
 }
@@ -64,21 +66,24 @@ pub(super) struct JoinPlan {
     /// The masters that may keep the queue.
     pub(super) candidates: MasterSet,
     /// Ask the master to remove the first process from the queue if that process still has this
-    /// score. An unchanged score shows that the process has stopped responding.
+    /// score in the queue's sorted set. A live process changes its score at every poll, so an
+    /// unchanged score shows that the process has stopped responding.
     pub(super) unresponsive_score: Option<Score>,
-    /// Ask the master to report changes of the key (`CLIENT TRACKING`), because the holder will
-    /// wake nobody. For a semaphore, the value is the number of the permit to track. For a lock,
-    /// the value is ignored.
+    /// If `Some`, ask the master to report changes of the key (`CLIENT TRACKING`), because the
+    /// holder's release will wake nobody. For a semaphore, the value is the number of the permit
+    /// whose key is tracked. For a lock, the value is ignored.
     pub(super) tracked_permit: Option<u16>,
     /// Ask for tracking again. Redis reports only the first change after each read of a key, and
     /// that report may have been sent already.
     pub(super) renews_tracking: bool,
 }
 
+/// The outcome of a `Step`, from which the next step is chosen.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum StepResult {
     /// The request starts to wait, or has just been refused or found the lock busy.
     Begin,
+    /// The wait behind the other tasks of this process has ended, for this reason.
     Turn(Turn),
     /// The number of the permit that was taken from the offers, if there was one.
     OfferTaken(Option<u16>),
@@ -86,7 +91,8 @@ pub(super) enum StepResult {
     Advised(Advice, bool),
     /// The join timed out. Masters are slow, and an attempt would only add to their load.
     JoinTimedOut,
-    /// No master keeps a queue for this client, for example because scripts are forbidden.
+    /// No master has put this process in its queue. For example, scripts are forbidden, or no
+    /// master has answered within a whole poll interval.
     NoQueue,
     Woken,
     /// A sleep of this length ended without a wake-up.
@@ -108,8 +114,8 @@ pub(super) struct StepContext {
     pub(super) waited: Duration,
     /// How long a live process takes at most to react to a wake-up.
     pub(super) reaction_time: Duration,
-    /// The request makes an attempt at each poll. That is so if the user has limited the number of
-    /// attempts, but has set no backoff to space them.
+    /// The request makes an attempt each time that it sleeps without being woken. That is so if the
+    /// user has limited the number of attempts, but has set no backoff to space them.
     pub(super) tries_at_polls: bool,
     /// The request has made at least one attempt.
     pub(super) has_tried: bool,
@@ -122,29 +128,33 @@ pub(super) struct WaiterState {
     /// The masters on which other clients hold the lock, as far as is known. `None` means that
     /// there was no quorum, so there is no holder to wait for.
     pub(super) refusers: Option<MasterSet>,
-    /// The masters on which the request may queue. `None` means that there was no quorum, so the
-    /// request backs off instead.
+    /// The masters on which the request may queue. `None` means that the last attempt or read found
+    /// no quorum, so the request backs off instead.
     candidates: Option<MasterSet>,
-    /// How the task came to be the head of the local queue.
+    /// How the task came to be first among the tasks of this process that wait for the lock.
     turn: Turn,
     /// When the current poll interval ends.
     next_poll: Duration,
     /// The earliest time for the next [`Step::ReadOtherMasters`].
     read_other_masters_at: Duration,
-    /// How many joins in a row have reported the lock free, although the request did not get it.
+    /// How many times in a row the queue's master has reported the lock free, although the request
+    /// then did not get the lock.
     false_alarms: u32,
-    /// The score of the first process in the master's queue, and when that process will count as
-    /// unresponsive. A live process changes its score before then.
+    /// The score of the first process in the master's queue, which is a sorted set, and when that
+    /// process will count as unresponsive. A live process changes its score before then.
     process_ahead: Option<(Score, Duration)>,
-    /// See [`JoinPlan::tracked_permit`].
+    /// If `Some`, joins ask the master to report changes of the key (`CLIENT TRACKING`), because
+    /// the holder's release will wake nobody. The value is the permit to track; a lock ignores it.
     tracked_permit: Option<u16>,
-    /// See [`JoinPlan::renews_tracking`].
+    /// The next join must ask the master again to report changes of the key. Redis reports only the
+    /// first change after each read of a key, and that report may have been sent already.
     renews_tracking: bool,
     /// How often the request has polled behind a holder that notifies nobody.
     polls: u32,
     /// The request backed off before its last attempt, instead of queueing on a master.
     has_backed_off: bool,
-    /// The earliest time for the next check that the key is a lock at all.
+    /// The earliest time for the next check that the key holds a lock, and not an application's
+    /// data that nobody will release.
     next_key_check: Duration,
 }
 
@@ -186,19 +196,23 @@ impl WaiterState {
     }
 
     /// Chooses the next step for a semaphore with this many `permits`. Such a waiter normally tries
-    /// only a permit that it is offered.
+    /// only a permit that it is *offered*: a release or a master has named that permit as free.
     fn step_for_permit(&mut self, permits: u16, result: StepResult, context: StepContext) -> Step {
         match result {
-            // After the first refusals, stay in the same master's queue, by keeping all masters as
-            // candidates. The masters that refused may simply not have received the permit's
-            // release yet. If the waiter moved to one of them, there would be two queues, and each
-            // permit would be offered to two processes.
+            // Stay in the same master's queue, until that master has wrongly reported free permits
+            // twice in a row. To stay, keep all masters as candidates, and not only those that
+            // refused. The refusers may simply not have received the permit's release yet. If the
+            // waiter moved to one of them, there would be two queues, and each permit would be
+            // offered to two processes.
             StepResult::Begin if self.false_alarms + 1 < MAX_FALSE_ALARMS => {
                 self.begin(self.refusers.and(Some(self.all_masters)), context)
             }
             StepResult::Begin => self.begin(self.refusers, context),
-            // A wake-up normally comes with the offer of a permit. If not, the next join looks for
-            // a free permit.
+            // Start over from `AwaitTurn`, which leads to `TakeOffer` below. The release that woke
+            // the waiter has normally offered it a permit. If not, the waiter joins the master's
+            // queue again, which looks for a free permit. The wake-up may also have been a
+            // `CLIENT TRACKING` notification. Redis sends only one for each read, so the join must
+            // ask for another.
             StepResult::Woken => {
                 self.renews_tracking = true;
                 Step::AwaitTurn
@@ -228,8 +242,8 @@ impl WaiterState {
                 Step::Try(Trigger::IgnoringQueue)
             }
             StepResult::Turn(_) => Step::Try(Trigger::Retry),
-            // Make an attempt instead of the read. The slow master may not answer the attempt
-            // either, so also repeat the read at the next poll.
+            // A master has not answered the read of the key, so make an attempt instead. That
+            // master may not answer the attempt either, so also repeat the read at the next poll.
             StepResult::ReadUnanswered => {
                 self.read_other_masters_at = context.waited;
                 Step::Try(Trigger::Retry)
@@ -249,9 +263,10 @@ impl WaiterState {
             }
             StepResult::NoQueue => self.choose_backoff(),
             StepResult::Slept(_) if context.tries_at_polls => Step::Try(Trigger::Retry),
-            // After a short sleep, just join again, unless a whole poll interval has passed. A
-            // sleep ends when the holder's key is due to expire, so with a short TTL every sleep is
-            // short. That is why `next_poll` measures the interval across sleeps.
+            // After a short sleep, just join again. But once the poll interval is over, go on to
+            // the next arm, which may read the other masters. The interval is measured across
+            // sleeps, by `next_poll`, because every sleep may be short: a sleep ends when the
+            // holder's key is due to expire.
             StepResult::Slept(sleep)
                 if sleep < POLL_INTERVAL && context.waited < self.next_poll =>
             {
@@ -269,9 +284,11 @@ impl WaiterState {
         }
     }
 
-    /// Chooses the step after a master's reply to a join. `tracks` says whether that master
-    /// supports `CLIENT TRACKING`. Only one key can be tracked, so tracking replaces polls only if
-    /// `is_one_key`.
+    /// Chooses the step after a master's reply to a join.
+    ///
+    /// `tracks` says whether that master can report changes of a key (`CLIENT TRACKING`). A waiter
+    /// tracks only one key, so such reports replace frequent polls only if `is_one_key`. That is
+    /// false for a semaphore with several permits.
     fn follow_advice(
         &mut self,
         advice: Advice,
@@ -300,10 +317,10 @@ impl WaiterState {
                 self.tracked_permit = None;
                 Step::Sleep(sleep)
             }
-            // Another process is first in the queue. Watch its score to see whether it has stopped:
-            // a live process changes its score whenever it polls, or reacts to a wake-up. A woken
-            // process (negative score) gets `reaction_time` for that. A process that was not woken
-            // (positive score) gets a poll interval more.
+            // Another process is first in the queue. Watch its score in the queue's sorted set, to
+            // see whether it has stopped. A live process changes its score whenever it polls, or
+            // reacts to a wake-up. A woken process (negative score) gets `reaction_time` for that.
+            // A process that was not woken (positive score) gets a poll interval more.
             Advice::Behind(score) => {
                 let poll = POLL_INTERVAL * u32::from(score.is_positive());
                 self.process_ahead.take_if(|(before, _)| *before != score);
@@ -312,9 +329,9 @@ impl WaiterState {
                 let sleep = silent_at.saturating_sub(context.waited);
                 Step::Sleep(sleep.min(POLL_INTERVAL))
             }
-            // The holder uses another library, and will wake nobody. If that holder locks again and
-            // again, polls would rarely find the lock free. So the next join asks for `CLIENT
-            // TRACKING` of the key.
+            // The holder will wake nobody, for example because it uses another library. If that
+            // holder locks again and again, polls would rarely find the lock free. So the next join
+            // asks the master to report changes of the key (`CLIENT TRACKING`), if the master can.
             Advice::NoWakeUp {
                 sleep_millis,
                 permit,
@@ -339,7 +356,8 @@ impl WaiterState {
         }
     }
 
-    /// Starts a new wait, in which the request may queue on the `candidates`.
+    /// Starts to wait for the next attempt. The request may queue on one of the `candidates`, or
+    /// backs off if that is `None`.
     fn begin(&mut self, candidates: Option<MasterSet>, context: StepContext) -> Step {
         self.renews_tracking = true;
         self.has_backed_off = false;
@@ -348,10 +366,11 @@ impl WaiterState {
         Step::AwaitTurn
     }
 
-    /// Starts the next poll, and lets the waiter queue on any master again. That moves the waiter
-    /// back to the master that all clients prefer, if that master has recovered from an outage. The
-    /// waiter must be there, because new waiters queue there, and readers look there for waiting
-    /// writers.
+    /// Starts the next poll interval, and lets the waiter queue on any master again.
+    ///
+    /// All clients prefer the same master for a key's queue. A waiter that had left that master,
+    /// for example in an outage, now moves back. The waiter must be there, because new waiters
+    /// queue there, and readers look there for waiting writers.
     fn start_next_poll(&mut self, context: StepContext) -> Step {
         self.candidates = Some(self.all_masters);
         self.next_poll = context.waited + POLL_INTERVAL;
@@ -361,8 +380,9 @@ impl WaiterState {
     /// Chooses to join a master's queue, or to back off if the last attempt found no quorum.
     fn join(&mut self, context: StepContext) -> Step {
         // A task that has just become the head of the local queue joins even if its last attempt
-        // found no quorum. That attempt may date from an outage that is long over. A backoff would
-        // be as long as the quarantine that the attempt saw, and so would wait for nothing.
+        // found no quorum. That attempt may date from an outage that is long over, and a backoff
+        // could be needlessly long. For example, if that attempt found restarted masters unable to
+        // vote for another 10 s, the backoff would still last 10 s now.
         if self.turn == Turn::MustJoin {
             self.candidates.get_or_insert(self.all_masters);
         }
@@ -384,10 +404,12 @@ impl WaiterState {
         Step::BackOff
     }
 
-    /// Returns whether to check, after a refusal, that the key is a lock and not an application's
-    /// data. A `true` result postpones the next check by a poll interval. Only a request that has
-    /// backed off needs the check: masters keep no queue for such data, so the data always leads to
-    /// a backoff.
+    /// Returns whether to check, after a refusal, that the key holds a lock and not an
+    /// application's data. A `true` result postpones the next check by a poll interval. `is_taken`
+    /// says that the refusal was `Taken`.
+    ///
+    /// Only a request that has backed off needs the check. Masters keep no queue for a key with
+    /// other data, so a request for such a key always ends up backing off.
     pub(super) fn take_due_key_check(&mut self, is_taken: bool, waited: Duration) -> bool {
         let has_backed_off = mem::take(&mut self.has_backed_off);
         let is_due = has_backed_off && is_taken && self.next_key_check <= waited;

@@ -20,16 +20,19 @@ use crate::round::read::{Copies, Reading, Verdict, View};
 use crate::runtime::random;
 use crate::settings::timing::{LONGEST_TIE, SHORT_TIMEOUT, TIE_PAUSE};
 
-/// The undecided attempts of one request.
+/// Limits and spaces the retries of a request that does not wait for a holder. Such a request
+/// repeats only *undecided* attempts, which have not shown whether the lock is free.
 #[derive(Default)]
 pub(crate) struct UndecidedRetries {
+    /// When the first undecided attempt failed. The time limit for retries counts from then.
     first_refused_at: Option<Instant>,
+    /// How many retries there have been. The backoff grows with this number.
     attempts: u32,
 }
 
 impl UndecidedRetries {
     /// Whether the request does not wait for a holder, and the attempt that ended with `refused`
-    /// may be undecided.
+    /// may have failed although the lock is free. This is a quick check that sends nothing.
     pub(crate) fn may_be_undecided(refused: &LockError, progress: &WaitProgress) -> bool {
         progress.limits.is_immediate()
             && match refused {
@@ -47,9 +50,10 @@ impl UndecidedRetries {
 
     /// Returns whether to try again, and if so sleeps for a random time first.
     ///
-    /// Retries normally end one master timeout after the first refusal. But an attempt may be
-    /// repeated later than that if it began within one master timeout of the request's start. Such
-    /// an early attempt may have failed only because its connections were already dead.
+    /// Retries normally end one timeout (`Masters::long_timeout`, at most the TTL) after the first
+    /// refusal. There is one exception: an attempt that began within that timeout of the request's
+    /// start may be repeated later. Such an early attempt may have failed only because its
+    /// connections were already dead.
     pub(crate) async fn back_off_if_undecided(
         &mut self,
         contender: &impl Contender,
@@ -85,9 +89,9 @@ impl UndecidedRetries {
             (timeout(left, may_succeed).await == Ok(true), *elapsed)
         };
         if is_undecided {
-            // Spread the retries over twice the time that the split attempt took, if the limit
-            // allows. Rivals that start within one round trip of each other would split the votes
-            // again.
+            // Draw the delay from a range of at least twice the time that a split vote took. Rivals
+            // that retry within one round trip of each other would split the votes again. The range
+            // never exceeds a quarter of the time limit for retries.
             let bound = Backoff::default()
                 .bound(self.attempts)
                 .max(2 * took)
@@ -101,12 +105,12 @@ impl UndecidedRetries {
     }
 }
 
-/// Returns whether a quorum may vote in another attempt. A master that did not vote in the last
-/// attempt is expected to vote now in these cases:
+/// Returns whether a quorum may vote in another attempt. `report` is from the last attempt, which
+/// started at `began`. A master that failed in that attempt is expected to vote now in these cases:
 ///
 /// - Its connection had broken, or was being opened for the first time.
-/// - It timed out before the attempt asked the other masters again to break a tie
-///   (`attempt/tie.rs`), and it answers now.
+/// - It timed out early in the attempt, and answers again now. That can happen after a split vote,
+///   when the attempt goes on to ask the other masters again (`attempt/tie.rs`).
 ///
 /// If the quorum needs masters that are still connecting for the first time, waits for those
 /// connections. The connect timeout limits each step of connecting.
@@ -141,12 +145,14 @@ async fn may_reach_quorum_now(
 }
 
 /// Returns whether another attempt may succeed after a split vote. Reads the key repeatedly to find
-/// out, because the rivals in a tie soon release their keys.
+/// out, because the rivals that split the votes soon release their keys. `took` is how long the
+/// failed attempt took, and `limit` is the time left for retries.
 ///
 /// Returns `true` once the rivals' tokens are gone, or the key is free on a quorum. Returns `false`
-/// if somebody holds the lock, or if a token stays for longer than a tie lasts. Such a token is a
-/// leftover, or belongs to a holder whose other masters are unreachable. More attempts would only
-/// get in the way when that holder puts its key back.
+/// if somebody holds the lock, or if a token stays for longer than a rival needs to release it.
+/// Such a token is a leftover, or belongs to a holder whose other masters are unreachable. That
+/// holder will set its key again on the masters that lack it, and more attempts would only get in
+/// its way.
 async fn may_succeed_after_split(
     contender: &impl Contender,
     report: &RoundReport,

@@ -32,6 +32,7 @@ const LONGEST_POLL_FACTOR: u32 = 8;
 /// The state of one request between its attempts.
 pub(super) struct Waiter<'a> {
     state: WaiterState,
+    /// Joins a master's queue. It also has the request's masters, key and start time.
     joiner: Joiner<'a>,
     /// This waiter is counted towards [`MAX_POLLS_PER_SECOND`], until the waiter is dropped.
     is_poller: bool,
@@ -50,7 +51,9 @@ impl<'a> Waiter<'a> {
         }
     }
 
-    /// Records which masters have refused an attempt, and how long the attempt took.
+    /// Records which masters have refused an attempt, so that the waiter queues on one of them. The
+    /// next join waits for its reply at least twice as long as the attempt took. After any other
+    /// error than `Taken`, records that there is no holder to wait for.
     pub(super) fn record_refusal(&mut self, refused: &LockError) {
         self.state.refusers = None;
         if let LockError::Taken {
@@ -72,8 +75,8 @@ impl<'a> Waiter<'a> {
         self.state.refusers = refusers.map(|some| if some.is_empty() { every } else { some });
     }
 
-    /// Whether to check now that the key is a lock at all. A `true` result postpones the next
-    /// check.
+    /// Whether to check now that the key holds a lock, and not an application's data. A `true`
+    /// result postpones the next check.
     pub(super) fn take_due_key_check(&mut self, refused: &LockError) -> bool {
         let is_taken = matches!(refused, LockError::Taken { .. });
         let waited = self.joiner.began.elapsed();
@@ -114,8 +117,8 @@ impl<'a> Waiter<'a> {
                     for number in free.numbers() {
                         place.with_queue(|queue| queue.offer(*number));
                     }
-                    // The offers have also woken this task itself. Discard that wake-up, which
-                    // would end the task's next sleep at once.
+                    // Each `offer` wakes the first task of the local queue, which is this task.
+                    // Discard that wake-up, which would end the task's next sleep at once.
                     place.woken().now_or_never();
                     StepResult::Done
                 }
@@ -141,8 +144,8 @@ impl<'a> Waiter<'a> {
     async fn back_off(&mut self, place: &Place, progress: &WaitProgress) {
         place.with_queue(LocalQueue::begin_backoff);
         let delay = if progress.limits.is_paced {
-            // `paced.rs` times the backoff of this request, and cancels this sleep when the next
-            // attempt is due.
+            // The user has set the attempts and the backoff, so `paced.rs` times the backoff. It
+            // cancels this sleep when the next attempt is due.
             POLL_INTERVAL
         } else {
             progress.retry_delay()
@@ -150,8 +153,12 @@ impl<'a> Waiter<'a> {
         let _ = timeout(self.throttled_sleep(delay), place.woken()).await;
     }
 
-    /// Sleeps in a master's queue until the request is woken, `sleep` has passed, or the process
-    /// must join again.
+    /// Sleeps after the process has joined a master's queue, and returns why the sleep ended:
+    ///
+    /// - `Woken`: a notification says that the lock may be free.
+    /// - `Slept`: the duration `sleep` has passed. A process with very many waiters sleeps longer.
+    /// - `Done`: the process should join again, because the queue's master hangs or a preferred
+    ///   master has answered after all. Also returned at once if `sleep` is zero.
     async fn sleep(&mut self, place: &Place, sleep: Duration) -> StepResult {
         if sleep.is_zero() {
             return StepResult::Done;
@@ -180,9 +187,12 @@ impl<'a> Waiter<'a> {
         )
     }
 
-    /// Reads the key on masters other than the queue's, to find out whether the lock may be free.
-    /// The key on the queue's master may be a dead client's leftover. Of N masters, it is enough to
-    /// read N minus the quorum: if a quorum lacks the key, at least one of those is then read (P3).
+    /// Reads the key on masters other than the one where the waiter queues, to find out whether the
+    /// lock may be free. The key on the waiter's own master may be a dead client's leftover.
+    ///
+    /// Of N masters, it is enough to read N minus the quorum. Apart from the waiter's own master,
+    /// fewer than a quorum then stay unread. So if a quorum lacks the key, at least one master of
+    /// that quorum is read (P3).
     async fn read_other_masters(&self, place: &Place, refusers: MasterSet) -> StepResult {
         let Joiner { masters, key, .. } = self.joiner;
         let _slot = masters.local_queues.join_throttle.acquire_slot().await;
@@ -207,8 +217,8 @@ impl<'a> Waiter<'a> {
             Ok(Ok(all)) => {
                 StepResult::FreeElsewhere(all.iter().any(|one| matches!(one[..], [Content::Free])))
             }
-            // The waiter falls back to an attempt, which waits longer for a slow master, and marks
-            // a master that does not answer as silent.
+            // A read has failed or timed out, so the waiter makes an attempt instead. An attempt
+            // waits longer for a slow master, and marks a master that does not answer as silent.
             _ => StepResult::ReadUnanswered,
         }
     }
