@@ -71,8 +71,8 @@ impl Election {
     }
 
     /// Keeps the leadership only while the leader calls [`beat`](Guard::beat) at least once per
-    /// `timeout`; see [`Request::heartbeat`]. Without a heartbeat, a leader that hangs leads for as
-    /// long as its process lives.
+    /// `timeout`; see [`Request::heartbeat`]. Without a heartbeat, a hung leader keeps the
+    /// leadership for as long as its process lives.
     pub fn heartbeat(mut self, timeout: Duration) -> Self {
         self.request = self.request.heartbeat(timeout);
         self.heartbeat = timeout;
@@ -167,7 +167,8 @@ impl Election {
             match leading.await {
                 Err(HoldError::Lock(LockError::Shutdown)) => break,
                 Err(HoldError::Lock(error)) => return Err(error),
-                // The other errors need not be returned: a lost lock has been logged already, and a
+                // The term has ended, so campaign again unless a drain or shutdown has begun. Any
+                // other error need not be returned: a lost lock has been logged already, and a
                 // drain reports any step that it has dropped.
                 _ => {}
             }
@@ -270,9 +271,9 @@ impl Election {
         self.request.clone().hold(work).await
     }
 
-    /// Returns the current leader, or `None` if no quorum of masters agrees on a leader. Only
-    /// masters that may vote count. Use the result for routing and display. Only a valid
-    /// [`Leadership`] entitles a process to act as the leader.
+    /// Returns the current leader, or `None` if no quorum of masters agrees on a leader. A master
+    /// does not count while it may not vote, for example just after a restart. Use the result for
+    /// routing and display. Only a valid [`Leadership`] entitles a process to act as the leader.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) {
@@ -290,6 +291,7 @@ impl Election {
         leader_of(self.inspect().await)
     }
 
+    /// Reads the state of the leader's lock from the masters.
     async fn inspect(&self) -> Inspection {
         self.redlock.inspect(&self.request.resource).await
     }
@@ -315,6 +317,7 @@ impl Election {
     }
 }
 
+/// Returns the holder of the leader's lock, or `None` unless a quorum reports the lock as held.
 fn leader_of(inspection: Inspection) -> Option<Holder> {
     match inspection {
         Inspection::Held(mut holders) => holders.pop(),
@@ -370,8 +373,9 @@ impl Deref for Leadership {
 #[derive(Debug)]
 pub struct LeaderWatch {
     election: Election,
-    /// The token of the leader that `changed` last returned. `Some(None)` means that `changed`
-    /// reported no leader, and `None` that `changed` has not returned yet.
+    /// The lock token (not the fencing token) of the leader that `changed` last returned.
+    /// `Some(None)` means that `changed` reported no leader. `None` means that `changed` has not
+    /// returned yet.
     reported: Option<Option<String>>,
 }
 
@@ -392,7 +396,8 @@ impl LeaderWatch {
             let inspection = self.election.inspect().await;
             let is_reportable = inspection != Inspection::Unclear || self.reported.is_none();
             let leader = leader_of(inspection);
-            // Compare tokens, because the holder's remaining time differs at each poll.
+            // Identify the leader by its lock token. Comparing whole `Holder`s would report a
+            // change at each poll, because a `Holder` includes the lock's remaining time.
             let token = Some(leader.as_ref().map(|leader| leader.token.clone()));
             if is_reportable && self.reported != token {
                 self.reported = token;

@@ -39,7 +39,9 @@ use crate::waiting::{self, Contender, explain_refusal};
 /// The kind of request that asks for several permits of a semaphore; see [`Request::some_of`].
 #[derive(Clone, Copy, Debug)]
 pub struct SomeOf {
+    /// How many permits the request asks for.
     wanted: usize,
+    /// How many permits the semaphore has in total.
     permits: usize,
 }
 
@@ -203,9 +205,10 @@ impl<'a> PermitCollector<'a> {
             return Err(InvalidRequest::EmptyResource.into());
         }
         let mut target = request.target(&permits::turnstile(&request.resource))?;
-        // If the turnstile's holder dies, the key should expire soon, and losing the turnstile
-        // early endangers no work. So the key gets at most the builder's TTL, and none of the extra
-        // time that lets a lock survive a failover.
+        // Give the turnstile's key a short life: at most the builder's TTL, and no *margin*, the
+        // extra time that lets a lock survive a failover. The key should expire soon if its holder
+        // dies. Losing the turnstile early endangers no work, because the turnstile only makes
+        // requests take turns at collecting permits.
         let settings = &request.coordinator.settings;
         let terms = settings.terms(request.options.ttl.min(settings.ttl));
         target.terms = terms.map_err(InvalidRequest::from)?;
@@ -217,16 +220,17 @@ impl<'a> PermitCollector<'a> {
         })
     }
 
-    /// Acquires the turnstile, collects the permits, and releases the turnstile. On failure the
-    /// permits are released before the turnstile, so that the next request finds the permits free.
+    /// Acquires the *turnstile*, the lock that lets only one request at a time collect permits.
+    /// Then collects the permits, and releases the turnstile. On failure the permits are released
+    /// before the turnstile, so that the next request finds the permits free.
     async fn collect_under_turnstile(
         &self,
         progress: &WaitProgress,
     ) -> Result<Vec<Guard>, Failure> {
         let turnstile = match waiting::acquire(&self.turnstile, progress).await {
             Ok(lease) => Guard::new(lease),
-            // The wait for the turnstile has failed. The turnstile's holder is itself only waiting
-            // for permits, so let the error name a holder of a permit instead.
+            // The request has waited for the turnstile in vain. Make the error name a holder of a
+            // permit, because the turnstile's holder is itself only waiting for permits.
             Err(error) if !progress.limits.is_immediate() => {
                 return Err(explain_refusal(&self.semaphore, progress, error)
                     .await
@@ -243,16 +247,19 @@ impl<'a> PermitCollector<'a> {
         tokio::select! {
             biased;
             collected = self.collect(&held, progress) => collected?,
-            // The turnstile is lost, so another request may be collecting permits by now. Start
-            // again.
+            // This request has lost `turnstile`, the lock that lets only one request at a time
+            // collect permits. Another request may now be collecting too, and the two could
+            // deadlock. So return, which releases the permits in `held`. `Failure::Retry` makes the
+            // caller start again, unless the request's wait or attempts are used up.
             _ = turnstile.lost() => {
                 let error = turnstile.lease_state().refuse_as_too_late();
                 return Err(Failure::Retry(error));
             }
             never = self.keep_all_extended(&turnstile, &held) => match never {},
         }
-        // Await the release instead of leaving it to the background, so that a `try_once` right
-        // after this request finds the turnstile free.
+        // Release the turnstile, so that the next request can collect permits. Await the release
+        // instead of leaving it to the background, so that a `try_once` right after this request
+        // finds the turnstile free.
         if let Ok(Err(error)) = timeout(self.round_timeout(progress), turnstile.release()).await {
             log!(
                 DEBUG,
@@ -281,8 +288,9 @@ impl<'a> PermitCollector<'a> {
         let may_queue = !progress.limits.is_immediate() && !progress.limits.has_attempt_limit();
         let mut has_waited = false;
         while missing() > 0 {
-            // A permit that looks free may be meant for a waiting request, which a release has just
-            // woken. So if others wait, queue behind them instead of trying the free permits.
+            // If other requests wait for a permit, queue behind them instead of trying the free
+            // permits. A permit may look free only because it was just released, and the waiter
+            // that the release woke has not taken it yet.
             let defers_to_waiters = may_queue && self.semaphore.has_waiters().await;
             if !defers_to_waiters && missing() > 1 {
                 self.try_free_permits(held, missing(), progress).await;
@@ -376,7 +384,8 @@ impl<'a> PermitCollector<'a> {
         progress.round_timeout(&self.semaphore.target.masters, self.request.options.ttl)
     }
 
-    /// Extends the turnstile and the collected permits until the future is dropped.
+    /// Extends the permits in `held` and the `turnstile`, the lock that lets this request collect
+    /// permits, until the future is dropped.
     async fn keep_all_extended(&self, turnstile: &Guard, held: &CollectedPermits) -> Infallible {
         let turnstile_lease = || vec![turnstile.lease_state().clone()];
         tokio::select! {
@@ -387,8 +396,9 @@ impl<'a> PermitCollector<'a> {
     }
 }
 
-/// Keeps leases from expiring, until the future is dropped. A lease is extended when a quarter of
-/// its time has passed. `leases` returns the current list, and is called again for each check.
+/// Keeps leases from expiring, until the future is dropped. A lease is extended once it has at most
+/// three quarters of `window` left. `leases` returns the current list, and is called again for each
+/// check.
 async fn keep_extending(
     target: &Target<'_>,
     leases: impl Fn() -> Vec<Arc<LeaseState>>,

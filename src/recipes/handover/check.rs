@@ -1,5 +1,5 @@
-//! Checks a ticket before the swap that replaces it with the new holder's token. The check is
-//! needed for two reasons:
+//! Checks a ticket before it is resumed. A resume ends with a *swap*, the command that replaces the
+//! ticket in the lock's key with the new holder's token. The check is needed for two reasons:
 //!
 //! - A swap that fails uses up the ticket.
 //! - A master that restarts from old data can have a used ticket again, and a swap alone can't
@@ -27,24 +27,30 @@ use crate::waiting::progress::WaitProgress;
 /// One check that a ticket exists and is unused. The caller holds `resume_lock`, which keeps out
 /// other resumers of the same ticket.
 pub(super) struct TicketCheck<'a> {
+    /// The detached lock, whose key stores the ticket.
     pub(super) target: &'a Target<'a>,
     pub(super) ticket: TicketId,
+    /// The caller's hold on the lock that admits one resumer of this ticket at a time.
     pub(super) resume_lock: &'a Claim,
+    /// The request's wait, whose remaining time limits the timeouts of the check.
     pub(super) progress: &'a WaitProgress,
 }
 
 impl TicketCheck<'_> {
-    /// Returns a master's vote on the swap. The master counts as absent unless its *quarantine*,
-    /// the waiting time after a restart or failover, had ended before this check's `resume_lock`
-    /// was requested.
+    /// Returns a master's vote on the *swap*, the command that replaces the ticket with the new
+    /// holder's token. The master counts as absent unless its *quarantine* had ended before
+    /// `resume_lock` was requested. The quarantine is the time after a restart or failover in which
+    /// a master may not vote.
     ///
-    /// A restarted master may have forgotten an earlier resume, which then shows only on the other
-    /// masters. That resume may have been still under way during the quarantine, but not after it.
-    /// So only a check that began after the quarantine is sure to see the resume.
+    /// A restarted master may have forgotten an earlier resume of this ticket, so the check must
+    /// find that resume on the other masters. The earlier resume may still be under way during the
+    /// quarantine, but not after it. So only a check that began after the quarantine is sure to see
+    /// the earlier resume.
     pub(super) fn vote_on_swap(&self, replies: &Replies, master: usize) -> Vote {
         let now = replies.now();
         let quarantine = self.target.masters.settings.quarantine();
-        // The length of a whole quarantine: what remains of one that begins now.
+        // Compute the full length of a quarantine, by asking how much would remain for a server
+        // that starts now. `in_full` ignores `max_pause`, the setting that shortens quarantines.
         let quarantine =
             quarantine
                 .in_full()
@@ -58,8 +64,9 @@ impl TicketCheck<'_> {
     }
 
     /// Returns a master's vote on whether the ticket exists. The master counts as absent unless it
-    /// has granted `resume_lock`, which shows that the master accepts writes. The rule of
-    /// `vote_on_swap` about the quarantine applies too.
+    /// has granted `resume_lock`, which shows that the master accepts writes. As in `vote_on_swap`,
+    /// the master also counts as absent unless its quarantine after a restart or failover had ended
+    /// before `resume_lock` was requested.
     fn vote_on_check(&self, replies: &Replies, master: usize) -> Vote {
         if self.resume_lock.granted_by().contains(master) {
             self.vote_on_swap(replies, master)
@@ -69,8 +76,9 @@ impl TicketCheck<'_> {
     }
 
     /// Whether the master has neither restarted nor failed over for at least `time`. The master's
-    /// quarantine must also be over, at its full length even if `max_pause` shortens it for
-    /// ordinary locks.
+    /// *quarantine*, in which it may not vote after a restart or failover, must also be over. The
+    /// full quarantine counts here, even if the `max_pause` setting shortens it for ordinary locks.
+    /// If the quarantine is turned off, the result is true whenever the master's server is known.
     fn has_kept_data_for(&self, master: usize, time: Duration) -> bool {
         // Round up to 1 ms, because `Ttl::new` fails for less. The fallback to `Ttl::MAX` is meant
         // only for times that are too long.
@@ -114,8 +122,8 @@ impl TicketCheck<'_> {
         match self.ticket.ttl_and_copies() {
             Some((ttl, written)) => self.verify_unused(replies, ttl, written).await,
             // An older version of this library wrote the ticket, and did not record how many
-            // masters got it. So `verify_unused` can't be used, and only the masters' quarantine
-            // guards against a second resume.
+            // masters got it. `verify_unused` needs that number. So the only protection against a
+            // second resume is that a restarted master may not vote during its quarantine.
             None => Ok(()),
         }
     }
@@ -159,8 +167,10 @@ impl TicketCheck<'_> {
                 replies.settle_within(limit()).await;
             }
             let found = replies.agreed();
-            // No copy is older than the ticket's TTL. So if a master has kept its data for that
-            // long, its copy is intact, and the copy's age need not be read.
+            // Find the masters that have kept their data for the ticket's whole TTL. The ticket
+            // expires after that TTL, so these masters can't have restarted or failed over since
+            // they got it. If such a master has the ticket, add the master to `intact`, without
+            // reading the ticket's age there.
             let older_than_ticket =
                 masters.select(|master| self.has_kept_data_for(master, ttl.as_duration()));
             intact = intact.union(found.intersection(older_than_ticket));
@@ -175,9 +185,10 @@ impl TicketCheck<'_> {
                 if self.has_kept_data_for(master, age) {
                     intact.insert(master);
                 } else if self.vote_on_check(&replies, master) == Vote::Yes {
-                    // `has_kept_data_for` is false throughout a quarantine, even if the copy is
-                    // intact. So count a master as restarted only if its vote counts, which shows
-                    // that its quarantine is over.
+                    // `has_kept_data_for` was false, which does not yet prove a restart since the
+                    // master got the ticket. It is also false while the master is in quarantine for
+                    // an earlier restart. A yes vote shows that the quarantine is over, so only
+                    // then does the master count as restarted.
                     restarted.insert(master);
                 }
             }
@@ -185,8 +196,9 @@ impl TicketCheck<'_> {
                 return Ok(());
             }
         }
-        // The ticket could not be shown to be unused. Keep it if a later attempt may still succeed,
-        // with the help of masters that have not answered or are in quarantine now.
+        // The ticket could not be shown to be unused. Masters that have not answered or are in
+        // quarantine may still show that in a later attempt. So assume the best of those masters,
+        // and keep the ticket if the check would then pass.
         let may_have_ticket = masters.every().without(replies.refused());
         if allows_resume(may_have_ticket, may_have_ticket.without(restarted)) {
             return Err(self.no_quorum_error(&replies, written));
@@ -215,7 +227,8 @@ impl TicketCheck<'_> {
         }
     }
 
-    /// Returns `TicketGone`, and deletes the remaining copies, since nobody can resume the ticket.
+    /// Deletes the ticket from all masters in the background, since nobody can resume it any more.
+    /// Returns the `TicketGone` error.
     fn delete_and_report_gone(&self, replies: &Replies) -> LockError {
         let ttl = self.ticket.ttl_and_copies().map(|(ttl, _)| ttl);
         let ttl = ttl.unwrap_or(self.target.terms.ttl());
@@ -235,8 +248,9 @@ impl TicketCheck<'_> {
     fn no_quorum_error(&self, replies: &Replies, needed: usize) -> LockError {
         let Target { masters, terms, .. } = self.target;
         let mut report = replies.report().with_faults_of(&self.resume_lock.report());
-        // Report the quarantine as the reason why a master with the ticket has no vote. The report
-        // of `resume_lock` may not show it: `max_pause` shortens the quarantine for ordinary locks
+        // A master that has the ticket can't vote while it is in quarantine after a restart or
+        // failover. Add that reason to the report. The faults taken from `resume_lock` may not
+        // include it, because the `max_pause` setting shortens the quarantine for ordinary locks
         // such as `resume_lock`, but not for tickets.
         for master in replies.agreed().iter() {
             let remaining = masters.all[master].full_quarantine(terms.ttl());

@@ -42,8 +42,8 @@ pub enum DetachError {
     /// keys are released.
     #[error("the lock was lost before a quorum confirmed its ticket{}; acquire it again", report.faults_suffix())]
     Lost {
-        /// What each master replied. The report is empty if the lease had ended before the first
-        /// swap.
+        /// What each master replied. The report is empty if the lease had ended before `detach`
+        /// tried to change the value of the lock's key.
         report: RoundReport,
     },
 }
@@ -113,14 +113,15 @@ impl Guard {
             Err(cause) => return Err(DetachError::Invalid { cause, guard: self }),
         };
         if lease.masters().is_forked() {
-            // The lock belongs to the parent, and a thread of the parent may have held one of its
-            // mutexes at the fork.
+            // This process is a forked child, and the lock belongs to the parent. Don't touch the
+            // lock's state: a thread of the parent may have held one of its mutexes at the fork.
             let report = RoundReport::default();
             return Err(DetachError::Lost { report });
         }
         let masters = claim.live_masters();
-        // A failed swap loses the lock. So first confirm that a quorum answers and has the token.
-        // `repair` does that, and also puts the key back on masters that lack it (S9).
+        // Before the key's value is changed, confirm that a quorum answers and has the holder's
+        // token, because a failed change loses the lock. `repair` confirms that, and also puts the
+        // key back on masters that lack it (S9).
         let confirming = async {
             let mut pause = REPAIR_PAUSE;
             while self.is_valid() && !repair(lease, &masters).await {
@@ -129,28 +130,32 @@ impl Guard {
             }
         };
         let _ = timeout(SWAP_TIMEOUT, confirming).await;
-        // Only masters that have the token can get the ticket, and the ticket is never sent again.
-        // So put the token on every master that works. Spend at most a quarter of the remaining
-        // lease on this, because the first swap must finish within the lease.
+        // Put the holder's token back on every reachable master that lacks it. A master gets the
+        // ticket only in exchange for that token, and the ticket is never sent again later.
+        //
+        // `grace` is the longest wait for slow masters. The repair is also limited to a quarter
+        // of the remaining lease, because the token must still be replaced before the lease ends.
         let grace = masters.long_timeout(claim.ttl().as_duration());
         self.repair_everywhere(&masters, grace.min(self.remaining() / 4))
             .await;
         let holder_lease = lease.lease();
-        // End the lease before the swap, because the swap may make the key expire before the lease
-        // would. If the lock is already lost, `end` returns the reason for that loss instead of
-        // `Released`.
+        // End the holder's lease before the token is replaced. The new value has its own TTL, so
+        // the key may then expire before the lease would have ended. If the lock is already lost,
+        // `end` returns the reason for that loss instead of `Released`.
         if !self.is_valid() || lease.end(LossReason::Released) != LossReason::Released {
             let report = RoundReport::default();
             return Err(DetachError::Lost { report });
         }
         lease.telemetry.set_detached();
-        // Dropping the guard must delete the old token from masters that missed the swap. With a
-        // `min_hold`, that release would leave the key in place, so turn `min_hold` off.
+        // Turn `min_hold` off. The guard is dropped when this function ends, and its release must
+        // delete the old token from any master that still has it. With a `min_hold`, the release
+        // would leave the key in place.
         claim.keep_taken_for(Duration::ZERO);
         let key = &claim.key;
         let pending_id = TicketId::random();
-        // Asks the recipients to replace the value `from` with the value `to`. Returns the replies,
-        // and a `Cleanup`. Dropping the `Cleanup` deletes the new value from the masters.
+        // Sends a *swap*, which asks the recipients to replace the key's value `from` with the
+        // value `to`. Returns the replies, and a `Cleanup`. Dropping the `Cleanup` deletes the new
+        // value from the masters.
         let send_swap = |recipients, from: &Token, to, terms: Terms| {
             let action = Action::Swap(terms.ttl(), Swap::Detach(to));
             let command = Command::new(action, key.clone(), from.clone());
@@ -165,9 +170,10 @@ impl Guard {
             let report = swaps.report();
             DetachError::Lost { report }
         };
-        // Returns how long to wait for slow masters, counted from when the swap was sent: the time
-        // that the quorum took, plus a grace period. The quorum's time is added because the grace
-        // period alone can be shorter than one round trip: it is at most a tenth of `ttl`.
+        // Returns how long to wait for slow masters after a quorum has confirmed a swap. The limit
+        // counts from when the swap was sent. It is the time that the quorum took plus a grace
+        // period, up to half of `SWAP_TIMEOUT`. The grace period alone would not do: it is at most
+        // a tenth of `ttl`, which can be less than one round trip.
         let limit_with_grace =
             |swaps: &Replies| (swaps.elapsed() + grace.min(ttl / 10)).min(SWAP_TIMEOUT / 2);
 
@@ -193,8 +199,9 @@ impl Guard {
             Replies::vote,
         )
         .await;
-        // The quorum must confirm the swap before the holder's lease would have ended. After that
-        // deadline, another client may have held the lock in between (S26).
+        // Fail unless a quorum has confirmed the first swap before the holder's lease would have
+        // ended. If the confirmation comes later, another client may have held the lock between the
+        // end of the lease and the swap (S26).
         let Some(pending_lease) = decided
             .ok()
             .filter(|_| holder_lease.is_valid(first_swap.now()))
@@ -206,15 +213,16 @@ impl Guard {
             .await;
         first_swap.cancel_as_timed_out();
         let confirmed = first_swap.agreed();
-        // `confirmed` includes masters that replied after the quorum. Their replies can be trusted
-        // only if nobody else can have held the lock by then. So the pending value must still be
-        // valid on a quorum (S26).
+        // Fail if the pending value is no longer valid on a quorum. `confirmed` includes masters
+        // that replied after the quorum. Those late replies can be trusted only while the pending
+        // value keeps other clients from holding the lock (S26).
         if !pending_lease.is_valid(first_swap.now()) {
             return Err(report_lost(&first_swap));
         }
 
         // The second swap replaces the pending value with the ticket. The ticket's id records the
-        // TTL and the number of copies, which a resumer needs to detect an earlier resume.
+        // TTL, and the number of masters that are sent the ticket. The process that resumes the
+        // ticket needs both to detect an earlier resume.
         let id = TicketId::new(terms.ttl(), confirmed.len());
         let (mut second_swap, ticket_cleanup) =
             send_swap(confirmed, &pending_id.token(), id, terms);
@@ -277,16 +285,18 @@ fn ticket_terms(settings: &Settings, ttl: Duration) -> Result<Terms, InvalidTime
 }
 
 impl FencedGuard {
-    /// See [`Guard::detach`], also for an example, errors, panics and cancel safety. The ticket
-    /// carries the fencing token.
+    /// Gives up the guard but keeps the lock taken for `ttl`, so that another process can resume
+    /// the lock with the returned ticket. The ticket carries the fencing token. See
+    /// [`Guard::detach`] for details, an example, errors, panics and cancel safety.
     pub async fn detach(self, ttl: Duration) -> Result<Ticket, DetachError> {
         Guard::from(self).detach(ttl).await
     }
 }
 
 impl Permit {
-    /// See [`Guard::detach`], also for an example, errors, panics and cancel safety. The ticket
-    /// carries the permit's number.
+    /// Gives up the guard but keeps the permit taken for `ttl`, so that another process can resume
+    /// the permit with the returned ticket. The ticket carries the permit's number. See
+    /// [`Guard::detach`] for details, an example, errors, panics and cancel safety.
     pub async fn detach(self, ttl: Duration) -> Result<Ticket, DetachError> {
         Guard::from(self).detach(ttl).await
     }

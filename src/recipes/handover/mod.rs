@@ -6,6 +6,7 @@
 //! the holder's token ──detach──► a pending value ──detach──► the ticket's value ──resume──► a fresh token
 //! ```
 //!
+//! The *pending value* is temporary: `detach` writes it in one swap, and replaces it in the next.
 //! The pending value and the ticket's value are never extended, and never put back on a master that
 //! lacks them. So each master gets the ticket at most once, and at most one process can resume the
 //! ticket on a quorum. Late commands of the old holder carry the old token, and can't touch any
@@ -30,12 +31,12 @@ pub use self::ticket::{InvalidTicket, Ticket};
 use crate::core::{AcquireRound, Lease, MasterSet, Refusal, Terms, Vote};
 use crate::round::replies::Replies;
 
-/// Waits until a quorum has agreed to a command, or until that has failed. The command must already
-/// have been sent to the `asked` masters.
+/// Waits until a quorum has agreed to a command, or until the round has failed. The command must
+/// already have been sent to the `asked` masters, and `replies` collects their replies.
 ///
-/// The timeout is `limit`, raised to at least the short master timeout, and then capped at the time
-/// in which a lease with these `terms` can still be won. `vote_of` turns each master's reply into a
-/// vote. `purpose` and `key` are for the log.
+/// The timeout is `limit`, but at least the masters' `short_timeout`. The timeout is then capped at
+/// `terms.window()`, because a later quorum would leave too little of the lease. `vote_of` turns
+/// each master's reply into a vote. `purpose` and `key` are for the log.
 async fn await_verdict(
     purpose: &str,
     key: &[u8],

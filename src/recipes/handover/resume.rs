@@ -46,9 +46,9 @@ impl Redlock {
     /// request [waits](Request::wait) for a quorum of masters, and for other requests with the same
     /// ticket to finish.
     ///
-    /// A ticket can be resumed only while a quorum of masters stores it. If a crash leaves copies
-    /// of the ticket that block the lock, [`list`](Self::list) shows the copies, and
-    /// [`unlock`](Self::unlock) removes them.
+    /// A ticket can be resumed only while a quorum of masters stores it. After a crash, a ticket
+    /// that nobody will resume may remain on some masters and block the lock. [`list`](Self::list)
+    /// shows such keys, and [`unlock`](Self::unlock) removes them.
     ///
     /// # Errors
     ///
@@ -79,8 +79,9 @@ impl sealed::Sealed for Resume {}
 impl Kind for Resume {
     type Guard = Guard;
 
-    // A drain, which is a graceful shutdown, normally cancels a request at once. Cancelling a swap
-    // would waste the ticket, so `acquire` below watches for the drain itself.
+    // A drain, which is a graceful shutdown, normally cancels a request at once. That would waste
+    // the ticket if the masters are already replacing it with the new holder's token. So `acquire`
+    // below watches for the drain itself.
     const HANDLES_DRAIN: bool = true;
 
     async fn acquire(request: &Request<Self>, progress: &WaitProgress) -> Result<Guard, LockError> {
@@ -94,8 +95,9 @@ impl Kind for Resume {
             min_hold: Ttl::new(request.options.min_hold).ok(),
             drain_must_wait: watch::Sender::new(false),
         };
-        // Completes when a drain has begun and the request may be cancelled. A swap uses up the
-        // ticket, so the request must be left to finish once its swap has begun.
+        // Completes when a drain has begun and the request may be cancelled. The request may not be
+        // cancelled once it has begun to replace the ticket with its own token, because that uses
+        // up the ticket.
         let drained = async {
             request.coordinator.activity().closing.cancelled().await;
             let _ = resumer
@@ -121,14 +123,15 @@ struct Resumer<'a> {
     /// The detached lock.
     target: Target<'a>,
     /// A lock that admits one resumer of this ticket at a time. Without this lock, two resumers
-    /// could each swap the ticket on two of four masters. The ticket would be used up, and neither
-    /// resumer would have a quorum.
+    /// could each replace the ticket with their own token on two of four masters. The ticket would
+    /// be used up, and neither resumer would have a quorum.
     resume_lock: Exclusive<'a>,
-    /// The request's `min_hold`, if any. The swap gives the key at least this TTL, because a
-    /// separate command could fail after the ticket is used up.
+    /// The request's `min_hold`, if any. The *swap*, the command that replaces the ticket with the
+    /// new holder's token, gives the key at least this TTL. A separate command for `min_hold` could
+    /// fail after the ticket is used up.
     min_hold: Option<Ttl>,
-    /// Whether a drain must let this request finish instead of cancelling it. True during a swap,
-    /// and after a swap has succeeded.
+    /// Whether a drain (a graceful shutdown) must let this request finish instead of cancelling it.
+    /// True during a swap, and after a swap has succeeded.
     drain_must_wait: watch::Sender<bool>,
 }
 
@@ -190,6 +193,7 @@ impl Resumer<'_> {
 }
 
 impl Contender for Resumer<'_> {
+    /// The lock that this request queues for: `resume_lock`, and not the detached lock.
     fn target(&self) -> &Target<'_> {
         self.resume_lock.target()
     }
@@ -198,6 +202,8 @@ impl Contender for Resumer<'_> {
         self.resume_lock.access()
     }
 
+    /// Tries to acquire `resume_lock`. While holding that lock, checks the ticket, and then
+    /// replaces the ticket with a fresh token. Returns the new lease of the detached lock.
     async fn attempt(
         &self,
         trigger: Trigger,

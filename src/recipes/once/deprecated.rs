@@ -11,8 +11,9 @@ use crate::api::section::run_and_release;
 use crate::{Fenced, Guard, HoldError, Kind, LeaseHandle, LockError, Plain, Request, Wait};
 
 impl Request<Plain> {
-    /// Like [`once_every`](Self::once_every), and uses the same markers on the masters. Awaiting
-    /// the request gives `None` if the job has already run in this period.
+    /// Makes a job that runs once in each period, like [`once_every`](Self::once_every). Both
+    /// methods record runs in the same keys on the masters. Awaiting the request gives `None` if
+    /// the job has already run in this period.
     #[deprecated(
         note = "use `once_every(period).run(..)`: here a job runs on every host if the `None` is ignored"
     )]
@@ -67,17 +68,17 @@ pub struct Run<G = Guard> {
 }
 
 impl<K: Kind> OncePer<K> {
-    /// See [`Once::skew`].
+    /// Makes each period begin early by `skew`; see [`Once::skew`].
     pub fn skew(self, skew: Duration) -> Self {
         Self(self.0.skew(skew))
     }
 
-    /// See [`Once::wait`].
+    /// Sets how long to wait for the lock, or for a quorum of masters; see [`Once::wait`].
     pub fn wait(self, wait: impl Into<Wait>) -> Self {
         Self(self.0.wait(wait))
     }
 
-    /// See [`Once::until_success`].
+    /// Counts a run only if its section returns `Ok`; see [`Once::until_success`].
     pub fn until_success(self) -> Once<K> {
         self.0.until_success()
     }

@@ -6,8 +6,9 @@
 //!
 //! The holder of the lock reads the marker, and skips the run if any master has a committed marker
 //! (S25). Otherwise the holder [commits](crate::kinds::marker) the marker: by default before the
-//! run, and with `until_success` after the run has succeeded. All these steps belong to one
-//! request, so they share one limit on waiting and one place in the lock's queue.
+//! run, and with `until_success` after the run has succeeded. Acquiring the lock and checking the
+//! marker belong to one request, so they share one limit on waiting. The request queues for the
+//! lock only once, unless it has to give the lock up and retry.
 
 mod deprecated;
 mod schedule;
@@ -143,7 +144,9 @@ impl Request<Fenced> {
 #[must_use = "nothing happens until you call `run`"]
 pub struct Once<K = Plain> {
     request: Request<K>,
+    /// Whether the job runs once for a name, or once in each period.
     schedule: Schedule,
+    /// Whether a run counts only when it has succeeded, instead of when it starts.
     until_success: bool,
 }
 
@@ -319,8 +322,9 @@ impl<K: Kind> Once<K> {
         async move {
             let running = match self.prepare_run().await.map_err(HoldError::Lock)? {
                 Some(prepared) => {
-                    // The commit of the marker is part of the spawned task. Otherwise the caller
-                    // could drop this future after the commit, and the section would never start.
+                    // `run_prepared` records the run on the masters, and must do so inside the
+                    // spawned task. Otherwise the caller could drop this future after the run is
+                    // recorded, and the section would never start.
                     let lease = prepared.lease().clone();
                     spawn_section(lease, Box::pin(self.run_prepared(prepared, section)))
                 }
@@ -330,8 +334,8 @@ impl<K: Kind> Once<K> {
         }
     }
 
-    /// Runs the section, and releases the lock. The marker is committed before the section starts,
-    /// or with `until_success` after the section has succeeded.
+    /// Runs the section, and releases the lock. Also commits the *marker*, the key that records the
+    /// run: before the section starts, or with `until_success` after the section has succeeded.
     async fn run_prepared<F, S, T, E>(
         self,
         prepared: PreparedRun<K::Guard>,
@@ -362,7 +366,8 @@ impl<K: Kind> Once<K> {
                     ..
                 })
         );
-        // Commit before the release, so that the next holder of the lock finds the marker (S25).
+        // Record the success before the lock is released, so that the next holder of the lock finds
+        // the marker and skips the job (S25).
         if self.until_success && has_succeeded {
             guards = commit_success(marker, guards).await?;
         }
@@ -370,8 +375,8 @@ impl<K: Kind> Once<K> {
     }
 }
 
-/// Commits the marker of a successful run, and returns the job's guards. If the future is dropped,
-/// the commit continues in the background.
+/// Records a successful run by writing its committed `marker` to the masters, and returns the job's
+/// guards. If the future is dropped, the commit continues in the background.
 async fn commit_success(marker: Marker, guards: Vec<Guard>) -> Result<Vec<Guard>, HoldError> {
     /// If dropped before the commit has finished, repeats the commit in a background task. The task
     /// owns the guards, so the lock is released only after the commit.

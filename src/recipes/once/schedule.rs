@@ -16,7 +16,9 @@ use crate::settings::timing::{LONGEST_PERIOD, SHORTEST_PERIOD};
 #[derive(Clone, Debug)]
 pub(super) enum Schedule {
     Named {
+        /// The name of the run, such as `2027-03`. This is not the name of the job's lock.
         name: Arc<[u8]>,
+        /// How long the masters remember that the job has run for this name.
         remember_for: Duration,
     },
     Periodic {
@@ -33,7 +35,8 @@ impl Schedule {
     }
 
     pub(super) fn periodic(period: Duration) -> Self {
-        // Round the period down to whole milliseconds, the unit that it has in the marker's name.
+        // Round the period down to whole milliseconds, because the name of the key that records a
+        // run contains the period in milliseconds.
         let sub_millis = Duration::from_nanos((period.subsec_nanos() % 1_000_000).into());
         Self::Periodic {
             period: period - sub_millis,
@@ -41,12 +44,14 @@ impl Schedule {
         }
     }
 
+    /// Sets how much earlier each period begins. Does nothing for a named run.
     pub(super) fn set_skew(&mut self, chosen: Duration) {
         if let Self::Periodic { skew, .. } = self {
             *skew = chosen;
         }
     }
 
+    /// Validates the name and `remember_for`, or the period and the skew.
     pub(super) fn check(&self) -> Result<(), InvalidRequest> {
         match *self {
             Self::Named { ref name, .. } if name.is_empty() => Err(InvalidRequest::EmptyRunName),
@@ -64,12 +69,13 @@ impl Schedule {
         }
     }
 
-    /// Returns a function that computes the *due* marker: the marker of the run that the request is
-    /// for at the moment. `requested` is when the request began.
+    /// Returns a function that computes the *due* marker. A marker is the key that records a run,
+    /// and the due marker belongs to the run that the request would start now. `lock` is the job's
+    /// lock, and `requested` is when the request began, as time since the Unix epoch.
     ///
-    /// For a named run, the due marker never changes. For a periodic job, it is at first the marker
-    /// of the period in which the request began. Once the next period has ended too, it is the
-    /// marker of the current period.
+    /// For a named run, the due marker never changes. For a periodic job, the due marker is at
+    /// first that of the period in which the request began. If the request waits until the next
+    /// period has ended too, the due marker is that of the current period.
     pub(super) fn due_marker_fn(
         &self,
         lock: &Target<'_>,
@@ -109,7 +115,7 @@ impl Schedule {
         }
     }
 
-    /// The minimum time for which a marker keeps the job from running again.
+    /// The minimum time for which the record of a run keeps the job from running again.
     pub(super) fn min_repeat_interval(&self) -> Duration {
         match *self {
             Self::Named { remember_for, .. } => remember_for,

@@ -25,11 +25,13 @@ const MAX_DECISIONS_PER_ATTEMPT: usize = 3;
 
 /// A run that may start: the job's lock is held, and the marker shows no earlier run.
 pub(super) struct PreparedRun<G> {
-    /// The marker that is written but not committed yet; `None` with `until_success`. This field is
-    /// declared before `guard`, so that dropping the struct removes the marker before the lock is
-    /// released.
+    /// The marker as written to the masters, where it does not count as a run until `commit`.
+    /// `None` with `until_success`, which writes the marker after the run. This field is declared
+    /// before `guard`, so that dropping the struct removes the marker before the lock is released.
     pending: Option<PendingMarker>,
+    /// The guard of the job's lock.
     guard: G,
+    /// The name and lifetime of the key that records this run.
     marker: Marker,
     /// The request's `min_hold`: how long the lock stays taken even if it is released earlier.
     /// `commit` applies this time, so that it has no effect unless the run starts.
@@ -66,7 +68,8 @@ impl<K: Kind> Once<K> {
             let requested = request.coordinator.wall_time();
             let progress = request.begin_wait()?;
             hang::delay_during_hang(&request.coordinator, activity, &progress).await;
-            // Boxed, so that this future stays small while `delay_during_hang` makes it wait.
+            // While a quorum of masters hangs, `delay_during_hang` may hold back very many
+            // requests. Box the next step, so that each of those waiting futures stays small.
             Box::pin(self.lock_and_decide(requested, &progress)).await
         });
         preparing.await
@@ -84,7 +87,8 @@ impl<K: Kind> Once<K> {
         let schedule = &self.schedule;
         let lock = &request.target(&request.resource)?;
         let due_marker = &schedule.due_marker_fn(lock, requested);
-        // Validate the marker's key too: it is longer than the lock's key, and may be too long.
+        // Validate the name of the marker, the key that records the run. That name is longer than
+        // the lock's name, so it may be too long even though the lock's name is valid.
         request.validate(&due_marker().name)?;
         let attempt = || async move {
             let interval = schedule.min_repeat_interval();
@@ -95,9 +99,9 @@ impl<K: Kind> Once<K> {
                 acquired = K::acquire(request, progress) => acquired?,
                 () = until_job_has_run(lock, due_marker.clone(), interval, progress) => return Ok(None),
             };
-            // If no decision is reached, the lock is released before the retry. Another client may
-            // be able to reach the masters that this client could not, and gets its chance
-            // meanwhile.
+            // If `decide_under_lock` fails, it drops the guard, so the lock is free until the
+            // retry. Another client can then try, and may reach the masters that this client could
+            // not.
             let decided = self.decide_under_lock(guard, due_marker, progress).await;
             decided.map_err(Failure::Retry)
         };
@@ -168,9 +172,10 @@ async fn fail_unless_already_ran(
     let limit = progress.round_timeout(masters, lock.terms.ttl().as_duration());
     match marker.is_committed(masters, limit, limit).await {
         Ok(true) => return Ok(()),
-        // The lock is busy, but the marker is also still half-written, as an earlier attempt had
-        // found. That marker blocks the lock's current holder too, so report the marker as the
-        // cause instead of the busy lock.
+        // The request failed because the lock is busy. But an earlier attempt found the marker
+        // half-written (present, but not committed), and the marker still is. Such a marker blocks
+        // the lock's current holder too, so report the marker as the cause instead of the busy
+        // lock.
         Err(refusal) if refusal.is_busy() && error.is_busy() && progress.met_half_written() => {
             *error.cause_mut() = marker::explain_refusal(&marker, masters, limit, refusal).await;
         }
