@@ -31,13 +31,14 @@ impl<K: Kind> Request<K> {
     ///
     /// If a lock is lost, the section is dropped at its next `.await`, unless
     /// [`finish_on_loss`](Self::finish_on_loss) is set. Code between two awaits can't be stopped,
-    /// so call [`reserve`](LeaseHandle::reserve) before a step that matters. Even [a log line of
-    /// your own](crate#what-your-own-threads-can-still-do) can block between two awaits.
+    /// so call [`reserve`](LeaseHandle::reserve) before a step that matters. Such code can stall
+    /// unexpectedly: even [writing a log line](crate#what-your-own-threads-can-still-do) can block
+    /// the thread.
     ///
     /// # Errors
     ///
-    /// The section's own error, or else one of the errors of [`hold`](Self::hold). An unconfirmed
-    /// release is not an error.
+    /// The section's own error, or else one of the errors of [`hold`](Self::hold). A release that
+    /// too few masters confirmed is not an error.
     ///
     /// # Cancel safety
     ///
@@ -101,8 +102,8 @@ impl<K: Kind> Request<K> {
     /// - Each command waits for the masters within the long [master
     ///   timeout](crate::Builder::master_timeout).
     /// - If clients split the votes so that nobody wins, or a connection breaks, the call tries
-    ///   again for one master timeout. If a hung master has used up that time, the call tries once
-    ///   more.
+    ///   again for one master timeout. If the wait for a master that does not answer has used up
+    ///   that time, the call still tries once more.
     /// - A new client also waits for its first connections. Each step of connecting is limited by
     ///   the [connect timeout](crate::Builder::connect_timeout).
     /// - A request for a semaphore's permit takes two more round trips for each permit that it
@@ -187,8 +188,8 @@ impl<K: Kind> Request<K> {
     /// - [`HoldError::Lost`] if the lock was lost before the section ended. The loss may be
     ///   discovered only afterwards, during the release. If the section has returned a value, the
     ///   error contains the value.
-    /// - [`HoldError::Shutdown`] if a shutdown, or a drain near its time limit, dropped the
-    ///   section.
+    /// - [`HoldError::Shutdown`] if the section was dropped by a shutdown, or by a drain that was
+    ///   near its time limit.
     ///
     /// A release that too few masters confirmed is not an error. The release goes on in the
     /// background.
@@ -238,8 +239,9 @@ impl<K: Kind> Request<K> {
         held.unwrap_or(Err(HoldError::Shutdown))
     }
 
-    /// Acquires the locks for a section, with automatic extension. Returns the guards, and the
-    /// request's `finish_on_loss` option.
+    /// Acquires the locks that a *section*, the user's closure, will run under, and starts their
+    /// automatic extension. Returns the guards, and the request's `finish_on_loss` option: whether
+    /// the section may run to its end after a lock is lost.
     async fn acquire_for_section<T>(self) -> Result<(Vec<Guard>, bool), HoldError<T>> {
         let finish_on_loss = self.options.finish_on_loss;
         let guard = self.auto_extend().execute().await?;

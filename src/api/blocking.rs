@@ -126,6 +126,8 @@ pub fn block_on<F: IntoFuture>(future: F) -> F::Output {
 /// during a poll would consume the wake-up.
 struct ThreadWaker {
     thread: Thread,
+    /// Set by each wake-up, and cleared before the next poll. The thread does not park while this
+    /// is set.
     is_woken: AtomicBool,
 }
 

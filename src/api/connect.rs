@@ -84,8 +84,9 @@ impl Builder {
     /// # Errors
     ///
     /// [`ConnectError`] names the cause. The call fails at once if waiting can't help: after an
-    /// invalid setting, a refused password or certificate, a forbidden command, a renamed command
-    /// that has no substitute, or a quarantine that would outlast the wait.
+    /// invalid setting, a refused password or certificate, a forbidden command, a command that the
+    /// server has renamed and that no other command can replace, or a quarantine that would outlast
+    /// the wait.
     ///
     /// Two permanent faults may still use up the whole wait. A refused client certificate can look
     /// like a broken connection, and a login that only some sentinels refuse can look like an
@@ -129,8 +130,9 @@ async fn wait_for_quorum(redlock: &Redlock, masters: &Masters) -> Result<(), Con
         if report.count(Vote::Yes) >= needed {
             return Ok(());
         }
-        // Wait twice as long if only quarantines prevent a quorum. A server may have started after
-        // `connect` did, so that part of the wait was over before its quarantine began.
+        // Wait twice as long if only quarantines prevent a quorum. A server is in *quarantine*, and
+        // grants no locks, for a while after it starts. If it started after `connect` did, the
+        // quarantine can outlast the normal wait.
         let wait = connect_wait(settings);
         let has_only_quarantines = report.has_quorum_despite(needed, is_quarantine);
         let is_wait_over = waited >= if has_only_quarantines { 2 * wait } else { wait };
@@ -175,6 +177,7 @@ fn report_from_states(
         let (vote, fault) = match state.as_ref().map(|state| state.fault.clone()) {
             Some(None) => (Some(Vote::Yes), None),
             Some(fault) => (Some(Vote::Absent), fault),
+            // The first check has not ended. Report a timeout only after `LONG_TIMEOUT`.
             None if waited < LONG_TIMEOUT => (None, None),
             None => (Some(Vote::Absent), Some(Fault::TimedOut { after: waited })),
         };
@@ -186,14 +189,18 @@ fn report_from_states(
         }
     });
     let mut report = RoundReport::new(entries.collect());
+    // If tokio's clock is paused, as in a test, timeouts fire before real masters can answer.
+    // Record that, so that the error can name this cause.
     report.is_clock_paused =
         report.has_fault(Fault::may_only_need_time) && masters.clock.is_tokio_paused();
     let settings = &masters.settings;
     let time_until_quorum = report.min_time_until_quorum(settings.quorum.needed());
+    // If a quarantine is unusually long, add a note that tells the user why.
     let note = match settings.max_pause {
         _ if !report.has_fault(is_quarantine) => None,
-        // `max_pause` should have ended the quarantine sooner. So the server's ACL must be
-        // forbidding the keys in which clients track the shortened quarantine.
+        // The quarantine is longer than `max_pause` allows. `max_pause` works only if clients can
+        // store the start and end of the pause in keys on the server. So the server's ACL must be
+        // forbidding those keys.
         Some(limit) if time_until_quorum > limit.max(CONNECT_POLL) => {
             Some(QuarantineNote::PauseNotLimited)
         }
@@ -234,6 +241,7 @@ fn describe_cause(report: &RoundReport, needed: usize) -> String {
     }
 }
 
+/// The end of the error message, which says how long `connect` has waited. Empty for `None`.
 fn describe_wait(waited: Option<Duration>) -> String {
     waited.map_or_else(String::new, |waited| {
         format!("; gave up after {}", Rounded(waited))

@@ -31,15 +31,18 @@ impl<K: Kind> Request<K> {
         self.run_tracked(|activity| async {
             let progress = self.begin_wait()?;
             hang::delay_during_hang(&self.coordinator, activity, &progress).await;
-            // Boxed to keep this future small. While the masters hang, thousands of requests may
-            // wait in `delay_during_hang` above, and they don't need the memory for `acquire` yet.
+            // Box the future of `acquire`, so that its memory is allocated only now. While the
+            // masters hang, thousands of requests may wait in `delay_during_hang` above, and they
+            // should stay small.
             Box::pin(K::acquire(self, &progress)).await
         })
         .await
     }
 
     /// Runs `acquire` inside a tracing span, cancels `acquire` at a shutdown, and records the
-    /// outcome in the log and the metrics.
+    /// outcome in the log and the metrics. A drain or shutdown waits until this call has ended.
+    /// `acquire` is passed the `Activity`, which counts the live requests and guards, and has the
+    /// shutdown's signals.
     pub(crate) async fn run_tracked<'a, T, F>(
         &'a self,
         acquire: impl FnOnce(&'a Activity) -> F,
@@ -106,7 +109,9 @@ impl<K> Request<K> {
         })
     }
 
-    /// Waits for one lock, applies the request's options, and returns the lock's guard.
+    /// Waits for one lock, applies the request's options, and returns the lock's guard. `contender`
+    /// makes the attempts for this kind of lock. `progress` has the request's limits, and counts
+    /// the time and the attempts that are used.
     pub(crate) async fn acquire(
         &self,
         contender: &impl Contender,
@@ -116,6 +121,8 @@ impl<K> Request<K> {
             let guard = match waiting::acquire(contender, progress).await {
                 Ok(lease) => Guard::new(lease),
                 Err(error) => {
+                    // If the lock is taken, find out for the error who holds it, or whether the key
+                    // holds an application's data.
                     let explained = Box::pin(explain_refusal(contender, progress, error));
                     return Err(explained.await.into());
                 }
@@ -133,7 +140,8 @@ impl<K> Request<K> {
         self.options.auto_extend && self.options.survive_failover.is_on()
     }
 
-    /// Starts the clock of this request's wait.
+    /// Starts the clock of this request's wait. Returns the value that counts the time and the
+    /// attempts against the request's limits. Fails if the retry policy is invalid.
     pub(crate) fn begin_wait(&self) -> Result<WaitProgress, InvalidRequest> {
         let Options {
             wait,
@@ -146,8 +154,9 @@ impl<K> Request<K> {
     }
 
     /// Applies the request's options to newly acquired locks: sets the minimum hold, and starts
-    /// automatic extension. A lock with a long TTL and no automatic extension is monitored instead,
-    /// so that its key is put back if a master restarts.
+    /// automatic extension. A lock without automatic extension gets a *monitor* instead, if its TTL
+    /// or minimum hold is above 10 s and the restart quarantine is on. The monitor is a background
+    /// task that puts the key back if a master restarts.
     ///
     /// After an error the caller drops the guards, which deletes the keys.
     pub(crate) async fn apply_hold_options(
@@ -170,9 +179,9 @@ impl<K> Request<K> {
             } else {
                 monitor::start_if_long(lease, ttl.max(min_hold));
             }
-            // The lease may be over already: starting the monitor ends a lease that was granted
-            // just before its deadline. The caller must not get an expired lock, so the request
-            // tries again (S2).
+            // Check that the lease is not over. The calls above start the lock's background task,
+            // and first end the lease if its deadline is less than 5 ms away. The caller must not
+            // get an expired lock, so the request tries again (S2).
             if lease.validity().is_zero() {
                 return Err(Failure::Retry(lease.refuse_as_too_late()));
             }
@@ -182,6 +191,8 @@ impl<K> Request<K> {
         // failed request would leave a long-lived key behind.
         for guard in guards {
             guard.lease_state().claim().keep_taken_for(min_hold);
+            // Measure how long the lock is held, except for an election's leader, which holds its
+            // lock indefinitely on purpose.
             if !self.options.is_leader {
                 telemetry::start_hold(guard.lease_state());
             }

@@ -43,8 +43,8 @@ pub struct Guard {
     lease: Arc<LeaseState>,
     /// Makes a shutdown wait until this guard is dropped.
     _shutdown_blocker: TaskTrackerToken,
-    /// Whether `release` has sent the release. If so, `drop` has nothing to do, and saves the
-    /// system call that checks whether the process has forked.
+    /// Whether `release` has sent the release. If so, `drop` does nothing. This avoids the system
+    /// call with which a release on drop checks whether the process has forked.
     is_released: bool,
     /// Keeps the caller's tracing span open, so that later warnings about the lock are logged
     /// inside the span.
@@ -120,8 +120,8 @@ impl Guard {
     /// minus the drift and the time that the extension takes: about 9.8 s by default. While too few
     /// masters answer, the extension is retried until the lease ends.
     ///
-    /// The library's own thread sends the extension, so the call needs no runtime. The call does
-    /// not count as a [`beat`](Self::beat).
+    /// The library's own thread sends the extension, so the call needs no runtime. If the lock has
+    /// a heartbeat, the call does not count as a [`beat`](Self::beat).
     ///
     /// # Errors
     ///
@@ -140,8 +140,8 @@ impl Guard {
     /// Checks that at least `wanted` is left of the lease, without extending the lock.
     ///
     /// Even on healthy masters, an [auto-extended](crate::Request::auto_extend) lease falls to
-    /// about two thirds of its TTL before each extension. So for more than half the TTL, use
-    /// [`reserve`](Self::reserve).
+    /// about two thirds of its TTL before each extension. So if `wanted` is more than half the TTL,
+    /// use [`reserve`](Self::reserve).
     ///
     /// # Errors
     ///
@@ -199,12 +199,15 @@ impl Guard {
     pub async fn extend(&self, ttl: Duration) -> Result<Duration, ExtendError> {
         let terms = self.lease.masters().settings.terms(ttl)?;
         if self.lease.masters().is_forked() {
-            // The lock belongs to the parent, and a thread of the parent may have held one of its
-            // mutexes at the fork.
+            // This is a forked child, so the lock belongs to the parent process. Return without
+            // touching the lease's mutexes: a thread of the parent may have held one at the fork,
+            // and nobody would unlock it here.
             let (elapsed, report) = Default::default();
             return Err(ExtendError::Lost { elapsed, report });
         }
         let masters = self.lease.claim().live_masters();
+        // If `ttl` is long, start the background task that puts the key back after a master
+        // restarts.
         monitor::start_if_long(&self.lease, ttl);
         let timeout = masters.long_timeout(self.lease.claim().ttl().as_duration());
         // Finds the masters where this holder may put its key back, because their server has
@@ -277,9 +280,9 @@ impl Guard {
     /// A good margin is a quarter or a third of the TTL. While [automatic
     /// extensions](crate::Request::auto_extend) succeed, the remaining lease stays above two thirds
     /// of the TTL, minus the drift and a round trip. With a TTL under 340 ms, it stays above about
-    /// two fifths of the TTL. A larger margin gives a warning before each extension, because the
-    /// margin has no effect on the schedule of extensions. A margin above the TTL gives a warning
-    /// at once.
+    /// two fifths of the TTL. A margin above that level gives a warning before each extension,
+    /// because the margin does not make extensions come sooner. A margin above the TTL gives a
+    /// warning at once.
     ///
     /// The warning does not end the lease. An extension may still succeed, and you can then call
     /// `expiring` again. In other ways the future is like that of `lost`: it depends neither on the
@@ -319,8 +322,8 @@ impl Guard {
     }
 
     /// Why the lock is not held any more; `None` while the lock is held. The call asks no master,
-    /// so a deleted key may go unnoticed unless the lock is auto-extended or watched: see
-    /// [`lost`](Self::lost).
+    /// so a deleted key may go unnoticed unless the lock is auto-extended, or a call such as
+    /// [`lost`](Self::lost) has made the library watch the key.
     pub fn loss(&self) -> Option<LossReason> {
         self.lease.loss()
     }
@@ -380,7 +383,8 @@ impl Guard {
     pub async fn release(mut self) -> Result<Released, ReleaseError> {
         let lease_was_over = !self.is_valid();
         if lease_was_over && self.lease.masters().is_forked() {
-            // This is a forked child. The lock belongs to the parent process, so nothing is sent.
+            // This is a forked child, where every inherited lease counts as over. The lock belongs
+            // to the parent process, so nothing is sent.
             let report = RoundReport::default();
             return Err(ReleaseError::NotHeld { report });
         }
@@ -392,6 +396,9 @@ impl Guard {
         let verdict = release.confirm().await;
         let pending = *release.pending();
         let replies = release.replies();
+        // Decide from the replies whether the lock was still held. The time of each reply matters:
+        // if a master reports a missing key only after the lease has ended, the key may have
+        // expired while the release was on its way.
         let outcome = self.lease.with_record(|record, _| {
             let times = (replies.started(), |master| replies.arrived(master));
             record.timed_release_outcome(

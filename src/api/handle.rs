@@ -72,6 +72,7 @@ impl LeaseHandle {
         self
     }
 
+    /// The leases of all locks of this handle, whether there is one or several.
     fn leases(&self) -> slice::Iter<'_, Arc<LeaseState>> {
         match &self.group {
             Some(group) => group.leases.iter(),
@@ -154,7 +155,7 @@ impl LeaseHandle {
     }
 
     /// Checks that at least `wanted` is left of the lease, without extending the lock; see
-    /// [`Guard::ensure`]. For more than half the TTL, use [`reserve`](Self::reserve).
+    /// [`Guard::ensure`]. If `wanted` is more than half the TTL, use [`reserve`](Self::reserve).
     ///
     /// # Errors
     ///
@@ -203,9 +204,10 @@ impl LeaseHandle {
         };
         let token = group.lost_token.get_or_init(|| {
             let token = CancellationToken::new();
-            // Two tasks wait for the loss. The task on the library's thread reports a deleted key
-            // even while the caller's runtime is blocked. The other task reports the deadline even
-            // if the library's thread is stuck.
+            // Spawn two tasks, each of which cancels the token when a lock is lost. The task on the
+            // library's own thread reports a deleted key even while the caller's runtime is
+            // blocked. The other task runs on another runtime if there is one, and so reports the
+            // end of a lease even if the library's thread is stuck.
             let library_runtime = self.lease.claim().background_runtime();
             for runtime in [library_runtime, deadline::deadline_runtime(&self.lease)] {
                 let lost = self.lost();

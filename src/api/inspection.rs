@@ -56,6 +56,7 @@ impl Coordinator {
         let query = Query {
             keys: &keys,
             all_members: true,
+            // Count only the masters that could vote on a lock with the default TTL.
             voting_on: Some(ttl),
             timeout: masters.long_timeout(self.settings.ttl),
         };
@@ -72,6 +73,8 @@ impl Coordinator {
 }
 
 impl Holder {
+    /// Describes the holder of one token. `copies` has the token, and its remaining TTL on each
+    /// master that stores it.
     fn new(copies: &Copies<'_>) -> Self {
         Self {
             owner: Value::parse(copies.token)
@@ -82,9 +85,10 @@ impl Holder {
         }
     }
 
-    /// Whether another program may have written [`token`](Self::token). Three kinds of value can't
-    /// be told apart, and all count as foreign: another library's lock, a token from this library's
-    /// first release, and an application's short string with an expiry.
+    /// Whether [`token`](Self::token) is *foreign*, which means that another library or an
+    /// application may have written it. Three kinds of value can't be told apart, and all count as
+    /// foreign: another library's lock, a token from this library's first release, and an
+    /// application's short string with an expiry.
     pub fn is_foreign(&self) -> bool {
         Value::is_foreign(&self.token)
     }

@@ -23,8 +23,10 @@ pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'sta
     ///
     /// If false, the request is cancelled as soon as a drain begins. If true, `acquire` must watch
     /// for the drain, and is cancelled only near the drain's time limit, or by a shutdown.
-    /// [`Resume`](crate::Resume) needs this: once it has begun to redeem its ticket, a cancellation
-    /// would use the ticket up without giving anybody the lock.
+    ///
+    /// [`Resume`](crate::Resume) needs this. It takes over a lock from another process by means of
+    /// a *ticket*, which works only once. A cancellation in the middle of that would use the ticket
+    /// up without giving anybody the lock.
     #[doc(hidden)]
     const HANDLES_DRAIN: bool = false;
 
@@ -35,6 +37,7 @@ pub trait Kind: sealed::Sealed + Clone + fmt::Debug + Send + Sync + Sized + 'sta
         progress: &WaitProgress,
     ) -> impl Future<Output = Result<Self::Guard, LockError>> + Send;
 
+    /// Splits this kind's guard into one plain guard for each lock.
     #[doc(hidden)]
     fn into_guards(held: Self::Guard) -> Vec<Guard> {
         sealed::GuardSet::into_guards(held)
@@ -46,6 +49,7 @@ pub trait Fenceable: Kind {
     /// The same kind with fencing tokens.
     type Fenced: Kind;
 
+    /// Returns the kind that requests the same locks with fencing tokens.
     #[doc(hidden)]
     fn fenced(&self) -> Self::Fenced;
 }
@@ -55,6 +59,7 @@ pub(crate) mod sealed {
 
     /// A guard type, which holds one lock or several.
     pub trait GuardSet: Send {
+        /// Splits this value into one plain guard for each lock.
         fn into_guards(self) -> Vec<super::Guard>;
         /// The guard of the first lock, or of the only one.
         fn first(&self) -> &super::Guard;
@@ -135,8 +140,8 @@ impl Kind for Shared {
     type Guard = Guard;
 
     async fn acquire(request: &Request<Self>, progress: &WaitProgress) -> Result<Guard, LockError> {
-        // A minimum hold is meant to keep others out, but a read lock does not exclude other
-        // readers.
+        // Refuse a minimum hold. Its purpose is to keep all other clients out for a while, and a
+        // read lock does not keep out other readers.
         if !request.options.min_hold.is_zero() {
             return Err(InvalidRequest::SharedMinHold.into());
         }
@@ -150,6 +155,7 @@ impl Kind for Shared {
 #[must_use = "a guard that is dropped releases its lock"]
 pub struct FencedGuard {
     guard: Guard,
+    /// The fencing token.
     fence: u64,
 }
 
@@ -172,7 +178,7 @@ impl FencedGuard {
     }
 }
 
-/// Keeps the lock, as a plain guard without the method `fencing_token`.
+/// Converts to a plain guard, which has no method `fencing_token`. The lock stays held.
 impl From<FencedGuard> for Guard {
     fn from(fenced: FencedGuard) -> Self {
         fenced.guard

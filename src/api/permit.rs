@@ -14,6 +14,7 @@ use crate::waiting::progress::WaitProgress;
 /// The kind of a request for one permit of a semaphore; see [`Request::one_of`].
 #[derive(Clone, Copy, Debug)]
 pub struct OneOf {
+    /// How many permits the semaphore has in all.
     pub(crate) permits: usize,
 }
 
@@ -80,7 +81,7 @@ impl Permit {
     }
 }
 
-/// Keeps the permit, as a plain guard without the method `number`.
+/// Converts the permit to a plain guard, which has no method `number`. The permit stays held.
 impl From<Permit> for Guard {
     fn from(permit: Permit) -> Self {
         permit.guard

@@ -56,7 +56,9 @@ impl Redlock {
         Builder::new()
     }
 
-    /// `openers` has each master's address, and the function that opens a connection to the master.
+    /// Creates a `Redlock` from what the builder has validated. `openers` has each master's
+    /// address, and the function that opens a connection to the master. `observer` is the callback
+    /// for the `redquorum` command's events, and `clock` measures the leases.
     pub(super) fn from_parts(
         openers: Vec<(Arc<str>, Opener)>,
         settings: Settings,
@@ -114,8 +116,9 @@ impl Redlock {
     /// second for one lock, it releases the locks that it has, and goes on waiting. So there is no
     /// deadlock, whatever order other clients use.
     ///
-    /// After a long wait for one lock, the request keeps its locks for up to twice that time during
-    /// later waits. Otherwise holders with long critical sections could starve the request.
+    /// That half second can grow: once the request has waited long for one lock, it keeps its locks
+    /// during later waits for up to twice the length of that wait. Otherwise holders with long
+    /// critical sections could starve the request.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) -> anyhow::Result<()> {
@@ -215,8 +218,8 @@ impl Redlock {
 
     /// Waits for the releases that run in the background, after a guard or request was dropped or
     /// an attempt has failed. The call does not wait for a master whose connection broke, or that
-    /// did not answer within the short [master timeout](Builder::master_timeout). The release is
-    /// repeated there when the master can be reached again.
+    /// did not answer within the short [master timeout](Builder::master_timeout), 50 ms by default.
+    /// The release is sent to such a master again when it can be reached.
     ///
     /// Call `settled` at the end of the program, in the runtime that acquired the locks. A release
     /// that was not sent yet is lost with the process, and the lock's key then stays until the TTL
@@ -248,8 +251,9 @@ impl Redlock {
     ///
     /// Each master is sent a write that changes nothing, over this runtime's connection and over
     /// the connection that extends locks. The call waits for connections that are still being
-    /// opened, for six connect timeouts at most. The result displays as a table, followed by the
-    /// incidents that locks would [survive](MasterStates::forecast):
+    /// opened, for six connect timeouts at most. The result displays as a table. Below the table, a
+    /// forecast says which incidents, such as a restart or a failover, a held lock would
+    /// [survive](MasterStates::forecast):
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) {
@@ -291,8 +295,9 @@ impl Redlock {
         if !clients.needs_second_look() {
             return clients;
         }
-        // A client that is still reconnecting to a restarted server seems to lack that master,
-        // which causes a false warning. Give such clients time, and list them again.
+        // There is a warning, and some client is missing from a master's list. That client may only
+        // be reconnecting to a restarted server, in which case the warning is false. Give it time,
+        // and list the clients again.
         sleep(SECOND_LOOK_AFTER).await;
         self.list_clients().await
     }
@@ -311,8 +316,10 @@ impl Redlock {
         )
     }
 
-    /// Checks the master with this index over both of its connections, and returns the worse state.
-    /// The connection in `masters` acquires locks, and the background connection extends them.
+    /// Checks the master with this index over two connections, and returns the worse state. The
+    /// first is the caller's connection in `masters`, which acquires locks. The second is the
+    /// background connection, which extends locks. If the two are the same, the master is checked
+    /// once.
     pub(super) async fn master_state(&self, masters: &Masters, master: usize) -> MasterState {
         let ttl = self.default_terms().ttl();
         let foreground = &masters.all[master];

@@ -175,7 +175,7 @@ impl<K: Fenceable> Request<K> {
     /// The request takes one round trip if the counters of a quorum agree, as they do on healthy
     /// masters, and otherwise two round trips. Each counter has its own key (`{orders:42}:fence`),
     /// which lives for [`counter_life`](crate::Builder::counter_life) after the last use. A counter
-    /// that is lost or rolled back continues from the server's clock.
+    /// that is lost or rolled back continues from a value that is derived from the server's clock.
     ///
     /// All clients that write to the resource must use `fenced`, because the masters don't count
     /// other acquisitions.
@@ -199,13 +199,15 @@ impl<K: Kind> Request<K> {
     /// **For "my work may take this long", use [`auto_extend`](Self::auto_extend) with
     /// [`max_hold`](Self::max_hold) instead.** With a TTL of an hour, a crashed holder blocks other
     /// clients for an hour. A server that has just started also grants no such lock for an hour,
-    /// because of its quarantine. For work that can't be stopped, [set the long TTL on the
+    /// because it may have forgotten one that is still held (the *quarantine*). For work that can't
+    /// be stopped, [set the long TTL on the
     /// builder](crate::guide::one_server#work-that-cant-be-stopped).
     ///
-    /// If some client of the same masters has a shorter default TTL than this one, [set
-    /// `max_ttl`](crate::guide::operations#different-ttls). The library monitors a lock with a TTL
-    /// above 10 s once the lock has been held for 250 ms, so that the key is put back if a master
-    /// restarts.
+    /// If any client of the same masters has a default TTL that is shorter than `ttl`, [set
+    /// `max_ttl`](crate::guide::operations#different-ttls).
+    ///
+    /// If the TTL is above 10 s, the library starts to check the lock in the background once it has
+    /// been held for 250 ms. The library then puts the key back if a master restarts.
     ///
     /// Once a TTL is set, [`survive_failover`](Self::survive_failover) is off by default.
     #[doc(alias("expiry", "lease_time"))]
@@ -215,7 +217,8 @@ impl<K: Kind> Request<K> {
         self
     }
 
-    /// Overrides [`Builder::survive_failover`](crate::Builder::survive_failover) for this lock.
+    /// Sets whether this lock survives a planned failover, provided that it is auto-extended. This
+    /// overrides [`Builder::survive_failover`](crate::Builder::survive_failover).
     pub fn survive_failover(mut self, on: bool) -> Self {
         self.options.survive_failover.chosen = Some(on);
         self
@@ -228,8 +231,9 @@ impl<K: Kind> Request<K> {
     ///
     /// In an outage, too many masters are unreachable, don't answer, refuse writes, or are in
     /// quarantine. The outage lasts from the start of an attempt that finds no quorum until an
-    /// attempt finds a quorum, so outages less than 2 s apart may count as one. If a quarantine
-    /// will outlast the limit, the request fails at once.
+    /// attempt finds a quorum. A recovery between two attempts goes unnoticed, so outages less than
+    /// 2 s apart may count as one. If a quarantine will outlast the limit, the request fails at
+    /// once.
     ///
     /// Any duration is allowed. Even with zero, an attempt waits for slow masters within the long
     /// [master timeout](crate::Builder::master_timeout), 1 s by default, and is repeated once if
@@ -237,8 +241,8 @@ impl<K: Kind> Request<K> {
     ///
     /// The request can fail later than the limit. An attempt that is under way at the limit is
     /// finished first. And a request that is waiting for a holder may take 2 s and another attempt
-    /// to notice the outage. To notice outages, the process makes one extra attempt a second for
-    /// each lock that requests with a `max_outage` wait for.
+    /// to notice the outage. While any request with a `max_outage` waits for a lock, the process
+    /// makes one extra attempt a second on that lock, to notice outages.
     ///
     /// **If you then work without the lock, another client may hold the lock at the same time**,
     /// because other clients may still reach the masters.
@@ -306,9 +310,9 @@ impl<K: Kind> Request<K> {
     /// the builder's `max_hold`, which is an hour unless you change it. **A lease for the life of a
     /// process needs [`Duration::MAX`]**, which means no limit.
     ///
-    /// After this time no extension is sent. The lock ends up to one TTL later, with the reason
-    /// [`MaxHold`](crate::LossReason::MaxHold). So a section that hangs does not keep other clients
-    /// waiting for ever. Without automatic extension, `max_hold` has no effect.
+    /// After this time no extension is sent. The lock lasts for up to one more TTL, and then ends
+    /// with the reason [`MaxHold`](crate::LossReason::MaxHold). So a section that hangs does not
+    /// keep other clients waiting for ever. Without automatic extension, `max_hold` has no effect.
     ///
     /// **`max_hold` does not cut a lease short: with a `max_hold` of 1 s, the lock still lasts for
     /// the default TTL of 10 s.** For a lock that ends sooner, set a short [`ttl`](Self::ttl) too.
@@ -371,19 +375,20 @@ impl<K: Kind> Request<K> {
     /// The minimum hold may be longer than the TTL and `max_ttl`, up to 2^62 ms. A hold above the
     /// TTL costs one more round trip, which waits up to the short master timeout for slow masters.
     /// The attempt fails if no quorum confirms the hold. A minimum hold lengthens neither the lease
-    /// nor the quarantine. So a master that restarts without persistence after the release forgets
-    /// the hold.
+    /// nor the *quarantine*, the time in which a restarted master grants no locks. So a master that
+    /// restarts without persistence after the release forgets the hold.
     ///
     /// A release returns as usual, but the masters keep the key until the minimum hold is over. The
-    /// first waiter retries then. With [`once`](Request::once), the hold applies only if the run
-    /// starts. A [read lock](Request::shared) can't have a minimum hold.
+    /// first waiting request tries again at that moment. With [`once`](Request::once), the hold
+    /// applies only if the run starts. A [read lock](Request::shared) can't have a minimum hold.
     pub fn min_hold(mut self, least: Duration) -> Self {
         self.options.min_hold = least;
         self
     }
 
     /// Lets a [section](Self::run) run to its end even if the lock is lost. By default, the section
-    /// is dropped when the lock is lost.
+    /// is dropped when the lock is lost. With this option, a shutdown or a drain does not drop the
+    /// section either.
     pub fn finish_on_loss(mut self) -> Self {
         self.options.finish_on_loss = true;
         self

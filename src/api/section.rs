@@ -19,8 +19,8 @@ use crate::lease::{LeaseState, LossReason};
 use crate::runtime::log::{log, text};
 
 /// Spawns a section on the caller's runtime, and awaits the result. The section's locks must
-/// already be held. If the caller drops this future and the section then fails, a warning is logged
-/// that names the lock of `lease`.
+/// already be held. If the caller drops this future and the section then fails, a warning is
+/// logged. `lease` only serves to name the lock in that warning.
 pub(crate) async fn spawn_section<T, E>(
     lease: Arc<LeaseState>,
     section: impl Future<Output = Result<T, E>> + Send + 'static,
@@ -41,9 +41,10 @@ where
 pub(crate) async fn run_as_task<T: Send + 'static>(
     section: impl Future<Output = T> + Send + 'static,
 ) -> Option<T> {
-    // `in_current_span` is disallowed in this crate, because the library's own threads must never
-    // wait for the program's tracing subscriber (S28). This task runs the program's code on the
-    // program's runtime, so it may enter the caller's span.
+    // Run the section inside the caller's tracing span. This crate's clippy configuration disallows
+    // `in_current_span`, because entering a span calls the program's tracing subscriber, and the
+    // library's own threads must never wait for that (S28). The call is harmless here, because this
+    // task runs the program's code on the program's runtime.
     #[allow(clippy::disallowed_methods)]
     let section = section.in_current_span();
     match tokio::spawn(section).await {
@@ -71,7 +72,8 @@ where
 }
 
 /// Runs the section until the section returns, a lock is lost, or a shutdown or drain stops the
-/// section. Does not release the locks.
+/// section. With `finish_on_loss`, the section runs to its end in all these cases. Does not release
+/// the locks.
 pub(crate) async fn run_until_stopped<F, S>(
     guards: &[Guard],
     section: F,
@@ -100,6 +102,7 @@ where
                 Some(reason) => Err((reason, Some(value))),
                 None => Ok(value),
             },
+            // `stopping` fires at a shutdown, or when a drain is near its time limit.
             () = activity.stopping.cancelled(), if !finish_on_loss => {
                 unfinished.report_shutdown();
                 return Err(HoldError::Shutdown);
@@ -191,9 +194,9 @@ pub enum HoldError<T = ()> {
     /// runtime shuts down and cancels the task.
     #[error("the section was stopped by a shutdown")]
     Shutdown,
-    /// A job with [`until_success`](crate::Once::until_success) has succeeded, but may run again.
-    /// The key that records the run, its *marker*, was not confirmed by a quorum within one TTL or
-    /// before the lock was lost.
+    /// A job with [`until_success`](crate::Once::until_success) has succeeded, but may run again. A
+    /// run is recorded in a key, its *marker*. No quorum had confirmed the marker when one TTL had
+    /// passed, or when the lock was lost.
     #[error("the job has succeeded, but no quorum recorded that, so it may run again: {}", report.faults())]
     #[non_exhaustive]
     Unrecorded {
@@ -213,8 +216,9 @@ impl<T> HoldError<T> {
         matches!(self, HoldError::Lock(error) if error.is_permanent())
     }
 
-    /// Drops the section's value, so that the error is a plain `HoldError`. Your own error type can
-    /// then convert from the error, whatever the section of [`hold`](crate::Request::hold) returns:
+    /// Drops the section's value, so that the error is a plain `HoldError`. Your own error type
+    /// then needs only `From<HoldError>`, whatever type the section of
+    /// [`hold`](crate::Request::hold) returns:
     ///
     /// ```no_run
     /// # use redquorum::{HoldError, Redlock};

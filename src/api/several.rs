@@ -21,14 +21,15 @@ use crate::lease::LossReason;
 use crate::lease::target::MAX_CONCURRENT_ROUNDS;
 use crate::waiting::progress::WaitProgress;
 
-/// The maximum number of resources in one request. Acquiring many more would use up a good part of
-/// the default TTL.
+/// The maximum number of resources in one `lock_all` request. With many more, acquiring the locks
+/// would take a good part of the default TTL.
 const MAX_RESOURCES: usize = 10_000;
 
 /// The kind of a request for several locks; see [`Redlock::lock_all`](crate::Redlock::lock_all).
 #[derive(Clone, Debug)]
 pub struct AllOf {
     resources: Arc<[Arc<[u8]>]>,
+    /// Whether each lock gets a fencing token.
     is_fenced: bool,
 }
 
@@ -96,11 +97,14 @@ impl Kind for AllOf {
             request.apply_hold_options(&guards, progress).await?;
             Ok(Guards::new(guards))
         };
+        // Call `run` again if it had to give up locks that it had acquired, for example because the
+        // first lease ran out while it waited for the last lock.
         progress.run_with_restarts(run).await
     }
 }
 
-/// Releases the locks in batches, and returns the errors in the order of the guards.
+/// Releases the locks, `MAX_CONCURRENT_ROUNDS` at a time. Returns the errors of the releases that
+/// failed, in the order of the guards.
 pub(super) async fn release_all(guards: Vec<Guard>) -> Vec<ReleaseError> {
     let mut guards = guards.into_iter();
     let mut errors = Vec::new();
@@ -124,11 +128,12 @@ pub(super) async fn release_all(guards: Vec<Guard>) -> Vec<ReleaseError> {
 #[must_use = "the locks are released as soon as their guards are dropped"]
 pub struct Guards {
     guards: Vec<Guard>,
+    /// One handle for the leases of all `guards`.
     lease: LeaseHandle,
 }
 
 impl Guards {
-    /// `guards` must not be empty.
+    /// Bundles the guards of one request. Panics if `guards` is empty.
     pub(crate) fn new(guards: Vec<Guard>) -> Self {
         let lease = LeaseHandle::from_guards(&guards);
         Self { guards, lease }
@@ -205,7 +210,8 @@ impl Guards {
         self.lease.expiring(margin)
     }
 
-    /// Records a heartbeat for all of the locks: see [`Guard::beat`].
+    /// Shows that the holder is making progress, so that locks with a heartbeat keep being
+    /// extended. The beat counts for all of the locks: see [`Guard::beat`].
     pub fn beat(&self) {
         self.lease.beat();
     }

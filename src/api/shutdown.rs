@@ -193,11 +193,14 @@ impl Redlock {
     pub async fn drain(&self, limit: Duration) -> Result<(), ShutdownError> {
         let activity = self.coordinator.activity();
         let stopped_before = activity.stopped.load(Ordering::SeqCst);
-        // Sections that a runtime dropped before this drain count too, unless an earlier drain has
+        // A section is *abandoned* if it was dropped because its runtime ended. This drain also
+        // reports sections that were abandoned before it began, unless an earlier drain has
         // reported them.
         let already_reported = activity.abandoned_reported.load(Ordering::SeqCst);
         activity.close();
         let drained = async {
+            // Let the sections run until shortly before the limit, and then stop them. The rest of
+            // the time is kept for releasing their locks.
             let time_for_sections = limit - drain_reserve(limit);
             if timeout_unless_ready(time_for_sections, activity.users.wait())
                 .await
@@ -228,19 +231,21 @@ impl Redlock {
         })
     }
 
-    /// Waits until no guard or request is left, and a quorum has confirmed each release.
+    /// Waits until no guard or request is left. Then waits until each release is confirmed by a
+    /// quorum, or its key's TTL has passed.
     async fn wait_until_released(&self) {
         self.coordinator.activity().users.wait().await;
         let background = self.coordinator.background();
-        // These two channels carry no messages, and only count the pending releases. A release
-        // holds a receiver of `unsettled` while it awaits replies, and of `unconfirmed` while it
+        // `unsettled` and `unconfirmed` are watch channels that serve as counters, and carry no
+        // messages. A release holds a receiver of `unsettled` while it awaits replies, and so does
+        // the write that records a job's run. A release holds a receiver of `unconfirmed` while it
         // lacks a quorum. `closed` returns when no receiver is left.
         background.unsettled.closed().await;
         background.unconfirmed.closed().await;
     }
 
     /// Waits until the queued log lines and metrics are delivered, because the process is about to
-    /// end. Gives up when `limit` has passed since `began`.
+    /// end. Gives up after 1 s, or when `limit` has passed since `began`.
     async fn flush_reports(&self, limit: Duration, began: Instant) {
         self.coordinator.flush_warnings();
         let left = limit.saturating_sub(began.elapsed());
@@ -275,8 +280,9 @@ impl Redlock {
     }
 }
 
-/// Like tokio's `timeout`, but needs no timer if `future` is ready at once. So a program can still
-/// drain if [`blocking`](crate::blocking) could not start the thread that runs its timers.
+/// Like tokio's `timeout`, but creates no timer if `future` is ready at once. This matters if
+/// [`blocking`](crate::blocking) could not start the thread that runs its timers. Creating a timer
+/// would then panic, but a drain that has nothing to wait for still works.
 async fn timeout_unless_ready(
     limit: Duration,
     future: impl Future<Output = ()>,

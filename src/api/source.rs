@@ -11,7 +11,10 @@ use crate::settings::shared::ConfiguredMaster;
 /// A master as the builder stores it, before any connection is opened.
 #[derive(Clone)]
 pub(super) enum MasterSource {
+    /// A real master. `Route` says how to reach it: at a fixed address, through sentinels, or as a
+    /// hash slot of a cluster.
     Redis(Route),
+    /// An in-memory master, for tests.
     #[cfg(feature = "testing")]
     Memory(crate::master::MemoryMaster),
 }
@@ -53,6 +56,7 @@ impl MasterSource {
 
     /// Returns the function that opens a connection to this master. Each runtime that needs its own
     /// connection calls that function. `master` is this master's index in the builder's list.
+    /// `eligibility` has the rules that decide whether the master may vote.
     pub(super) fn opener(
         self,
         master: usize,
@@ -74,7 +78,8 @@ impl MasterSource {
 }
 
 /// Chooses the clock that measures leases. In-memory and simulated masters expire their keys by
-/// tokio's clock, so leases on such masters must follow tokio's clock too.
+/// tokio's clock, so leases on such masters must follow tokio's clock too. Fails if such masters
+/// are mixed with real ones.
 #[cfg(feature = "testing")]
 pub(super) fn clock_for(sources: &[MasterSource]) -> Result<Clock, ConfigError> {
     let in_process = sources.iter().filter_map(|source| match source {

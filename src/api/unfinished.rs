@@ -12,10 +12,11 @@ use crate::runtime::ending;
 use crate::runtime::incident::IncidentKind;
 use crate::runtime::log::log;
 
-/// Logs that a section was dropped halfway, when this value is dropped without a call of `disarm`.
+/// A drop guard that lives while a *section*, the user's closure, runs under a lock. If this value
+/// is dropped without a call of `disarm`, it logs that the section was dropped halfway.
 ///
-/// This value borrows the section's guard, so it is always dropped before the guard. A drain waits
-/// for all guards, so the section is reported before the drain returns.
+/// This value borrows the lock's `Guard`, so it is always dropped before that guard.
+/// `Redlock::drain` waits for all guards, so the section is reported before the drain returns.
 pub(super) struct UnfinishedSection<'a>(&'a Guard);
 
 impl<'a> UnfinishedSection<'a> {
@@ -25,8 +26,8 @@ impl<'a> UnfinishedSection<'a> {
         Self(guard)
     }
 
-    /// Prevents the report, because the section has returned or the loss of the lock is already
-    /// logged.
+    /// Consumes this value without logging. Call this if the section has returned, or if the reason
+    /// why it stopped is logged elsewhere, as the loss of a lock is.
     pub(super) fn disarm(self) {
         mem::forget(self);
     }
@@ -47,11 +48,13 @@ impl<'a> UnfinishedSection<'a> {
 impl Drop for UnfinishedSection<'_> {
     fn drop(&mut self) {
         let lease = self.0.lease_state();
-        // A forked child drops only its copy. The section keeps running in the parent process.
+        // Log nothing in a forked child process. The child has only dropped the future that it
+        // inherited, and the section keeps running in the parent process.
         if lease.masters().is_forked() {
             return;
         }
         if ending::is_thread_ending() || ending::is_runtime_ending() {
+            // Count the section, so that `Redlock::drain` reports it as an error.
             let abandoned = &lease.claim().coordinator.activity().abandoned;
             abandoned.fetch_add(1, Ordering::SeqCst);
             log!(
@@ -77,7 +80,9 @@ impl Drop for UnfinishedSection<'_> {
 /// The result of a spawned section. If the result is an error and the caller never reads it, `drop`
 /// logs a warning.
 pub(super) struct UnreadResult<T, E> {
+    /// The lock that the section ran under. The warning names this lock.
     lease: Arc<LeaseState>,
+    /// `None` once the caller has taken the result with `into_result`.
     result: Option<Result<T, E>>,
 }
 

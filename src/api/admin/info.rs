@@ -50,7 +50,7 @@ pub struct HolderInfo {
     pub remaining: Duration,
     /// The number of the holder's permit, if the lock is a semaphore.
     pub permit: Option<usize>,
-    /// Whether anybody works under the lock.
+    /// Whether the holder still holds the lock, or why else its token is on the masters.
     pub state: HolderState,
     /// The Redis key that holds the token, with the key prefix. `unlock` sends its release to this
     /// key.
@@ -58,8 +58,9 @@ pub struct HolderInfo {
 }
 
 impl HolderInfo {
-    /// Whether the token is a bare UUID. This library's first release wrote such tokens, but
-    /// applications store UUIDs too, so don't display the token.
+    /// Whether the token may be an application's data, because it is a UUID and nothing else. This
+    /// library's first release wrote such tokens, but applications store UUIDs too. Don't display a
+    /// foreign token.
     pub fn is_foreign(&self) -> bool {
         Value::is_foreign(&self.token)
     }
@@ -67,8 +68,9 @@ impl HolderInfo {
     /// Whether the holder leads an [election](crate::Redlock::election), and so holds the lock
     /// indefinitely on purpose.
     ///
-    /// Use the result only for display. The result is false for leaders of version 0.1.5 and older,
-    /// and true by chance for one in 16 million other holders.
+    /// Use the result only for display, because a leader is recognised by the last digits of its
+    /// token. The result is false for leaders that run version 0.1.5 or older, and true by chance
+    /// for one in 16 million other holders.
     pub fn is_leader(&self) -> bool {
         self.state == HolderState::Held && Value::is_leader(&self.token)
     }
@@ -85,9 +87,9 @@ pub enum HolderState {
     /// The lock was [detached](crate::Guard::detach) for another process, which has not resumed the
     /// lock yet.
     Detached,
-    /// The token is on too few masters to hold the lock. But together with other clients' tokens,
-    /// it keeps the lock from being free on a quorum. Either an attempt is under way, or the client
-    /// that made the attempt has died.
+    /// The token is on too few masters to hold the lock. But no quorum of masters is free either,
+    /// because of this token and those of other clients. Either an attempt to acquire the lock is
+    /// under way, or the client that made the attempt has died.
     Leftover,
 }
 

@@ -11,8 +11,9 @@ use crate::format::value::Value;
 use crate::format::{key, marker, permits};
 
 impl Redlock {
-    /// Lists the locks whose names start with `prefix`, sorted by name; `""` lists all. Permits and
-    /// the [markers](Self::markers) of jobs match by the name of their semaphore or job.
+    /// Lists the locks whose names start with `prefix`, sorted by name; `""` lists all. A permit is
+    /// listed if its semaphore's name starts with `prefix`. A [marker](Self::markers), which
+    /// records one run of a job, is listed if the job's name does.
     ///
     /// ```no_run
     /// # async fn doc(redlock: redquorum::Redlock) -> Result<(), redquorum::AdminError> {
@@ -48,8 +49,9 @@ impl Redlock {
         Ok(overview.await?.locks)
     }
 
-    /// For the `redquorum` command: like `list`, but can count markers by job, and reports
-    /// progress. `on_progress` must not block.
+    /// For the `redquorum` command: like `list`, but reports its progress to `on_progress`, which
+    /// must not block. A *marker* is the key that records one run of a job. `markers` chooses
+    /// whether these keys are listed one by one, or only counted for each job.
     #[doc(hidden)]
     pub async fn overview(
         &self,
@@ -156,8 +158,9 @@ impl Redlock {
         LockLister::new(&masters).fetch_locks(&[key]).await
     }
 
-    /// For the `redquorum` command: whether a request of this client on the current runtime wrote
-    /// the holder's token.
+    /// For the `redquorum` command: whether the holder is this `Redlock` itself. Each runtime's
+    /// connections have a name, which is part of their tokens. Only a token with the name that the
+    /// current runtime uses is recognised.
     #[doc(hidden)]
     pub fn is_own(&self, holder: &HolderInfo) -> bool {
         let own_name = self.coordinator.masters(&Handle::current()).name;

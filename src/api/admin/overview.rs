@@ -5,20 +5,20 @@
 use super::LockInfo;
 use crate::format::marker;
 
-/// Whether this is the name of a run's marker.
+/// Whether `resource` is named like a *marker*, the key that records one run of a job.
 pub fn is_marker(resource: &[u8]) -> bool {
     marker::job_of(resource).is_some()
 }
 
-/// What a listing does with the markers of runs.
+/// What a listing does with *markers*, the keys that each record one run of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Markers {
     /// Lists each marker as a lock.
     Listed,
-    /// Reads each key that is named like a marker, and counts it if any master has it as a
-    /// *committed* marker, the final record of a run. Other keys with such a name are listed as
-    /// locks: a marker that is not committed yet, or an ordinary lock. Counting a marker takes one
-    /// read on each master, as for any other key that the scan finds.
+    /// Counts the *committed* markers, which are the final records of runs. Each key that is named
+    /// like a marker is read once on each master, like any other key that the scan finds. The key
+    /// is counted if any master has it as a committed marker. Otherwise it is listed as a lock: it
+    /// is a marker that is not committed yet, or an ordinary lock.
     Counted,
     /// Counts every key that has a marker's name, without reading the key's value.
     CountedByName,
@@ -40,7 +40,7 @@ pub struct Overview {
 pub struct JobMarkers {
     /// The name of the job's lock. The name comes from the masters, so escape it before printing.
     pub job: Vec<u8>,
-    /// The number of markers. A marker counts once, however many masters have a copy.
+    /// The number of markers. A marker counts once, however many masters store it.
     pub count: usize,
 }
 
@@ -57,7 +57,8 @@ pub enum Progress {
     Reading {
         /// The number of keys that were read so far.
         done: usize,
-        /// The number of keys that the first pass found.
+        /// The number of keys to read: those that the first pass found, without the markers that
+        /// are only counted.
         total: usize,
     },
 }

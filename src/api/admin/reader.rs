@@ -25,10 +25,11 @@ use crate::settings::timing::ADMIN_COMMAND_TIMEOUT;
 /// The number of keys that one command of the second pass reads.
 const KEYS_PER_READ: usize = 512;
 
+/// The callback that is told how far a listing has come. It must not block.
 pub(super) type OnProgress<'a> = &'a (dyn Fn(Progress) + Sync);
 
-/// Maps the key of each queue to the processes that wait in it on any master. A queue names each
-/// process by its pub/sub channel.
+/// Maps the key of each lock's queue of waiters to the processes in that queue, merged from all
+/// masters. A queue identifies each process by the pub/sub channel on which the process is woken.
 type ChannelsByQueue = BTreeMap<Arc<[u8]>, BTreeSet<String>>;
 
 /// Reads the locks for one listing. A master that has failed is not asked again.
@@ -60,8 +61,9 @@ impl<'a> LockLister<'a> {
         key.strip_prefix(prefix).unwrap_or(key)
     }
 
-    /// Runs both passes. Returns the locks, and the number of markers (records of runs) of each
-    /// job.
+    /// Scans the masters for the keys that `search` selects, and then reads those keys. Returns the
+    /// locks. If `search` asks to count *markers*, the keys that record the runs of jobs, also
+    /// returns the number of markers of each job.
     pub(super) async fn list(&mut self, search: Search<'_>) -> Result<Overview, AdminError> {
         let found = self.scan(search).await?;
         let locks = self.fetch_locks(&found.to_read).await?;
@@ -109,6 +111,8 @@ impl<'a> LockLister<'a> {
             let reading = self.fetch_keys(batch).await?;
             for (key, view) in batch.iter().zip(reading.views()) {
                 let name = self.without_key_prefix(key);
+                // `view` is what the masters have at this key. Each `copies` is one token, with its
+                // remaining TTL on each master that stores it.
                 for copies in &view.tokens {
                     let (name, kind, permit) = match (copies.is_shared, key::semaphore_of(name)) {
                         (true, _) => (name, LockKind::Shared, None),
@@ -139,9 +143,11 @@ impl<'a> LockLister<'a> {
         Ok(locks.collect())
     }
 
-    /// Describes the holder of one token. Returns `None` if the token is not worth listing: it
-    /// looks like application data, or it neither holds the lock nor keeps other clients from
-    /// getting it.
+    /// Describes the holder of one token at `key`. `copies` has the token and its TTL on each
+    /// master that stores it, and `view` has everything that the masters returned for the key.
+    ///
+    /// Returns `None` if the token is not worth listing: it looks like application data, or it
+    /// neither holds the lock nor keeps other clients from getting it.
     fn holder_info(
         &self,
         key: &Arc<[u8]>,
@@ -149,13 +155,17 @@ impl<'a> LockLister<'a> {
         view: &View<'_>,
         copies: &Copies<'_>,
     ) -> Option<HolderInfo> {
-        // A bare UUID on one server may be application data, such as a session id. The same UUID on
-        // independent masters is a lock.
+        // Skip a value that is only a UUID, unless several masters have it. This library's first
+        // release wrote such tokens, but a UUID on a single server may be application data, such as
+        // a session id.
         let value = Value::parse(copies.token)
             .filter(|value| !value.is_bare_uuid() || copies.count() > 1)?;
-        // Assume that masters which did not answer have the token too. A job's *marker*, the key
-        // that records a run, needs no quorum once it is committed, because one copy proves that
-        // the job has run (S25). A committed marker has the state `MinHold`.
+        // The token is in force if a quorum has it. Masters that did not answer are assumed to have
+        // it too.
+        //
+        // The key that records a job's run, its *marker*, is an exception. A final (*committed*)
+        // marker has the state `MinHold`. It is in force even on a single master, because that
+        // alone proves that the job has run (S25).
         let is_in_force = copies.has_quorum(self.faults.len())
             || value.state == ValueState::MinHold
                 && marker::job_of(self.without_key_prefix(key)).is_some();
@@ -176,19 +186,19 @@ impl<'a> LockLister<'a> {
         })
     }
 
-    /// Reads the queues at these keys from all working masters, and returns the processes that wait
-    /// in each queue.
+    /// Reads the queues of waiters at these keys, from all masters that have not failed. Returns
+    /// the processes that wait in each queue.
     async fn fetch_waiters(&mut self, keys: &[Arc<[u8]>]) -> Result<ChannelsByQueue, AdminError> {
         let mut queues = ChannelsByQueue::new();
         for batch in keys.chunks(KEYS_PER_READ) {
-            // Permanent faults are ignored. If an ACL forbids the keys of queues, nobody can queue,
-            // so the queues count as empty.
             let mut reading = Reading::new(
                 self.masters,
                 self.working_masters(),
                 admin_query(batch, true),
             );
             reading.until(|_| false).await;
+            // Don't count a master as failed if its fault is permanent. If an ACL forbids the keys
+            // of queues, nobody can queue there, so the queues count as empty.
             let faults = reading.faults.drain(..);
             self.faults
                 .extend(faults.filter(|(_, fault)| !fault.is_permanent()));
@@ -207,8 +217,8 @@ impl<'a> LockLister<'a> {
         Ok(queues)
     }
 
-    /// Reads these keys from all working masters, and waits until each master has answered or
-    /// failed.
+    /// Reads these keys from all masters that have not failed, and waits until each master has
+    /// answered or failed.
     async fn fetch_keys<'k>(&mut self, keys: &'k [Arc<[u8]>]) -> Result<Reading<'k>, AdminError>
     where
         'a: 'k,
@@ -250,9 +260,9 @@ impl<'a> LockLister<'a> {
     }
 }
 
-/// Builds a query for a listing. Masters in quarantine answer this query too, although they can't
-/// vote. With `all_members`, the query reads every member of a read lock or queue, and not just the
-/// first.
+/// Builds the query with which a listing reads `keys`. Even a master that can't vote, because it is
+/// in quarantine after a restart, answers this query. With `all_members`, the query returns all
+/// readers of a read lock and all waiters in a queue, and not just the first.
 pub(super) fn admin_query(keys: &[Arc<[u8]>], all_members: bool) -> Query<'_> {
     Query {
         keys,

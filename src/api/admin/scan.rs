@@ -18,12 +18,15 @@ pub(super) struct Search<'a> {
     pub(super) name_prefix: &'a [u8],
     /// Selects keys by name, before any value is read.
     pub(super) filter: &'a (dyn Fn(&[u8]) -> bool + Sync),
+    /// Whether *markers*, the keys that record the runs of jobs, are listed or only counted.
     pub(super) markers: Markers,
 }
 
-/// One search, shared by the scans of all masters.
+/// The first pass of one listing. `run` is called once for each master, and the calls share this
+/// value.
 pub(super) struct Scan<'a> {
     pub(super) search: Search<'a>,
+    /// The builder's `key_prefix`. A key is this prefix, followed by the lock's name.
     pub(super) key_prefix: &'a [u8],
     pub(super) on_progress: OnProgress<'a>,
     /// The number of `SCAN` replies so far, from all masters together. Used to report progress.
@@ -36,7 +39,8 @@ pub(super) struct Scan<'a> {
 pub(super) struct FoundKeys {
     /// The keys that the second pass reads from all masters.
     pub(super) to_read: Vec<Arc<[u8]>>,
-    /// The markers that are counted instead of listed.
+    /// The keys that record the runs of jobs (*markers*), if they are to be counted instead of
+    /// listed.
     pub(super) to_count: Vec<Arc<[u8]>>,
 }
 
@@ -49,8 +53,9 @@ impl FoundKeys {
             to_read.extend(scan.to_read);
             to_count.extend(scan.to_count);
         }
-        // A counted marker need not be read again. One committed copy proves that the job has run,
-        // whatever the other masters have (S25).
+        // Remove the counted markers from `to_read`. A marker can be in both sets if the masters
+        // disagree about it. But a final (*committed*) marker on one master proves that the job has
+        // run, whatever the other masters have (S25).
         let mut to_read: Vec<_> = to_read.difference(&to_count).cloned().collect();
         to_read.sort_unstable();
         Self {
@@ -72,8 +77,8 @@ impl Scan<'_> {
             let contents = master.read(admin_query(&unclassified, false)).await?;
             for (key, content) in unclassified.into_iter().zip(contents) {
                 match token_state(&content) {
-                    // The final record of a job's run, a committed marker, is stored like a lock in
-                    // its minimum hold.
+                    // A marker in the state `MinHold` is *committed*: it is the final record of a
+                    // job's run. Count it instead of listing it.
                     Some(ValueState::MinHold) if self.is_marker(&key) => found.to_count.push(key),
                     Some(_) => found.to_read.push(key),
                     None => {}
@@ -90,7 +95,8 @@ impl Scan<'_> {
     }
 
     /// Adds to `found` the keys that can be classified by name alone. Returns the other wanted
-    /// keys, whose values must be read.
+    /// keys, whose values must be read. Leaves out keys that the search's filter refuses, and the
+    /// library's helper keys, such as queues and fencing counters.
     fn classify_by_name(&self, keys: Vec<Arc<[u8]>>, found: &mut FoundKeys) -> Vec<Arc<[u8]>> {
         let is_wanted =
             |key: &[u8]| !is_helper_key(key) && (self.search.filter)(self.without_key_prefix(key));
@@ -105,7 +111,8 @@ impl Scan<'_> {
         unclassified
     }
 
-    /// Whether the key is named like the marker of a run. Its value is not checked.
+    /// Whether the key is named like a *marker*, the record of one run of a job. The key's value is
+    /// not checked.
     fn is_marker(&self, key: &[u8]) -> bool {
         marker::job_of(self.without_key_prefix(key)).is_some()
     }

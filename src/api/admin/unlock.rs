@@ -43,8 +43,9 @@ impl Redlock {
     /// ```
     ///
     /// On a master that can't be reached, the key stays until it expires. A holder that is still
-    /// running may then put its key back on the other masters. Likewise, a job's
-    /// [marker](Self::markers) counts again when the unreachable master returns.
+    /// running may then put its key back on the other masters. Likewise, if you remove a
+    /// [marker](Self::markers), the record of a job's run, the job counts as run again when the
+    /// unreachable master returns with its marker.
     ///
     /// # Errors
     ///
@@ -77,16 +78,19 @@ async fn remove_holder(
 ) -> Result<bool, AdminError> {
     let token = Token::stored(&holder.token, lock.kind == LockKind::Shared);
     let command = |action, token| Command::new(action, holder.key.clone(), token);
-    // A release also removes the sending client from the lock's queue. So send it under a new
-    // client name. If this process is waiting for the lock, it then keeps its place.
+    // Send the release under a new, random client name. A release also removes the client that it
+    // names from the lock's queue of waiters. So under its real name, this process would lose its
+    // place if it is waiting for the lock.
     let release = |token| command(Action::ReleaseAndWake(ClientName::fresh()), token);
     let mut was_held = false;
     let resource = as_text(&lock.resource);
     let replies =
         if holder.state == HolderState::MinHold && marker::job_of(&lock.resource).is_some() {
             // This key is the marker that records a job's run. If it were deleted on one master
-            // after another, a request could restore it from a remaining copy (S25). So all copies
-            // are first replaced with a placeholder, and only then deleted.
+            // after another, a request could restore it from a master that still has it (S25). So
+            // the `Swap` command first replaces its value with a placeholder on all masters, and
+            // only then is the key deleted. The placeholder has the form of a *ticket*, the value
+            // that stands for a lock during a handover to another process.
             let placeholder = TicketId::random();
             let ttl = Ttl::new(2 * ADMIN_COMMAND_TIMEOUT).expect("a valid TTL");
             let swap = command(Action::Swap(ttl, Swap::Detach(placeholder)), token.clone());
@@ -125,13 +129,15 @@ async fn remove_holder(
 /// key that has the token.
 async fn send_to_all(masters: &Arc<Masters>, command: &Arc<Command>) -> Replies {
     let mut replies = Replies::send(masters, command);
+    // The masters that `Replies` skipped because they are known to be down. The loop sends them the
+    // command anyway.
     let mut down = MasterSet::EMPTY;
+    // The masters that were sent the command a second time, after their connection broke.
     let mut repeated = MasterSet::EMPTY;
     loop {
         let skipped = replies.skipped();
         let broken = replies.broken().without(repeated);
-        // Masters that are known to be down were skipped at first, and are collected in `down`.
-        // Wait the full timeout for them only if there is no quorum without them.
+        // Wait the full timeout for the masters in `down` only if there is no quorum without them.
         let lacks_quorum = masters
             .settings
             .quorum

@@ -39,7 +39,8 @@ impl Builder {
         settings.drift = Drift::new(self.drift_factor, self.drift_floor)?;
         // Timeouts are capped, so that their sums and multiples can't overflow.
         settings.master_timeout = settings.master_timeout.map(|time| time.min(FOR_EVER));
-        // Only validates the retry policy. Each request makes its own backoff.
+        // Validate the retry policy. The resulting backoff is discarded, because each request makes
+        // its own.
         settings.retry.backoff()?;
         check_timeout("master", settings.short_timeout())?;
         check_timeout("connect", self.connect_timeout)?;
@@ -62,9 +63,9 @@ impl Builder {
             return Err(ConfigError::TlsUnused);
         }
         let clock = clock_for(&sources)?;
-        // `longest_overlap` records how long an old primary may keep granting locks after a
-        // failover. It is in an `Arc`, which clones of this builder share although they may have
-        // other masters. So each `Redlock` gets a new value.
+        // Give this `Redlock` its own `longest_overlap`, in which its connections record how long
+        // an old primary may keep granting locks after a failover. The builder's value is in an
+        // `Arc`, so it is shared with clones of the builder, which may have other masters.
         settings.longest_overlap = LongestOverlap::default();
         settings.masters = sources
             .iter()
@@ -72,6 +73,7 @@ impl Builder {
             .collect();
         // Sorted, so that the order of the URLs does not matter when clients compare their masters.
         settings.masters.sort();
+        // What the connections need to decide whether their master may vote.
         let eligibility = Eligibility {
             longest_overlap: settings.longest_overlap.clone(),
             clock,
@@ -87,6 +89,8 @@ impl Builder {
             long: settings.long_timeout(DEFAULT_TTL),
             connect: self.connect_timeout.min(FOR_EVER),
         };
+        // The name that the connections show in `CLIENT LIST`. It includes the settings that all
+        // clients must agree on.
         let name = ConnectionName::of_this_process(&settings);
         let network = Network::new(name, timeouts, self.credentials, self.tls);
         let mut network = network.map_err(|error| ConfigError::File {
@@ -102,6 +106,8 @@ impl Builder {
     }
 }
 
+/// Refuses a timeout below `SHORTEST_ALLOWED_TIMEOUT`. `of` names the timeout in the error:
+/// `"master"` or `"connect"`.
 fn check_timeout(of: &'static str, timeout: Duration) -> Result<(), ConfigError> {
     if timeout < SHORTEST_ALLOWED_TIMEOUT {
         return Err(ConfigError::TimeoutTooShort {
@@ -113,6 +119,7 @@ fn check_timeout(of: &'static str, timeout: Duration) -> Result<(), ConfigError>
     Ok(())
 }
 
+/// Refuses an owner label that is empty, or longer than `LONGEST_OWNER` bytes.
 fn check_owner(label: Option<&str>) -> Result<(), ConfigError> {
     match label {
         Some(label) if label.is_empty() || label.len() > LONGEST_OWNER => Err(ConfigError::Owner {

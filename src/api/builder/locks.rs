@@ -23,18 +23,19 @@ impl Builder {
     /// Without a prefix, a lock's name may be one of your application's keys. The library never
     /// changes such a key, but a collision has these effects:
     ///
-    /// - A master refuses a lock, a semaphore's permit or a job's marker (the record of a run) if
-    ///   its key has no expiry, has another type, or is a string of over 256 bytes. If no quorum is
-    ///   left, the request fails with `NotALock` instead of waiting. A semaphore fails only if the
-    ///   keys of all its permits hold such data.
+    /// - A master refuses a lock if the existing key has no expiry, has another type, or is a
+    ///   string of over 256 bytes. The same holds for a semaphore's permit, and for a job's
+    ///   *marker*, the key that records a run. If no quorum is left, the request fails with
+    ///   `NotALock` instead of waiting. A semaphore fails only if the keys of all its permits hold
+    ///   such data.
     /// - A shorter string with an expiry may be another library's lock, so requests wait until the
     ///   key is gone. At the key of a job's marker, such a string gives `NotALock`.
     /// - With other data at the key of a lock's queue, or at the key that reserves permits for a
     ///   semaphore's waiters, locks still work. Waiters use another master's queue, or poll.
     /// - With other data at the key of a fencing counter, that master grants no fenced lock
     ///   (`Fault::Counter`).
-    /// - Keys of the form `{<name>}:since` record since when a server has had its data, as a
-    ///   timestamp of 16 digits. Clients use them to shorten the
+    /// - Keys of the form `{<name>}:since` hold a timestamp of 16 digits: the time since which the
+    ///   server has had its data. Clients use them to shorten the
     ///   [quarantine](Self::restart_quarantine). Any other value at such a key is ignored, so the
     ///   quarantine may last longer.
     /// - An application that writes to a lock's key overwrites the lock, or inherits the lock's
@@ -52,8 +53,9 @@ impl Builder {
     /// secret. The label is part of the locks' values on the masters, and of the connections' names
     /// in `CLIENT LIST` and `SLOWLOG`.
     ///
-    /// [`inspect`](crate::Redlock::inspect) shows the label. So does the error of another client's
-    /// request, if the request has waited or the other client has a label too.
+    /// [`inspect`](crate::Redlock::inspect) shows the label. The label also appears in the error
+    /// that another client gets for a busy lock, if that client has waited for the lock or has a
+    /// label too.
     pub fn owner(mut self, label: impl Into<String>) -> Self {
         self.settings.owner = Some(label.into());
         self
@@ -111,8 +113,8 @@ impl Builder {
     }
 
     /// Sets for how long locks are extended automatically, unless the request sets its own limit.
-    /// The default is an hour. A lock ends up to one TTL after the limit, so even with a limit of
-    /// 1 s, a lock lasts for the default TTL of 10 s. See
+    /// The default is an hour. After the limit, a lock lasts for up to one more TTL. So even with a
+    /// limit of 1 s, a lock lasts for the default TTL of 10 s. See
     /// [`Request::max_hold`](crate::Request::max_hold).
     pub fn max_hold(mut self, longest: Duration) -> Self {
         self.settings.max_hold = longest;
@@ -125,7 +127,7 @@ impl Builder {
     /// The keys of such locks then outlive the lease: by 10 s behind Sentinel and in a cluster, and
     /// by 15 s at a fixed address whose server has replicas. **A holder that crashes, or hangs past
     /// `max_hold`, blocks others for that much longer.** Validity and quarantine still depend only
-    /// on the TTL. The setting has no effect on other masters, or without the
+    /// on the TTL. The setting has no effect on masters that can't fail over, or without the
     /// [quarantine](Self::restart_quarantine).
     pub fn survive_failover(mut self, on: bool) -> Self {
         self.settings.survive_failover.chosen = Some(on);
@@ -166,18 +168,19 @@ impl Builder {
     /// - On a server with a [false uptime](crate::guide::servers#servers-with-a-false-uptime), the
     ///   first client waits for one quarantine, and `FLUSHDB` starts another. If the server shows
     ///   no id at all, every connection waits.
-    /// - A holder can't reclaim its lock on a master whose key may belong to another library.
-    ///   Without the quarantine, nothing is reclaimed.
+    /// - A holder can't put its key back on a master where the key has a value that another library
+    ///   may have written. Without the quarantine, no lock is reclaimed.
     ///
     /// A [switchover](crate::guide::operations#switchover) is a failover that loses no write. The
     /// new primary needs no quarantine once a client with the same prefix and database has checked
     /// that nothing was lost.
     ///
-    /// Locks still pause briefly, because keys expire early on a new primary whose clock is ahead.
-    /// This pause is longer if the servers' clocks differ more, if the client's round trip is
-    /// longer, or if the [`drift_factor`](Self::drift_factor) is lower.
+    /// After a switchover, new locks still pause briefly, because keys expire early on a new
+    /// primary whose clock is ahead. This pause is longer if the servers' clocks differ more, if
+    /// the client's round trip is longer, or if the [`drift_factor`](Self::drift_factor) is lower.
     ///
-    /// In these cases the check fails, and the full quarantine applies:
+    /// In these cases the client can't prove that the switchover lost nothing, and the full
+    /// quarantine applies:
     ///
     /// - No client was running, or a proxy has closed the connections to the old primary.
     /// - The old primary has restarted, accepts writes, or needed a full sync.

@@ -25,10 +25,10 @@ impl Builder {
     /// [`build`](Self::build).
     ///
     /// The default port is 6379, the default database is 0, and `valkey://` is the same as
-    /// `redis://`. A trailing separator is ignored. Any other empty entry is refused, because
-    /// clients with different masters may not exclude each other. `?db=` (except for a socket),
-    /// `?ssl=`, `?password=` and several hosts in one URL are refused too. Other unknown parameters
-    /// are ignored with a warning.
+    /// `redis://`. A trailing separator is ignored. Any other empty entry is refused, because it
+    /// may stand for a missing master, and clients with different masters can fail to exclude each
+    /// other. `?db=` (except for a socket), `?ssl=`, `?password=` and several hosts in one URL are
+    /// refused too. Other unknown parameters are ignored with a warning.
     ///
     /// The client retries a failed connection at least every half second, even if the password was
     /// refused. If an address moves to another server, the client switches to the new server as
@@ -100,6 +100,7 @@ impl Builder {
         nodes: impl IntoIterator<Item = U>,
         masters: usize,
     ) -> Self {
+        // Check only that there are not too many masters. The quorum itself is computed in `build`.
         if let Err(too_many) = Quorum::majority(masters.max(1)) {
             return self.add_source(Err(too_many.into()));
         }
@@ -181,6 +182,7 @@ impl Builder {
         self.add_source(source.map_err(ConfigError::from))
     }
 
+    /// Adds one master. An error is stored instead, and `build` returns it.
     fn add_source(mut self, source: Result<MasterSource, ConfigError>) -> Self {
         self.sources.push(source);
         self

@@ -69,11 +69,13 @@ pub struct Builder {
     drift_factor: f64,
     drift_floor: Duration,
     connect_timeout: Duration,
+    /// The password files, and the user's callback that provides logins.
     credentials: CredentialSources,
     tls: TlsFiles,
+    /// The callback that `on_event` sets, for the `redquorum` command.
     observer: Observer,
-    /// The fields `quorum`, `drift` and `masters` of these settings are placeholders until `build`
-    /// sets them.
+    /// All other options. Within this value, the fields `quorum`, `drift` and `masters` are
+    /// placeholders until `build` computes them from the builder's fields above.
     settings: Settings,
 }
 

@@ -22,10 +22,10 @@ impl Builder {
     /// shown and logged, so keep secrets out of the text.
     ///
     /// Calls of the provider may run concurrently, and may be cancelled. Each call has its own
-    /// thread, so a call that blocks does not delay the extension of locks. While 16 calls for one
-    /// server are blocked past their time limit, further calls for that server fail. Tasks that the
-    /// provider spawns share one more thread. If these tasks block their thread, other calls are
-    /// delayed, but extensions are not.
+    /// thread, so a call that blocks does not delay the extension of locks. If 16 calls for one
+    /// server are still blocked after their time limit, further calls for that server fail until
+    /// one of the 16 ends. Tasks that the provider spawns share one more thread. If these tasks
+    /// block their thread, other calls are delayed, but extensions are not.
     ///
     /// An AWS IAM token needs `rediss://`, and is signed for the name of the cache, not for the
     /// cache's host. Passwords never appear in the errors or logs of this library.
@@ -104,10 +104,10 @@ impl Builder {
     /// be X.509 version 3, name the host, and not be a CA.
     ///
     /// Without a CA certificate, you can end a URL with `#insecure`, [at a
-    /// risk](crate::guide::servers). `#insecure` applies only to that URL, with two exceptions. The
-    /// first URL of a cluster counts for all the nodes, and the first listed sentinel's URL counts
-    /// for the sentinels that the client learns of. With rustls, such a connection sends no server
-    /// name (SNI).
+    /// risk](crate::guide::servers). `#insecure` applies only to that URL, with two exceptions. On
+    /// the first URL of a cluster, it applies to all the nodes. On the URL of the first listed
+    /// sentinel, it also applies to the sentinels that the client discovers. With rustls, such a
+    /// connection sends no server name (SNI).
     pub fn tls_ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.tls.ca = Some(path.into());
         self

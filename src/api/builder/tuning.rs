@@ -19,8 +19,9 @@ impl Builder {
     ///
     /// - The *short* timeout is 50 ms. After this time, the client goes on without a slow master if
     ///   a quorum has answered.
-    /// - The *long* timeout applies otherwise. It is a tenth of the TTL, between 50 ms and 1 s, and
-    ///   stays within a nonzero [wait](Self::wait).
+    /// - The *long* timeout applies while the result still depends on the slow master. It is a
+    ///   tenth of the TTL, between 50 ms and 1 s. It is also limited by the request's
+    ///   [wait](Self::wait), unless that wait is zero.
     ///
     /// Replacing a connection that has died silently takes about 110 ms. If the long timeout is
     /// shorter than 110 ms, as it is by default for a TTL of 1 s, a single attempt on such a
@@ -51,9 +52,9 @@ impl Builder {
     ///
     /// With a limit, the new server votes once `longest` has passed since the client found that the
     /// server accepts writes. A process that starts later does not begin the pause again: it counts
-    /// from when the first client with a limit found the server writable. Holders use the pause to
-    /// put their keys back, so this client monitors every lock, even a guard that is not
-    /// auto-extended.
+    /// from when the first client with a limit found the server writable. Holders must put their
+    /// keys back on the new server during the pause. So a client with a limit checks all its locks
+    /// in the background, even those that are not auto-extended.
     ///
     /// A holder remains the only holder on two conditions. It must write to the new server within
     /// the limit, counted from the first write that the server accepts. And the old primary must
@@ -74,26 +75,27 @@ impl Builder {
     ///
     /// - Set the limit in all clients of a lock. A client without the limit waits out the full
     ///   pause itself, but other clients can still take its locks once their limit has passed. It
-    ///   also does not monitor its plain guards, and so does not put their keys back.
+    ///   may also fail to put the key of a guard back, because it checks a guard that is not
+    ///   auto-extended only in some cases, such as a TTL above 10 s.
     /// - If a holder without the limit reaches the new server late, it may mistake the next
     ///   holder's key for a stale one, and delete it. This can happen if the next holder runs
     ///   version 0.1.4, if the server restarts twice within one lease, or if the late holder's ACL
     ///   forbids some keys under the prefix.
-    /// - The limit needs the keys that end in `}:since`. If a client's ACL forbids them, the limit
-    ///   has no effect in that client, and the client logs a warning.
+    /// - Clients store the start and end of the pause in keys that end in `}:since`. If a client's
+    ///   ACL forbids them, the limit has no effect in that client, and the client logs a warning.
     /// - Fencing tokens keep their order through a restart if the servers' clocks differ by less
     ///   than the limit.
     /// - A new server may have forgotten a [minimum hold](crate::Request::min_hold), or the key
     ///   that records a job's run. If that key was short-lived, the full quarantine outlasts it, so
     ///   no harm is done. With a limit, the lock can be granted too early, or the job can run
     ///   again.
-    /// - A lock that was requested longer ago than the limit is lost if the new server has a former
-    ///   holder's key, from a snapshot for example.
+    /// - The new server may have a former holder's key, from a snapshot for example. The current
+    ///   holder then loses its lock, if it requested the lock longer ago than the limit.
     /// - The client repeats recent releases on a new server, and remembers up to 100 000 releases
     ///   for each connection. If a failover loses the release of a process that has ended, the key
     ///   blocks others until it expires.
-    /// - [Resuming](crate::Redlock::resume) a ticket still waits for the full quarantine, and the
-    ///   default [wait](Self::wait) stays the same.
+    /// - [Resuming](crate::Redlock::resume) a lock that another process has handed over still waits
+    ///   for the full quarantine, and the default [wait](Self::wait) stays the same.
     ///
     /// `max_pause` has no effect if [`restart_quarantine`](Self::restart_quarantine) is off. A
     /// limit of zero makes [`build`](Self::build) fail. [`Duration::MAX`] means no limit.
@@ -116,8 +118,8 @@ impl Builder {
     /// refused, because any two quorums must share a master. Otherwise two clients could hold one
     /// lock.
     ///
-    /// If the quorum is one more than the majority, one master may forget a lock without harm, but
-    /// one master fewer may be down.
+    /// With a quorum of one more than the majority, locks stay safe even if one master forgets
+    /// them. In return, the number of masters that may be down falls by one.
     pub fn quorum(mut self, masters: usize) -> Self {
         self.quorum = Some(masters);
         self
@@ -128,7 +130,8 @@ impl Builder {
     ///
     /// If masters can fail over and one client has a factor below the default, all clients must
     /// have that factor. Each client uses its own factor to work out how long a new primary must
-    /// wait after a [switchover](crate::guide::operations#switchover).
+    /// wait after a [switchover](crate::guide::operations#switchover), which is a failover that
+    /// loses no write.
     pub fn drift_factor(mut self, factor: f64) -> Self {
         self.drift_factor = factor;
         self
@@ -149,12 +152,13 @@ impl Builder {
     }
 
     /// Sets how long the counter of a [fenced](crate::Request::fenced) lock lives after its last
-    /// use. The default is a day. The time must be at least twice the TTL, or twice `max_ttl` if
-    /// that is set. Otherwise a fenced request is refused with
+    /// use. The counter is the key on each master from which the lock's fencing tokens are taken.
+    /// The default is a day. The time must be at least twice the TTL, or twice `max_ttl` if that is
+    /// set. Otherwise a fenced request is refused with
     /// [`InvalidTime::CounterLife`](crate::InvalidTime::CounterLife).
     ///
-    /// An expired counter restarts from the server's clock. Fencing tokens keep their order if the
-    /// servers' clocks differ by less than the counter's life.
+    /// An expired counter starts again at a value that is derived from the server's clock. Fencing
+    /// tokens keep their order if the servers' clocks differ by less than the counter's life.
     pub fn counter_life(mut self, life: Duration) -> Self {
         self.settings.counter_life = life;
         self

@@ -34,95 +34,107 @@ use crate::settings::{Retry, Wait};
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 #[non_exhaustive]
 pub struct Config {
-    /// See [`Builder::masters`].
+    /// The URLs of the independent Redis servers that vote on locks; see [`Builder::masters`].
     #[serde(deserialize_with = "value::urls")]
     pub masters: Vec<String>,
-    /// See [`Builder::sentinel`].
+    /// The groups of servers behind Sentinel, each of which counts as one master; see
+    /// [`Builder::sentinel`].
     #[serde(deserialize_with = "with_redacted_error")]
     pub sentinel: Vec<Sentinel>,
-    /// See [`Builder::cluster`].
+    /// A Redis Cluster that counts as one or more masters; see [`Builder::cluster`].
     #[serde(deserialize_with = "with_redacted_error")]
     pub cluster: Option<Cluster>,
-    /// See [`Builder::quorum`].
+    /// How many masters must grant a lock; see [`Builder::quorum`].
     #[serde(deserialize_with = "value::count")]
     pub quorum: Option<usize>,
-    /// See [`Builder::ttl`]. For "my work may take this long", set `max_hold` instead, and use
+    /// The time to live of a lock whose request sets none; see [`Builder::ttl`]. For "my work may
+    /// take this long", set `max_hold` instead, and use
     /// [`auto_extend`](crate::Request::auto_extend).
     #[serde(deserialize_with = "value::duration")]
     pub ttl: Option<Duration>,
-    /// See [`Builder::max_ttl`]. A server that has just started grants no lock for this long.
+    /// The longest TTL that any client of these masters uses; see [`Builder::max_ttl`]. A server
+    /// that has just started grants no lock for this long.
     #[serde(alias = "max_ttl", deserialize_with = "value::duration")]
     pub max_ttl: Option<Duration>,
-    /// See [`Builder::wait`]. `"forever"` is read as [`Duration::MAX`].
+    /// How long a request waits for a lock; see [`Builder::wait`]. `"forever"` is read as
+    /// [`Duration::MAX`].
     #[serde(deserialize_with = "value::duration_or_forever")]
     pub wait: Option<Duration>,
-    /// See [`Builder::max_hold`]. `"forever"` is read as [`Duration::MAX`].
+    /// For how long a lock is extended automatically; see [`Builder::max_hold`]. `"forever"` is
+    /// read as [`Duration::MAX`].
     #[serde(alias = "max_hold", deserialize_with = "value::duration_or_forever")]
     pub max_hold: Option<Duration>,
-    /// See [`Builder::master_timeout`].
+    /// How long a command waits for a master's reply; see [`Builder::master_timeout`].
     #[serde(alias = "master_timeout", deserialize_with = "value::duration")]
     pub master_timeout: Option<Duration>,
-    /// See [`Builder::connect_timeout`].
+    /// The time limit for each step of making a connection; see [`Builder::connect_timeout`].
     #[serde(alias = "connect_timeout", deserialize_with = "value::duration")]
     pub connect_timeout: Option<Duration>,
-    /// See [`Builder::restart_quarantine`].
+    /// Whether a master that has just started is kept from voting on new locks; see
+    /// [`Builder::restart_quarantine`].
     #[serde(alias = "restart_quarantine", deserialize_with = "value::boolean")]
     pub restart_quarantine: Option<bool>,
-    /// See [`Builder::max_pause`]. `"forever"` is read as [`Duration::MAX`].
+    /// The longest time for which a master grants no locks after a restart or a failover. Setting
+    /// this limit risks a second holder; see [`Builder::max_pause`]. `"forever"` is read as
+    /// [`Duration::MAX`].
     #[serde(alias = "max_pause", deserialize_with = "value::duration_or_forever")]
     pub max_pause: Option<Duration>,
-    /// See [`Builder::survive_failover`].
+    /// Whether auto-extended locks survive a planned failover; see [`Builder::survive_failover`].
     #[serde(alias = "survive_failover", deserialize_with = "value::boolean")]
     pub survive_failover: Option<bool>,
-    /// See [`Builder::owner`].
+    /// A label that identifies this client as the holder of its locks; see [`Builder::owner`].
     #[serde(deserialize_with = "value::string_or_path")]
     pub owner: Option<String>,
-    /// See [`Builder::key_prefix`].
+    /// The prefix that is put before each resource name to make the lock's key; see
+    /// [`Builder::key_prefix`].
     #[serde(alias = "key_prefix")]
     pub key_prefix: Option<String>,
-    /// See [`Builder::drift_factor`].
+    /// The fraction of the TTL that is allowed for clock drift; see [`Builder::drift_factor`].
     #[serde(alias = "drift_factor", deserialize_with = "value::fraction")]
     pub drift_factor: Option<f64>,
-    /// See [`Builder::drift_floor`].
+    /// The fixed time that is added to each lock's allowance for clock drift; see
+    /// [`Builder::drift_floor`].
     #[serde(alias = "drift_floor", deserialize_with = "value::duration")]
     pub drift_floor: Option<Duration>,
-    /// See [`Builder::min_validity`].
+    /// An attempt succeeds only if the lock is then valid for more than this time; see
+    /// [`Builder::min_validity`].
     #[serde(alias = "min_validity", deserialize_with = "value::duration")]
     pub min_validity: Option<Duration>,
-    /// See [`Builder::counter_life`].
+    /// How long the counter behind a lock's fencing tokens lives after its last use; see
+    /// [`Builder::counter_life`].
     #[serde(alias = "counter_life", deserialize_with = "value::duration")]
     pub counter_life: Option<Duration>,
-    /// See [`Retry::base`].
+    /// The upper bound of the first random pause between attempts; see [`Retry::base`].
     #[serde(alias = "retry_base", deserialize_with = "value::duration")]
     pub retry_base: Option<Duration>,
-    /// See [`Retry::cap`].
+    /// The upper bound of the longest pauses between attempts; see [`Retry::cap`].
     #[serde(alias = "retry_cap", deserialize_with = "value::duration")]
     pub retry_cap: Option<Duration>,
-    /// See [`Retry::attempts`].
+    /// The maximum number of attempts of a request, including the first; see [`Retry::attempts`].
     #[serde(alias = "retry_attempts", deserialize_with = "value::count")]
     pub retry_attempts: Option<u32>,
-    /// See [`Builder::password_file`].
+    /// The file with the password of masters and cluster nodes; see [`Builder::password_file`].
     #[serde(alias = "password_file", deserialize_with = "value::string_or_path")]
     pub password_file: Option<PathBuf>,
-    /// See [`Builder::sentinel_password_file`].
+    /// The file with the password of sentinels; see [`Builder::sentinel_password_file`].
     #[serde(
         alias = "sentinel_password_file",
         deserialize_with = "value::string_or_path"
     )]
     pub sentinel_password_file: Option<PathBuf>,
-    /// See [`Builder::tls_ca_file`].
+    /// The PEM file with the certificate authorities to trust; see [`Builder::tls_ca_file`].
     #[serde(alias = "tls_ca_file", deserialize_with = "value::string_or_path")]
     pub tls_ca_file: Option<PathBuf>,
-    /// See [`Builder::tls_client_certificate`]. Without `tls_key_file`, this file must contain the
-    /// private key too.
+    /// The PEM file with the client's certificate; see [`Builder::tls_client_certificate`]. Without
+    /// `tls_key_file`, this file must contain the private key too.
     #[serde(alias = "tls_cert_file", deserialize_with = "value::string_or_path")]
     pub tls_cert_file: Option<PathBuf>,
-    /// The private key for `tls_cert_file`.
+    /// The PEM file with the private key for `tls_cert_file`.
     #[serde(alias = "tls_key_file", deserialize_with = "value::string_or_path")]
     pub tls_key_file: Option<PathBuf>,
-    /// The [risks](crate::guide::cli#accepting-a-risk) that the `redquorum` command does not warn
-    /// of. The library ignores this setting, but accepts it so that the library and the command can
-    /// read the same file.
+    /// The names of the [risks](crate::guide::cli#accepting-a-risk) that you accept, so that the
+    /// `redquorum` command does not warn of them. The library ignores this setting, but accepts it
+    /// so that the library and the command can read the same file.
     #[serde(alias = "accept_risk", deserialize_with = "value::names")]
     pub accept_risk: Vec<String>,
 }
@@ -145,8 +157,8 @@ pub struct Cluster {
     /// The URLs of some of the cluster's nodes.
     #[serde(deserialize_with = "value::urls")]
     pub nodes: Vec<String>,
-    /// The number of masters that the cluster counts as, each a fixed hash slot. All clients must
-    /// have the same number; see [`Builder::cluster`].
+    /// How many masters the cluster counts as. Each of these masters is a fixed hash slot. All
+    /// clients must have the same number; see [`Builder::cluster`].
     #[serde(deserialize_with = "value::required_count")]
     pub masters: usize,
 }
@@ -204,8 +216,8 @@ impl Config {
     }
 }
 
-/// Deserializes a value, but replaces `serde`'s error message. The original message would quote the
-/// invalid input, which may be a URL with a password.
+/// Deserializes the setting `sentinel` or `cluster`, but replaces `serde`'s error message. The
+/// original message would quote the invalid input, which may be a URL with a password.
 fn with_redacted_error<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     input: D,
 ) -> Result<T, D::Error> {
@@ -217,6 +229,7 @@ fn with_redacted_error<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     })
 }
 
+/// Calls `setter` on `builder` if there is a value. Otherwise returns `builder` unchanged.
 fn set_if_some<B, T>(builder: B, value: Option<T>, setter: fn(B, T) -> B) -> B {
     match value {
         Some(value) => setter(builder, value),

@@ -21,7 +21,9 @@ enum TypedOrText<T> {
     Typed(T),
 }
 
-/// Reads a typed value, or parses the value from a string. An empty string counts as unset.
+/// Reads a setting that is given either as a `T` or as a string. A string is trimmed and passed to
+/// `parse`, and a blank string counts as unset. `expected` is the error message for an invalid
+/// value.
 fn typed_or_parsed<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     input: D,
     expected: &str,
@@ -36,6 +38,8 @@ fn typed_or_parsed<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     }
 }
 
+/// Reads a list of URLs, or one string in which commas, semicolons or white space separate the
+/// URLs.
 pub(super) fn urls<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
     let expected = r#"expected a list of URLs, such as ["redis://a", "redis://b"]"#;
     Ok(typed_or_parsed(input, expected, |list| Some(Route::split([list])))?.unwrap_or_default())
@@ -59,16 +63,20 @@ pub(super) fn count<'de, D: Deserializer<'de>, T: Deserialize<'de> + FromStr>(
     })
 }
 
+/// Reads a whole number like `count`, but refuses an unset value.
 pub(super) fn required_count<'de, D: Deserializer<'de>>(input: D) -> Result<usize, D::Error> {
     count(input)?.ok_or_else(|| D::Error::custom("expected a number"))
 }
 
+/// Reads a decimal number, which may be given as a string. The range is not checked here.
 pub(super) fn fraction<'de, D: Deserializer<'de>>(input: D) -> Result<Option<f64>, D::Error> {
     typed_or_parsed(input, "expected a number such as 0.01", |text| {
         text.parse().ok()
     })
 }
 
+/// Reads a boolean, an integer (true unless 0), or one of the strings `true`, `yes`, `on`, `1`,
+/// `false`, `no`, `off` and `0` in any letter case.
 pub(super) fn boolean<'de, D: Deserializer<'de>>(input: D) -> Result<Option<bool>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
@@ -89,13 +97,15 @@ pub(super) fn boolean<'de, D: Deserializer<'de>>(input: D) -> Result<Option<bool
     }))
 }
 
-/// Reads a label or a path. An empty string counts as unset.
+/// Reads a string, and converts it to the field's type `T`: a `String` for `owner`, or a `PathBuf`
+/// for a setting that names a file. No file is opened. An empty string counts as unset.
 pub(super) fn string_or_path<'de, D: Deserializer<'de>, T: From<String>>(
     input: D,
 ) -> Result<Option<T>, D::Error> {
     Ok(non_empty_string(input, "expected a string")?.map(T::from))
 }
 
+/// Reads a duration from a string with units, such as "1m 30s". An empty string counts as unset.
 pub(super) fn duration<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Duration>, D::Error> {
     non_empty_string(input, EXPECTED_DURATION)?
         .map(|text| parse_duration(&text))
@@ -113,6 +123,8 @@ pub(super) fn duration_or_forever<'de, D: Deserializer<'de>>(
     }
 }
 
+/// Reads a string, and returns `None` if it is unset or empty. `expected` is the error message for
+/// a value of another type.
 fn non_empty_string<'de, D: Deserializer<'de>>(
     input: D,
     expected: &str,
@@ -121,9 +133,10 @@ fn non_empty_string<'de, D: Deserializer<'de>>(
     Ok(text.filter(|text| !text.is_empty()))
 }
 
-/// Parses a duration in any letter case. Only the unit `M` is refused as ambiguous: humantime reads
-/// `M` as months, but this function lowercases the text, which would silently turn months into
-/// minutes.
+/// Parses a duration such as "1m 30s", and ignores the letter case.
+///
+/// The exception is the unit `M`, which is refused as ambiguous. To the humantime crate, `M` means
+/// months and `m` means minutes. So lowercasing the text would silently turn months into minutes.
 fn parse_duration<E: Error>(text: &str) -> Result<Duration, E> {
     if text
         .split(|c: char| !c.is_alphabetic())
@@ -138,7 +151,7 @@ fn parse_duration<E: Error>(text: &str) -> Result<Duration, E> {
     if text.matches(char::is_numeric).count() > 20 {
         return Err(E::custom("the duration has too many digits"));
     }
-    // Refuse a number without a unit before another number, because humantime would read "1 30s" as
+    // Refuse two numbers that have no unit between them, because humantime would read "1 30s" as
     // 130 seconds.
     let words: Vec<_> = text.split_whitespace().collect();
     let lacks_unit = |pair: &[&str]| {
