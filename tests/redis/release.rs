@@ -15,9 +15,15 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// One master, and a client that is logged in as the user `locks`.
 async fn with_user(args: &[&str]) -> (Fleet, Redlock) {
+    with_channels("resetchannels", args).await
+}
+
+/// Like [`with_user`]. Redis 6 and 7 differ in the channels that a user has by default.
+async fn with_channels(channels: &str, args: &[&str]) -> (Fleet, Redlock) {
     let fleet = Fleet::start_with(1, args).await;
+    let rights = format!("~* {channels} +@all");
     fleet[0]
-        .run("ACL SETUSER locks on >password ~* +@all")
+        .run(&format!("ACL SETUSER locks on >password {rights}"))
         .await;
     let url = format!("redis://locks:password@{}", fleet[0].addr());
     // A command that times out would be owed a release, and spoil the counts.
@@ -88,19 +94,22 @@ async fn releases_that_are_rejected_are_not_repeated_all_of_them_for_each_new_on
 
 #[tokio::test]
 async fn a_master_that_rejects_the_lock_is_owed_no_release_of_it() {
-    let (fleet, redlock) = with_user(&[]).await;
-    let release = fleet[0].release_command().await;
-    fleet[0]
-        .run(&format!("ACL SETUSER locks -set -evalsha -{release}"))
-        .await;
-    let before = rejected(&fleet[0]).await;
-    for _ in 0..20 {
-        let _ = redlock.lock("a").try_once().await.unwrap_err();
+    // With channels, the first release also tries to wake a waiter, and is sent again without that.
+    for (channels, expected) in [("resetchannels", 40), ("allchannels", 41)] {
+        let (fleet, redlock) = with_channels(channels, &[]).await;
+        let release = fleet[0].release_command().await;
+        fleet[0]
+            .run(&format!("ACL SETUSER locks -set -evalsha -{release}"))
+            .await;
+        let before = rejected(&fleet[0]).await;
+        for _ in 0..20 {
+            let _ = redlock.lock("a").try_once().await.unwrap_err();
+        }
+        let sent = async || rejected(&fleet[0]).await - before;
+        eventually("all have arrived", async || sent().await >= expected).await;
+        tokio::time::sleep(SECOND).await;
+        assert_eq!(sent().await, expected, "a SET and a release each");
     }
-    let sent = async || rejected(&fleet[0]).await - before;
-    eventually("all have arrived", async || sent().await >= 40).await;
-    tokio::time::sleep(SECOND).await;
-    assert_eq!(sent().await, 40, "a SET and a release each");
 }
 
 /// How many releases the server was sent.

@@ -209,6 +209,22 @@ impl Server {
         })
     }
 
+    /// The ids of the library's connections.
+    pub async fn client_ids(&self) -> Vec<u64> {
+        let clients: String = self.ask("CLIENT LIST").await;
+        clients
+            .lines()
+            .filter(|client| client.contains(" name=redquorum/"))
+            .filter_map(|client| client.strip_prefix("id=")?.split(' ').next()?.parse().ok())
+            .collect()
+    }
+
+    /// Whether one of these connections is gone. Redis 6 has no count of `CLIENT KILL`.
+    pub async fn has_closed_one_of(&self, client_ids: &[u64]) -> bool {
+        let open = self.client_ids().await;
+        client_ids.iter().any(|id| !open.contains(id))
+    }
+
     /// The command with which a client first tries to release a plain lock here. Redis 8.4 and
     /// Valkey 9 need no script for that.
     pub async fn release_command(&self) -> &'static str {

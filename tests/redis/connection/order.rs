@@ -38,7 +38,7 @@ async fn s07_a_delayed_set_of_a_broken_connection_is_killed_before_the_release()
     let server = Server::start().await;
     let (proxy, redlock) = one_behind_a_proxy(&server).await;
     let releases = server.commandstats("evalsha").await;
-    let kills = server.commandstats("client|kill").await;
+    let old = server.client_ids().await;
 
     // The SET is under way when the client gives the connection up, and it is
     // still under way when the release has been executed on the next one.
@@ -49,7 +49,7 @@ async fn s07_a_delayed_set_of_a_broken_connection_is_killed_before_the_release()
         .await
         .unwrap_err();
     assert!(matches!(refused, LockError::NoQuorum { .. }), "{refused}");
-    let kill = async || server.commandstats("client|kill").await > kills;
+    let kill = async || server.has_closed_one_of(&old).await;
     eventually("the old connection is killed", kill).await;
     eventually("all that is owed is repeated", async || {
         server.commandstats("evalsha").await > releases
@@ -63,14 +63,17 @@ async fn s07_a_delayed_set_of_a_broken_connection_is_killed_before_the_release()
 #[tokio::test]
 async fn s07_where_it_may_not_be_killed_the_release_behind_a_delayed_set_removes_the_key() {
     let server = Server::start().await;
+    // Redis 6 can allow a subcommand, but not forbid one.
+    let rights = "~* +@all -client +client|id +client|tracking +client|caching";
     server
-        .run("ACL SETUSER locks on >pw ~* +@all -client|kill")
+        .run(&format!("ACL SETUSER locks on >pw {rights}"))
         .await;
     let proxy = Proxy::in_front_of(server.addr()).await;
     let url = proxy.url().replace("redis://", "redis://locks:pw@");
     let redlock = client::connect(support::builder().masters([url]).ttl(LONG_TTL)).await;
 
     proxy.hold_requests_with("SET");
+    let old = server.client_ids().await;
     let sets = server.commandstats("set").await;
     let releases = server.commandstats("evalsha").await;
     proxy.cancel_when_held(redlock.lock("a").try_once()).await;
@@ -79,6 +82,7 @@ async fn s07_where_it_may_not_be_killed_the_release_behind_a_delayed_set_removes
         async || server.commandstats("evalsha").await > releases,
     )
     .await;
+    assert!(!server.has_closed_one_of(&old).await);
 
     // Only now the SET of the old connection comes, and the first release behind it.
     proxy.release_held();

@@ -144,18 +144,20 @@ fn s17_a_release_that_is_being_repeated_when_its_runtime_ends_is_repeated_all_th
 fn s07_the_connection_of_a_runtime_that_ended_is_closed_before_its_releases_are_repeated() {
     let master = Master::start();
     let ending = multi_thread();
-    ending.block_on(async {
+    let old = ending.block_on(async {
         let lock = master.redlock.lock("other").await.unwrap();
         lock.release().await.unwrap();
+        let old = master.server.client_ids().await;
         master.proxy.hold_requests_with("SET");
         let attempt = master.redlock.lock("a").try_once();
         master.proxy.cancel_when_held(attempt).await;
+        old
     });
     drop(ending);
 
     master.lasting.block_on(async {
         eventually("it is closed", async || {
-            master.server.commandstats("client|kill").await > 0
+            master.server.has_closed_one_of(&old).await
         })
         .await;
         master.proxy.release_held();
