@@ -29,7 +29,7 @@ use crate::settings::{Retry, SurviveFailover, Wait};
 /// |---|---|
 /// | `Taken` | another client holds the lock, and the request does not wait or has no attempt left |
 /// | `NoQuorum` | too few masters can vote, and one of these is true: the request does not wait or has no attempt left; the masters are in quarantine until after the wait; the outage has lasted for [`max_outage`](Self::max_outage); [waiting can't help](LockError::is_permanent) |
-/// | `ValidityUsedUp` | the masters took so long that nothing is left of the TTL, and the request does not wait or has no attempt left |
+/// | `ValidityUsedUp` | the masters took so long that no more than `min_validity` (by default zero) is left of the lease, and the request does not wait or has no attempt left |
 /// | `WaitedTooLong` | the wait is over. The [cause](LockError::cause) is the last attempt's error. If the wait ended before the masters answered the last attempt, and the lock was busy until then, the cause is `Taken` |
 /// | `TicketGone` | the ticket to [resume](crate::Redlock::resume) has expired, was already used, or is for other masters |
 /// | `NotALock` | the key holds an application's data |

@@ -76,10 +76,10 @@ pub enum LockError {
         /// What each master said.
         report: RoundReport,
     },
-    /// The attempt took so long that too little of the TTL was left by the time a quorum had
-    /// granted the lock.
+    /// The attempt took so long that no more than [`min_validity`](crate::Builder::min_validity) was
+    /// left of the lease by the time a quorum had granted the lock.
     #[error(
-        "can't lock {resource:?}: the masters took {}, which used up its TTL of {}; find out why they are slow",
+        "can't lock {resource:?}: the masters took {}, which left too little of its TTL of {}; find out why they are slow, or raise the TTL",
         Rounded(*elapsed), Rounded(*ttl)
     )]
     ValidityUsedUp {

@@ -261,8 +261,8 @@ impl PartialLocks<'_> {
         self.release(0..index);
     }
 
-    /// Extends each lease of which more than a twentieth is over, so that the leases outlast the
-    /// next wait and the caller gets most of the TTL.
+    /// Extends each lease that has used more than a twentieth of its spare validity, so that the
+    /// leases outlast the next wait and the caller gets most of the TTL.
     async fn extend_aged_leases(&mut self) {
         let target = &self.locks[0].target;
         let max_age = target.terms.window() / 20;
@@ -270,7 +270,7 @@ impl PartialLocks<'_> {
             return;
         }
         let is_aged =
-            |lease: &&Arc<LeaseState>| lease.remaining() < target.terms.window() - max_age;
+            |lease: &&Arc<LeaseState>| lease.spare_validity() < target.terms.window() - max_age;
         let aged: Vec<_> = self
             .held
             .iter()

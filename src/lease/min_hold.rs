@@ -19,6 +19,7 @@ use crate::round::{self, VoteCounter};
 /// Counts the votes of the round that raises the key's TTL to the minimum hold.
 struct MinHoldVotes<'a> {
     claim: &'a Claim,
+    /// The `SET NX` commands that go first to the masters that may lack the key.
     sets: &'a mut Sets,
 }
 
@@ -78,7 +79,7 @@ pub(crate) async fn lengthen_to_min_hold(
         .await;
     let limit = masters.short_timeout().min(lease.remaining() / 10);
     replies.await_replies(limit, |_| true).await;
-    if lease.remaining() <= masters.settings.min_validity {
+    if lease.spare_validity().is_zero() {
         return Err(claim.refused(Refusal::TooLate, replies.report(), resource, terms));
     }
 

@@ -189,6 +189,13 @@ impl LeaseState {
         }
     }
 
+    /// The time until only the setting `min_validity` is left of the lease. For a new lease, that is
+    /// [`Terms::window`] minus the time that its round took.
+    pub(crate) fn spare_validity(&self) -> Duration {
+        let min_validity = self.masters().settings.min_validity;
+        self.remaining().saturating_sub(min_validity)
+    }
+
     /// Like [`remaining`](Self::remaining), but saves the system call that checks for a fork. Use
     /// this only where the lease is known to belong to this process.
     pub(crate) fn validity(&self) -> Duration {
@@ -214,7 +221,7 @@ impl LeaseState {
     /// Fails the lock request, and returns its error, if no more than the setting `min_validity` is
     /// left of the lease. Returns `None` if enough is left.
     pub(crate) fn refuse_if_used_up(&self) -> Option<LockError> {
-        let is_used_up = self.remaining() <= self.masters().settings.min_validity;
+        let is_used_up = self.spare_validity().is_zero();
         is_used_up.then(|| self.refuse_as_too_late())
     }
 

@@ -396,19 +396,19 @@ impl<'a> PermitCollector<'a> {
     }
 }
 
-/// Keeps leases from expiring, until the future is dropped. A lease is extended once it has at most
-/// three quarters of `window` left. `leases` returns the current list, and is called again for each
+/// Keeps leases from expiring, until the future is dropped. A lease is extended once it has used a
+/// quarter of its spare validity. `leases` returns the current list, and is called again for each
 /// check.
 async fn keep_extending(
     target: &Target<'_>,
     leases: impl Fn() -> Vec<Arc<LeaseState>>,
 ) -> Infallible {
-    // The usable length of a new lease: the TTL minus the clock drift and the minimum validity.
+    // The spare validity of a new lease: the TTL minus the clock drift and the minimum validity.
     let window = target.terms.window();
     loop {
         sleep((window / 8).max(Duration::from_millis(1))).await;
         let mut due = leases();
-        due.retain(|lease| lease.remaining() <= window / 4 * 3);
+        due.retain(|lease| lease.spare_validity() <= window / 4 * 3);
         target.extend_all(&due).await;
     }
 }

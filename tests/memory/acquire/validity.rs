@@ -57,6 +57,30 @@ async fn s02_no_success_with_the_smallest_validity_or_less() {
     }
 }
 
+/// The request gets one lock at once, and then waits for another. The default TTL is 10 s.
+#[tokio::test(start_paused = true)]
+async fn a_wait_for_further_locks_does_not_use_up_the_smallest_validity() {
+    for min_validity in [0, 5_000, 9_600, 9_850].map(ms) {
+        for busy_for in [10, 100, 350].map(ms) {
+            let masters = masters::<3>();
+            let rival = redlock(&masters).lock("b").await.unwrap();
+            let redlock = builder(&masters).min_validity(min_validity).build();
+            let request = redlock.unwrap().lock_all(["a", "b"]).into_future();
+            let release = async {
+                sleep(busy_for).await;
+                let first_token = masters[0].get("a").unwrap();
+                rival.release().await.unwrap();
+                first_token
+            };
+            let (guards, first_token) = tokio::join!(request, release);
+            let first = &guards.unwrap()[0];
+            let case = format!("{min_validity:?}, busy for {busy_for:?}");
+            assert_eq!(first.token(), first_token, "it started again: {case}");
+            assert!(first.remaining() > min_validity.max(ms(9_400)), "{case}");
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn s02_slow_replies_never_give_a_lock_that_has_expired() {
     for each_way in 0..130 {

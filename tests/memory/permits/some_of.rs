@@ -39,6 +39,25 @@ fn assert_held(permits: &Permits, masters: &[MemoryMaster]) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn collected_permits_keep_half_of_their_ttl_with_any_smallest_validity() {
+    for min_validity in [0, 5_000, 9_600].map(ms) {
+        let masters = masters::<3>();
+        let rival = occupy(&redlock(&masters), 1).await;
+        let redlock = builder(&masters).min_validity(min_validity).build();
+        let request = spawn(redlock.unwrap().lock("gpu").some_of(2, 2));
+        for _ in 0..200 {
+            sleep(TTL / 100).await;
+            for key in [&permit(0), TURNSTILE] {
+                let left = masters[0].expires_in(key).unwrap();
+                assert!(left > TTL / 2, "{min_validity:?}: {key} has {left:?}");
+            }
+        }
+        drop(rival);
+        assert_held(&request.await.unwrap().unwrap(), &masters);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn free_permits_take_a_few_round_trips() {
     for (wanted, of) in [
         (1, 1),
