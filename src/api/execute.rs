@@ -179,11 +179,11 @@ impl<K> Request<K> {
             } else {
                 monitor::start_if_long(lease, ttl.max(min_hold));
             }
-            // Check that the lease is not over. The calls above start the lock's background task,
-            // and first end the lease if its deadline is less than 5 ms away. The caller must not
-            // get an expired lock, so the request tries again (S2).
-            if lease.validity().is_zero() {
-                return Err(Failure::Retry(lease.refuse_as_too_late()));
+            // Check the validity last. The calls above start the lock's background task, and first
+            // end the lease if its deadline is less than 5 ms away. The caller must get more than
+            // `min_validity`, so the request tries again (S2).
+            if let Some(error) = lease.refuse_if_used_up() {
+                return Err(Failure::Retry(error));
             }
         }
         // After `keep_taken_for`, a release leaves the key on the masters until `min_hold` is over,

@@ -73,11 +73,12 @@ pub(crate) async fn lengthen_to_min_hold(
     // A quorum has agreed, but give the other masters a moment too: after the release, nobody puts
     // the key back on a master that lacks it. First wait for the masters that were still
     // connecting, because connecting takes several round trips. Then wait briefly for all masters.
-    let limit = (masters.long_timeout(terms.ttl().as_duration()) / 2).min(lease.remaining() / 20);
+    let longest = masters.long_timeout(terms.ttl().as_duration()) / 2;
+    let limit = longest.min(lease.spare_validity() / 20);
     replies
         .await_replies(limit, |master| is_connecting.contains(master))
         .await;
-    let limit = masters.short_timeout().min(lease.remaining() / 10);
+    let limit = masters.short_timeout().min(lease.spare_validity() / 10);
     replies.await_replies(limit, |_| true).await;
     if lease.spare_validity().is_zero() {
         return Err(claim.refused(Refusal::TooLate, replies.report(), resource, terms));

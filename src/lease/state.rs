@@ -193,7 +193,7 @@ impl LeaseState {
     /// [`Terms::window`] minus the time that its round took.
     pub(crate) fn spare_validity(&self) -> Duration {
         let min_validity = self.masters().settings.min_validity;
-        self.remaining().saturating_sub(min_validity)
+        self.validity().saturating_sub(min_validity)
     }
 
     /// Like [`remaining`](Self::remaining), but saves the system call that checks for a fork. Use

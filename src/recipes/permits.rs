@@ -259,8 +259,12 @@ impl<'a> PermitCollector<'a> {
         }
         // Release the turnstile, so that the next request can collect permits. Await the release
         // instead of leaving it to the background, so that a `try_once` right after this request
-        // finds the turnstile free.
-        if let Ok(Err(error)) = timeout(self.round_timeout(progress), turnstile.release()).await {
+        // finds the turnstile free. That wait must not use up the permits' validity.
+        let limit = leases_of(&held)
+            .iter()
+            .map(|lease| lease.spare_validity() / 2)
+            .fold(self.round_timeout(progress), Duration::min);
+        if let Ok(Err(error)) = timeout(limit, turnstile.release()).await {
             log!(
                 DEBUG,
                 error = text(error),

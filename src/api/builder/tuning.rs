@@ -146,6 +146,10 @@ impl Builder {
 
     /// Sets the minimum validity: an attempt succeeds only if more than this time is left of the
     /// lease. The default is zero.
+    ///
+    /// A [`once`](crate::Request::once) job starts later than that check, and so can start with less:
+    /// it first reads and commits its marker, and can't be refused after the commit. Call
+    /// [`reserve`](crate::LeaseHandle::reserve) in a job that needs a certain time.
     pub fn min_validity(mut self, validity: Duration) -> Self {
         self.settings.min_validity = validity;
         self

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use crate::setup::*;
+use crate::support::kind::Kind;
 use redquorum::{ExtendError, InvalidRequest, LeaseTooShort, LockError, Wait};
 use tokio::time::{Instant, sleep};
 
@@ -78,6 +79,25 @@ async fn a_wait_for_further_locks_does_not_use_up_the_smallest_validity() {
             assert_eq!(first.token(), first_token, "it started again: {case}");
             assert!(first.remaining() > min_validity.max(ms(9_400)), "{case}");
         }
+    }
+}
+
+/// A minimum hold also waits for the slow masters, and `some_of` for the release of its turnstile.
+#[tokio::test(start_paused = true)]
+async fn optional_waits_do_not_use_up_the_smallest_validity() {
+    // Each case leaves 30 ms after the rounds that the request needs.
+    let cases = [
+        (Kind::MinHold, [1, 1, 500], ms(9_864)),
+        (Kind::SomeOf, [20, 20, 20], ms(9_828)),
+    ];
+    for (kind, each_way, min_validity) in cases {
+        let masters = masters::<3>();
+        delay(&masters, &each_way);
+        let redlock = builder(&masters).min_validity(min_validity).build();
+        let call = kind.call(&redlock.unwrap(), KEY).size(2);
+        let held = call.acquire(Wait::No).await;
+        let held = held.unwrap_or_else(|error| panic!("{kind:?}: {error}"));
+        assert!(held.lease().remaining() > min_validity, "{kind:?}");
     }
 }
 
