@@ -153,7 +153,8 @@ async fn switch_over(group: &Group, procedure: Procedure) {
         .with("group", GROUP)
         .run()
         .await;
-    assert_ne!(group.primary().await, 0);
+    // The procedure has asked only one sentinel. The others learn the result from its hello messages.
+    group.until_promoted(0).await;
 }
 
 async fn behind_sentinel(heading: &str, program: Program) {
