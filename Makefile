@@ -132,5 +132,6 @@ bench-life: ## Measure contention, extension and loss detection (8 minutes)
 	REDQUORUM_RACES=100000 cargo test --locked -p redquorum --release --test timed -- \
 		extension:: loss:: --nocapture --test-threads=1
 
-ci: ## Do what CI does
+ci: ## Do what CI does: both of its jobs
 	.ci/run
+	.ci/run compat

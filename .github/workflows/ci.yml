@@ -16,12 +16,16 @@ jobs:
   ci:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        command: [.ci/run, .ci/run compat]
     steps:
       - uses: actions/checkout@v5
         with: {fetch-depth: 0}
       # A newer clippy may have new warnings.
       - run: rustup default 1.95.0
-      - run: .ci/run
+      - run: ${{ matrix.command }}
 
   weekly:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
