@@ -205,12 +205,13 @@ impl<'a> PermitCollector<'a> {
             return Err(InvalidRequest::EmptyResource.into());
         }
         let mut target = request.target(&permits::turnstile(&request.resource))?;
-        // Give the turnstile's key a short life: at most the builder's TTL, and no *margin*, the
-        // extra time that lets a lock survive a failover. The key should expire soon if its holder
-        // dies. Losing the turnstile early endangers no work, because the turnstile only makes
-        // requests take turns at collecting permits.
+        // The turnstile's key should expire soon if its holder dies. Losing the turnstile early
+        // endangers no work, because it only makes requests take turns at collecting permits. So it
+        // gets no *margin*, the extra time that lets a lock survive a failover, and at most the
+        // builder's TTL beyond `min_validity`, which a round can't use.
         let settings = &request.coordinator.settings;
-        let terms = settings.terms(request.options.ttl.min(settings.ttl));
+        let longest = settings.ttl + settings.min_validity;
+        let terms = settings.terms(request.options.ttl.min(longest));
         target.terms = terms.map_err(InvalidRequest::from)?;
         target.has_margin = false;
         Ok(Self {

@@ -147,6 +147,10 @@ impl Builder {
     /// Sets the minimum validity: an attempt succeeds only if more than this time is left of the
     /// lease. The default is zero.
     ///
+    /// Every TTL must exceed this time plus the drift, also that of [`extend`](crate::Guard::extend)
+    /// and [`detach`](crate::Guard::detach). Leave room for several round trips, because `lock_all`,
+    /// `some_of` and `min_hold` need more than one.
+    ///
     /// A [`once`](crate::Request::once) job starts later than that check, and so can start with less:
     /// it first reads and commits its marker, and can't be refused after the commit. Call
     /// [`reserve`](crate::LeaseHandle::reserve) in a job that needs a certain time.

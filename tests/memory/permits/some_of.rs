@@ -57,6 +57,20 @@ async fn collected_permits_keep_half_of_their_ttl_with_any_smallest_validity() {
     }
 }
 
+/// The builder's TTL leaves less than a round trip beyond the smallest validity.
+#[tokio::test(start_paused = true)]
+async fn a_request_with_a_longer_ttl_has_time_to_take_the_turnstile() {
+    for wanted in [1, 2, 64] {
+        let masters = masters::<3>();
+        delay(&masters, &[20, 20, 20]);
+        let redlock = builder(&masters).min_validity(ms(9_870)).build().unwrap();
+        let request = redlock.lock("gpu").ttl(3 * TTL).some_of(wanted, 64);
+        let permits = request.try_once().await;
+        let permits = permits.unwrap_or_else(|error| panic!("{wanted} permits: {error}"));
+        assert_held(&permits, &masters);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn free_permits_take_a_few_round_trips() {
     for (wanted, of) in [
