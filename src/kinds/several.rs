@@ -45,9 +45,8 @@ pub(crate) async fn acquire(
     };
     // Only a request's first pass over its locks lets earlier waiters go first. If the request has
     // to start again, it tries all locks at once, which leaves the most time on the leases.
-    let may_queue = !progress.limits.is_single_attempt() && !progress.limits.has_attempt_limit();
-    let defers_to_waiters = may_queue && progress.attempts() == 0;
-    if let Err((index, error)) = partial.collect(defers_to_waiters, progress).await {
+    let is_first_pass = progress.attempts() == 0;
+    if let Err((index, error)) = partial.collect(is_first_pass, progress).await {
         // Release the held locks now, because explaining the refusal may take another round trip.
         drop(partial);
         return Err(explain_refusal(&locks[order[index]], progress, *error)
@@ -86,11 +85,11 @@ struct PartialLocks<'a> {
 }
 
 impl PartialLocks<'_> {
-    /// Acquires each lock that is not held yet. With `defers_to_waiters`, the request does not try
-    /// a lock that other requests hold or wait for, but queues for that lock at once.
+    /// Acquires each lock that is not held yet. In its first pass, a request that may queue does
+    /// not try a lock that other requests hold or wait for, but queues for that lock at once.
     async fn collect(
         &mut self,
-        defers_to_waiters: bool,
+        is_first_pass: bool,
         progress: &WaitProgress,
     ) -> Result<(), RefusedLock> {
         let count = self.locks.len();
@@ -101,6 +100,7 @@ impl PartialLocks<'_> {
         let mut undecided = UndecidedRetries::default();
         while let Some(first) = (search_from..count).find(|index| self.held[*index].is_none()) {
             let end = count.min(first + batch_size);
+            let defers_to_waiters = is_first_pass && progress.may_queue_untried();
             let contended =
                 (first..end).find(|index| defers_to_waiters && self.is_contended(*index));
             let batch = first..contended.unwrap_or(end);

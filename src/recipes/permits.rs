@@ -290,13 +290,13 @@ impl<'a> PermitCollector<'a> {
         progress: &WaitProgress,
     ) -> Result<(), LockError> {
         let missing = || self.request.kind.wanted - lock(held).len();
-        let may_queue = !progress.limits.is_immediate() && !progress.limits.has_attempt_limit();
         let mut has_waited = false;
         while missing() > 0 {
             // If other requests wait for a permit, queue behind them instead of trying the free
             // permits. A permit may look free only because it was just released, and the waiter
             // that the release woke has not taken it yet.
-            let defers_to_waiters = may_queue && self.semaphore.has_waiters().await;
+            let defers_to_waiters =
+                progress.may_queue_untried() && self.semaphore.has_waiters().await;
             if !defers_to_waiters && missing() > 1 {
                 self.try_free_permits(held, missing(), progress).await;
             }

@@ -257,6 +257,13 @@ impl WaitProgress {
         }
     }
 
+    /// Whether a request for several locks may queue behind earlier waiters without making an
+    /// attempt first. Once its wait is over, it must try the missing locks together: queueing for
+    /// each of them would overrun the wait by a round for each lock.
+    pub(crate) fn may_queue_untried(&self) -> bool {
+        !self.limits.has_attempt_limit() && !self.left().is_zero()
+    }
+
     /// How long an attempt may wait for the masters' replies: the rest of the request's wait. A
     /// request that does not wait for a holder gets [`Duration::MAX`] and not zero, because it
     /// still needs the replies to know whether the lock is free.

@@ -1,8 +1,9 @@
 //! The locks of several resources: all or none.
 
 use crate::setup::*;
+use futures::future::join_all;
 use redquorum::{HoldError, InvalidRequest, LockError, LossReason, MemoryMaster};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -118,6 +119,27 @@ async fn s02_none_is_over_when_the_last_one_is_had() {
     assert!(held.is_valid(), "{held:?}");
 }
 
+/// The locks are free, but the request queues behind waiters that are no longer polled.
+#[tokio::test(start_paused = true)]
+async fn a_request_takes_the_missing_locks_together_when_its_wait_ends() {
+    for count in [1, 2, 64] {
+        let names = Vec::from_iter((0..count).map(|number| format!("seat:{number}")));
+        let masters = masters::<3>();
+        delay(&masters, &[20, 20, 20]);
+        let taken = redlock(&masters).lock_all(&names).await.unwrap();
+        let client = redlock(&masters);
+        let mut stopped = join_all(names.iter().map(|name| client.lock(name).into_future()));
+        timeout(ms(500), &mut stopped).await.unwrap_err();
+        taken.release().await.unwrap();
+
+        let began = Instant::now();
+        let guards = client.lock_all(&names).wait(ms(500)).await.unwrap();
+        let took = began.elapsed();
+        assert!(guards.is_valid());
+        assert!(took < ms(1_000), "{count} locks took {took:?}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_wait_ends_on_time_with_masters_and_without() {
     let masters = masters::<3>();
@@ -148,7 +170,7 @@ async fn s17_nothing_is_left_of_a_request_that_is_dropped() {
     let _other = redlock.lock("c").await.unwrap();
     for wait in 0..40 {
         let request = redlock.lock_all(NAMES).into_future();
-        assert!(tokio::time::timeout(ms(wait), request).await.is_err());
+        assert!(timeout(ms(wait), request).await.is_err());
     }
     redlock.settled().await;
     sleep(ms(100)).await;

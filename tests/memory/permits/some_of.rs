@@ -260,6 +260,26 @@ async fn a_stopped_request_blocks_others_for_one_ttl_and_recovers() {
     assert_held(&stopped.await.unwrap(), &masters);
 }
 
+/// The permits are free, but the request queues behind a waiter that is no longer polled.
+#[tokio::test(start_paused = true)]
+async fn a_request_takes_the_missing_permits_together_when_its_wait_ends() {
+    for wanted in [1, 2, 64] {
+        let masters = masters::<3>();
+        delay(&masters, &[20, 20, 20]);
+        let taken = redlock(&masters).lock("gpu").some_of(64, 64).await.unwrap();
+        let client = redlock(&masters);
+        let mut stopped = client.lock("gpu").one_of(64).into_future();
+        timeout(ms(500), &mut stopped).await.unwrap_err();
+        taken.release().await.unwrap();
+
+        let began = Instant::now();
+        let request = client.lock("gpu").some_of(wanted, 64).wait(ms(500));
+        assert_held(&request.await.unwrap(), &masters);
+        let took = began.elapsed();
+        assert!(took < ms(1_000), "{wanted} permits took {took:?}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_request_outlasts_an_outage_that_is_longer_than_its_ttl() {
     let masters = masters::<3>();
