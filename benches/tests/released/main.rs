@@ -13,13 +13,14 @@ use redquorum_benches::support::process::Process;
 use redquorum_benches::support::{self, fleet::Fleet};
 use serde::de::DeserializeOwned;
 
-const RELEASES: [&str; 6] = [
-    "7c263dc", "9b23a16", "ca9a13c", "544a5b4", "2b4c90b", "5e6e89e",
+const RELEASES: [&str; 7] = [
+    "7c263dc", "9b23a16", "ca9a13c", "544a5b4", "2b4c90b", "5e6e89e", "2472fb6",
 ];
-const WITH_READ_LOCKS_AND_QUEUES: [&str; 5] =
-    ["9b23a16", "ca9a13c", "544a5b4", "2b4c90b", "5e6e89e"];
-const WITH_TICKETS: [&str; 4] = ["ca9a13c", "544a5b4", "2b4c90b", "5e6e89e"];
-const WITH_RECIPES: [&str; 3] = ["544a5b4", "2b4c90b", "5e6e89e"];
+const WITH_READ_LOCKS_AND_QUEUES: [&str; 6] = [
+    "9b23a16", "ca9a13c", "544a5b4", "2b4c90b", "5e6e89e", "2472fb6",
+];
+const WITH_TICKETS: [&str; 5] = ["ca9a13c", "544a5b4", "2b4c90b", "5e6e89e", "2472fb6"];
+const WITH_RECIPES: [&str; 4] = ["544a5b4", "2b4c90b", "5e6e89e", "2472fb6"];
 const CURRENT: &str = "current";
 const RESOURCE: &str = "stock";
 

@@ -1,8 +1,9 @@
-//! What 5e6e89e was the first to store: the marks of `max_pause`, and the mark that dates a server
-//! with a false uptime.
+//! The marks of `max_pause`, and those that date a server with a false uptime or a clock that was
+//! set back.
 
 use std::time::Duration;
 
+use futures::future::join_all;
 use redquorum_benches::support::imitation::Imitation;
 use redquorum_benches::support::inspect;
 use redquorum_benches::support::server::Server;
@@ -10,12 +11,18 @@ use redquorum_benches::support::wait::{LONG_TTL, eventually, finished};
 
 use crate::{CURRENT, Client, RESOURCE};
 
-const RELEASE: &str = "5e6e89e";
+/// The version that writes a mark, and the version that reads it.
+const PAIRS: [(&str, &str); 4] = [
+    ("5e6e89e", CURRENT),
+    (CURRENT, "5e6e89e"),
+    ("2472fb6", CURRENT),
+    (CURRENT, "2472fb6"),
+];
 const DEFAULT_TTL: Duration = Duration::from_secs(10);
 
 #[tokio::test]
 async fn s24_a_pause_that_one_version_has_ended_is_over_for_the_other() {
-    tokio::join!(end_pause(RELEASE, CURRENT), end_pause(CURRENT, RELEASE));
+    join_all(PAIRS.map(|(writer, reader)| end_pause(writer, reader))).await;
 }
 
 async fn end_pause(writer: &str, reader: &str) {
@@ -60,7 +67,7 @@ async fn end_pause(writer: &str, reader: &str) {
 
 #[tokio::test]
 async fn s13_a_server_with_a_false_uptime_is_as_old_as_the_mark_of_the_other_version() {
-    for (writer, reader) in [(RELEASE, CURRENT), (CURRENT, RELEASE)] {
+    for (writer, reader) in PAIRS {
         // The mark is named after the ids that the server shows.
         let server = Server::start().await;
         let run_id = info(&server, "server", "run_id").await;
@@ -72,6 +79,21 @@ async fn s13_a_server_with_a_false_uptime_is_as_old_as_the_mark_of_the_other_ver
         let both_ids = format!("{run_id}-{replication_id}");
         let without_uptime = Imitation::without(&["uptime_in_seconds"]);
         date(&server, without_uptime, &both_ids, writer, reader).await;
+    }
+}
+
+#[tokio::test]
+async fn s13_a_server_whose_clock_was_set_back_is_as_old_as_the_other_versions_second_mark() {
+    for (writer, reader) in [("2472fb6", CURRENT), (CURRENT, "2472fb6")] {
+        let server = Server::start().await;
+        let run_id = info(&server, "server", "run_id").await;
+        let (seconds, _): (u64, u64) = server.ask("TIME").await;
+        let future = (Duration::from_secs(seconds) + LONG_TTL).as_micros();
+        server
+            .run(&format!("SET {{{run_id}}}:since {future} EX 3600"))
+            .await;
+        let name = format!("corrected-{run_id}");
+        date(&server, Imitation::REDIS_CLOUD, &name, writer, reader).await;
     }
 }
 

@@ -1,5 +1,5 @@
 //! The flags, variables, configuration keys, exit statuses and JSON fields of releases 9b23a16,
-//! ca9a13c, 544a5b4, 2b4c90b and 5e6e89e. Add to these; never change them.
+//! ca9a13c, 544a5b4, 2b4c90b, 5e6e89e and 2472fb6. Add to these; never change them.
 
 use serde_json::Value;
 use tokio::process::Command;
@@ -150,6 +150,7 @@ async fn released_command_lines_keep_their_exit_status() {
             74,
             "rq run a -- sh -c 'redis-cli -u $URL del p:a; exec sleep 60'",
         ),
+        (71, "ulimit -n 16; rq run a -- true"),
         (126, "rq run a -- ./all.toml"),
         (127, "rq run a -- ./missing"),
     ];
@@ -326,6 +327,33 @@ async fn released_json_fields_of_top_keep_their_types() {
 }
 
 #[tokio::test]
+async fn released_json_fields_of_clients_keep_their_types() {
+    let fleet = Fleet::start(1).await;
+    let json = async |line| serde_json::from_str::<Value>(&shell(&fleet, line).await.1).unwrap();
+
+    let status = json("rq run a -- rq status --json").await;
+    assert!(status["unknown_connections"].is_u64(), "{status}");
+    assert!(status.get("clients_faults").is_some(), "{status}");
+    let group = &status["clients"][0];
+    assert!(
+        group["key_prefix"] == "p:" && group["databases"][0] == 0,
+        "{group}"
+    );
+    assert!(group["masters"] == 1 && group["seen_on"] == 1, "{group}");
+    assert!(
+        group["settings"].is_object() && group["version"].is_string(),
+        "{group}"
+    );
+    let process = &group["processes"][0];
+    assert!(
+        process["owner"] == "file" && process["pid"].is_u64(),
+        "{process}"
+    );
+
+    assert_eq!(json("rq who a --json").await["key"], "p:a");
+}
+
+#[tokio::test]
 async fn released_json_fields_of_forecasts_keep_their_types() {
     let fleet = Fleet::start(1).await;
     let status: Value = serde_json::from_str(&shell(&fleet, "rq status --json").await.1).unwrap();
@@ -399,7 +427,7 @@ async fn released_json_fields_of_jobs_keep_their_types() {
 #[tokio::test]
 #[ignore = "needs the released command: make interop"]
 async fn interop_each_command_sees_the_runs_of_the_other() {
-    for release in ["544a5b4", "2b4c90b", "5e6e89e"] {
+    for release in ["544a5b4", "2b4c90b", "5e6e89e", "2472fb6"] {
         see_the_runs_of_each_other(&released_command(release)).await;
     }
 }
@@ -428,7 +456,7 @@ async fn interop_released_commands_read_the_token_of_a_leader() {
     let (host, fleet) = Host::with_masters(3).await;
     let redlock = crate::support::client::connect(fleet.builder().owner("web-1")).await;
     let _leadership = redlock.election("lead").campaign().await.unwrap();
-    for release in ["ca9a13c", "544a5b4", "2b4c90b", "5e6e89e"] {
+    for release in ["ca9a13c", "544a5b4", "2b4c90b", "5e6e89e", "2472fb6"] {
         let released = released_command(release);
         host.run(&format!("{released} who lead"))
             .await
@@ -438,4 +466,22 @@ async fn interop_released_commands_read_the_token_of_a_leader() {
             .await
             .gave(75, "");
     }
+}
+
+#[tokio::test]
+#[ignore = "needs the released command: make interop"]
+async fn interop_the_released_command_recognises_a_leader_and_the_name_of_a_connection() {
+    let (host, fleet) = Host::with_masters(3).await;
+    let redlock = crate::support::client::connect(fleet.builder().owner("web-1")).await;
+    let _leadership = redlock.election("lead").campaign().await.unwrap();
+    let released = released_command("2472fb6");
+    host.run(&format!("{released} top -n 1 --json"))
+        .await
+        .gave(0, "\"state\":\"leader\"");
+    host.run(&format!("{released} status"))
+        .await
+        .gave(0, "web-1");
+    host.run(&format!("{released} run a -- redquorum status"))
+        .await
+        .gave(0, "version 0.0.0-2472fb6");
 }

@@ -48,6 +48,11 @@ impl<'a> Recipes<'a> {
                     .numbers()
             ),
             ["release", "permits"] => json!(self.permits.take().unwrap().release().await.unwrap()),
+            ["lead"] => {
+                let election = self.redlock.election(self.resource);
+                std::mem::forget(election.campaign().await.unwrap());
+                json!(true)
+            }
             ["owners"] => {
                 let locks = self.redlock.list("").await.unwrap();
                 let holders = locks.into_iter().flat_map(|lock| lock.holders);
