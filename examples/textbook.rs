@@ -35,6 +35,7 @@ async fn main() -> anyhow::Result<()> {
         .connect()
         .await?;
 
+    // Keep the guard in a variable: `let _ =` or `.is_ok()` would release the lock at once.
     let guard = match redlock.lock("stock:42").await {
         Ok(guard) => guard,
         Err(error) if error.is_busy() => {

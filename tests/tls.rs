@@ -351,6 +351,9 @@ async fn certificate_files_are_checked_at_once_and_read_again_when_replaced() {
     let redlock = client::cold(builder.tls_ca_file(&file));
     assert!(!redlock.masters().await.has_quorum());
     std::fs::copy(authority.certificate("authority"), &file).unwrap();
+    // The rejection stands until the next dial, which waits for its backoff (P5).
+    let has_quorum = async || redlock.masters().await.has_quorum();
+    assert!(support::wait::until(LIMIT, has_quorum).await);
     drop(redlock.lock("a").await.unwrap());
     // A reconnect falls back to what was read last.
     std::fs::remove_file(file).unwrap();

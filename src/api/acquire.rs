@@ -97,6 +97,9 @@ impl<K: Kind> Request<K> {
     /// # }
     /// ```
     ///
+    /// **Keep the guard in a variable.** `if request.try_once().await.is_ok()` drops it at once, so
+    /// the work runs without the lock.
+    ///
     /// The call can still take more than one round trip:
     ///
     /// - Each command waits for the masters within the long [master

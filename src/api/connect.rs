@@ -50,7 +50,7 @@ impl ConnectError {
     pub fn is_permanent(&self) -> bool {
         match self {
             Self::Config(_) => true,
-            Self::NoQuorum { report, needed, .. } => is_misconfigured(report, *needed),
+            Self::NoQuorum { report, .. } => report.is_misconfigured,
             Self::Runtime(error) => error.is_permanent(),
         }
     }
@@ -138,7 +138,7 @@ async fn wait_for_quorum(redlock: &Redlock, masters: &Masters) -> Result<(), Con
         let is_wait_over = waited >= if has_only_quarantines { 2 * wait } else { wait };
         let quarantine_ends_too_late =
             waited.saturating_add(report.min_time_until_quorum(needed)) > 2 * wait;
-        if is_wait_over || quarantine_ends_too_late || is_misconfigured(&report, needed) {
+        if is_wait_over || quarantine_ends_too_late || report.is_misconfigured {
             return Err(ConnectError::NoQuorum {
                 needed,
                 waited: is_wait_over.then_some(waited),
@@ -194,6 +194,10 @@ fn report_from_states(
     report.is_clock_paused =
         report.has_fault(Fault::may_only_need_time) && masters.clock.is_tokio_paused();
     let settings = &masters.settings;
+    let misconfigured = states.iter().flatten().filter(|state| {
+        state.mistake.is_some() || state.fault.as_ref().is_some_and(Fault::is_permanent)
+    });
+    report.is_misconfigured = settings.quorum.is_blocked_by(misconfigured.count());
     let time_until_quorum = report.min_time_until_quorum(settings.quorum.needed());
     // If a quarantine is unusually long, add a note that tells the user why.
     let note = match settings.max_pause {
@@ -225,16 +229,11 @@ fn is_quarantine(fault: &Fault) -> bool {
     matches!(fault, Fault::Quarantined { .. })
 }
 
-/// Whether the masters with a configuration fault are enough to prevent a quorum.
-fn is_misconfigured(report: &RoundReport, needed: usize) -> bool {
-    !report.has_quorum_despite(needed, |fault| !fault.is_misconfiguration())
-}
-
 /// Describes why there is no quorum. If misconfigured masters prevent a quorum, this lists each
 /// master's fault. The usual message might name only a quarantine, and hide the fault that the
 /// operator must correct.
 fn describe_cause(report: &RoundReport, needed: usize) -> String {
-    if is_misconfigured(report, needed) {
+    if report.is_misconfigured {
         report.faults()
     } else {
         describe_no_quorum(report, needed)

@@ -19,7 +19,7 @@ use crate::runtime::log::{self, in_span, text};
 use crate::settings::InvalidTime;
 use crate::settings::timing::SHORTEST_HEARTBEAT;
 use crate::waiting::progress::{Failure, WaitProgress};
-use crate::waiting::{self, Contender, WaitLimits, explain_refusal, hang};
+use crate::waiting::{self, Contender, WaitLimits, admission, explain_refusal};
 
 /// The maximum length of a lock's key in bytes, including the key prefix.
 const LONGEST_KEY: usize = 8 * 1024;
@@ -30,9 +30,9 @@ impl<K: Kind> Request<K> {
     pub(super) async fn execute(&self) -> Result<K::Guard, LockError> {
         self.run_tracked(|activity| async {
             let progress = self.begin_wait()?;
-            hang::delay_during_hang(&self.coordinator, activity, &progress).await;
+            admission::enter_early(&self.coordinator, activity, &progress).await?;
             // Box the future of `acquire`, so that its memory is allocated only now. While the
-            // masters hang, thousands of requests may wait in `delay_during_hang` above, and they
+            // masters hang, thousands of requests may wait in `enter_early` above, and they
             // should stay small.
             Box::pin(K::acquire(self, &progress)).await
         })

@@ -24,6 +24,9 @@ use crate::runtime::log::HoldersSpan;
 /// Dropping the guard releases the lock on all masters in the background. To learn whether the lock
 /// was still held, call [`release`](Self::release) instead.
 ///
+/// **Keep the guard in a variable.** `let _ = request.await?` and
+/// `if request.try_once().await.is_ok()` drop it at once, so the work runs without the lock.
+///
 /// A guard does not stop your code when the lease ends. Call [`reserve`](Self::reserve) before each
 /// step that matters, or wait for [`lost`](Self::lost).
 ///

@@ -97,7 +97,7 @@ pub(crate) async fn count_votes(
     loop {
         let replies = claim.takes();
         let limit = vote_timeout(replies, terms, wait);
-        let verdict = round::run(&mut round, replies, limit, &mut AcceptSplitVote::default()).await;
+        let verdict = round::run(&mut round, replies, limit, &mut AcceptSplitVote).await;
         replies.log_verdict("acquire", &key, verdict);
 
         // If several clients have split the masters among them, one of them asks again. Its lease

@@ -28,7 +28,7 @@ use self::watches::Watches;
 use crate::core::{MasterSet, lead};
 use crate::format::permits;
 use crate::format::token::ClientName;
-use crate::master::{ConnectionOwner, Listener, Master, Opener};
+use crate::master::{ConnectionOwner, Fault, Listener, Master, Need, Opener};
 #[cfg(feature = "metrics")]
 use crate::metrics::{self, Sample, Sampled};
 use crate::runtime::activity::Activity;
@@ -97,9 +97,7 @@ pub(crate) struct Masters {
     /// Wakes the monitors of the locks that were acquired over these connections.
     pub(crate) scheduler: Arc<Scheduler>,
     /// Where new requests wait under overload.
-    pub(crate) gate: Arc<Gate>,
-    /// Where a crowd of new requests waits while the masters hang.
-    pub(crate) hang_gate: Arc<Gate>,
+    pub(crate) gate: Gate,
     /// The keys that were recently found to hold locks and not other data, with the holder's label.
     pub(crate) known_locks: RecentCache<Option<Arc<str>>>,
     /// [`Activity::users`] of the process that opened these connections. It is here because
@@ -240,8 +238,7 @@ impl Coordinator {
             name,
             background: process.background.clone(),
             scheduler: Arc::new(Scheduler::new(self.clock)),
-            gate: Arc::default(),
-            hang_gate: Arc::default(),
+            gate: Gate::default(),
             known_locks: RecentCache::default(),
             users: self.activity().users.clone(),
             pid: process::id(),
@@ -315,6 +312,15 @@ impl Masters {
         }
     }
 
+    /// Reports that a request has no quorum without the silent masters.
+    pub(crate) fn report_silent_as_needed(&self) {
+        for master in self.all.iter() {
+            if let Some(Fault::Silent { .. }) = master.outage() {
+                master.report_overdue(Need::Needed);
+            }
+        }
+    }
+
     /// How long a round waits for masters that its verdict does not need: the longest of their
     /// reply timeouts, and at least the configured short timeout.
     pub(crate) fn short_timeout(&self) -> Duration {
@@ -325,6 +331,11 @@ impl Masters {
     /// How long a round for a lock with this TTL waits for masters that its verdict needs.
     pub(crate) fn long_timeout(&self, ttl: Duration) -> Duration {
         self.settings.long_timeout(ttl).max(self.short_timeout())
+    }
+
+    /// The masters that are neither silent nor down.
+    pub(crate) fn reachable(&self) -> MasterSet {
+        self.select(|master| self.all[master].outage().is_none())
     }
 
     /// The set of the masters whose index satisfies `is_wanted`.

@@ -108,10 +108,10 @@ pub enum LockError {
     /// requests of a runtime wait for the load to fall. Each request waits within its own wait, or
     /// for a second if that is longer. Held locks take priority over new requests.
     ///
-    /// A new request waits while 1 024 requests are making progress, a quorum has 1 024 unanswered
-    /// commands each, or 16 384 extensions are under way or overdue. Requests that wait for a
-    /// holder don't count. At most 2 048 automatic extensions run at a time, and further extensions
-    /// start late, by half of their remaining lease at most.
+    /// A new request waits while a quorum has 1 024 unanswered commands each, or 16 384 extensions
+    /// are under way or overdue. A request with time to spare also waits while a quorum is a second
+    /// behind. At most 2 048 automatic extensions run at a time, and further extensions start late,
+    /// by half of their remaining lease at most.
     #[error(
         "overloaded: {waiting} requests are queued, and this one found no room within {}; request or hold fewer locks at a time",
         Rounded(*waited)

@@ -61,6 +61,8 @@ pub struct RoundReport {
     pub(crate) quarantine_note: Option<Box<QuarantineNote>>,
     /// The caller's tokio clock is paused, so its timeouts fired before real masters could answer.
     pub(crate) is_clock_paused: bool,
+    /// `connect` has found so many masters misconfigured that the others make no quorum.
+    pub(crate) is_misconfigured: bool,
 }
 
 /// Extra context for the message of an error that a quarantine has caused.
@@ -86,13 +88,7 @@ impl RoundReport {
     pub(crate) fn new(masters: Vec<MasterReport>) -> Self {
         Self {
             masters: masters.into(),
-            met_foreign_value: false,
-            is_outdated: false,
-            token_hash: 0,
-            lease_end: None,
-            extensions: None,
-            quarantine_note: None,
-            is_clock_paused: false,
+            ..Self::default()
         }
     }
 

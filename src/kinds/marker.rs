@@ -9,6 +9,7 @@ use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::coordinator::{Coordinator, Masters};
@@ -27,7 +28,7 @@ use crate::round::explain::explain;
 use crate::round::marker::{Marker, limit_for_all, restore, set};
 use crate::round::replies::Replies;
 use crate::runtime::incident::IncidentKind;
-use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, URGENT_RECONNECT_DELAY};
+use crate::settings::timing::{SINGLE_TRY_TIMEOUT, URGENT_RECONNECT_DELAY};
 use crate::waiting::progress::WaitProgress;
 use crate::{attempt, round};
 
@@ -246,7 +247,7 @@ struct UndoCommit {
 impl UndoCommit {
     fn new(claim: &Claim, key: &Arc<[u8]>, committed: Token) -> Self {
         let placeholder = TicketId::random();
-        let ttl = Ttl::new(2 * ADMIN_COMMAND_TIMEOUT).expect("a valid TTL");
+        let ttl = Ttl::new(2 * SINGLE_TRY_TIMEOUT).expect("a valid TTL");
         let swap = Action::Swap(ttl, Swap::Detach(placeholder));
         let values = [
             claim.token().clone(),
@@ -277,39 +278,33 @@ impl Drop for UndoCommit {
         let Some(removals) = self.removals.take().filter(|_| !self.masters.is_forked()) else {
             return;
         };
-        let replacing = replace_copies(&self.masters, &self.swaps);
-        // The caller's runtime may be ending, and its connections with it. So finish on the
-        // library's thread, and repeat the swaps over that thread's connections if a master has not
-        // answered.
+        // The library's connections get the swaps at once too, because they repeat a commit that
+        // is late. The caller's runtime may be ending, so finish on the library's thread.
         let background = self.coordinator.background_masters(&self.masters);
-        let swaps = self.swaps.clone();
-        let has_other_connections = !Arc::ptr_eq(&background, &self.masters);
-        background.clone().spawn_unsettled(async move {
-            if !replacing.await && has_other_connections {
-                replace_copies(&background, &swaps).await;
-            }
+        let mut sets = vec![&self.masters, &background];
+        sets.dedup_by_key(|masters| Arc::as_ptr(masters));
+        let replacing = join_all(sets.iter().map(|set| replace_copies(set, &self.swaps)));
+        background.spawn_unsettled(async move {
+            replacing.await;
             drop(removals);
         });
     }
 }
 
 /// Sends the swaps immediately, before the returned future is polled. The future waits for all
-/// reachable masters, and returns whether every master has answered.
+/// reachable masters.
 fn replace_copies(
     masters: &Arc<Masters>,
     swaps: &[Arc<Command>; 2],
-) -> impl Future<Output = bool> + use<> {
+) -> impl Future<Output = ()> + use<> {
     let limit = limit_for_all(masters);
     let sent = swaps
         .clone()
         .map(|swap| (Replies::send(masters, &swap), swap));
     async move {
-        let mut is_complete = true;
         for (mut replies, swap) in sent {
             replies.await_reachable(limit, Some(&swap), |_| false).await;
-            is_complete &= replies.unanswered().is_empty();
         }
-        is_complete
     }
 }
 

@@ -31,9 +31,7 @@ pub(crate) async fn acquire(
     progress: &WaitProgress,
 ) -> Result<Vec<Arc<LeaseState>>, Failure> {
     let target = &locks[0].target;
-    if !admission::try_enter(&target.masters, progress) {
-        admission::enter(&target.masters, progress).await?;
-    }
+    admission::enter(&target.masters, progress).await?;
     let mut order: Vec<usize> = (0..locks.len()).collect();
     // All requests acquire their locks in the order of the keys, which prevents deadlocks.
     order.sort_unstable_by_key(|index| &locks[*index].target.key);

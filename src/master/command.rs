@@ -117,7 +117,7 @@ impl Action {
     pub(crate) fn is_part_of_attempt(self) -> bool {
         matches!(
             self,
-            Action::Take(_) | Action::TakeFenced(_) | Action::TakeShared(..) | Action::ReadMarker
+            Action::Take(_) | Action::TakeFenced(_) | Action::TakeShared(..)
         )
     }
 

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use super::redis::{ServerError, is_login_refusal};
+use super::redis::ServerError;
 use crate::runtime::rounded::Rounded;
 use crate::settings::timing::SWITCHOVER_POLL;
 
@@ -109,6 +109,39 @@ pub enum Fault {
         /// What is wrong with the certificate, and the remedy.
         cause: Arc<str>,
     },
+    /// It was not asked: it refuses scripts with an error that this library does not know, and has
+    /// no other way to release a lock. A known refusal is [`Rejected`](Self::Rejected).
+    #[error("the server refused: {cause}")]
+    #[non_exhaustive]
+    NoScripts {
+        /// The server's own words, and the remedy.
+        cause: Arc<str>,
+    },
+}
+
+/// An error in the configuration of the client or the server. At a client's start, waiting does not
+/// help against one. Later it may, for example because credentials rotate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mistake {
+    /// The password or the client's certificate is refused.
+    Login,
+    /// One node of a cluster is listed as an independent master.
+    ClusterNode,
+    Other,
+}
+
+/// A fault from connecting or from a health check, and the mistake behind it, if any. The variants
+/// of [`Fault`] are public, and can't get another field.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Diagnosis {
+    pub(crate) fault: Fault,
+    pub(crate) mistake: Option<Mistake>,
+}
+
+impl From<Fault> for Diagnosis {
+    fn from(fault: Fault) -> Self {
+        fault.due_to(None)
+    }
 }
 
 /// While a switchover may yet be proved, the time is only that until the next try.
@@ -133,6 +166,20 @@ impl Fault {
         }
     }
 
+    pub(crate) fn broken(cause: impl Into<Arc<str>>) -> Self {
+        Fault::Broken {
+            cause: cause.into(),
+        }
+    }
+
+    pub(crate) fn due_to(self, mistake: impl Into<Option<Mistake>>) -> Diagnosis {
+        Diagnosis {
+            fault: self,
+            mistake: mistake.into(),
+        }
+    }
+
+    /// `cause` must be the server's own words, because they classify the fault.
     pub(crate) fn rejected(cause: &str, remedy: Option<String>) -> Self {
         let cause = remedy.map_or_else(
             || cause.into(),
@@ -146,20 +193,11 @@ impl Fault {
     pub(crate) fn is_permanent(&self) -> bool {
         match self {
             Fault::Rejected { cause } => ServerError::of_text(cause).is_permanent(),
-            Fault::Counter { .. } | Fault::NoGeneration | Fault::Untrusted { .. } => true,
+            Fault::Counter { .. }
+            | Fault::NoGeneration
+            | Fault::NoScripts { .. }
+            | Fault::Untrusted { .. } => true,
             _ => false,
-        }
-    }
-
-    /// Whether this fault, at a client's start, needs a change of the client's or the server's
-    /// configuration. Here a refused login counts, because no credentials are known to have worked.
-    pub(crate) fn is_misconfiguration(&self) -> bool {
-        match self {
-            Fault::Unreachable { cause } => is_login_refusal(cause),
-            // A server's own error is about its present state, such as a lack of memory.
-            Fault::Unusable { cause, .. } => ServerError::of_text(cause) == ServerError::Other,
-            Fault::SameServer { .. } => true,
-            other => other.is_permanent(),
         }
     }
 

@@ -18,11 +18,10 @@ mod state;
 mod unconfirmed;
 mod warning;
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -38,9 +37,10 @@ pub(crate) use self::redis::{
 pub use self::redis::{Credentials, CredentialsRequest, InvalidUrl};
 pub(crate) use command::{Action, Command, FencedParams, ServerParams};
 pub use fault::Fault;
+pub(crate) use fault::{Diagnosis, Mistake};
 #[cfg(feature = "testing")]
 pub use memory::MemoryMaster;
-pub(crate) use reply::{Inbox, ReplyTo};
+pub(crate) use reply::{Inbox, LateReplies, ReplyTo};
 pub use state::MasterState;
 pub(crate) use state::{ClusterSetup, Persistence, Setup};
 pub(crate) use unconfirmed::{
@@ -96,6 +96,14 @@ pub(crate) trait Master: Send + Sync {
     /// How many commands this master has not answered yet.
     fn backlog(&self) -> usize;
 
+    /// The age of the oldest command that this master has not answered. Zero if there is none.
+    fn lag(&self, now: Instant) -> Duration;
+
+    /// The part of the lag that is due to distance rather than load. Zero if that is unknown.
+    fn shortest_round_trip(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Whether a connection is being made, and commands wait for it.
     fn is_connecting(&self) -> bool;
 
@@ -104,8 +112,8 @@ pub(crate) trait Master: Send + Sync {
     fn first_connected(&self) -> Option<Instant>;
 
     /// Whether an overdue reply is still worth waiting for: the master is connecting, is not
-    /// silent, or has answered some command in the last `within`. Time in which this process was
-    /// too busy to read replies does not count.
+    /// silent, has answered some command in the last `within`, or may be about to get a new
+    /// connection. Time in which this process was too busy to read replies does not count.
     fn is_catching_up(&self, within: Duration) -> bool;
 
     /// Whether the server sends invalidations (`CLIENT TRACKING`) for keys that were
@@ -122,13 +130,13 @@ pub(crate) trait Master: Send + Sync {
 
     /// Whether the master accepts a command in time. If there is no reply, it counts as silent.
     /// Callers that ask at nearly the same time share one command. Must be polled in a tokio runtime.
-    fn responds(&self) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {
+    fn responds(&self) -> BoxFuture<'_, bool> {
         Box::pin(std::future::ready(self.outage().is_none()))
     }
 
     /// Runs a health check, which includes whether this master can vote on a lock with this TTL.
     /// Must be polled in a tokio runtime.
-    fn state(&self, ttl: Ttl) -> Pin<Box<dyn Future<Output = MasterState> + Send + '_>>;
+    fn state(&self, ttl: Ttl) -> BoxFuture<'_, MasterState>;
 
     /// Reads the content of each key. Must be polled in a tokio runtime.
     fn read<'a>(&'a self, query: Query<'a>) -> ReadFuture<'a, Vec<Content>>;
@@ -151,9 +159,12 @@ pub(crate) trait Master: Send + Sync {
         None
     }
 
-    /// Reports that a command got no reply within the short timeout. The master is skipped until it
-    /// replies again. After `replace_after`, the connection is replaced if a new one responds.
-    fn report_silence(&self, replace_after: Duration);
+    /// Reports that a waiter has stopped waiting for the reply to its join of a lock's queue.
+    fn report_late_join(&self) {}
+
+    /// Reports that a reply is overdue, and whether the caller needs it. The master is skipped until
+    /// it replies again.
+    fn report_overdue(&self, need: Need);
 }
 
 /// Whether a round can do without a master.

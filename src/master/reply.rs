@@ -78,6 +78,23 @@ impl Inbox {
     }
 }
 
+/// Shows the replies that an inbox has not read, even after it was dropped.
+#[derive(Clone)]
+pub(crate) struct LateReplies(Arc<InboxState>);
+
+impl LateReplies {
+    pub(crate) fn of(inbox: &Inbox) -> Self {
+        Self(inbox.0.clone())
+    }
+
+    pub(crate) fn has_answer(&self, master: usize) -> bool {
+        let replies = &lock(&self.0.received).replies;
+        replies
+            .iter()
+            .any(|(from, reply, _)| *from == master && reply.is_ok())
+    }
+}
+
 impl Drop for Inbox {
     fn drop(&mut self) {
         self.0.is_closed.store(true, Ordering::Release);
@@ -168,9 +185,7 @@ impl ReplyTo {
 impl Drop for ReplyTo {
     fn drop(&mut self) {
         if self.is_awaited() {
-            self.refuse(Fault::Broken {
-                cause: "the connection was closed".into(),
-            });
+            self.refuse(Fault::broken("the connection was closed"));
         }
     }
 }

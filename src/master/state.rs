@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Fault;
+use super::{Fault, Mistake};
 use crate::core::Overlaps;
 
 /// The current state of one master.
@@ -37,12 +37,19 @@ pub struct MasterState {
     pub(crate) setup: Option<Setup>,
     /// The set-up of a server that shows it but has a fault, such as a lack of memory.
     pub(crate) faulty_setup: Option<Setup>,
+    pub(crate) mistake: Option<Mistake>,
 }
 
 impl MasterState {
     /// Whether it would have a vote on a lock with the default TTL.
     pub fn votes(&self) -> bool {
         self.fault.is_none()
+    }
+
+    /// For the command: whether a node of a cluster is listed as an independent master.
+    #[doc(hidden)]
+    pub fn is_cluster_node_used_alone(&self) -> bool {
+        self.mistake == Some(Mistake::ClusterNode)
     }
 
     /// How the master's servers are configured, whether or not it can vote.
@@ -72,6 +79,7 @@ impl MasterState {
             warnings: Vec::new(),
             setup: None,
             faulty_setup: None,
+            mistake: None,
         }
     }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use super::{Action, Command, Master};
+use super::{Action, Command, LateReplies, Master};
 use crate::core::{MasterSet, Ttl};
 use crate::format::token::Token;
 use crate::runtime::log::{log, text};
@@ -46,6 +46,9 @@ pub(crate) struct UnconfirmedRelease {
     /// The ended connection from which this release was inherited. A `SET` may still be in flight
     /// on it, so it is killed before the release is sent (S7).
     pub(crate) kill_first: Option<ConnectionId>,
+    /// Set if a late reply to the first release saves the retry: the master's number, and where
+    /// that reply arrives.
+    pub(crate) first: Option<(usize, LateReplies)>,
     /// Set if a shutdown waits for this release: the master's number, and the set that a
     /// confirmation adds it to.
     pub(crate) awaited: Option<(usize, Confirmations)>,
@@ -65,6 +68,7 @@ impl UnconfirmedRelease {
             },
             successor: None,
             kill_first: None,
+            first: None,
             awaited: None,
         }
     }
@@ -83,6 +87,15 @@ impl UnconfirmedRelease {
         if let Some((master, confirmations)) = &self.awaited {
             confirmations.send_if_modified(|confirmed| confirmed.insert(*master));
         }
+    }
+
+    /// Confirms the release if its first copy was answered after all, and returns whether it was.
+    pub(crate) fn confirm_if_answered(&self) -> bool {
+        let is_answered = matches!(&self.first, Some((master, late)) if late.has_answer(*master));
+        if is_answered {
+            self.confirm();
+        }
+        is_answered
     }
 
     pub(crate) fn is_expired(&self, now: Instant) -> bool {

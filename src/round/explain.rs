@@ -15,7 +15,7 @@ use crate::error::{LockError, as_text};
 use crate::format::value::Value;
 use crate::master::Fault;
 use crate::master::read::Query;
-use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, POLL_INTERVAL};
+use crate::settings::timing::{POLL_INTERVAL, SINGLE_TRY_TIMEOUT};
 
 impl Replies {
     pub(crate) fn error(
@@ -116,7 +116,7 @@ pub(crate) async fn explain(
         voting_on: None,
         timeout: limit,
     };
-    let deadline = Instant::now() + query.timeout.min(ADMIN_COMMAND_TIMEOUT);
+    let deadline = Instant::now() + query.timeout.min(SINGLE_TRY_TIMEOUT);
     if !wants_label {
         // The key is nearly always a lock, so first read one key, and only on the masters that
         // refused.

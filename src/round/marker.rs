@@ -18,7 +18,7 @@ use crate::master::{Action, Command};
 use crate::round::read::Reading;
 use crate::round::replies::Replies;
 use crate::round::{self, AcceptSplitVote};
-use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, DEFAULT_TTL};
+use crate::settings::timing::{DEFAULT_TTL, SINGLE_TRY_TIMEOUT};
 
 /// The marker of one run.
 pub(crate) struct Marker {
@@ -62,13 +62,7 @@ impl Marker {
         let command = self.read();
         let mut reads = Replies::send(masters, &command);
         let mut round = AcquireRound::new(quorum, self.terms, reads.started());
-        let verdict = round::run(
-            &mut round,
-            &mut reads,
-            limit,
-            &mut AcceptSplitVote::default(),
-        )
-        .await;
+        let verdict = round::run(&mut round, &mut reads, limit, &mut AcceptSplitVote).await;
         reads.log_verdict("check that no marker exists", &self.key, verdict);
         let has_copy = |reads: &Replies| !reads.committed().is_empty();
         if !quorum.is_blocked_by(reads.unanswered().len()) {
@@ -130,7 +124,7 @@ fn restore_missing(mut reads: Replies, read: Arc<Command>) {
         if let Some(copy) = committed_copy(&reading, 0) {
             // The new copy must expire first, or the masters would pass the marker back and forth
             // for ever. A very long master timeout would leave nothing of its life.
-            let write = masters.short_timeout().min(ADMIN_COMMAND_TIMEOUT);
+            let write = masters.short_timeout().min(SINGLE_TRY_TIMEOUT);
             let delays = 2 * reads.now().since(began) + write;
             let life = copy.remaining.saturating_sub(delays);
             restore(&masters, reads.agreed(), &read.key, &copy.token, life);

@@ -1,7 +1,6 @@
 //! Sends one command to every master and counts the replies until there is a verdict.
 //! [`core`](crate::core) makes the decisions.
 
-mod alarms;
 pub(crate) mod claim;
 pub(crate) mod cleanup;
 pub(crate) mod explain;
@@ -16,17 +15,14 @@ pub(crate) mod replies;
 mod slot;
 
 use std::mem;
-use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::time::{Sleep, sleep};
-
-use self::alarms::{Alarm, Alarms};
 use self::replies::Replies;
-use crate::core::{MasterSet, Operation, Round, Tally, Vote};
+use crate::core::{Operation, Round, Tally, Vote};
+use crate::master::Need;
 use crate::runtime::timeout::within;
-use crate::settings::timing::{RECONNECT_POLL, SHORT_TIMEOUT};
+use crate::settings::timing::SHORT_TIMEOUT;
 
 /// How a round treats the masters' replies.
 pub(crate) trait VoteCounter {
@@ -37,9 +33,10 @@ pub(crate) trait VoteCounter {
     /// Called before new replies are counted.
     fn review(&mut self, _: &mut Replies) {}
 
-    /// May time the missing replies out before the round's limit. Arranges for `context` to be woken
-    /// when that may be due.
-    fn poll_early_end(&mut self, _: &mut Replies, _context: &Context<'_>) {}
+    /// Whether to give up before the round's limit. Asked while all missing replies are overdue.
+    fn gives_up(&self, _: &Replies) -> bool {
+        false
+    }
 
     /// Turns one master's reply into its vote.
     fn count(&mut self, replies: &Replies, master: usize) -> Vote {
@@ -50,68 +47,25 @@ pub(crate) trait VoteCounter {
     fn ask_skipped(&mut self, replies: &mut Replies) {
         replies.ask_skipped(replies.skipped());
     }
-
-    /// Called when replies are overdue, and the verdict lacks votes. A command that breaks off with
-    /// its connection has no result (S5), so a slow connection gets half of the round's `limit`
-    /// before a new one may replace it.
-    fn on_overdue(&mut self, replies: &mut Replies, _overdue: MasterSet, limit: Duration) {
-        replies.report_silence(limit / 2);
-    }
 }
 
 /// Accepts a split vote. Used by attempts to acquire.
-#[derive(Default)]
-pub(crate) struct AcceptSplitVote {
-    /// When to look again whether a broken connection was replaced.
-    recheck: Option<Pin<Box<Sleep>>>,
-}
+pub(crate) struct AcceptSplitVote;
 
 impl VoteCounter for AcceptSplitVote {
     const ACCEPTS_SPLIT_VOTE: bool = true;
 
     /// Gives up on overdue masters once those whose connections broke are back, and would complete
     /// the quorum. The request's next attempt asks them over their new connections (P2).
-    fn poll_early_end(&mut self, replies: &mut Replies, context: &Context<'_>) {
-        let broken = replies.broken();
-        if broken.is_empty() || !replies.skipped().is_empty() {
-            return;
-        }
-        let masters = replies.masters().clone();
-        let completes_quorum = |some: MasterSet| {
-            let votes = replies.agreed().union(some);
-            masters.settings.quorum.is_met_by(votes.len())
-        };
-        let waited = replies.elapsed();
-        let are_overdue = waited >= SHORT_TIMEOUT && replies.overdue(waited).0 == replies.awaited();
-        if !are_overdue || completes_quorum(MasterSet::EMPTY) || !completes_quorum(broken) {
-            return;
-        }
-        // Right after a break, a link may not know of it yet.
-        let has_slept = self
-            .recheck
-            .as_ref()
-            .is_some_and(|sleep| sleep.is_elapsed());
+    fn gives_up(&self, replies: &Replies) -> bool {
+        let masters = replies.masters();
         let is_back =
             |master: usize| masters.all[master].can_vote() && !masters.all[master].is_connecting();
-        if has_slept && completes_quorum(masters.select(is_back).intersection(broken)) {
-            return replies.time_out();
-        }
-        if has_slept || self.recheck.is_none() {
-            let recheck = self.recheck.insert(Box::pin(sleep(RECONNECT_POLL)));
-            let _ = recheck
-                .as_mut()
-                .poll(&mut Context::from_waker(context.waker()));
-        }
-    }
-
-    /// A request repeats an attempt that broke off, but only has time for that if dead connections
-    /// are replaced at once (P2).
-    fn on_overdue(&mut self, replies: &mut Replies, overdue: MasterSet, _limit: Duration) {
-        let skipped = replies.skipped();
-        replies.ask_skipped(skipped);
-        for master in overdue.union(skipped).iter() {
-            replies.masters().all[master].report_silence(Duration::ZERO);
-        }
+        let back = masters.select(is_back).intersection(replies.broken());
+        masters
+            .settings
+            .quorum
+            .is_met_by(replies.agreed().union(back).len())
     }
 }
 
@@ -135,30 +89,37 @@ pub(crate) async fn run<O: Operation + Copy, B: VoteCounter>(
     counter: &mut B,
 ) -> O::Verdict {
     let short = replies.short_timeout();
-    let has_skipped = !replies.skipped().is_empty();
-    let mut alarms = Alarms::new(SHORT_TIMEOUT, short, limit, has_skipped);
+    // Whole milliseconds, because timers round up.
+    let halfway = Duration::from_millis((limit / 2).as_millis() as u64);
     let mut waited = Duration::ZERO;
-    while let Some((at, alarm)) = alarms.next() {
-        let time = at - mem::replace(&mut waited, at);
-        let is_late = at > short;
-        // Even a timer of zero would take up to a millisecond.
-        let has_just_counted = time.is_zero() && !at.is_zero();
-        let count = |context: &mut Context<'_>| poll(round, replies, counter, is_late, context);
-        if !has_just_counted && within(time, count).await.is_some() {
+    loop {
+        // The round looks at the masters every `SHORT_TIMEOUT`, even if `short` is longer.
+        let marks = [waited + SHORT_TIMEOUT, short, halfway].into_iter();
+        let until = marks
+            .filter(|mark| *mark > waited)
+            .fold(limit, Duration::min);
+        let time = until - mem::replace(&mut waited, until);
+        let count =
+            |context: &mut Context<'_>| poll(round, replies, counter, until > short, context);
+        if within(time, count).await.is_some() {
             break;
         }
-        match (alarm, has_enough::<B>(round.tally(), 0)) {
-            (Alarm::Limit, _) | (Alarm::ShortTimeout, true) => break,
-            (_, true) => {}
-            (Alarm::Halfway, false) => counter.ask_skipped(replies),
-            (Alarm::ShortTimeout, false) => replies.report_silence(limit / 2),
-            (Alarm::Overdue, false) => {
-                let (overdue, next_overdue_at) = replies.overdue(at);
-                alarms.set_overdue(next_overdue_at);
-                if !overdue.is_empty() {
-                    counter.on_overdue(replies, overdue, limit);
-                }
+        if !has_enough::<B>(round.tally(), 0) {
+            let overdue = replies.report_overdue(waited, Need::Needed);
+            if replies.skipped().is_empty()
+                && overdue == replies.awaited()
+                && counter.gives_up(replies)
+            {
+                break;
             }
+            if waited < limit && (waited >= halfway || !overdue.is_empty()) {
+                counter.ask_skipped(replies);
+            }
+        } else if waited >= short {
+            break;
+        }
+        if waited >= limit {
+            break;
         }
     }
     if !round.is_decided() {
@@ -180,7 +141,6 @@ fn poll<O: Operation + Copy, B: VoteCounter>(
     loop {
         replies.read();
         counter.review(replies);
-        counter.poll_early_end(replies, context);
         // After the deciding reply was processed (S2).
         let now = replies.now();
         let skipped = replies.skipped();

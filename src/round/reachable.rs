@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::replies::Replies;
 use crate::core::MasterSet;
-use crate::master::{Command, Fault};
+use crate::master::{Command, Fault, Need};
 use crate::runtime::timeout::within;
 
 impl Replies {
@@ -17,8 +17,8 @@ impl Replies {
     /// `limit`. So a hung master delays only the requests made early in its silence.
     ///
     /// `repeat` is for a command that must reach all masters, however long that takes. It is sent
-    /// once more to those that missed it, and a master that is still connecting, or working off
-    /// earlier commands, gets time beyond `limit`.
+    /// once more to those that missed it, and a master that is
+    /// [catching up](crate::master::Master::is_catching_up) gets time beyond `limit`.
     pub(crate) async fn await_reachable(
         &mut self,
         limit: Duration,
@@ -43,13 +43,16 @@ impl Replies {
                 Some(Fault::Silent { since }) => left.min(limit.saturating_sub(since)),
                 Some(_) => Duration::ZERO,
             };
-            if let Some(command) = repeat {
-                let missed = self.unanswered().without(self.awaited().union(repeated));
-                let missed =
-                    masters.select(|master| missed.contains(master) && !time_for(master).is_zero());
+            let missed = self.unanswered().without(self.awaited().union(repeated));
+            let missed =
+                masters.select(|master| missed.contains(master) && !time_for(master).is_zero());
+            if let Some(command) = repeat.filter(|_| !missed.is_empty()) {
+                // A silent master was skipped, so this is only its first try (S25).
+                repeated = repeated.union(missed.without(self.silent()));
                 self.ask_again(missed, command);
                 self.ask_skipped(missed);
-                repeated = repeated.union(missed);
+                // Asking reads new replies too, and one of them may call for another try.
+                continue;
             }
             let longest = self.awaited().iter().map(time_for).max();
             let Some(longest) = longest.filter(|longest| !longest.is_zero()) else {
@@ -58,8 +61,7 @@ impl Replies {
             let step = longest.min(self.short_timeout());
             let replied = within(step, |context| self.wait_for(1, context)).await;
             if replied.is_none() {
-                // If the connection is dead, the second half is left for a new one.
-                self.report_silence(limit / 2);
+                self.report_overdue(self.elapsed(), Need::Needed);
             }
         }
     }

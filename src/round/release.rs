@@ -11,7 +11,7 @@ use crate::coordinator::{Coordinator, Masters};
 use crate::core::record::{PendingRelease, Retries};
 use crate::core::{MasterSet, Refusal, ReleaseRound, ReleaseVerdict, Ttl};
 use crate::format::permits;
-use crate::master::{Action, Command, Confirmations, UnconfirmedRelease};
+use crate::master::{Action, Command, Confirmations, LateReplies, UnconfirmedRelease};
 use crate::round::claim::{Claim, Sent};
 use crate::round::replies::Replies;
 use crate::round::{VoteCounter, run};
@@ -125,6 +125,7 @@ struct ReleaseState {
     own: Arc<Masters>,
     command: Arc<Command>,
     pending: PendingRelease,
+    late: Option<LateReplies>,
     observer: Option<Arc<dyn ReleaseObserver>>,
 }
 
@@ -157,6 +158,7 @@ impl Release {
             own: own.clone(),
             command,
             pending,
+            late: replies.late(),
             observer: None,
         };
         Self { replies, state }
@@ -280,7 +282,7 @@ impl ReleaseState {
         self.note_wake_up(replies);
         let retries = self.update(replies).retries();
         if !retries.all().is_empty() {
-            self.retry(retries);
+            self.retry(retries, replies.timed_out());
         }
         if let Some(pending) = self.pending.follow_up() {
             let Command { key, token, .. } = &*self.command;
@@ -301,11 +303,19 @@ impl ReleaseState {
         }
     }
 
-    fn retry(&self, retries: Retries) {
+    fn retry(&self, retries: Retries, timed_out: MasterSet) {
+        // A late reply saves the retries that a timely one would have saved.
+        let mut if_answered = self.pending;
+        if_answered.record_replies(timed_out, MasterSet::EMPTY);
+        let may_be_saved = timed_out.without(if_answered.retries().all());
         let background = self.coordinator.background_masters(&self.own);
         let is_blocking = self.own.settings.quorum.is_blocked_by(retries.all().len());
         let confirmations = is_blocking.then(|| self.delay_shutdown(retries.all()));
         let retry = |master: usize| UnconfirmedRelease {
+            first: may_be_saved
+                .contains(master)
+                .then_some(master)
+                .zip(self.late.clone()),
             awaited: confirmations.clone().map(|all| (master, all)),
             ..UnconfirmedRelease::of(&self.command, self.pending.key_life)
         };

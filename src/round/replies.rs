@@ -11,8 +11,9 @@ use crate::core::record::TakeStatus;
 use crate::core::{MasterSet, Moment, TieReply, Vote};
 use crate::error::report::RoundReport;
 use crate::master::queue::Advice;
-use crate::master::{Answer, Command, Fault, Inbox, Need, ReplyTo};
+use crate::master::{Answer, Command, Fault, Inbox, LateReplies, Need, ReplyTo};
 use crate::runtime::timeout::within;
+use crate::settings::timing::SHORT_TIMEOUT;
 
 /// A command that was sent to all masters.
 pub(crate) struct Replies {
@@ -68,7 +69,7 @@ impl Replies {
 
     fn ask(&mut self, some: MasterSet, command: &Arc<Command>, now: Moment) {
         self.queue(some, command, now, Need::Optional);
-        self.skip(self.unasked().intersection(some), command);
+        self.skip(self.select(Slot::is_outage).intersection(some), command);
     }
 
     /// Marks these masters as skipped: they are sent the command only if the verdict needs them.
@@ -76,11 +77,6 @@ impl Replies {
         if !some.is_empty() {
             self.skipped = Some((self.skipped().union(some), command.clone()));
         }
-    }
-
-    /// The masters that did not get the command because of an outage.
-    pub(crate) fn unasked(&self) -> MasterSet {
-        self.select(Slot::is_outage)
     }
 
     pub(crate) fn skipped(&self) -> MasterSet {
@@ -240,36 +236,23 @@ impl Replies {
 
     /// Counts the masters that have not replied as timed out and silent.
     pub(crate) fn time_out(&mut self) {
-        self.report_silence(Duration::MAX);
+        if self.elapsed() >= self.masters.settings.short_timeout() {
+            self.report_overdue(self.elapsed(), Need::Optional);
+        }
         self.cancel_as_timed_out();
     }
 
-    /// Reports as silent each master that has not replied within the short timeout, or its own
-    /// reply timeout if that is longer.
-    pub(crate) fn report_silence(&mut self, replace_after: Duration) {
+    /// Reports and returns the awaited masters whose replies usually come within `waited`.
+    pub(crate) fn report_overdue(&mut self, waited: Duration, need: Need) -> MasterSet {
         self.read();
-        let after = self.elapsed();
-        for (slot, master) in self.slots.iter().zip(&self.masters.all) {
-            let limit = self
-                .masters
-                .settings
-                .short_timeout()
-                .max(master.reply_timeout());
-            if matches!(slot, Slot::Awaited) && after >= limit {
-                master.report_silence(replace_after);
-            }
+        let masters = &self.masters;
+        let least = masters.settings.short_timeout().min(SHORT_TIMEOUT);
+        let is_late = |master: usize| waited >= least.max(masters.all[master].reply_timeout());
+        let overdue = masters.select(is_late).intersection(self.awaited());
+        for master in overdue.iter() {
+            masters.all[master].report_overdue(need);
         }
-    }
-
-    /// The awaited masters whose replies usually come within `waited`, and the time after which
-    /// that will be true of another.
-    pub(crate) fn overdue(&self, waited: Duration) -> (MasterSet, Option<Duration>) {
-        let awaited = self.awaited();
-        let usual = |master: usize| self.masters.all[master].reply_timeout();
-        let is_overdue = |master| awaited.contains(master) && usual(master) <= waited;
-        let overdue = self.masters.select(is_overdue);
-        let later = awaited.iter().map(usual).filter(|usual| *usual > waited);
-        (overdue, later.min())
+        overdue
     }
 
     /// Awaits no further replies. Commands that are still queued are not sent, except for releases.
@@ -337,6 +320,10 @@ impl Replies {
             inbox: self.inbox.take(),
             skipped: self.skipped.take(),
         }
+    }
+
+    pub(crate) fn late(&self) -> Option<LateReplies> {
+        self.inbox.as_ref().map(LateReplies::of)
     }
 
     pub(crate) fn is_complete(&self) -> bool {

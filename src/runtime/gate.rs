@@ -1,80 +1,75 @@
-//! A bounded queue in which tasks wait, in order of arrival, until there is room for more work.
+//! A bounded queue in which tasks wait, in order of arrival, until they are let in.
 //!
-//! Unlike with a semaphore, futures that are no longer polled can't block others. A task that is
-//! woken holds nothing, and takes its [pass](super::passes) itself.
+//! Unlike with a semaphore, a task that is let in holds nothing. So futures that are no longer
+//! polled can't block others.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::mutex::lock;
-use super::passes::Passes;
-use crate::settings::timing::ADMISSION_TICK;
+
+/// The most tasks that can wait.
+pub(crate) const CAPACITY: usize = 65_536;
 
 #[derive(Default)]
 pub(crate) struct Gate {
     /// Each waiter with the time of its arrival.
     queue: Mutex<VecDeque<(Instant, oneshot::Sender<()>)>>,
-    /// The length of the queue, to be read without its lock.
-    waiting: AtomicUsize,
-    pub(crate) passes: Passes,
+    /// Changed only while the queue is locked.
+    is_closed: AtomicBool,
 }
 
 impl Gate {
-    pub(crate) fn waiting(&self) -> usize {
-        self.waiting.load(Ordering::Relaxed)
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Relaxed)
     }
 
-    /// Queues a caller that arrived at `since`, or returns `None` if `max_waiting` tasks already
-    /// wait. The receiver completes when there may be room for the caller.
-    ///
-    /// `room` maps the number of active tasks to the number of waiters that may be woken. A task on
-    /// `runtime` calls it periodically until the queue is empty.
+    pub(crate) fn waiting(&self) -> usize {
+        lock(&self.queue).len()
+    }
+
+    /// Queues a caller that arrived at `since`, or returns `None` if the queue is full. If this
+    /// closes the gate, `on_closed` must start a task that wakes the waiters and opens it again.
     pub(crate) fn join(
-        self: &Arc<Self>,
+        &self,
         since: Instant,
-        max_waiting: usize,
-        runtime: &Handle,
-        room: impl Fn(usize) -> usize + Send + 'static,
+        on_closed: impl FnOnce(),
     ) -> Option<oneshot::Receiver<()>> {
         let mut queue = lock(&self.queue);
-        if queue.len() >= max_waiting {
+        if queue.len() >= CAPACITY {
             return None;
         }
         let (wake, woken) = oneshot::channel();
         let position = queue.partition_point(|(arrived, _)| *arrived <= since);
         queue.insert(position, (since, wake));
-        self.waiting.store(queue.len(), Ordering::Relaxed);
-        if queue.len() == 1 {
-            runtime.spawn(self.clone().run(room));
+        if !self.is_closed.swap(true, Relaxed) {
+            on_closed();
         }
         Some(woken)
     }
 
-    async fn run(self: Arc<Self>, room: impl Fn(usize) -> usize) {
-        while self.wake(room(self.passes.tick())) > 0 {
-            sleep(ADMISSION_TICK).await;
-        }
-    }
-
-    /// Wakes up to `room` tasks, skipping cancelled ones. Returns how many still wait.
-    fn wake(&self, mut room: usize) -> usize {
+    /// Wakes up to `room` tasks, skipping cancelled ones. Returns how many it has woken.
+    pub(crate) fn wake(&self, room: usize) -> usize {
         let mut queue = lock(&self.queue);
+        let mut woken = 0;
         while queue
             .front()
-            .is_some_and(|(_, first)| room > 0 || first.is_closed())
+            .is_some_and(|(_, first)| woken < room || first.is_closed())
         {
             let (_, first) = queue.pop_front().expect("the queue is not empty");
-            let is_woken = first.send(()).is_ok();
-            if is_woken {
-                room -= 1;
-            }
+            woken += usize::from(first.send(()).is_ok());
         }
-        self.waiting.store(queue.len(), Ordering::Relaxed);
-        queue.len()
+        woken
+    }
+
+    /// Opens the gate if nobody waits. Returns whether the gate is open.
+    pub(crate) fn try_open(&self) -> bool {
+        let queue = lock(&self.queue);
+        self.is_closed.store(!queue.is_empty(), Relaxed);
+        queue.is_empty()
     }
 }

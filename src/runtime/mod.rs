@@ -12,7 +12,6 @@ pub(crate) mod log;
 pub(crate) mod mutex;
 pub(crate) mod offload;
 pub(crate) mod outbox;
-pub(crate) mod passes;
 pub(crate) mod per_process;
 pub(crate) mod random;
 pub(crate) mod recent;

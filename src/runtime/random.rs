@@ -37,6 +37,11 @@ pub(crate) fn number() -> u64 {
     })
 }
 
+/// A uniformly random number from 0 to 1.
+pub(crate) fn fraction() -> f64 {
+    number() as f64 / u64::MAX as f64
+}
+
 /// 128 random bits for a token, a client name or a ticket id.
 pub(crate) fn id_bytes() -> [u8; 16] {
     let mut bits = [0; 16];

@@ -77,6 +77,12 @@ impl Settings {
             .unwrap_or_else(|| crate::settings::timing::long_timeout(ttl))
     }
 
+    /// A master is *behind* once a command has been unanswered for this long. New attempts would
+    /// time out there, so they are held back.
+    pub(crate) fn behind_after(&self) -> Duration {
+        self.short_timeout().max(timing::LONG_TIMEOUT)
+    }
+
     /// The quarantine of a master that can't fail over. Other masters add their overlap to it.
     pub(crate) fn quarantine(&self) -> Quarantine {
         if self.restart_quarantine {

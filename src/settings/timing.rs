@@ -39,9 +39,11 @@ pub(crate) const SHORTEST_ALLOWED_TIMEOUT: Duration = ms(10);
 /// What a busy machine may add to any round trip.
 pub(crate) const SCHEDULING_DELAY: Duration = ms(10);
 
-/// Caps the timeout that is derived from measured round trips. The farthest server on earth answers
-/// in half a second, so a longer measurement is due to a stall.
-pub(crate) const LONGEST_REPLY_TIMEOUT: Duration = secs(1);
+/// The longest that a reply normally takes, after this round trip was measured. The farthest server
+/// on earth answers in half a second, so a longer measurement is due to a stall.
+pub(crate) fn reply_timeout(round_trip: Duration) -> Duration {
+    (SCHEDULING_DELAY + 2 * round_trip).min(LONG_TIMEOUT)
+}
 
 /// A round's timeout grows by this much for each command that is ahead of it on the connection.
 /// That is several times what a command takes on a loaded machine.
@@ -54,27 +56,25 @@ pub(crate) const TIE_PAUSE: Duration = ms(1);
 /// The losers of a tie have released their keys after this time, plus their round trips.
 pub(crate) const LONGEST_TIE: Duration = SHORT_TIMEOUT.saturating_mul(2);
 
-/// How often an attempt that waits for a hung master looks whether a broken connection was replaced.
-pub(crate) const RECONNECT_POLL: Duration = ms(5);
-
 /// Once a quorum has decided a release, the caller waits at least this long for the other masters.
 /// Then the release is finished in the background.
 pub(crate) const RELEASE_GRACE: Duration = ms(5);
 
-/// The timeout for swapping a lock's token in a hand-over. A swap can't be retried, so slow masters
-/// get more time than in an attempt to acquire.
-pub(crate) const SWAP_TIMEOUT: Duration = LONG_TIMEOUT.saturating_mul(2);
-
-/// The timeout for each command of an operator's query, which is far more work than a lock.
-pub(crate) const ADMIN_COMMAND_TIMEOUT: Duration = LONG_TIMEOUT.saturating_mul(2);
+/// The timeout for a command that is not retried: the swap of a token in a hand-over, or an
+/// operator's query. Slow masters get more time for those than in an attempt to acquire.
+pub(crate) const SINGLE_TRY_TIMEOUT: Duration = LONG_TIMEOUT.saturating_mul(2);
 
 // Connections
 
-/// The default limit for each step of making a connection.
+/// How long callers wait for each step of making a connection, by default.
 pub(crate) const CONNECT_TIMEOUT: Duration = secs(1);
 
-/// When a connection has been silent for this long, a second one is dialled, to see whether the
-/// server answers there. A round with a short timeout asks for that sooner, and an attempt at once.
+/// How long a dial goes on once the server has accepted its TCP connection. The longer pauses
+/// between dials are fractions of this time.
+pub(crate) const LONGEST_DIAL: Duration = secs(30);
+
+/// A connection in use must be silent for this long before a second one is dialled. One
+/// retransmission or one slow command takes less.
 pub(crate) const REDIAL_SILENT_AFTER: Duration = LONG_TIMEOUT.checked_div(2).unwrap();
 
 /// The longest pause before reconnecting to a master that a verdict needs.
@@ -84,8 +84,8 @@ pub(crate) const URGENT_RECONNECT_DELAY: Duration = LONG_TIMEOUT.checked_div(10)
 /// rejected them.
 pub(crate) const RELEASE_RETRY_INTERVAL: Duration = ms(500);
 
-/// The bounds of the pause between two attempts to connect. The longest is
-/// short: a master that comes back should take part again within a second.
+/// The bounds of the pause after a dial that has cost the server nothing. The longest is short: a
+/// master that comes back should take part again within a second.
 pub(crate) const FIRST_RECONNECT_DELAY: Duration = ms(20);
 pub(crate) const LONGEST_RECONNECT_DELAY: Duration = ms(500);
 
@@ -308,21 +308,8 @@ pub(crate) const PERMIT_JOIN_TIMEOUT: Duration = ms(100);
 /// about ten hand-overs of a short section.
 pub(crate) const LONGEST_LOCAL_STREAK: Duration = ms(10);
 
-/// Even a request that does not wait for its lock waits this long for admission, so that a burst is
-/// served.
-pub(crate) const ADMISSION_WAIT: Duration = LONG_TIMEOUT;
-
 /// How often admission control checks the capacity while requests wait.
 pub(crate) const ADMISSION_TICK: Duration = ms(1);
-
-/// Admission control stops counting a group of requests if none of them ends for this many ticks,
-/// because their futures are probably not being polled. A tick takes up to 2 ms on an idle runtime,
-/// and longer on a busy one.
-pub(crate) const IDLE_PASS_TICKS: u32 = 200;
-
-/// When a quorum has been silent for this long, the requests that wait for admission are let in to
-/// report the outage.
-pub(crate) const ADMISSION_SILENCE: Duration = ms(250);
 
 /// The initial limit on how long `lock_all` keeps some locks while it waits for another. The limit
 /// grows to twice the longest wait so far, or holders with long critical sections would starve the
@@ -369,10 +356,6 @@ mod tests {
         for overlaps in [SENTINEL_OVERLAPS, CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS] {
             assert!(overlaps.restart <= overlaps.planned && overlaps.planned <= overlaps.forced);
         }
-        // Even a request that does not wait for its lock stays until admission control has
-        // forgotten both generations of idle passes, or has noticed silent masters.
-        assert!(2 * (2 * ADMISSION_TICK * IDLE_PASS_TICKS) < ADMISSION_WAIT);
-        assert!(2 * ADMISSION_SILENCE < ADMISSION_WAIT);
         assert!(OUT_OF_ORDER_HOLD < PARTIAL_HOLD / 2);
     }
 

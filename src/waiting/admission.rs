@@ -1,109 +1,187 @@
-//! Admission control: new requests wait while the masters, the caller's runtime or the library's
-//! thread are overloaded. Extensions and releases never wait here, so held locks come first.
+//! Admission control: requests wait here while their attempts would only add to an overload.
+//! Extensions and releases never wait, so held locks come first.
 //!
-//! The load on the masters is measured by their unanswered commands. That number does not reveal an
-//! overloaded client: the replies have arrived, but the tasks wait for the CPU while their leases
-//! run out. So active requests are counted too. Each active request holds a [`Pass`] until the
-//! request ends or has to wait for its lock.
+//! The measure of load is the *lag*: the age of the oldest command that a quorum has not answered.
+//! Once the lag reaches the long timeout, the masters are *behind*, and the gate closes. It then
+//! lets the requests in by *waves*, in order of arrival. Each wave waits for the replies to the wave
+//! before. The first wave is one request, and the waves grow while their replies come in time.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::progress::WaitProgress;
-use crate::coordinator::Masters;
+use crate::coordinator::{Coordinator, Masters};
 use crate::error::LockError;
-use crate::runtime::passes::Pass;
-use crate::settings::timing::{ADMISSION_SILENCE, ADMISSION_WAIT};
+use crate::master::{Fault, Master};
+use crate::runtime::activity::Activity;
+use crate::runtime::gate;
+use crate::settings::timing::{ADMISSION_TICK, LONG_TIMEOUT};
 
-/// New requests wait while this many requests are active. They also wait while the masters are
-/// overloaded, which means that every quorum includes a master with this many unanswered commands.
-const BACKLOG_LIMIT: usize = 1_024;
+/// The commands of a sudden burst have no age yet. So this many unanswered commands close the gate
+/// too, and no wave is larger.
+const LARGEST_WAVE: usize = 1_024;
 
 /// New requests also wait while this many extensions, repairs and checks of held locks are in
 /// flight or waiting to start on the library's background thread.
 const MONITOR_ROUNDS_LIMIT: usize = 16_384;
 
-/// At most this many requests of one runtime wait for admission. Further requests fail with
-/// `Overloaded`. `hang.rs` uses the same limit for its own queue, but lets further requests go on.
-pub(super) const MAX_WAITING: usize = 65_536;
-
-/// Admits the request if there is room and no earlier request is waiting. Returns whether the
-/// request is admitted.
-pub(crate) fn try_enter(masters: &Masters, progress: &WaitProgress) -> bool {
-    progress.ensure_pass(|| (masters.gate.waiting() == 0).then(|| try_issue_pass(masters))?)
-}
-
-/// Waits for room, behind earlier requests. Nothing has been sent, so dropping the future leaves
-/// nothing behind.
+/// Waits until the request may make an attempt, which is normally at once. Nothing has been sent,
+/// so dropping the future leaves nothing behind.
 pub(crate) async fn enter(
     masters: &Arc<Masters>,
     progress: &WaitProgress,
 ) -> Result<(), LockError> {
+    if progress.take_admission() && (masters.gate.is_closed() || is_overloaded(masters)) {
+        Box::pin(wait_for_wave(masters, progress)).await?;
+    }
+    Ok(())
+}
+
+/// Lets a new request of a crowd [`enter`] before it allocates the memory for its attempts, which
+/// triples its size.
+pub(crate) async fn enter_early(
+    coordinator: &Coordinator,
+    activity: &Activity,
+    progress: &WaitProgress,
+) -> Result<(), LockError> {
+    if activity.users.len() > LARGEST_WAVE
+        && let Ok(runtime) = Handle::try_current()
+    {
+        enter(&coordinator.masters(&runtime), progress).await?;
+    }
+    Ok(())
+}
+
+async fn wait_for_wave(masters: &Arc<Masters>, progress: &WaitProgress) -> Result<(), LockError> {
+    // A request that retries is counted by its `Waiter`.
+    #[cfg(feature = "metrics")]
+    let _waiting_gauge = (progress.attempts() == 0).then(crate::metrics::GaugeGuard::waiting);
     let began = Instant::now();
-    let admitting = async {
-        loop {
-            let measured = masters.clone();
-            let room = move |under_way| free_capacity(&measured, under_way);
-            let woken = masters
-                .gate
-                .join(began, MAX_WAITING, &masters.runtime, room)?;
-            woken.await.ok()?;
-            if progress.ensure_pass(|| try_issue_pass(masters)) {
-                return Some(());
-            }
+    // Even a request that does not wait for its lock waits for a while, so that a burst is served.
+    let limit = progress.left().max(LONG_TIMEOUT);
+    let start_waves = || drop(masters.runtime.spawn(admit_in_waves(masters.clone())));
+    let mut woken = None;
+    loop {
+        // Only attempts show an outage. So a request makes them in the last second of its wait, and
+        // if it counts them or has a `max_outage`. It then waits only in a burst. A link that is
+        // behind parks those attempts.
+        let spare_time = progress.left().saturating_sub(LONG_TIMEOUT);
+        let limits = &progress.limits;
+        let must_try =
+            spare_time.is_zero() || limits.has_attempt_limit() || limits.max_outage.is_some();
+        let is_burst = room(masters) == 0 || masters.gate.waiting() >= LARGEST_WAVE;
+        let may_pass = !is_burst || lag(masters) >= LONG_TIMEOUT;
+        if may_pass && (must_try || masters.gate.waiting() == gate::CAPACITY) {
+            return Ok(());
         }
-    };
-    let admitted = timeout(progress.left().max(ADMISSION_WAIT), admitting).await;
-    admitted
-        .ok()
-        .flatten()
-        .ok_or_else(|| LockError::Overloaded {
-            waiting: masters.gate.waiting(),
-            waited: began.elapsed(),
-        })
+        woken = woken.or_else(|| masters.gate.join(progress.began, start_waves));
+        let left = limit.saturating_sub(began.elapsed());
+        let Some(woken) = woken.as_mut().filter(|_| !left.is_zero()) else {
+            let (waiting, waited) = (masters.gate.waiting(), began.elapsed());
+            return Err(LockError::Overloaded { waiting, waited });
+        };
+        let pause = if must_try {
+            left.min(LONG_TIMEOUT / 4)
+        } else {
+            spare_time
+        };
+        if timeout(pause, woken).await.is_ok() {
+            return Ok(());
+        }
+    }
 }
 
-/// Returns a `Pass`, which counts its request as active, if there is room for one more request.
-fn try_issue_pass(masters: &Masters) -> Option<Pass> {
-    let (pass, under_way) = masters.gate.passes.issue();
-    let has_room = under_way < BACKLOG_LIMIT
-        && masters
-            .all
-            .iter()
-            .all(|master| master.backlog() < BACKLOG_LIMIT)
-        && !are_monitors_behind(masters);
-    (has_room || free_capacity(masters, under_way) > 0).then_some(pass)
+/// Runs while the gate is closed.
+async fn admit_in_waves(masters: Arc<Masters>) {
+    let behind_after = masters.settings.behind_after();
+    let mut size = LARGEST_WAVE;
+    let mut worst_lag = lag(&masters);
+    // A path that has become slow stays so however small the wave is. So a wave also grows if
+    // it was about as fast as the best of the recent slow ones.
+    let mut best_slow_lag = behind_after;
+    loop {
+        let is_behind = worst_lag >= behind_after;
+        if worst_lag >= behind_after / 2 {
+            best_slow_lag = worst_lag.min(best_slow_lag.mul_f64(1.01));
+        }
+        let distance = load_of_quorum(&masters, |master| master.shortest_round_trip());
+        let headroom = behind_after.saturating_sub(distance);
+        let is_tolerable = |lag| lag < best_slow_lag.mul_f64(1.05).max(distance + headroom / 2);
+        size = match worst_lag {
+            _ if is_behind => 1,
+            lag if lag < distance + headroom / 4 => 2 * size,
+            lag if is_tolerable(lag) => size + size.div_ceil(4),
+            lag if lag < distance + headroom * 3 / 4 => size,
+            _ => size.div_ceil(2),
+        }
+        .min(LARGEST_WAVE);
+        // One request keeps trying in a hang, so that the outage is logged and the links dial.
+        let room = room(&masters).max(is_behind.into());
+        let woken = masters.gate.wake(size.min(room));
+        if (woken == 0 || !is_behind) && masters.gate.try_open() {
+            return;
+        }
+        sleep(ADMISSION_TICK).await;
+        let sent = Instant::now();
+        worst_lag = lag(&masters);
+        while sent.elapsed() < lag(&masters).min(behind_after) {
+            sleep(ADMISSION_TICK.max(worst_lag.min(LONG_TIMEOUT) / 100)).await;
+            worst_lag = worst_lag.max(lag(&masters));
+        }
+    }
 }
 
-/// Whether the background work for held locks has reached [`MONITOR_ROUNDS_LIMIT`].
+fn is_overloaded(masters: &Masters) -> bool {
+    let (now, behind_after) = (Instant::now(), masters.settings.behind_after());
+    let is_loaded =
+        |master: &dyn Master| master.backlog() >= LARGEST_WAVE || master.lag(now) >= behind_after;
+    // The usual case is decided without finding out which masters vote.
+    let is_any_loaded = masters.all.iter().any(|master| is_loaded(&**master));
+    are_monitors_behind(masters) || is_any_loaded && load_of_quorum(masters, is_loaded)
+}
+
 fn are_monitors_behind(masters: &Masters) -> bool {
     masters.background.monitor_rounds.len() >= MONITOR_ROUNDS_LIMIT
 }
 
-/// How many more requests may be admitted while `under_way` requests are active.
-///
-/// A master's *backlog* is its number of unanswered commands. Only the smallest backlogs count, as
-/// many as make a quorum of working masters. So a slow minority delays nobody.
-fn free_capacity(masters: &Masters, under_way: usize) -> usize {
+/// How many requests the next wave may have at most.
+fn room(masters: &Masters) -> usize {
     if are_monitors_behind(masters) {
         return 0;
     }
-    let quorum = masters.settings.quorum;
-    let working = masters.all.iter().filter(|master| master.can_vote());
-    let mut backlogs: Vec<usize> = working.map(|master| master.backlog()).collect();
-    backlogs.sort_unstable();
-    // Take the largest backlog of that quorum. If too few masters work, use those that do, or zero.
-    // Requests are then still admitted, so that they can report the outage.
-    let backlog = backlogs.get(quorum.needed() - 1).or(backlogs.last());
-    let mut load = backlog.copied().unwrap_or(0);
-    // Count the active requests too, unless there is an outage. A short silence of the masters is
-    // no outage yet, because this client may be too busy to read the replies.
-    let answering = masters.select(|master| masters.all[master].is_catching_up(ADMISSION_SILENCE));
-    if quorum.is_met_by(answering.len()) {
-        load = load.max(under_way);
+    LARGEST_WAVE.saturating_sub(load_of_quorum(masters, |master| master.backlog()))
+}
+
+fn lag(masters: &Masters) -> Duration {
+    let now = Instant::now();
+    load_of_quorum(masters, |master| master.lag(now))
+}
+
+/// The highest load in the least loaded quorum, so that a slow minority delays nobody. Zero if too
+/// many masters are down or in quarantine: a request must report that at once.
+fn load_of_quorum<T: Copy + Default + Ord>(
+    masters: &Masters,
+    load: impl Fn(&dyn Master) -> T,
+) -> T {
+    let voters = masters
+        .all
+        .iter()
+        .filter(|master| is_voter(master.as_ref()));
+    let mut loads: Vec<T> = voters.map(|master| load(&**master)).collect();
+    loads.sort_unstable();
+    let slowest = loads.get(masters.settings.quorum.needed() - 1);
+    slowest.copied().unwrap_or_default()
+}
+
+/// Whether the master votes, or may only be slow.
+fn is_voter(master: &dyn Master) -> bool {
+    match master.outage() {
+        None => master.can_vote(),
+        Some(Fault::Silent { .. }) => true,
+        // Commands wait this long only for a dial that hangs.
+        Some(_) => master.lag(Instant::now()) >= LONG_TIMEOUT,
     }
-    // Report only half of the free capacity, because the requests that were woken last may not have
-    // run yet, and so are missing from `load`.
-    BACKLOG_LIMIT.saturating_sub(load).div_ceil(2)
 }

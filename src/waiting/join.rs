@@ -97,10 +97,11 @@ impl<'a> Joiner<'a> {
         let is_silent =
             |master: usize| matches!(masters.all[master].outage(), Some(Fault::Silent { .. }));
         if plan.candidates.iter().all(is_silent) {
-            let reachable = masters.select(|master| masters.all[master].outage().is_none());
+            let reachable = masters.reachable();
             if masters.settings.quorum.is_met_by(reachable.len()) {
                 plan.candidates = reachable;
             } else {
+                masters.report_silent_as_needed();
                 place.with_queue(LocalQueue::begin_backoff);
                 let _ = timeout(POLL_INTERVAL, place.woken()).await;
             }
@@ -140,6 +141,7 @@ impl<'a> Joiner<'a> {
             let limit = limit.max(self.min_timeout).max(least);
             let has_answered = reply.await_replies(limit, |_| true).await;
             if !has_answered {
+                masters.all[master].report_late_join();
                 expired_timeout = Some(limit);
                 self.late_join.get_or_insert_with(|| reply.into());
                 self.tracking_master = None;
@@ -156,8 +158,7 @@ impl<'a> Joiner<'a> {
                 StepResult::JoinTimedOut
             }
             // Either no master keeps a queue for this client, or a join has timed out after a whole
-            // poll interval. `NoQueue` makes the waiter go on with attempts instead of joins. An
-            // attempt marks a master that does not answer as silent, but a join does not.
+            // poll interval. `NoQueue` makes the waiter go on with attempts instead of joins.
             _ => StepResult::NoQueue,
         }
     }

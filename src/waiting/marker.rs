@@ -19,6 +19,15 @@ use crate::settings::timing::{FIRST_MARKER_POLL, POLL_INTERVAL};
 /// Reads the job's marker, the key that records a run, without holding the lock. `true` proves that
 /// the job has run. `false` proves nothing, because a run may be under way.
 async fn has_run(lock: &Target<'_>, marker: Marker, progress: &WaitProgress) -> bool {
+    // Reads would pile up on masters that hang.
+    if !lock
+        .masters
+        .settings
+        .quorum
+        .is_met_by(lock.masters.reachable().len())
+    {
+        return false;
+    }
     let limit = progress.round_timeout(&lock.masters, lock.terms.ttl().as_duration());
     let is_committed = marker.is_committed(&lock.masters, limit, limit);
     matches!(Box::pin(is_committed).await, Ok(true))
@@ -86,7 +95,7 @@ async fn poll_markers(
             voting_on: None,
             timeout: limit_for_all(masters),
         };
-        let reachable = masters.select(|master| masters.all[master].outage().is_none());
+        let reachable = masters.reachable();
         let mut reading = Reading::new(masters, reachable, query);
         reading.decide(|_| false).await;
         for (key, request) in batch {

@@ -10,8 +10,7 @@
 //!
 //! | file | what it has |
 //! |---|---|
-//! | `admission.rs` | delays new requests while the masters or the client are overloaded |
-//! | `hang.rs` | delays new requests while the masters hang, if there are very many requests |
+//! | `admission.rs` | delays attempts while the masters or the client are overloaded |
 //! | `steps.rs` | pure functions that choose a waiting request's next step |
 //! | `waiter.rs` | carries those steps out, between two attempts |
 //! | `join.rs` | joins the queue of processes on a master, and leaves a master that hangs |
@@ -24,7 +23,6 @@
 //! | `progress.rs` | how much of those limits a request has used, and when it gives up |
 
 pub(crate) mod admission;
-pub(crate) mod hang;
 mod join;
 mod limits;
 pub(crate) mod marker;
@@ -100,9 +98,7 @@ pub(crate) async fn acquire<C: Contender>(
     progress: &WaitProgress,
 ) -> Result<Arc<LeaseState>, LockError> {
     let Target { masters, key, .. } = contender.target();
-    if !admission::try_enter(masters, progress) {
-        Box::pin(admission::enter(masters, progress)).await?;
-    }
+    admission::enter(masters, progress).await?;
     let (mut place, is_first) = match contender.access() {
         _ if progress.limits.is_single_attempt() => (None, true),
         Access::Exclusive => {
@@ -252,14 +248,17 @@ pub(crate) async fn retry_until_acquired<C: Contender>(
         // 5. Sleep until the next attempt is due. Normally a queue wakes the request when the lock
         //    is released. If no queue can help, the request sleeps for a jittered backoff instead.
         let next_attempt = async {
-            match progress.pause() {
+            let trigger = match progress.pause() {
                 Some(pause) => {
                     let pausing =
                         paced::until_next_attempt(pause, contender, &mut waiter, queued, progress);
                     Box::pin(pausing).await
                 }
                 None => waiter.until_next_attempt(queued, progress).await,
-            }
+            };
+            // A retry that finds no room goes ahead, so that its error names the masters' faults.
+            let _ = admission::enter(masters, progress).await;
+            trigger
         };
         let (trigger, _slot) = tokio::select! {
             biased;

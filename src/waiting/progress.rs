@@ -2,6 +2,7 @@
 //! Each refusal is counted here, and compared with the request's [limits](WaitLimits).
 
 use std::future::poll_fn;
+use std::mem;
 use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
@@ -18,7 +19,6 @@ use crate::master::Fault;
 use crate::runtime::incident::{IncidentKind, NO_QUORUM, Occurrence};
 use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
-use crate::runtime::passes::Pass;
 use crate::runtime::rounded::Rounded;
 use crate::settings::Wait;
 use crate::settings::timing::{FOR_EVER, WAIT_AFTER_QUARANTINE};
@@ -28,7 +28,7 @@ use crate::settings::timing::{FOR_EVER, WAIT_AFTER_QUARANTINE};
 /// A request for several locks makes its attempts concurrently, so `state` is behind a mutex.
 pub struct WaitProgress {
     pub(crate) limits: WaitLimits,
-    began: Instant,
+    pub(super) began: Instant,
     /// The state that all locks of the `Redlock` share. The request needs it for the length of the
     /// default wait, and to report refusals.
     coordinator: Arc<Coordinator>,
@@ -38,9 +38,9 @@ pub struct WaitProgress {
 /// What a request keeps from one attempt to the next.
 #[derive(Default)]
 struct RetryState {
-    /// Counts the request as active for [admission control](super::admission), until the request is
-    /// refused or enters the local queue.
-    pass: Option<Pass>,
+    /// The request has passed [admission control](super::admission), and no attempt has lacked a
+    /// quorum since.
+    is_admitted: bool,
     /// How many attempts have failed, including those that were counted without being sent.
     attempts: u32,
     /// How much the default wait was lengthened, to outlast the time in which restarted masters may
@@ -150,7 +150,7 @@ impl WaitProgress {
         let mut state = lock(&self.state);
         state.attempts = state.attempts.saturating_add(1);
         state.min_time_until_quorum = min_time_until_quorum;
-        state.pass = None;
+        state.is_admitted &= !matches!(refused, LockError::NoQuorum { .. });
         let limits = &self.limits;
         let is_last = limits.is_single_attempt() || limits.are_used_up_by(state.attempts);
         if is_last || refused.is_permanent() {
@@ -296,19 +296,14 @@ impl WaitProgress {
         lock(&self.state).outage.end();
     }
 
-    /// Calls `issue` unless the request has a `Pass` already. Admission control (`admission.rs`)
-    /// gives a pass to each request that it lets in. Returns whether the request has a pass now.
-    pub(super) fn ensure_pass(&self, issue: impl FnOnce() -> Option<Pass>) -> bool {
-        let pass = &mut lock(&self.state).pass;
-        *pass = pass.take().or_else(issue);
-        pass.is_some()
+    /// Returns whether the request must pass admission control now, and counts it as admitted.
+    pub(super) fn take_admission(&self) -> bool {
+        !mem::replace(&mut lock(&self.state).is_admitted, true)
     }
 
     /// Records that the request has been admitted and has entered the local queue.
     pub(crate) fn record_queued(&self) {
-        let mut state = lock(&self.state);
-        state.has_queued = true;
-        state.pass = None;
+        lock(&self.state).has_queued = true;
     }
 
     /// Waits until the request has entered the local queue. This future registers no waker, and

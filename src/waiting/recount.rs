@@ -89,6 +89,8 @@ async fn recount(claim: &mut Claim, mut refused: LockError, limit: Duration) -> 
     }
     if !has_quorum(takes) {
         takes.time_out();
+        // The round has skipped the silent masters, but the next attempt needs them.
+        takes.masters().report_silent_as_needed();
     }
     *report = takes.explain_quarantine(takes.report(), ttl);
     report.token_hash = token_hash;

@@ -38,9 +38,12 @@ impl UndecidedRetries {
             && match refused {
                 // Retry only if some masters granted the lock, but fewer than a quorum. A request
                 // without any grant can leave a split vote to its rivals: they retry, and one of
-                // them gets the lock.
+                // them gets the lock. A connection that broke may have lost a grant.
                 LockError::Taken { report, needed, .. } => {
-                    (1..*needed).contains(&report.count(Vote::Yes))
+                    let grants = report.count(Vote::Yes);
+                    let has_broken =
+                        report.has_fault(|fault| matches!(fault, Fault::Broken { .. }));
+                    grants < *needed && (grants > 0 || has_broken)
                 }
                 _ => refused.is_due_to(|fault| {
                     matches!(fault, Fault::Broken { .. } | Fault::TimedOut { .. })
@@ -171,7 +174,7 @@ async fn may_succeed_after_split(
     };
     let mut seen_in_every_read: Option<BTreeSet<u64>> = None;
     loop {
-        let reachable = masters.select(|master| masters.all[master].outage().is_none());
+        let reachable = masters.reachable();
         let mut reading = Reading::new(masters, reachable, query);
         // Limit this read to a usual reply time, so that a silent master leaves time for another
         // read and attempt.

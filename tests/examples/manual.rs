@@ -87,3 +87,19 @@ fn containers_are_started_with_either_generation_of_compose() {
         assert!(command.starts_with("scripts/compose "), "{command}");
     }
 }
+
+/// The compiler accepts `let _ = request.await?` without a warning.
+#[test]
+fn each_introduction_of_guards_warns_against_dropping_one_at_once() {
+    for text in [
+        include_str!("../../docs/choosing.md"),
+        include_str!("../../docs/guide.md"),
+        include_str!("../../docs/migrating.md"),
+        include_str!("../../docs/one-server.md"),
+        include_str!("../../src/api/acquire.rs"),
+        include_str!("../../src/api/guard.rs"),
+        TEXTBOOK,
+    ] {
+        assert!(text.contains("Keep the guard in a variable"), "{text}");
+    }
+}

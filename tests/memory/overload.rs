@@ -39,18 +39,11 @@ async fn a_burst_is_served_in_waves_and_an_extension_goes_ahead_of_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_is_refused_when_its_wait_is_over_or_the_queue_is_full() {
+async fn a_request_is_refused_when_the_queue_is_full() {
     let masters = masters::<1>();
     let redlock = patient(&masters);
     masters[0].stall();
     let _sent = parked(&redlock, 1_024);
-    let refused = redlock.lock(KEY).wait(ms(2_000)).await.unwrap_err();
-    assert!(
-        matches!(refused, LockError::Overloaded { waited, .. } if waited == ms(2_000)),
-        "{refused}"
-    );
-    sleep(ms(10)).await;
-
     let _waiting = parked(&redlock, 65_536);
     let refused = redlock.lock(KEY).await.unwrap_err();
     assert!(
@@ -97,11 +90,17 @@ async fn new_requests_wait_while_extensions_are_behind() {
         held.len() + 2_048,
         "the others wait for a slot"
     );
-    let refused = redlock.lock(KEY).try_once().await;
-    assert!(
-        matches!(refused, Err(LockError::Overloaded { .. })),
-        "{refused:?}"
+    // A request waits for room within its own wait, and for a second at least.
+    let refused = tokio::join!(
+        redlock.lock(KEY).try_once(),
+        redlock.lock(KEY).wait(ms(1_200))
     );
+    for (refused, limit) in [(refused.0, 1_000), (refused.1, 1_200)] {
+        assert!(
+            matches!(refused, Err(LockError::Overloaded { waited, .. }) if waited == ms(limit)),
+            "{refused:?}"
+        );
+    }
     assert!(redlock.lock(KEY).await.is_ok());
     sleep(ms(4_000)).await;
     assert!(held.iter().all(|lock| lock.is_valid()));

@@ -35,6 +35,7 @@ pub(crate) fn redlock(world: &World, client: usize) -> Redlock {
 }
 
 pub(crate) fn builder(world: &World, client: usize) -> Builder {
+    world.network().redlocks[client] += 1;
     let setting = &world.setting;
     let network = world.network.clone();
     let dialer: Arc<dyn Connector> = Arc::new(Dialer { network, client });

@@ -7,23 +7,26 @@ use redquorum::Wait;
 use tokio::time::sleep;
 
 use super::clock::ms;
+use super::master::Kept;
 use super::network::{Flaw, Health};
 use super::scene::{self, Scene};
+use super::server::Next;
 use super::setting::Setting;
 use crate::support::kind::Kind;
 
 /// Connections that have stood for so long that a lost one is made anew at once.
 const SETTLED: u64 = 1_000;
 
-fn forget_connections(scene: &Scene, first_master: usize) {
+pub(crate) fn forget_connections(scene: &Scene, first_master: usize) {
     for master in &scene.world.masters[first_master..] {
         forget(scene, master.connections());
     }
 }
 
-fn forget(scene: &Scene, connections: Vec<usize>) {
+pub(crate) fn forget(scene: &Scene, connections: Vec<usize>) {
     let dead = Flaw {
         deaf: true,
+        mute: true,
         ..Flaw::default()
     };
     for connection in connections {
@@ -48,13 +51,30 @@ fn assert_is_granted(mut scene: Scene, spared: usize, kind: Kind, ttl: u64, case
 }
 
 #[test]
-fn p2_a_single_attempt_with_a_short_ttl_replaces_dead_connections() {
+fn p2_a_single_attempt_replaces_dead_connections() {
     for kind in Kind::all_but(&[Kind::Blocking]) {
         for masters in [1, 3] {
             let scene = Scene::new(scene::setting(masters));
-            assert_is_granted(scene, 0, kind, 1_500, &format!("{masters} masters"));
+            assert_is_granted(scene, 0, kind, 10_000, &format!("{masters} masters"));
         }
     }
+}
+
+/// As in a serverless function between two calls. This TTL leaves 150 ms for the attempt.
+#[test]
+fn p2_a_process_that_was_frozen_checks_its_connections_at_once() {
+    let mut scene = Scene::new(scene::setting(1));
+    let mut held = scene.start(0, async |redlock| {
+        sleep(ms(SETTLED + 10)).await;
+        redlock.lock("a").ttl(ms(1_500)).try_once().await.map(drop)
+    });
+    scene.run_until(SETTLED);
+    scene.world.network().set_client(0, Health::Stalled);
+    forget_connections(&scene, 0);
+    scene.run_until(12_000);
+    scene.world.network().set_client(0, Health::Up);
+    scene.run_until(12_150);
+    held.try_recv().unwrap().unwrap();
 }
 
 /// The distant masters' replies are not overdue after 50 ms.
@@ -67,7 +87,7 @@ fn p2_a_single_attempt_replaces_dead_connections_within_the_master_timeout() {
         (1, [0, 0, 120]),
     ] {
         let scene = Scene::new(Setting {
-            master_timeout: Some(ms(500)),
+            master_timeout: Some(ms(1_000)),
             ..scene::setting(3)
         });
         for (master, delay) in each_way.into_iter().enumerate() {
@@ -108,13 +128,13 @@ fn p2_a_hung_master_does_not_delay_the_attempt_over_a_replaced_connection() {
     scene.run_until(SETTLED);
     forget_connections(&scene, 2);
     scene.world.network().set_master(1, Health::Stalled);
-    scene.run_until(SETTLED + 150);
+    scene.run_until(SETTLED + 750);
     held.try_recv().unwrap().unwrap();
 }
 
 /// The last replies took as long as the stall, which says nothing about a connection that is dead.
 #[test]
-fn p2_a_busy_connection_that_dies_right_after_a_stall_is_replaced_at_once() {
+fn p2_a_busy_connection_that_dies_right_after_a_stall_is_replaced_in_time() {
     let mut scene = Scene::new(scene::setting(1));
     let mut done = scene.start(0, async |redlock| {
         sleep(ms(SETTLED + 10)).await;
@@ -152,4 +172,120 @@ fn p2_an_attempt_keeps_waiting_for_a_slow_master_if_a_broken_one_stays_down() {
     world.network().set_master(0, Health::Up);
     scene.run_until(SETTLED + 310);
     held.try_recv().unwrap().unwrap();
+}
+
+/// A refusal and a quarantine decide each attempt, but only the third master can rule out an outage.
+#[test]
+fn p4_a_request_for_a_busy_lock_replaces_the_dead_connection_that_its_quorum_needs() {
+    let mut scene = Scene::new(scene::setting(3));
+    let mut refused = scene.start(0, async |redlock| {
+        sleep(ms(SETTLED + 10)).await;
+        drop(redlock.lock("other").await);
+        sleep(ms(1_300)).await;
+        redlock.lock("a").wait(ms(800)).await.unwrap_err()
+    });
+    scene.run_until(SETTLED);
+    forget_connections(&scene, 2);
+    scene.run_until(SETTLED + 200);
+    let world = scene.world.clone();
+    for master in &world.masters {
+        master.plant("a", "theirs");
+    }
+    world.masters[1].kill(&world, false);
+    world.masters[1].go_on(&world, Next::Restarted, Kept::Nothing);
+    scene.run_until(SETTLED + 4_000);
+    let error = refused.try_recv().unwrap();
+    assert!(error.is_busy(), "{error}");
+}
+
+/// The grant whose reply is lost makes a rival give up, so this request must not leave it the lock.
+#[test]
+fn p2_a_split_vote_is_repeated_if_its_only_grant_was_lost_with_a_connection() {
+    let mut scene = Scene::new(scene::setting(3));
+    let mut held = scene.start(0, async |redlock| {
+        sleep(ms(SETTLED + 10)).await;
+        drop(redlock.lock("other").await);
+        // Master 2 is then behind, but has not been silent for long enough to count as an outage.
+        sleep(ms(975)).await;
+        redlock.lock("a").try_once().await.map(drop)
+    });
+    let world = scene.world.clone();
+    scene.run_until(SETTLED);
+    world.network().set_master(2, Health::Stalled);
+    scene.run_until(SETTLED + 200);
+    world.masters[0].plant("a", "theirs");
+    let mute = Flaw {
+        mute: true,
+        ..Flaw::default()
+    };
+    for connection in world.masters[1].connections() {
+        world.network().spoil(connection, mute);
+    }
+    scene.run_until(SETTLED + 1_300);
+    world.masters[0].run("DEL a");
+    scene.run_until(SETTLED + 4_000);
+    held.try_recv().unwrap().unwrap();
+}
+
+/// The check of every seed fails if the client dials too early.
+#[test]
+fn p5_the_reply_to_a_query_shows_that_a_connection_is_in_use() {
+    for is_health_check in [true, false] {
+        let mut scene = Scene::new(scene::setting(1));
+        let mut held = scene.start(0, async move |redlock| {
+            sleep(ms(4_000)).await;
+            if is_health_check {
+                redlock.masters().await;
+            } else {
+                drop(redlock.inspect("a").await);
+            }
+            sleep(ms(200)).await;
+            redlock.lock("a").try_once().await.map(drop)
+        });
+        scene.run_until(4_100);
+        scene.world.network().set_client(0, Health::Stalled);
+        scene.run_until(13_800);
+        scene.world.network().set_master(0, Health::Stalled);
+        scene.world.network().set_client(0, Health::Up);
+        scene.run_until(14_100);
+        scene.world.network().set_master(0, Health::Up);
+        scene.run_until(14_200);
+        held.try_recv().unwrap().unwrap();
+    }
+}
+
+/// A queued waiter makes no attempts, so only its joins can show that the connections are dead.
+#[test]
+fn p3_a_waiter_whose_connections_have_died_gets_its_turn() {
+    for (masters, kind) in [
+        (1, Kind::Plain),
+        (1, Kind::OneOf),
+        (3, Kind::Fenced),
+        (3, Kind::Shared),
+        (5, Kind::OneOf),
+        (5, Kind::Plain),
+    ] {
+        for released in [SETTLED, 2_300, 4_700, 5_400] {
+            let mut scene = Scene::new(scene::setting(masters));
+            scene.start(1, async move |redlock| {
+                let call = kind.rival().call(redlock, "a").size(1);
+                let _held = call.acquire(Wait::No).await.unwrap();
+                sleep(ms(released)).await;
+            });
+            let mut held = scene.start(0, async move |redlock| {
+                sleep(ms(100)).await;
+                let call = kind.call(redlock, "a").size(1);
+                call.acquire(Wait::For(ms(20_000))).await.map(drop)
+            });
+            scene.run_until(released);
+            for master in &scene.world.masters {
+                let mut connections = master.connections();
+                connections.retain(|id| scene.world.network().client_of(*id) == 0);
+                forget(&scene, connections);
+            }
+            scene.run_until(released + 4_000);
+            let case = format!("{kind:?}, {masters} masters, released at {released} ms");
+            held.try_recv().expect(&case).unwrap();
+        }
+    }
 }

@@ -38,7 +38,8 @@ mod workload;
 use std::rc::Rc;
 use std::time::Duration;
 
-pub(crate) use self::plan::Plan;
+pub(crate) use self::events::apply;
+pub(crate) use self::plan::{Kind, Plan, Route};
 pub(crate) use self::workload::redlock;
 use super::clock::now;
 use super::leaks;

@@ -25,7 +25,8 @@
 //!   connection is then left in its process (`leaks.rs`).
 //!
 //! `planted.rs` shows that the checks find bugs, and `rare.rs` scripts cases that few seeds reach.
-//! `sick_host.rs` blocks the log, and the library's thread.
+//! `sick_host.rs` blocks the log, and the library's thread. `fleet.rs` has hundreds of clients, on
+//! servers whose work takes time.
 //!
 //! # What is not covered
 //!
@@ -41,10 +42,12 @@ mod clock;
 mod dead_connections;
 mod drain;
 mod failover;
+mod fleet;
 mod frame;
 mod hang;
 mod job;
 mod journal;
+mod last_copy;
 mod late_writes;
 mod leaks;
 mod ledger;
@@ -71,10 +74,12 @@ mod runtimes;
 mod scene;
 mod script;
 mod server;
+mod server_thread;
 mod setting;
 mod sick_host;
 mod sightings;
 mod sim;
+mod slow_server;
 mod socket;
 mod sorted_set;
 mod split_votes;
@@ -226,7 +231,9 @@ fn all_promises_hold_whatever_fails() {
 #[test]
 fn more_seeds_reach_every_wanted_event() {
     let failovers = (failover::FIRST_SEED..).take(24);
-    let campaign = Campaign::on_all_cores((0..150).chain(failovers));
+    // Only one seed in a hundred drains a leader between two steps.
+    let resting_leaders = [227, 241, 396];
+    let campaign = Campaign::on_all_cores((0..150).chain(resting_leaders).chain(failovers));
     println!("{}", campaign.summary());
     campaign.assert_sound();
     let missing = campaign.sightings.missing(WANTED);

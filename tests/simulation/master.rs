@@ -12,6 +12,7 @@ use super::frame::{self, Reply};
 use super::job::is_marker;
 use super::network::{Flaw, Health, Packet, Payload};
 use super::server::{Call, DAY, Next, Server};
+use super::server_thread::ServerThread;
 use super::setting::{ENDPOINT_OVERLAP, Planted, Setting};
 use super::store::{Entry, Value};
 use super::world::World;
@@ -43,6 +44,7 @@ pub(crate) struct Master {
     pub(crate) index: usize,
     pub(crate) skew: Cell<Skew>,
     server: RefCell<Server>,
+    pub(crate) thread: RefCell<ServerThread>,
     /// When it last came up without some of its data.
     pub(crate) lost_data_at: Cell<Option<Duration>>,
     /// How long that process had been running by then. Its quarantine counts from its start.
@@ -83,6 +85,7 @@ impl Master {
             index,
             skew: Cell::new(skew),
             server: RefCell::new(server),
+            thread: RefCell::default(),
             lost_data_at: Cell::new(None),
             startup: Cell::default(),
             has_flushed_scripts: Cell::new(false),
@@ -99,17 +102,29 @@ impl Master {
     pub(crate) fn tick(&self, world: &World) {
         let next = || world.network().next_request(self.index);
         while let Some((connection, packet)) = next() {
-            match &packet.payload {
+            match packet.payload {
+                // The kernel accepts connections, however busy the server is.
                 Payload::Open => self.accept(world, connection),
-                Payload::Data(bytes) => self.execute(world, connection, &packet, bytes),
-                Payload::Close => self.disconnect(connection),
+                _ => self.thread.borrow_mut().push(connection, packet),
             }
+            self.work(world);
         }
+        self.work(world);
         if now().subsec_millis().is_multiple_of(CYCLE)
             && world.network().master(self.index) == Health::Up
         {
             self.server.borrow_mut().expire(self.clock(now()));
             self.notify(world);
+        }
+    }
+
+    fn work(&self, world: &World) {
+        let next = || self.thread.borrow_mut().pop();
+        while let Some((connection, packet)) = next() {
+            match &packet.payload {
+                Payload::Data(bytes) => self.execute(world, connection, &packet, bytes),
+                _ => self.disconnect(connection),
+            }
         }
     }
 
@@ -123,7 +138,7 @@ impl Master {
         self.sessions
             .borrow_mut()
             .insert(connection, Session { id, unread });
-        network.reply(connection, Payload::Open);
+        network.accept(connection);
     }
 
     fn disconnect(&self, connection: usize) {
@@ -187,7 +202,7 @@ impl Master {
         }
         for (id, push) in self.server.borrow_mut().pushes.drain(..) {
             if let Some(connection) = connection(id) {
-                world.network().reply(connection, Payload::Data(push));
+                world.network().reply(connection, Payload::Push(push));
                 world.told(self.index, id);
             }
         }

@@ -1,5 +1,6 @@
 //! TCP connections between clients and masters, and their faults.
 
+mod dials;
 mod record;
 
 use std::collections::VecDeque;
@@ -42,6 +43,18 @@ pub(crate) struct Network {
     to_client: Vec<Vec<usize>>,
     /// When a status may change next.
     stale_at: Duration,
+    /// In a failover, a client also dials the old primary to ask for its role.
+    has_failovers: bool,
+    connect_timeout: Duration,
+    /// How many connections a dial may open. A server without RESP3 needs a second one.
+    connections_per_dial: u32,
+    /// How many connections the servers have accepted.
+    pub(crate) accepted: usize,
+    /// How many `Redlock`s each client's process has built. A seed's process has one. The dials of
+    /// several can't be told apart, and are not checked.
+    pub(crate) redlocks: Vec<usize>,
+    /// The first dial that has broken P5.
+    pub(crate) excess_dial: Option<String>,
 }
 
 /// Whose connections a client uses. A client with one set has only the library's, and uses those
@@ -86,6 +99,8 @@ impl Flaw {
 
 #[derive(Default)]
 struct Path {
+    /// The last connection that was dialled beside one whose address may have moved.
+    address_check: Option<usize>,
     flaw: Flaw,
     /// The connections that the client has not closed.
     open: Vec<usize>,
@@ -97,6 +112,8 @@ struct Path {
     /// inherits it.
     overlap_ends: Duration,
     history: [Timeline<Status>; 2],
+    /// When the server has accepted each connection, and the number of breaks until then.
+    accepted: [Vec<(Duration, u32)>; 2],
 }
 
 #[derive(Default)]
@@ -109,8 +126,20 @@ struct Connection {
     replies: VecDeque<Packet>,
     reader: Option<Waker>,
     closed_by_master: bool,
+    dialled_at: Duration,
     /// When its handshake is over, if the path stays as it is.
     ready_at: Option<Duration>,
+    /// When each packet was sent whose reply the client has not read.
+    unanswered: VecDeque<Duration>,
+    /// When the client has last read a reply.
+    answered_at: Option<Duration>,
+    /// When the client has read the reply to the `PING` in the last step of its handshake.
+    in_use_since: Option<Duration>,
+    /// The server has refused a write, which is a reason to dial it.
+    has_refused: bool,
+    /// Together, these two are a reason to check whether the address has moved.
+    has_replicas: bool,
+    had_late_handshake: bool,
 }
 
 pub(crate) struct Packet {
@@ -126,6 +155,8 @@ pub(crate) struct Packet {
 pub(crate) enum Payload {
     Open,
     Data(Vec<u8>),
+    /// Data from a server that answers no request.
+    Push(Vec<u8>),
     Close,
 }
 
@@ -152,6 +183,12 @@ impl Network {
             to_master: vec![Vec::new(); setting.masters],
             to_client: vec![Vec::new(); setting.clients],
             stale_at: Duration::ZERO,
+            has_failovers: setting.group.is_some(),
+            connect_timeout: setting.connect_timeout,
+            connections_per_dial: 1 + u32::from(setting.old),
+            accepted: 0,
+            redlocks: vec![0; setting.clients],
+            excess_dial: None,
         }
     }
 
@@ -160,11 +197,13 @@ impl Network {
     }
 
     pub(crate) fn dial(&mut self, client: usize, master: usize) -> usize {
+        self.check_dial_is_late(client, master);
         let id = self.connections.len();
         self.connections.push(Connection {
             client,
             master,
             set: self.dialing,
+            dialled_at: now(),
             ..Connection::default()
         });
         let path = &mut self.paths[client][master];
@@ -183,6 +222,9 @@ impl Network {
         let path = &mut self.paths[client][master];
         if !path.open.contains(&id) {
             return;
+        }
+        if let Payload::Data(_) = payload {
+            self.connections[id].unanswered.push_back(now());
         }
         if payload == Payload::Close {
             path.open.retain(|open| *open != id);
@@ -274,6 +316,22 @@ impl Network {
             connection.reader = Some(context.waker().clone());
             return Poll::Pending;
         }
+        if let Payload::Data(bytes) = &connection.replies[0].payload {
+            let text = String::from_utf8_lossy(bytes);
+            if text.contains("+PONG") {
+                connection.in_use_since.get_or_insert(now());
+            }
+            connection.has_refused |= ["LOADING", "NOREPLICAS", "READONLY"]
+                .iter()
+                .any(|code| text.contains(code));
+            if connection.ready_at.is_none_or(|time| time >= now()) {
+                connection.has_replicas |= text.contains("repl_backlog_active:1");
+                connection.had_late_handshake =
+                    now() >= connection.dialled_at + self.connect_timeout;
+            }
+            connection.unanswered.pop_front();
+            connection.answered_at = Some(now());
+        }
         Poll::Ready(match connection.replies[0].payload {
             Payload::Close => Payload::Close,
             _ => connection.replies.pop_front().unwrap().payload,
@@ -309,6 +367,7 @@ impl Network {
 
     pub(crate) fn stop_client(&mut self, client: usize) {
         self.set_client(client, Health::Down);
+        self.redlocks[client] = 0;
         self.close(client, |_| true);
     }
 
@@ -320,6 +379,12 @@ impl Network {
 
     fn close(&mut self, client: usize, is_closed: impl Fn(Set) -> bool) {
         for master in 0..self.masters.len() {
+            for set in [Set::Library, Set::Caller]
+                .into_iter()
+                .filter(|set| is_closed(*set))
+            {
+                self.paths[client][master].accepted[set as usize].clear();
+            }
             for id in self.paths[client][master].open.clone() {
                 if is_closed(self.connections[id].set) {
                     self.request(id, Payload::Close);

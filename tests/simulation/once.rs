@@ -11,10 +11,11 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use super::clock::{ms, now};
+use super::dead_connections::forget;
 use super::job::{Failure, Job, Schedule};
 use super::liveness::{LATENCY, healthy};
 use super::master::{Kept, Master};
-use super::network::{Flaw, Health};
+use super::network::{Flaw, Health, Set};
 use super::process::DropOrder;
 use super::scene::Scene;
 use super::server::Next;
@@ -30,7 +31,7 @@ fn setting() -> Setting {
     settings.find(|setting| setting.masters == 3).unwrap()
 }
 
-fn job(name: usize, until_success: bool) -> Job {
+pub(crate) fn job(name: usize, until_success: bool) -> Job {
     let name = name.to_string();
     let remember_for = ms(3_600_000);
     Job {
@@ -216,6 +217,38 @@ fn s25_a_round_trip_that_has_recovered_does_not_prolong_the_wait_for_a_hung_mast
     scene.run_until(1_000);
     let outcome = outcome.try_recv().unwrap();
     assert!(matches!(outcome, Ok(Outcome::Ran(()))), "{outcome:?}");
+}
+
+/// The library's connection repeats the commit long before the caller's connection is replaced.
+#[test]
+fn s25_a_commit_that_was_lost_with_a_connection_and_taken_back_makes_nobody_skip() {
+    let mut scene = Scene::new(Setting {
+        has_two_sets: true,
+        ..scene::setting(1)
+    });
+    let [_, mut outcome] = [(0, 0, 60), (1, 300, 5_000)].map(|(client, begin, limit)| {
+        let world = scene.world.clone();
+        scene.start(client, async move |redlock| {
+            sleep(ms(begin)).await;
+            let job = job(0, false);
+            let request = job.request((&world, redlock, client), Wait::Forever, async |_| Ok(()));
+            timeout(ms(limit), request).await
+        })
+    });
+    let pending_at = (0..60).find(|millis| {
+        scene.run_until(*millis);
+        !scene.lines(&["SET {jobs}:once:0:run"]).is_empty()
+    });
+    assert!(pending_at.is_some());
+    let mut callers = scene.world.masters[0].connections();
+    callers.retain(|id| {
+        let network = scene.world.network();
+        network.client_of(*id) == 0 && network.set_of(*id) == Set::Caller
+    });
+    forget(&scene, callers);
+    scene.run_until(6_000);
+    let outcome = outcome.try_recv().unwrap();
+    assert!(matches!(outcome, Ok(Ok(Outcome::Ran(())))), "{outcome:?}");
 }
 
 /// Ends the first client's runtime this long after its marker has reached the nearest master.

@@ -36,36 +36,23 @@ fn hold_packets(world: &World, held: bool) {
     }
 }
 
-/// Parks 2 000 requests within 0.2 s. Returns how many have reached a master, and whether
-/// a later `try_once` got its lock.
-fn park_requests(are_masters_silent: bool) -> (usize, bool) {
+/// Parks 2 000 requests at once, while the masters are silent for this long. Returns how many have
+/// reached a master, and whether a later `try_once` got its lock.
+fn park_requests(silence: u64) -> (usize, bool) {
     let is_served = Rc::new(Cell::new(false));
     let mut sent = 0;
     let shared = is_served.clone();
     let task = move |redlock: Redlock, _| {
         let is_served = shared.clone();
         async move {
-            let parking = async {
-                sleep(ms(100)).await;
-                let mut parked = Vec::new();
-                for number in 0..2_000 {
-                    parked.push(park(&redlock, number));
-                    if number % 100 == 99 {
-                        sleep(ms(10)).await;
-                    }
-                }
-                parked
-            };
-            // The first request finds out whether the masters are silent.
-            let (first, _parked) = tokio::join!(redlock.lock("first").try_once(), parking);
-            assert!(first.is_ok());
+            sleep(ms(100)).await;
+            let _parked = Vec::from_iter((0..2_000).map(|number| park(&redlock, number)));
             is_served.set(redlock.lock("last").try_once().await.is_ok());
             std::future::pending().await
         }
     };
-    simulate(one_client(), 1, START + ms(1_400), task, |world| {
-        let is_held = (START..START + ms(240)).contains(&now());
-        hold_packets(world, are_masters_silent && is_held);
+    simulate(one_client(), 1, START + ms(200 + silence), task, |world| {
+        hold_packets(world, (START..START + ms(silence)).contains(&now()));
         if is_served.get() {
             let keys = world.masters[0].keys();
             sent = keys.iter().filter(|key| key.contains("parked")).count();
@@ -76,14 +63,10 @@ fn park_requests(are_masters_silent: bool) -> (usize, bool) {
 }
 
 #[test]
-fn requests_count_until_they_end_and_those_that_nobody_polls_delay_others_briefly() {
-    assert_eq!(park_requests(false), (1_024, true));
-}
-
-#[test]
-fn a_short_silence_of_the_masters_admits_no_more_requests() {
-    // The first request is still under way.
-    assert_eq!(park_requests(true), (1_023, true));
+fn a_burst_is_cut_to_one_wave_and_requests_that_nobody_polls_delay_no_others() {
+    for silence in [0, 240] {
+        assert_eq!(park_requests(silence), (1_024, true));
+    }
 }
 
 #[test]
@@ -131,7 +114,8 @@ fn p4_a_burst_reports_an_outage_and_no_overload() {
             outages.set(Some(results.filter(is_outage).count()));
         }
     };
-    simulate(one_client(), 1, START + ms(2_000), task, |world| {
+    // A second until the masters count as behind, and one for the attempt.
+    simulate(one_client(), 1, START + ms(2_010), task, |world| {
         hold_packets(world, now() >= START - ms(5));
         outages.get().is_none()
     });

@@ -70,7 +70,7 @@ fn masters_that_take_no_notice_of_shares() {
 
 #[test]
 fn s16_counters_that_are_not_raised() {
-    is_found(Planted::NoRaise, "S16", 20);
+    is_found(Planted::NoRaise, "S16", 17);
 }
 
 #[test]

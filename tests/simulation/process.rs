@@ -31,6 +31,10 @@ use super::ledger;
 use super::network::Set;
 use super::world::World;
 
+/// How far the library's clock is ahead of the real one. Destructors read the real clock while an
+/// [`Executor`] is dropped, and such a time must lie in the distant past however slow the machine is.
+const HEAD_START: Duration = Duration::from_millis(1 << 30);
+
 pub(crate) struct Process {
     world: Rc<World>,
     client: usize,
@@ -82,6 +86,8 @@ impl Process {
                     shared.is_due.notify_one();
                 }
             });
+        let library = builder.build().expect("a runtime without I/O starts");
+        library.block_on(advance(HEAD_START));
         let tasks = LocalSet::new();
         let mut process = Self {
             world: world.clone(),
@@ -90,7 +96,7 @@ impl Process {
             tasks,
             caller: Vec::new(),
             handover,
-            library: builder.build().expect("a runtime without I/O starts"),
+            library,
             stuck_thread: None,
             clock: now(),
         };

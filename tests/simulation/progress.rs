@@ -1,4 +1,4 @@
-//! The progress rules P1 to P4 of `docs/safety.md`, checked during the faults. This comment and the
+//! The progress rules P1 to P5 of `docs/safety.md`, checked during the faults. This comment and the
 //! comments of these files say how each condition is measured:
 //!
 //! | rule | file |
@@ -7,6 +7,7 @@
 //! | P2: a free lock is granted | `tie.rs` |
 //! | P3: a waiter gets its turn | `progress/waiting.rs` |
 //! | P4: results are true | `progress/results.rs` |
+//! | P5: a fleet recovers | `network/dials.rs`, `fleet.rs` |
 //! | P1 and P2 in a failover | `failover/checks.rs` |
 //! | `max_outage` | `progress/outage.rs` |
 //!
@@ -23,8 +24,10 @@
 //! - 6 round trips normally.
 //! - 7 round trips plus 100 ms after a connection broke. An attempt to connect that reaches
 //!   `connect_timeout` counts as a break.
-//! - 11 round trips plus 100 ms after a connection died without a FIN or RST, or while the network
+//! - 11 round trips plus 750 ms after a connection died without a FIN or RST, or while the network
 //!   holds that packet back.
+//!
+//! A master counts as down while a handshake with it is lost, because that looks like a slow one.
 //!
 //! For P1 and P2, the masters of the quorum must have no other value at the key. Dozens of clients
 //! that poll with `try_once` can occupy a master with their failing attempts, so that a lock on a
@@ -65,9 +68,15 @@ const REDIAL: Duration = ms(100);
 /// The same for a master that it can do without.
 const LONGEST_REDIAL: Duration = ms(500);
 
+/// The longest silence of a connection before its trial dial, and the least grace afterwards.
+const SILENCE: Duration = ms(650);
+
 /// What it takes to tell a dead connection from a stalled server: a new one answers, and the old
 /// one still does not.
 const PROBE_TRIPS: u32 = 5;
+
+/// A master that has not answered for this long is sent no attempts.
+const BEHIND: Duration = ms(1_000);
 
 /// For timers and packets that are rounded up to ticks.
 const ROUNDING: Duration = ms(5);
@@ -99,7 +108,7 @@ impl Span {
             return Duration::ZERO;
         }
         let before_handshake = if exempt.excuse(Exemption::DeadConnection, status.is_half_open) {
-            REDIAL + PROBE_TRIPS * status.round_trip
+            SILENCE + REDIAL + PROBE_TRIPS * status.round_trip
         } else if exempt.excuse(Exemption::Reconnecting, status.breaks > 0) {
             REDIAL + status.round_trip
         } else {
@@ -195,7 +204,12 @@ impl View<'_> {
             return false;
         }
         let skipped = self.skipped(master, from, span.worst.round_trip, exempt);
-        let stalled = self.span(master, from + skipped, to).stalled;
+        // A stall normally goes on while the master is skipped. But after a second of silence, the
+        // time that P2 adds comes after the stall: the master must first show that it has caught up.
+        let before = self.span(master, from.saturating_sub(BEHIND), from + skipped);
+        let is_behind = before.stalled + before.worst.round_trip >= BEHIND;
+        let overlap = if is_behind { Duration::ZERO } else { skipped };
+        let stalled = self.span(master, from + overlap, to).stalled;
         let needed = skipped
             + exempt.allow(Exemption::Stall, stalled)
             + span.connecting(exempt)
@@ -277,6 +291,11 @@ impl View<'_> {
             + span.round_trips(1, exempt)
             + exempt.allow(Exemption::Rounding, ROUNDING);
         (!span.fails(exempt) && slowest <= self.timeout()).then_some(span)
+    }
+
+    /// Whether one stall in this period is longer than the timeout.
+    pub(crate) fn hangs(self, master: &Master, from: Duration, to: Duration) -> bool {
+        self.span(master, from, to).longest_stall > self.timeout()
     }
 
     pub(crate) fn longest_round_trip(self, master: &Master, since: Duration) -> Duration {

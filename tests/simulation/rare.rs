@@ -151,6 +151,10 @@ fn p3_missed_releases_count_for_an_outage_that_covers_no_whole_second() {
     scene.run_until(550);
     scene.world.network().set_master(0, Health::Stalled);
     scene.run_until(2_000);
+    // Only releases without a reply are repeated.
+    for connection in scene.world.masters[0].connections() {
+        scene.world.masters[0].reset(&scene.world, connection);
+    }
     scene.world.network().set_master(0, Health::Up);
     scene.run_until(3_000);
     assert!(

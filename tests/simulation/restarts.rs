@@ -26,6 +26,7 @@ fn restart_all(world: &World) {
 }
 
 pub(crate) fn with_max_pause(world: &World, client: usize, max_pause: Duration) -> Redlock {
+    world.network().redlocks[client] += 1;
     let network = world.network.clone();
     let dialer: Arc<dyn Connector> = Arc::new(Dialer { network, client });
     let urls = (0..world.masters.len()).map(socket::url);

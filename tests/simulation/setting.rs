@@ -236,10 +236,14 @@ impl Setting {
         }
     }
 
-    /// Clients run once in so many ticks. A failover is long and mostly idle, and its times are
-    /// seconds.
+    /// Clients run once in so many ticks. A failover or the run of a fleet is long and mostly idle,
+    /// and its times are seconds.
     pub(crate) fn scheduling_period(&self) -> u32 {
-        if self.group.is_some() { 5 } else { 1 }
+        match self.clients {
+            100.. => 20,
+            _ if self.group.is_some() => 5,
+            _ => 1,
+        }
     }
 
     /// Whether clients need no settings, apart from a master timeout.

@@ -71,7 +71,7 @@ impl AsyncRead for Socket {
     ) -> Poll<io::Result<()>> {
         if self.unread.is_empty() {
             let payload = ready!(self.network().poll_reply(self.id, context));
-            if let Payload::Data(bytes) = payload {
+            if let Payload::Data(bytes) | Payload::Push(bytes) = payload {
                 self.unread = bytes;
             }
         }

@@ -263,6 +263,11 @@ impl Tie {
             let view = world.view(attempt.client, ttl);
             let is_resent = kind != Kind::Alone && master.has_flushed_scripts.get();
             let trips = trips + u32::from(exempt.excuse(Exemption::ScriptFlush, is_resent));
+            // A stall may span two of the periods below.
+            let hangs = view.hangs(master, attempt.began, attempt.began + timeouts * timeout);
+            if exempt.excuse(Exemption::Stall, hangs) {
+                return false;
+            }
             (0..timeouts).all(|passed| {
                 let from = attempt.began + passed * timeout;
                 // A job that waits that long needs extensions, over the library's connections.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use redquorum::{Guard, LockError, Request};
 
-use super::setting::Setting;
+use super::setting::{Planted, Setting};
 use crate::support::rng::Rng;
 
 #[derive(Clone, Debug)]
@@ -57,6 +57,11 @@ impl Wish {
             Kind::Shared,
             permits,
         ]);
+        // Only two fenced locks in a row, on different quorums, can show a missing raise.
+        let kind = match setting.planted {
+            Planted::NoRaise => Kind::Fenced,
+            _ => kind,
+        };
         let mut wish = Self::of(resource, kind, ttl);
         if kind != Kind::Shared && dice.chance(20) {
             wish.min_hold = dice.millis(0, ttl.as_millis().min(1000) as u64);

@@ -179,6 +179,10 @@ impl World {
 
     /// Runs the checks that are due, ten times a second.
     pub(crate) fn check(&self) {
+        let excess_dial = self.network().excess_dial.take();
+        if let Some(problem) = excess_dial {
+            self.breaks(problem);
+        }
         if now().subsec_millis().is_multiple_of(100) {
             let later = self.deferred.borrow_mut().split_off(&now());
             for check in self.deferred.replace(later).into_values().flatten() {

@@ -35,12 +35,21 @@ impl Authority {
     /// A new one, with a certificate `here` for 127.0.0.1, and one each for the names `localhost`
     /// and `elsewhere`.
     pub fn new() -> Self {
+        Self::with_keys(&["ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"])
+    }
+
+    /// Like [`new`](Self::new), with these arguments after `openssl req -newkey`.
+    pub fn with_keys(kind: &[&str]) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join("config"), CONFIG).expect("a file");
         let authority = Self { dir };
-        authority.sign("authority", &[]);
+        authority.sign("authority", kind, &[]);
         for name in ["here", "localhost", "elsewhere"] {
-            authority.sign(name, &["-CA", "authority.pem", "-CAkey", "authority.key"]);
+            authority.sign(
+                name,
+                kind,
+                &["-CA", "authority.pem", "-CAkey", "authority.key"],
+            );
         }
         authority
     }
@@ -80,13 +89,14 @@ impl Authority {
         self.dir.path().join(file)
     }
 
-    fn sign(&self, name: &str, by: &[&str]) {
+    fn sign(&self, name: &str, kind: &[&str], by: &[&str]) {
         let certificate = self.certificate(name);
         let key = self.key(name);
         let made = Command::new("openssl")
             .current_dir(Path::new(self.dir.path()))
             .args(["req", "-x509", "-config", "config", "-extensions", name])
-            .args(["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"])
+            .arg("-newkey")
+            .args(kind)
             .args(["-nodes", "-days", "2", "-subj"])
             .arg(format!("/CN=redquorum test {name}"))
             .args(by)

@@ -65,6 +65,13 @@ impl Imitation {
         }
     }
 
+    pub const fn rewriting(rewrite: fn(&[&[u8]]) -> Option<redis::Cmd>) -> Self {
+        Self {
+            rewrite,
+            ..Self::REDIS
+        }
+    }
+
     pub const fn zeros(fields: &'static [&'static str]) -> Self {
         Self {
             zeros: fields,

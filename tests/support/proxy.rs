@@ -118,9 +118,14 @@ impl Proxy {
         Arc::strong_count(&self.state.waiting) - 1
     }
 
+    /// Whether a request is held back. One that is just passing through does not count.
+    pub fn is_holding(&self) -> bool {
+        Arc::strong_count(&self.state.held) > 1
+    }
+
     /// Runs `request` until the proxy holds something back, and cancels it then.
     pub async fn cancel_when_held(&self, request: impl Future) {
-        let is_held = async || self.requests_waiting() > 0;
+        let is_held = async || self.is_holding();
         tokio::select! {
             _ = request => panic!("the request was not held back"),
             () = eventually("a request is held back", is_held) => {}
@@ -240,6 +245,8 @@ struct State {
     open: Arc<()>,
     /// Cloned for as long as a request waits.
     waiting: Arc<()>,
+    /// Cloned for as long as a request is held back.
+    held: Arc<()>,
 }
 
 struct Rules {
@@ -315,6 +322,7 @@ impl State {
             lost: AtomicUsize::new(0),
             open: Arc::default(),
             waiting: Arc::default(),
+            held: Arc::default(),
         }
     }
 
@@ -585,10 +593,10 @@ async fn deliver(
         if due > Instant::now() {
             sleep_until(due).await;
         }
-        if direction == Direction::Requests {
-            state
-                .until(|rules| !rules.hold.holds(frame.as_deref()))
-                .await;
+        let may_pass = |rules: &Rules| !rules.hold.holds(frame.as_deref());
+        if direction == Direction::Requests && !may_pass(&state.rules.borrow()) {
+            let _held = state.held.clone();
+            state.until(may_pass).await;
         }
         let Some(frame) = frame else { break };
         if direction == Direction::Requests {

@@ -26,7 +26,7 @@ async fn the_result_is_printed_before_the_search_for_markers() {
     ] {
         let (host, _fleet, proxy) = held_lock().await;
         let running = host.start(&format!("redquorum {command} >out 2>err"));
-        eventually("it scans", async || proxy.requests_waiting() > 0).await;
+        eventually("it scans", async || proxy.is_holding()).await;
         assert!(host.read("out").contains(result), "{command}");
         proxy.release_held();
         assert_eq!(running.status().await, Some(0));
@@ -39,7 +39,7 @@ async fn the_result_is_printed_before_the_search_for_markers() {
 async fn json_lacks_a_holder_that_left_during_the_search() {
     let (host, fleet, proxy) = held_lock().await;
     let (who, ()) = tokio::join!(host.run("redquorum who a --json"), async {
-        eventually("it scans", async || proxy.requests_waiting() > 0).await;
+        eventually("it scans", async || proxy.is_holding()).await;
         fleet[0].run("DEL a").await;
         proxy.release_held();
     });

@@ -101,7 +101,7 @@ async fn a_refused_or_cancelled_run_leaves_no_key() {
         // Half of the masters stall. On the others only one connection does, which the command
         // replaces.
         if number % 2 == 0 {
-            eventually("the take is held", async || proxy.requests_waiting() > 0).await;
+            eventually("the take is held", async || proxy.is_holding()).await;
             proxy.hold_requests();
         }
         if status == 143 {

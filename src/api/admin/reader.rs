@@ -20,7 +20,7 @@ use crate::format::{key, marker, permits};
 use crate::master::Fault;
 use crate::master::read::{Content, Query};
 use crate::round::read::{Copies, Reading, Verdict, View};
-use crate::settings::timing::ADMIN_COMMAND_TIMEOUT;
+use crate::settings::timing::SINGLE_TRY_TIMEOUT;
 
 /// The number of keys that one command of the second pass reads.
 const KEYS_PER_READ: usize = 512;
@@ -268,7 +268,7 @@ pub(super) fn admin_query(keys: &[Arc<[u8]>], all_members: bool) -> Query<'_> {
         keys,
         all_members,
         voting_on: None,
-        timeout: ADMIN_COMMAND_TIMEOUT,
+        timeout: SINGLE_TRY_TIMEOUT,
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use tokio::runtime::Handle;
+use tokio::time::timeout;
 
 use super::{AdminError, HolderInfo, HolderState, LockInfo, LockKind};
 use crate::api::redlock::Redlock;
@@ -16,7 +17,7 @@ use crate::format::token::{ClientName, Token};
 use crate::master::{Action, Command};
 use crate::round::replies::Replies;
 use crate::runtime::log::log;
-use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, SHORT_TIMEOUT};
+use crate::settings::timing::{LONG_TIMEOUT, SHORT_TIMEOUT, SINGLE_TRY_TIMEOUT};
 
 impl Redlock {
     /// Frees a lock by force. To release a lock that you hold, call
@@ -92,7 +93,7 @@ async fn remove_holder(
             // only then is the key deleted. The placeholder has the form of a *ticket*, the value
             // that stands for a lock during a handover to another process.
             let placeholder = TicketId::random();
-            let ttl = Ttl::new(2 * ADMIN_COMMAND_TIMEOUT).expect("a valid TTL");
+            let ttl = Ttl::new(2 * SINGLE_TRY_TIMEOUT).expect("a valid TTL");
             let swap = command(Action::Swap(ttl, Swap::Detach(placeholder)), token.clone());
             was_held = !send_to_all(masters, &swap).await.agreed().is_empty();
             // A master that missed the replacement still has the original token, so release both
@@ -129,6 +130,9 @@ async fn remove_holder(
 /// key that has the token.
 async fn send_to_all(masters: &Arc<Masters>, command: &Arc<Command>) -> Replies {
     let mut replies = Replies::send(masters, command);
+    // This has a dead connection replaced, which the loop below would only wait out.
+    let reaching = replies.await_reachable(LONG_TIMEOUT, Some(command), |_| false);
+    let _ = timeout(SINGLE_TRY_TIMEOUT, reaching).await;
     // The masters that `Replies` skipped because they are known to be down. The loop sends them the
     // command anyway.
     let mut down = MasterSet::EMPTY;
@@ -154,7 +158,7 @@ async fn send_to_all(masters: &Arc<Masters>, command: &Arc<Command>) -> Replies 
             repeated = repeated.union(broken);
             replies.ask_again(broken, command);
         } else if !awaited.is_empty() {
-            replies.next_or_time_out(ADMIN_COMMAND_TIMEOUT).await;
+            replies.next_or_time_out(SINGLE_TRY_TIMEOUT).await;
         } else {
             replies.settle_within(SHORT_TIMEOUT).await;
             return replies;

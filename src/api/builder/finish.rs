@@ -87,6 +87,7 @@ impl Builder {
         let timeouts = ConnectionTimeouts {
             short: settings.short_timeout(),
             long: settings.long_timeout(DEFAULT_TTL),
+            behind: settings.behind_after(),
             connect: self.connect_timeout.min(FOR_EVER),
         };
         // The name that the connections show in `CLIENT LIST`. It includes the settings that all

@@ -97,7 +97,9 @@ impl Builder {
     /// ```
     ///
     /// The file is read again for each connection. [`build`](Self::build) fails if the file is
-    /// unusable, or if no URL uses TLS.
+    /// unusable, or if no URL uses TLS. After a server's certificate was rejected, the client
+    /// pauses for up to 10 s between dials. So requests can still fail for that long after you have
+    /// corrected the file.
     ///
     /// If a sentinel or cluster announces a server by IP address, the server needs a certificate
     /// for that address, or for a host name in the group's URLs. With rustls, the certificate must

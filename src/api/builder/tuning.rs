@@ -23,9 +23,9 @@ impl Builder {
     ///   tenth of the TTL, between 50 ms and 1 s. It is also limited by the request's
     ///   [wait](Self::wait), unless that wait is zero.
     ///
-    /// Replacing a connection that has died silently takes about 110 ms. If the long timeout is
-    /// shorter than 110 ms, as it is by default for a TTL of 1 s, a single attempt on such a
-    /// connection fails.
+    /// Replacing a connection that has died silently takes up to 750 ms and a few round trips. If
+    /// the long timeout is shorter, as it is by default for a TTL below 8 s, a single attempt on
+    /// such a connection can fail.
     ///
     /// The client measures the round trip to each master with `PING`, on connecting and after the
     /// master has failed to answer. If two round trips plus 10 ms exceed the timeout, a command
@@ -36,10 +36,13 @@ impl Builder {
         self
     }
 
-    /// Sets the time limit for each step of making a connection. The default is 1 s. TCP, TLS and
-    /// the login together are one step. The library's handshake with the server, which follows, has
-    /// two steps. Each query to a sentinel or cluster node is also a step. A command waits for a
-    /// connection only within the long [master timeout](Self::master_timeout).
+    /// Sets how long callers wait for each step of making a connection. The default is 1 s. TCP,
+    /// TLS and the login together are one step. The library's handshake with the server, which
+    /// follows, has two steps. Each query to a sentinel or cluster node is also a step. A command
+    /// waits for a connection only within the long [master timeout](Self::master_timeout).
+    ///
+    /// If TCP has not connected within this time, the client starts again. Otherwise the handshake
+    /// goes on in the background for up to 30 s, because the server may be working on it.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self

@@ -48,7 +48,8 @@ impl Takeover {
     /// If so, a round that began at `time` may have been answered by the old primary, so the extra
     /// TTL (the *margin*) that the round gave the key won't count in the next failover.
     pub fn is_failover_after(self, time: Moment) -> bool {
-        time < self.at && self.at < self.overlap_ends
+        // The overlap ends before `at` if another connection has proved a switchover first (S27).
+        time < self.at && self.at != self.overlap_ends
     }
 
     /// A copy whose overlap ends at `by` at the latest, for when the previous server is known to
@@ -180,6 +181,12 @@ mod tests {
             Duration::from_secs(overlap),
             at(when + 1),
         )
+    }
+
+    #[test]
+    fn p1_a_switchover_is_a_failover_even_if_another_connection_has_proved_it_first() {
+        let takeover = failover(100, 10).with_overlap_ended(at(99));
+        assert!(takeover.is_failover_after(at(98)));
     }
 
     #[test]

@@ -351,9 +351,9 @@ async fn await_reply(
         sleep_until(arrives).await;
         drop(master.memory());
     }
-    let (answer, sent) = reply.await.map_err(|_| Fault::Broken {
-        cause: "the connection was closed".into(),
-    })?;
+    let (answer, sent) = reply
+        .await
+        .map_err(|_| Fault::broken("the connection was closed"))?;
     let back = sent + delay;
     if back > Instant::now() {
         sleep_until(back).await;

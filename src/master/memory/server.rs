@@ -83,7 +83,7 @@ impl StoredKey {
 }
 
 pub(super) struct QueuedCommand {
-    arrives: Instant,
+    pub(super) arrives: Instant,
     client: Client,
     command: Arc<Command>,
     answer: oneshot::Sender<TimedReply>,

@@ -1,13 +1,11 @@
 //! One coordinator's view of an in-process master. Each coordinator decides for itself whether the
 //! master has a vote.
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::Either;
+use futures::future::{BoxFuture, Either};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
@@ -20,7 +18,7 @@ use crate::master::{
     Command, ConnectionOwner, Eligibility, Fault, Listener, Master, MasterState, Need, Persistence,
     ReplyTo, Setup, UnconfirmedRelease,
 };
-use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, LONG_TIMEOUT};
+use crate::settings::timing::{LONG_TIMEOUT, SINGLE_TRY_TIMEOUT};
 
 pub(crate) struct MemoryMasterView {
     master: MemoryMaster,
@@ -68,6 +66,11 @@ impl MemoryMasterView {
             now,
         )
     }
+
+    fn quarantine_fault(&self, ttl: Ttl) -> Option<Fault> {
+        let eligibility = &self.eligibility;
+        eligibility.quarantine_fault(ttl, self.server_term(), eligibility.clock.now())
+    }
 }
 
 impl Master for MemoryMasterView {
@@ -107,11 +110,7 @@ impl Master for MemoryMasterView {
     }
 
     fn can_vote(&self) -> bool {
-        let eligibility = &self.eligibility;
-        let shortest = Ttl::new(Duration::from_millis(1)).expect("a valid TTL");
-        self.outage()
-            .or(eligibility.quarantine_fault(shortest, self.server_term(), eligibility.clock.now()))
-            .is_none()
+        self.outage().or(self.quarantine_fault(Ttl::MIN)).is_none()
     }
 
     fn send_unawaited(&self, release: &Arc<Command>) {
@@ -150,6 +149,12 @@ impl Master for MemoryMasterView {
         self.master.memory().inbox.len()
     }
 
+    fn lag(&self, now: Instant) -> Duration {
+        let memory = self.master.memory();
+        let oldest = memory.inbox.front();
+        oldest.map_or(Duration::ZERO, |oldest| now + memory.delay - oldest.arrives)
+    }
+
     fn is_connecting(&self) -> bool {
         false
     }
@@ -175,7 +180,7 @@ impl Master for MemoryMasterView {
         Duration::ZERO
     }
 
-    fn state(&self, ttl: Ttl) -> Pin<Box<dyn Future<Output = MasterState> + Send + '_>> {
+    fn state(&self, ttl: Ttl) -> BoxFuture<'_, MasterState> {
         Box::pin(async move {
             let address = self.address().clone();
             if let Some(fault) = self.master.fault() {
@@ -193,10 +198,7 @@ impl Master for MemoryMasterView {
             state.latency = Some(self.master.round_trip());
             state.fault = self.master.memory().rejection();
             if state.fault.is_none() {
-                let now = self.eligibility.clock.now();
-                state.fault = self
-                    .eligibility
-                    .quarantine_fault(ttl, self.server_term(), now);
+                state.fault = self.quarantine_fault(ttl);
                 state.setup = Some(Setup {
                     evicts: Some(false),
                     persistence: Persistence::NoLastSnapshot,
@@ -209,13 +211,7 @@ impl Master for MemoryMasterView {
 
     fn read<'a>(&'a self, query: Query<'a>) -> ReadFuture<'a, Vec<Content>> {
         Box::pin(async move {
-            let quarantined = |ttl| {
-                self.eligibility.quarantine_fault(
-                    ttl,
-                    self.server_term(),
-                    self.eligibility.clock.now(),
-                )
-            };
+            let quarantined = |ttl| self.quarantine_fault(ttl);
             if let Some(fault) = self
                 .refusal(Need::Needed)
                 .or(query.voting_on.and_then(quarantined))
@@ -240,7 +236,7 @@ impl Master for MemoryMasterView {
                 keys: &[],
                 all_members: false,
                 voting_on: None,
-                timeout: ADMIN_COMMAND_TIMEOUT,
+                timeout: SINGLE_TRY_TIMEOUT,
             };
             self.read(round_trip).await?;
             let keys = self
@@ -255,7 +251,7 @@ impl Master for MemoryMasterView {
         })
     }
 
-    fn report_silence(&self, _: Duration) {
+    fn report_overdue(&self, _: Need) {
         let mut memory = self.master.memory();
         if memory.reachability == Reachability::Stalled {
             memory.silent_since.get_or_insert_with(Instant::now);

@@ -21,24 +21,23 @@ mod server_info;
 mod session;
 mod wire;
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub use ::redis as client_crate;
 pub(crate) use ::redis::Client as RedisClient;
+use futures::future::BoxFuture;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use self::link::{Link, LinkState};
+use self::link::Link;
 pub(crate) use self::network::Network;
 pub(crate) use self::route::timeouts::ConnectionTimeouts;
 pub use self::route::url::InvalidUrl;
 pub(crate) use self::route::{CredentialSources, Route, TlsFiles};
 pub use self::route::{Credentials, CredentialsRequest};
+use self::session::Session;
 pub(super) use self::session::encoding::Encoded;
-pub(crate) use self::wire::refusal::is_login_refusal;
 pub(super) use self::wire::server_error::ServerError;
 use super::{Command, Fault, Master, MasterState, Need, ReplyTo, UnconfirmedRelease};
 use crate::core::{Moment, Takeover, Ttl};
@@ -69,17 +68,12 @@ impl Master for RedisMaster {
     }
 
     fn outage(&self) -> Option<Fault> {
-        match self.link.state() {
-            LinkState::Up(_) | LinkState::Connecting => None,
-            state => Some(state.fault()),
-        }
+        self.link.outage()
     }
 
     fn can_vote(&self) -> bool {
-        match self.link.state() {
-            LinkState::Up(session) => session.default_vote_fault().is_none(),
-            state => matches!(state, LinkState::Connecting),
-        }
+        let votes = |session: Arc<Session>| session.default_vote_fault().is_none();
+        self.link.is_connecting() || self.link.session().is_ok_and(votes)
     }
 
     fn write_refusal(&self) -> Option<Fault> {
@@ -103,11 +97,13 @@ impl Master for RedisMaster {
     }
 
     fn takeover(&self) -> Option<Takeover> {
-        self.link.takeover()
+        let quarantine = self.link.master_info.eligibility.quarantine;
+        self.link.server_term()?.takeover(quarantine)
     }
 
     fn full_quarantine(&self, time: Ttl) -> Option<Duration> {
-        self.link.full_quarantine(time)
+        let eligibility = &self.link.master_info.eligibility;
+        Some(eligibility.full_quarantine(time, self.link.server_term()?, eligibility.clock.now()))
     }
 
     fn backlog(&self) -> usize {
@@ -115,7 +111,7 @@ impl Master for RedisMaster {
     }
 
     fn is_connecting(&self) -> bool {
-        matches!(self.link.state(), LinkState::Connecting)
+        self.link.is_connecting()
     }
 
     fn first_connected(&self) -> Option<Instant> {
@@ -123,11 +119,15 @@ impl Master for RedisMaster {
     }
 
     fn is_catching_up(&self, within: Duration) -> bool {
-        match self.link.state() {
-            LinkState::Up(_) | LinkState::Connecting => true,
-            LinkState::Silent { .. } => self.link.backlog.silence() < within,
-            LinkState::Down { .. } => false,
-        }
+        self.link.is_catching_up(within)
+    }
+
+    fn lag(&self, now: Instant) -> Duration {
+        self.link.lag(now)
+    }
+
+    fn shortest_round_trip(&self) -> Duration {
+        self.link.shortest_round_trip()
     }
 
     fn tracks_keys(&self) -> bool {
@@ -147,11 +147,11 @@ impl Master for RedisMaster {
         self.link.reply_timeout()
     }
 
-    fn responds(&self) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {
+    fn responds(&self) -> BoxFuture<'_, bool> {
         Box::pin(self.link.responds())
     }
 
-    fn state(&self, ttl: Ttl) -> Pin<Box<dyn Future<Output = MasterState> + Send + '_>> {
+    fn state(&self, ttl: Ttl) -> BoxFuture<'_, MasterState> {
         Box::pin(query::health::check(&self.link, ttl))
     }
 
@@ -177,8 +177,12 @@ impl Master for RedisMaster {
         Some(self.link.session().ok()?.endpoint.name())
     }
 
-    fn report_silence(&self, redial_after: Duration) {
-        self.link.report_silence(redial_after);
+    fn report_late_join(&self) {
+        self.link.report_late_join();
+    }
+
+    fn report_overdue(&self, need: Need) {
+        self.link.report_overdue(need);
     }
 }
 

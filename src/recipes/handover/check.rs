@@ -21,7 +21,7 @@ use crate::master::{Action, Command, Fault};
 use crate::round::claim::Claim;
 use crate::round::cleanup::Cleanup;
 use crate::round::replies::Replies;
-use crate::settings::timing::SWAP_TIMEOUT;
+use crate::settings::timing::SINGLE_TRY_TIMEOUT;
 use crate::waiting::progress::WaitProgress;
 
 /// One check that a ticket exists and is unused. The caller holds `resume_lock`, which keeps out
@@ -99,7 +99,7 @@ impl TicketCheck<'_> {
         let command = Command::new(Action::Check, key.clone(), self.ticket.token());
         let mut replies = Replies::send(masters, &command);
         let vote_of = |replies: &Replies, master| self.vote_on_check(replies, master);
-        let limit = SWAP_TIMEOUT.min(self.progress.attempt_timeout());
+        let limit = SINGLE_TRY_TIMEOUT.min(self.progress.attempt_timeout());
         let decided = await_verdict(
             "check the ticket",
             key,

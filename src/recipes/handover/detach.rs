@@ -17,7 +17,7 @@ use crate::master::{Action, Command};
 use crate::round::cleanup::Cleanup;
 use crate::round::replies::Replies;
 use crate::settings::Settings;
-use crate::settings::timing::{REPAIR_PAUSE, SHORT_TIMEOUT, SWAP_TIMEOUT, TIE_PAUSE};
+use crate::settings::timing::{REPAIR_PAUSE, SHORT_TIMEOUT, SINGLE_TRY_TIMEOUT, TIE_PAUSE};
 use crate::{FencedGuard, Guard, InvalidTime, LossReason, Permit, RoundReport};
 
 /// Why [`Guard::detach`] gave no ticket.
@@ -129,7 +129,7 @@ impl Guard {
                 pause = SHORT_TIMEOUT.min(2 * pause);
             }
         };
-        let _ = timeout(SWAP_TIMEOUT, confirming).await;
+        let _ = timeout(SINGLE_TRY_TIMEOUT, confirming).await;
         // Put the holder's token back on every reachable master that lacks it. A master gets the
         // ticket only in exchange for that token, and the ticket is never sent again later.
         //
@@ -172,15 +172,15 @@ impl Guard {
         };
         // Returns how long to wait for slow masters after a quorum has confirmed a swap. The limit
         // counts from when the swap was sent. It is the time that the quorum took plus a grace
-        // period, up to half of `SWAP_TIMEOUT`. The grace period alone would not do: it is at most
+        // period, up to half of `SINGLE_TRY_TIMEOUT`. The grace period alone would not do: it is at most
         // a tenth of `ttl`, which can be less than one round trip.
         let limit_with_grace =
-            |swaps: &Replies| (swaps.elapsed() + grace.min(ttl / 10)).min(SWAP_TIMEOUT / 2);
+            |swaps: &Replies| (swaps.elapsed() + grace.min(ttl / 10)).min(SINGLE_TRY_TIMEOUT / 2);
 
         // The first swap writes a temporary value, the *pending* value. If this process dies
         // between the swaps, nobody has a ticket, and the pending value blocks the lock until it
         // expires. So the pending value gets a short TTL, not the ticket's TTL.
-        let time_for_both_swaps = 2 * SWAP_TIMEOUT.max(masters.short_timeout());
+        let time_for_both_swaps = 2 * SINGLE_TRY_TIMEOUT.max(masters.short_timeout());
         let pending_ttl = ttl.min(masters.settings.ttl.max(time_for_both_swaps));
         let pending_terms = ticket_terms(&masters.settings, pending_ttl).unwrap_or(terms);
 
@@ -195,7 +195,7 @@ impl Guard {
             &mut first_swap,
             masters.every(),
             pending_terms,
-            SWAP_TIMEOUT,
+            SINGLE_TRY_TIMEOUT,
             Replies::vote,
         )
         .await;
@@ -226,7 +226,7 @@ impl Guard {
         let id = TicketId::new(terms.ttl(), confirmed.len());
         let (mut second_swap, ticket_cleanup) =
             send_swap(confirmed, &pending_id.token(), id, terms);
-        let limit = SWAP_TIMEOUT.saturating_sub(first_swap.elapsed());
+        let limit = SINGLE_TRY_TIMEOUT.saturating_sub(first_swap.elapsed());
         if await_verdict(
             "detach",
             &claim.key,

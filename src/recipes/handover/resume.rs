@@ -18,7 +18,7 @@ use crate::lease::target::Target;
 use crate::master::Action;
 use crate::round::cleanup::Cleanup;
 use crate::round::replies::Replies;
-use crate::settings::timing::SWAP_TIMEOUT;
+use crate::settings::timing::SINGLE_TRY_TIMEOUT;
 use crate::waiting::progress::WaitProgress;
 use crate::waiting::{Access, Contender, Place, Trigger};
 use crate::{Guard, Kind, LockError, Redlock, Request};
@@ -165,7 +165,7 @@ impl Resumer<'_> {
             swaps,
             masters.every(),
             *terms,
-            SWAP_TIMEOUT,
+            SINGLE_TRY_TIMEOUT,
             vote_of,
         )
         .await

@@ -213,6 +213,9 @@ impl<K: Kind> Once<K> {
     /// The request gives up on a master that has been silent for one second, or for the [master
     /// timeout](crate::Builder::master_timeout) if you have set one. If the client reconnects to a
     /// master meanwhile, the request waits for the new connection, and asks that master once more.
+    ///
+    /// Before it gives up, the client tries a new connection, unless the master timeout is below one
+    /// second. That takes the wait to five or six seconds if the master's last replies took a second.
     pub fn wait(mut self, wait: impl Into<Wait>) -> Self {
         self.request = self.request.wait(wait);
         self

@@ -10,7 +10,7 @@ use crate::kinds::marker::{self, Decision, PendingMarker};
 use crate::lease::LeaseState;
 use crate::lease::target::Target;
 use crate::round::marker::Marker;
-use crate::waiting::hang;
+use crate::waiting::admission;
 use crate::waiting::marker::until_job_has_run;
 use crate::waiting::progress::{Failure, WaitProgress};
 use crate::{Kind, LockError};
@@ -67,8 +67,8 @@ impl<K: Kind> Once<K> {
             self.schedule.check()?;
             let requested = request.coordinator.wall_time();
             let progress = request.begin_wait()?;
-            hang::delay_during_hang(&request.coordinator, activity, &progress).await;
-            // While a quorum of masters hangs, `delay_during_hang` may hold back very many
+            admission::enter_early(&request.coordinator, activity, &progress).await?;
+            // While a quorum of masters hangs, `enter_early` may hold back very many
             // requests. Box the next step, so that each of those waiting futures stays small.
             Box::pin(self.lock_and_decide(requested, &progress)).await
         });

@@ -5,6 +5,7 @@ use redquorum::{ExtendError, LockError, Redlock, Wait};
 use crate::health::SECOND;
 use crate::support;
 use crate::support::client::{cold, connect, patient, until_all_vote};
+use crate::support::imitation::Imitation;
 use crate::support::kind::Kind;
 use crate::support::server::Server;
 use crate::support::wait::{LONG_TTL, finished};
@@ -64,6 +65,33 @@ async fn a_server_on_which_no_lock_could_be_released_has_no_vote() {
         "{refused}"
     );
     assert!(server.keys().await.is_empty());
+}
+
+fn is_script(words: &[&[u8]]) -> bool {
+    words[0] == b"EVAL"
+}
+
+#[tokio::test]
+async fn a_refusal_of_scripts_is_quoted_and_permanent_whatever_its_words() {
+    let as_unknown = Imitation::rewriting(|words| is_script(words).then(|| redis::cmd("NOSUCH")));
+    let as_malformed = Imitation::rewriting(|words| is_script(words).then(|| redis::cmd("GET")));
+    for (imitation, said) in [
+        (as_unknown, "unknown command"),
+        (as_malformed, "wrong number of arguments"),
+    ] {
+        let server = Server::start().await;
+        server
+            .run("ACL SETUSER default -@all +set +get +del +hello")
+            .await;
+        let url = format!("redis://{}", imitation.in_front_of(server.addr()).await);
+        let connecting = crate::support::builder().masters([url]).connect();
+        let refused = connecting.await.unwrap_err();
+        let text = refused.to_string();
+        assert!(
+            refused.is_permanent() && text.contains(said) && !text.contains("NOPERM"),
+            "{text}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 use redis::cmd;
 use redquorum::{ExtendError, Guard, LockError, LossReason, Redlock, ReleaseError};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::task::unconstrained;
 
@@ -29,13 +29,19 @@ async fn acquire(redlock: &Redlock, count: usize) -> Vec<Guard> {
         .collect()
 }
 
+/// The commands that the server executes from now on.
+async fn monitor(server: &Server) -> Lines<BufReader<TcpStream>> {
+    let mut stream = TcpStream::connect(server.addr()).await.unwrap();
+    stream.write_all(b"MONITOR\r\n").await.unwrap();
+    let mut lines = BufReader::new(stream).lines();
+    lines.next_line().await.unwrap();
+    lines
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn s07_the_pipelines_of_a_long_queue_are_sent_in_order() {
     let fleet = Fleet::start(1).await;
-    let mut monitor = TcpStream::connect(fleet[0].addr()).await.unwrap();
-    monitor.write_all(b"MONITOR\r\n").await.unwrap();
-    let mut lines = BufReader::new(monitor).lines();
-    lines.next_line().await.unwrap();
+    let mut lines = monitor(&fleet[0]).await;
     let redlock = fleet.client().await;
     on_the_worker(async move {
         // Each key is acquired again right behind its release, which is several pipelines ahead.
@@ -125,15 +131,24 @@ async fn s16_each_fenced_lock_of_a_batch_has_its_own_count_or_error() {
             for spoil in ["SET k0 other EX 3600", "SET {k1}:fence text"] {
                 fleet[0].run(spoil).await;
             }
-            let before = scripts(&fleet[0]).await;
+            let mut lines = monitor(&fleet[0]).await;
             let second = fenced().await;
-            assert!(scripts(&fleet[0]).await - before <= count.div_ceil(64) + 5);
+            fleet[0].run("ECHO end").await;
+            // Only acquisitions count: the releases of the refused ones are repeated if they are late.
+            let mut sent = 0;
+            while let line = finished(lines.next_line()).await.unwrap().unwrap()
+                && !line.contains(r#""ECHO""#)
+            {
+                sent += u64::from(line.contains(r#""EVAL"#) && line.contains(r#"}:fence""#));
+            }
             assert!(second[0].as_ref().unwrap_err().is_busy());
             let error = second[1].as_ref().unwrap_err().to_string();
             assert!(error.contains("counter can't count"), "{error}");
             for (lock, before) in second.iter().zip(tokens).skip(2) {
                 assert_eq!(lock.as_ref().unwrap().fencing_token(), before + 1);
             }
+            // The lock with the spoilt counter is sent again by itself.
+            assert_eq!(sent, count.div_ceil(64) + 1, "{count} locks");
         })
         .await;
     }

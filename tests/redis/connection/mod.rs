@@ -1,6 +1,7 @@
 //! The connection to one master.
 
 mod batches;
+mod dials;
 mod first;
 mod names;
 mod order;

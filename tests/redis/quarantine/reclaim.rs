@@ -158,12 +158,15 @@ async fn s20_a_late_reclaim_does_not_outlive_the_release() {
     let lock = long_lock(&redlock).await;
     proxy.hold_requests_with("NX");
     fleet[0].restart().await;
-    eventually("the reclaim is held up", async || {
-        proxy.requests_waiting() > 0
-    })
-    .await;
+    eventually("the reclaim is held up", async || proxy.is_holding()).await;
     eventually("this runtime is connected again", async || {
         redlock.inspect("a").await == redquorum::Inspection::Free
+    })
+    .await;
+    // The client would replace the held connection and kill it (S7), with the reclaim in it.
+    proxy.refuse().await;
+    eventually("no replacement is under way", async || {
+        proxy.open_connections() == 2 && proxy.is_holding()
     })
     .await;
     let sets = fleet[0].commandstats("set").await;

@@ -128,7 +128,7 @@ fn s17_a_release_that_is_being_repeated_when_its_runtime_ends_is_repeated_all_th
             master.proxy.hold_requests_with("EVALSHA");
             master.proxy.accept().await;
             eventually("the release is repeated", async || {
-                master.proxy.requests_waiting() > 0
+                master.proxy.is_holding()
             })
             .await;
         });

@@ -12,7 +12,7 @@ use crate::sim::Sim;
 use crate::world::World;
 
 /// Does what is due at this tick.
-pub(super) fn apply(world: &Rc<World>, plan: &Plan, sim: &mut Sim) {
+pub(crate) fn apply(world: &Rc<World>, plan: &Plan, sim: &mut Sim) {
     if now().is_zero() {
         world.masters[0].set_replicas(SERVERS as u32 - 1);
         world.masters[1..SERVERS]

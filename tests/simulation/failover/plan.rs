@@ -47,13 +47,13 @@ pub(crate) struct Plan {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Route {
+pub(crate) enum Route {
     Sentinel,
     Endpoint,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// `SENTINEL FAILOVER`: the old primary hears of it up to 11 s later.
     Forced,
     /// `FAILOVER`, or Valkey's coordinated Sentinel failover: the old primary pauses until the
@@ -164,6 +164,31 @@ impl Plan {
         }
     }
 
+    /// One failover, for clients that the test starts itself. Also returns from when they can find
+    /// the new primary.
+    pub(crate) fn of_fleet(
+        route: Route,
+        kind: Kind,
+        clients: usize,
+        begins: Duration,
+    ) -> (Self, Duration) {
+        let client = Client {
+            starts: NEVER,
+            sentinels: SENTINELS.into(),
+            side: Side::Both,
+        };
+        let plan = Self {
+            route,
+            needs_replica: false,
+            failovers: vec![Failover::new(&mut Rng::of(1), route, kind, 0, begins)],
+            clients: vec![client; clients],
+            client_fault: None,
+            partition_hangs: false,
+        };
+        let found = plan.found(plan.last());
+        (plan, found)
+    }
+
     pub(super) fn of_world(world: &World) -> &Self {
         world.setting.group.as_ref().expect("it is a failover run")
     }
@@ -181,7 +206,7 @@ impl Plan {
             .any(|failover| failover.kind == Kind::Coordinated)
     }
 
-    pub(super) fn overlap(&self) -> Duration {
+    pub(crate) fn overlap(&self) -> Duration {
         match self.route {
             Route::Sentinel => SENTINEL_OVERLAP,
             Route::Endpoint => ENDPOINT_OVERLAP,

@@ -11,6 +11,9 @@ use crate::timeline::Timeline;
 /// `CONFIG`, the marker, and releases that are owed.
 pub(crate) const HANDSHAKE_TRIPS: u32 = 6;
 
+/// The longest that a handshake without an answer delays the next one.
+const LONGEST_TRIAL_PAUSE: Duration = Duration::from_secs(10);
+
 /// How one master works for one client, over one set of connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Status {
@@ -88,25 +91,45 @@ impl Network {
                 .map_or(self.stale_at, |time| time.min(self.stale_at));
             time.is_some_and(|time| time <= now())
         };
-        let is_steady = status.round_trip == path.history[set as usize].at(now()).round_trip;
+        let before = *path.history[set as usize].at(now());
+        let is_steady = status.round_trip == before.round_trip;
+        let is_dead = |id: &usize| self.connections[*id].flaw.loses();
+        let is_replacing = before.is_half_open && !open.iter().any(is_dead);
         for id in &open {
             let connection = &mut self.connections[*id];
             let is_sound = !connection.flaw.loses() && !connection.closed_by_master;
+            if is_replacing && connection.in_use_since.is_none() {
+                // A trial's handshake goes on only when the dead connection has been closed.
+                connection.ready_at = None;
+            }
             if connection.ready_at.is_none_or(|time| time > now()) {
                 let ready_at = connection.ready_at.filter(|_| is_steady);
                 let ready_at = ready_at.unwrap_or(now() + HANDSHAKE_TRIPS * status.round_trip);
                 connection.ready_at = (is_sound && status.health == Health::Up).then_some(ready_at);
             }
             let is_ready = has_come(connection.ready_at);
+            if status.is_connected && connection.in_use_since.is_none() {
+                // A trial beside a sound connection excuses nothing.
+                continue;
+            }
             status.is_connected |= is_ready && is_sound;
             let is_reset_held = connection.closed_by_master && path.flaw.held;
             status.is_half_open |= connection.flaw.loses() || is_reset_held;
             if !is_ready && connection.flaw.loses() {
-                // Until the connect timeout, a client can't tell this from a slow handshake.
+                // A client can't tell this from a slow handshake.
                 status.health = Health::Down;
             }
         }
         status.is_connected &= !status.is_half_open;
+        // A client makes one trial at a time (P5). Only holders don't wait for the other set's.
+        if set == Set::Caller && status.is_half_open {
+            for other in path.open.iter().map(|id| &self.connections[*id]) {
+                let is_lost = other.ready_at.is_none() && other.flaw.loses();
+                if is_lost && !has_come(Some(other.dialled_at + LONGEST_TRIAL_PAUSE)) {
+                    status.health = Health::Down;
+                }
+            }
+        }
         if status.is_connected && path.votes_from.is_none() {
             if self.is_promoted[master] {
                 path.overlap_ends = now() + ENDPOINT_OVERLAP;

@@ -40,7 +40,7 @@ exemptions! {
     Connecting,
     /// Reconnecting after a break takes 7 round trips plus 100 ms.
     Reconnecting,
-    /// Replacing a connection that died without a FIN or RST takes 11 round trips plus 100 ms.
+    /// Replacing a connection that died without a FIN or RST takes 11 round trips plus 750 ms.
     DeadConnection,
     /// The simulation rounds timers and packets up to ticks. This is its error of measurement.
     Rounding,

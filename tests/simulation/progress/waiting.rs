@@ -65,6 +65,7 @@ pub(crate) struct Waiter {
 }
 
 struct Overtaker {
+    client: usize,
     since: Duration,
     served: Duration,
 }
@@ -215,6 +216,7 @@ impl Waiter {
     fn overtaken_by(&self, world: &World, other: &Waiter) {
         let mut overtakers = self.overtakers.borrow_mut();
         overtakers.push(Overtaker {
+            client: other.client,
             since: other.since,
             served: now(),
         });
@@ -230,12 +232,19 @@ impl Waiter {
         }
     }
 
-    /// Whether this waiter could have had its place in the queue before the other came.
+    /// Whether this waiter could have had its place in the queue before the other came, and the
+    /// other could have seen that queue.
     fn was_ahead_of(&self, world: &World, other: &Overtaker, exempt: &Exemptions) -> bool {
         let from = other.since - LONGEST_IDLE;
         let to = other.served;
         let works = |master: &Master| self.can_use(world, master, from, to, exempt);
-        world.quorum(works).is_some()
+        let others_view = world.view(other.client, self.wish.ttl);
+        let is_hidden = |master: &Master| {
+            let status = others_view.span(master, other.since, to).worst;
+            let is_cut_off = status.is_half_open && status.health == Health::Down;
+            works(master) && exempt.excuse(Exemption::Down, is_cut_off)
+        };
+        world.quorum(works).is_some() && !world.masters.iter().any(is_hidden)
     }
 
     fn breaks(&self, world: &World, why: &str) {

@@ -2,16 +2,14 @@
 //! from a silent one.
 
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::master::{Action, Fault};
 use crate::runtime::mutex::lock;
-use crate::settings::timing::{
-    BACKLOG_ALLOWANCE_PER_COMMAND, LONGEST_BACKLOG_ALLOWANCE, SHORT_TIMEOUT,
-};
+use crate::settings::timing::{BACKLOG_ALLOWANCE_PER_COMMAND, LONGEST_BACKLOG_ALLOWANCE};
 
 /// With more unanswered commands than this, a master that is late may just be busy.
 const BUSY_THRESHOLD: usize = 64;
@@ -30,9 +28,6 @@ pub(crate) struct Backlog {
     /// How long the last pipeline took, in microseconds.
     latency: AtomicU64,
     last_busy_reply: Mutex<Option<Instant>>,
-    /// How many `SHORT_TIMEOUT` ticks have passed without a reply, while the connection counted as
-    /// silent.
-    silent_ticks: AtomicU32,
 }
 
 impl Backlog {
@@ -63,20 +58,10 @@ impl Backlog {
     pub(crate) fn extra_reply_time(&self) -> Duration {
         match self.len() {
             ..=BUSY_THRESHOLD => Duration::ZERO,
-            _ => {
-                let measured = Duration::from_micros(self.latency.load(Relaxed));
-                (self.time_to_execute() + 2 * measured).min(LONGEST_BACKLOG_ALLOWANCE)
-            }
-        }
-    }
-
-    /// How long the server may need for these commands. Unlike `extra_reply_time`, this ignores how
-    /// long the last replies took, which may have been in a stall.
-    pub(crate) fn time_to_execute(&self) -> Duration {
-        match self.len() {
-            ..=BUSY_THRESHOLD => Duration::ZERO,
             commands => {
-                (BACKLOG_ALLOWANCE_PER_COMMAND * commands as u32).min(LONGEST_BACKLOG_ALLOWANCE)
+                let to_execute = BACKLOG_ALLOWANCE_PER_COMMAND * commands as u32;
+                let measured = Duration::from_micros(self.latency.load(Relaxed));
+                (to_execute + 2 * measured).min(LONGEST_BACKLOG_ALLOWANCE)
             }
         }
     }
@@ -85,24 +70,6 @@ impl Backlog {
     pub(crate) fn is_busy_but_replying(&self, within: Duration) -> bool {
         lock(&self.last_busy_reply)
             .is_some_and(|last_busy_reply| last_busy_reply.elapsed() < within)
-    }
-
-    /// For how long a silent master has answered nothing.
-    pub(crate) fn silence(&self) -> Duration {
-        SHORT_TIMEOUT * self.silent_ticks.load(Relaxed)
-    }
-
-    /// Counts the silence in timer ticks, so that it does not grow while the runtime is too busy to
-    /// read replies.
-    pub(crate) async fn measure_silence(&self) -> ! {
-        loop {
-            self.silent_ticks.fetch_add(1, Relaxed);
-            sleep(SHORT_TIMEOUT).await;
-        }
-    }
-
-    pub(crate) fn end_silence(&self) {
-        self.silent_ticks.store(0, Relaxed);
     }
 
     /// `Overloaded` if the backlog has no room for this action.
@@ -132,7 +99,6 @@ pub(crate) struct InFlight<'a> {
 
 impl InFlight<'_> {
     pub(crate) fn record_answer(&self) {
-        self.backlog.end_silence();
         let latency = self.sent.map_or(Duration::ZERO, |sent| {
             *lock(&self.backlog.last_busy_reply) = Some(Instant::now());
             sent.elapsed()

@@ -7,19 +7,18 @@
 //! If the server has renamed a command, step 2 is followed by a search for substitutes, and is then
 //! repeated with them.
 
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use ::redis::{RedisResult, Value, cmd};
-use tokio::sync::Notify;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::core::{Moment, fnv1a};
 use crate::master::redis::link::Link;
-use crate::master::redis::route::{Discovery, Endpoint, Login, Pushes};
-use crate::master::redis::server_info::Info;
+use crate::master::redis::route::{Dial, Dialled, Discovery, Endpoint, Priority};
+use crate::master::redis::server_info::{Info, ServerStatus};
 use crate::master::redis::session::capabilities::Capabilities;
-use crate::master::redis::session::{ConnectionWarnings, Session, ping};
+use crate::master::redis::session::{Cause, ConnectionWarnings, Session, ping};
 use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::probe;
 use crate::master::redis::wire::protocol::{describe, none_if_refused};
@@ -27,40 +26,56 @@ use crate::master::redis::wire::refusal;
 use crate::master::redis::wire::refused::RefusedCommands;
 use crate::master::redis::wire::server_error::ServerError;
 use crate::master::redis::wire::substitutes::Substitutes;
-use crate::master::{ConnectionId, Fault, Topic};
+use crate::master::{ConnectionId, Diagnosis, Fault, Topic};
+use crate::runtime::mutex::lock;
+use crate::settings::timing::{
+    CONFIRM_INTERVAL, CONNECT_TIMEOUT, LONGEST_DIAL, URGENT_RECONNECT_DELAY,
+};
 
-pub(crate) struct OpenedSession {
-    pub(crate) session: Arc<Session>,
-    pub(crate) pushes: Pushes,
-    pub(crate) login: Login,
-}
-
-/// Finds the master, connects and performs the handshake. An untrusted certificate counts as a mere
-/// outage if an earlier connection to this master has worked.
-pub(crate) async fn open(link: &Link) -> Result<OpenedSession, Fault> {
-    find_and_open(link).await.map_err(|fault| match fault {
-        Fault::Untrusted { cause } if link.master_info.has_met_server() => {
-            Fault::Unreachable { cause }
-        }
-        other => other,
-    })
-}
-
-async fn find_and_open(link: &Link) -> Result<OpenedSession, Fault> {
-    let Some(discovery) = &link.discovery else {
-        return open_at(link, &link.route.endpoint, None).await;
+/// Finds the master, connects and performs the handshake. A `trial` connection to that server saves
+/// the dial. `None` if the server's budget allows no dial yet.
+pub(super) async fn open(
+    link: &Arc<Link>,
+    priority: Priority,
+    trial: Option<Dialled>,
+) -> Result<Option<(Session, Dialled)>, Diagnosis> {
+    let (endpoint, confirmed_at) = match &link.discovery {
+        Some(discovery) => locate(link, discovery)
+            .await
+            .map(|(found, at)| (found, Some(at)))?,
+        None => (Endpoint::clone(&link.route.endpoint), None),
     };
-    let (endpoint, confirmed_at) = locate(link, discovery).await?;
-    let opened = open_at(link, &endpoint, Some(confirmed_at)).await;
-    opened.map_err(|fault| match fault {
-        Fault::Unreachable { cause } => {
-            Fault::unreachable(format!("found at {}: {cause}", endpoint.name()))
-        }
-        Fault::Untrusted { cause } => Fault::Untrusted {
-            cause: format!("found at {}: {cause}", endpoint.name()).into(),
+    let explain = |fault| link.explain(fault, &endpoint.name());
+    let mut dialled = match trial.filter(|trial| trial.dial.endpoint.name() == endpoint.name()) {
+        Some(trial) => trial,
+        None => match link.begin_dial(&endpoint, priority) {
+            Some(dial) => link.dialer.open(dial).await.map_err(explain)?,
+            None => return Ok(None),
         },
-        other => other,
-    })
+    };
+    let session = start_once_loaded(link, &dialled, confirmed_at)
+        .await
+        .map_err(explain)?;
+    if let Some(replica @ Fault::Replica) = &session.status.disqualified {
+        // The address may lead to the new primary any moment, which only a new connection shows.
+        return Err(replica.clone().into());
+    }
+    // A slow handshake uses up the confirmation, and the connection would then end at once.
+    if let Some(discovery) = &link.discovery
+        && dialled.dial.began.elapsed() > CONFIRM_INTERVAL
+        && let Ok((primary, asked)) = locate(link, discovery).await
+    {
+        if primary.name() != endpoint.name() {
+            return Err(explain(
+                Fault::unreachable(Cause::NotMaster.to_string()).into(),
+            ));
+        }
+        session.confirm(asked);
+    }
+    dialled.dial.end();
+    // Several handshakes may run at once, and only the winner must be killed when it is lost (S7).
+    *lock(&link.last_connection) = session.id.clone();
+    Ok(Some((session, dialled)))
 }
 
 /// Returns where the master is, and a time at or after which that was true. Logs warnings about the
@@ -68,7 +83,7 @@ async fn find_and_open(link: &Link) -> Result<OpenedSession, Fault> {
 pub(crate) async fn locate(
     link: &Link,
     discovery: &Discovery,
-) -> Result<(Endpoint, Moment), Fault> {
+) -> Result<(Endpoint, Moment), Diagnosis> {
     let found = discovery.locate(link.route.slot()).await?;
     match discovery
         .sentinel_group_state()
@@ -80,29 +95,35 @@ pub(crate) async fn locate(
     Ok(found)
 }
 
-async fn open_at(
+/// Keeps the connection while the server loads its data, because more dials would slow that down.
+async fn start_once_loaded(
     link: &Link,
-    endpoint: &Endpoint,
+    dialled: &Dialled,
     confirmed_at: Option<Moment>,
-) -> Result<OpenedSession, Fault> {
-    let (connection, pushes, login) = link.dialer.open(endpoint).await?;
-    let session = start_session(link, connection, endpoint, confirmed_at).await;
-    let session = Arc::new(session.map_err(|error| refusal::connect_fault(&error))?);
-    if let Some(replica @ Fault::Replica) = &session.status.disqualified {
-        // The address may lead to the new primary any moment, which only a new connection shows.
-        return Err(replica.clone());
+) -> Result<Session, Diagnosis> {
+    let Dialled {
+        connection, dial, ..
+    } = dialled;
+    loop {
+        let error = match start_session(link, connection.clone(), dial, confirmed_at).await {
+            Ok(session) => return Ok(session),
+            Err(error) => error,
+        };
+        let found = refusal::connect_fault(&error);
+        if ServerError::of(&error) != Some(ServerError::Loading)
+            || dial.began.elapsed() > LONGEST_DIAL
+        {
+            return Err(found);
+        }
+        (dial.on_late)(found.fault);
+        sleep((dial.began.elapsed() / 10).clamp(URGENT_RECONNECT_DELAY, CONFIRM_INTERVAL)).await;
     }
-    Ok(OpenedSession {
-        session,
-        pushes,
-        login,
-    })
 }
 
 async fn start_session(
     link: &Link,
     mut connection: Connection,
-    endpoint: &Endpoint,
+    dial: &Dial,
     confirmed_at: Option<Moment>,
 ) -> RedisResult<Session> {
     let began = Instant::now();
@@ -115,44 +136,36 @@ async fn start_session(
             explore(link, &connection),
         )
     };
-    let (client_id, info, mut found) = link.dialer.with_connect_timeout(introduction).await?;
+    let (client_id, info, mut found) = dial.step(introduction).await?;
     let first_trip = began.elapsed();
     let has_native_compare = found.capabilities.native_compare.is_some();
     let substitutes = Substitutes::find(&connection, prefix, &found.refused, has_native_compare);
-    connection.substitutes = link.dialer.with_connect_timeout(substitutes).await?;
+    connection.substitutes = dial.step(substitutes).await?;
     if !connection.substitutes.is_empty() {
-        found = link
-            .dialer
-            .with_connect_timeout(explore(link, &connection))
-            .await?;
+        found = dial.step(explore(link, &connection)).await?;
     }
-    let Findings {
-        capabilities,
-        first_write: probed,
-        refused,
-    } = found;
 
     let run_id = info.run_id.clone();
     let lost = link.last_connection();
-    let address = endpoint.name();
+    let address = dial.endpoint.name();
     let admission = async {
         tokio::try_join!(
             ping(&connection),
-            link.master_info.admit(&connection, info, asked, &address),
+            admit(link, &connection, info, asked, &address),
             kill_connection(&connection, run_id.as_ref(), lost.as_ref()),
         )
     };
-    let (second_trip, mut status, ()) = link.dialer.with_connect_timeout(admission).await?;
-    link.set_last_connection(match (run_id.clone(), client_id) {
+    let (second_trip, mut status, ()) = dial.step(admission).await?;
+    let id = match (run_id.clone(), client_id) {
         (Some(run_id), Some(Value::Int(client_id))) => Some(ConnectionId { run_id, client_id }),
         _ => None,
-    });
-    status.disqualified = status.disqualified.or_else(|| capabilities.fault());
-    if !capabilities.can_wake && status.disqualified.is_none() {
+    };
+    status.disqualified = status.disqualified.or(found.no_release);
+    if !found.capabilities.can_wake && status.disqualified.is_none() {
         link.master_info.log.log_no_wake_ups();
     }
     // Short sections work on such a server, so it keeps its vote.
-    if let Some(fault) = capabilities.upkeep_fault(&refused)
+    if let Some(fault) = found.capabilities.upkeep_fault(&found.refused)
         && status.disqualified.is_none()
     {
         link.master_info
@@ -160,16 +173,17 @@ async fn start_session(
             .warn(Topic::Permissions, &fault.to_string());
     }
     Ok(Session {
+        id,
         master_info: link.master_info.clone(),
         connection,
-        endpoint: endpoint.clone(),
-        capabilities,
+        endpoint: dial.endpoint.clone(),
+        capabilities: found.capabilities,
         batch_policy: Default::default(),
-        is_sharded: AtomicBool::new(probed.is_sharded),
+        is_sharded: AtomicBool::new(found.first_write.is_sharded),
         has_lost_scripts: AtomicBool::new(false),
         denied_queues: Default::default(),
         warnings: Mutex::new(ConnectionWarnings {
-            write_refusal: probed.refusal,
+            write_refusal: found.first_write.refusal,
             ..ConnectionWarnings::default()
         }),
         tag: link.route.tag(),
@@ -183,29 +197,53 @@ async fn start_session(
         is_demoted: AtomicBool::new(false),
         status,
         // Use the shorter measurement, because the server may have stalled during the other.
-        round_trip: AtomicU64::new(first_trip.min(second_trip).as_micros() as u64),
-        is_broken: AtomicBool::new(false),
-        broken: Notify::new(),
-        silence: Default::default(),
+        round_trip: first_trip.min(second_trip),
+        ended: Default::default(),
     })
+}
+
+/// Decides from when the server has a vote. The master's history dates the server's role by the end
+/// of this step (S27), so an `INFO` that has become old is read again.
+async fn admit(
+    link: &Link,
+    connection: &Connection,
+    mut info: Info,
+    mut asked: Moment,
+    address: &str,
+) -> RedisResult<ServerStatus> {
+    let clock = link.master_info.eligibility.clock;
+    let max_age = 2 * link.timeouts.connect.max(CONNECT_TIMEOUT);
+    loop {
+        let admitting = link.master_info.admit(connection, info, asked, address);
+        if let Some(left) = max_age.checked_sub(clock.now().since(asked))
+            && let Ok(status) = timeout(left, admitting).await
+        {
+            return status;
+        }
+        asked = clock.now();
+        info = Info::ask(connection).await?;
+    }
 }
 
 /// What a server can do for this connection.
 struct Findings {
     capabilities: Capabilities,
+    /// Set if the server has no way to release a lock.
+    no_release: Option<Fault>,
     first_write: FirstWrite,
     refused: RefusedCommands,
 }
 
 async fn explore(link: &Link, connection: &Connection) -> RedisResult<Findings> {
     let prefix = &link.master_info.eligibility.key_prefix;
-    let (capabilities, first_write, refused) = tokio::try_join!(
+    let ((capabilities, no_release), first_write, refused) = tokio::try_join!(
         Capabilities::negotiate(connection, prefix, link.caller.client_name),
         first_write(link, connection),
         RefusedCommands::find(connection, prefix),
     )?;
     Ok(Findings {
         capabilities,
+        no_release,
         first_write,
         refused,
     })

@@ -1,18 +1,15 @@
 //! Keeps requests for locks from piling up on a connection that has stopped answering.
 //!
 //! A command that is written can't be taken back. It stays in memory until its reply comes, and it
-//! needs a release. So once enough commands are unanswered, those of further attempts are *parked*:
-//! they are sent when the master answers again, unless their rounds have withdrawn them by then.
+//! needs a release. So while a master is behind, the commands of further attempts are *parked*:
+//! they are sent when the master has caught up, unless their rounds have withdrawn them by then.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
 use crate::master::redis::session::QueuedCommand;
 use crate::master::{Command, Fault};
-
-/// How many commands a silent connection is sent before attempts are parked.
-pub(super) const MAX_UNANSWERED: usize = 256;
 
 #[derive(Default)]
 pub(super) struct ParkedCommands {
@@ -24,6 +21,10 @@ pub(super) struct ParkedCommands {
 }
 
 impl ParkedCommands {
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_key.is_empty()
+    }
+
     /// `fault` is the command's result if it is never sent.
     pub(super) fn park(&mut self, mut queued: QueuedCommand, fault: Fault) {
         if self.until_cleanup == 0 {
@@ -32,7 +33,7 @@ impl ParkedCommands {
                 !commands.is_empty()
             });
             let awaited: usize = self.by_key.values().map(Vec::len).sum();
-            self.until_cleanup = MAX_UNANSWERED.max(awaited / 4);
+            self.until_cleanup = 1 + awaited / 4;
         }
         self.until_cleanup -= 1;
         queued.reply.park(fault);
@@ -54,10 +55,10 @@ impl ParkedCommands {
         if_still_wanted(commands.remove(position))
     }
 
-    /// Fails the acquisitions with these tokens.
-    pub(super) fn refuse(&mut self, tokens: &HashSet<&str>, fault: &Fault) {
+    /// Fails the selected commands.
+    pub(super) fn refuse(&mut self, is_selected: impl Fn(&Command) -> bool, fault: &Fault) {
         for (_, parked) in self.by_key.values_mut().flatten() {
-            if tokens.contains(parked.command.token.as_str()) && parked.reply.unpark() {
+            if is_selected(&parked.command) && parked.reply.unpark() {
                 parked.reply.refuse(fault.clone());
             }
         }

@@ -1,15 +1,15 @@
 //! Tells the waiters in a master's queues whether that master still executes commands.
 
 use std::pin::pin;
-use std::time::Duration;
 
 use tokio::sync::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
+use crate::master::Need;
 use crate::master::redis::link::Link;
 use crate::master::redis::wire::probe;
 use crate::runtime::timeout::within;
-use crate::settings::timing::{PROBE_SHARED_FOR, SCHEDULING_DELAY, SHORT_TIMEOUT};
+use crate::settings::timing::{PROBE_SHARED_FOR, SHORT_TIMEOUT};
 
 /// When the latest probe ended, and whether it was answered. The mutex is held during a probe, so a
 /// master gets one at a time, however many locks this process waits for.
@@ -39,12 +39,10 @@ impl Link {
         let mut reply = pin!(session.connection.ask(write));
         let limit = self.reply_timeout().max(SHORT_TIMEOUT);
         let reply = within(limit, |context| reply.as_mut().poll(context)).await;
-        if reply.is_none() {
-            // Wait until the supervisor has acted on the report, so that the waiter does not join
-            // here again. The master would execute that join late, and move the waiter back.
-            let state_changed = self.state_changed.notified();
-            self.report_silence(Duration::MAX);
-            let _ = timeout(SCHEDULING_DELAY, state_changed).await;
+        match reply {
+            Some(Ok(_)) => self.report_reply(),
+            Some(Err(_)) => {}
+            None => self.report_overdue(Need::Optional),
         }
         matches!(reply, Some(Ok(_)))
     }

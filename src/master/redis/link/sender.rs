@@ -6,6 +6,7 @@ use std::future::{poll_fn, ready};
 use std::iter;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -29,8 +30,9 @@ pub(crate) async fn run(link: Arc<Link>, session: Arc<Session>) {
     };
     let mut is_busy = false;
     let mut has_yielded = false;
+    let mut reply_time = None;
     let sending = poll_fn(|context| {
-        pipelines.receive(context);
+        reply_time = pipelines.receive(context).or(reply_time);
         // Tokio runs a task right after the one that woke it. Yield once, so that other ready tasks
         // can queue their commands too. Otherwise each command gets its own socket write, which
         // costs a sixth of the throughput with 64 tasks.
@@ -40,7 +42,14 @@ pub(crate) async fn run(link: Arc<Link>, session: Arc<Session>) {
             return Poll::Pending;
         }
         has_yielded = false;
-        let queued = link.take_queued(&session, context.waker(), &mut pipelines.spare_buffer);
+        let oldest = pipelines.pending.iter().find_map(|(_, began)| *began);
+        let progress = (reply_time.take(), oldest);
+        let queued = link.take_queued(
+            &session,
+            progress,
+            context.waker(),
+            &mut pipelines.spare_buffer,
+        );
         for commands in split_into_pipelines(queued) {
             is_busy = commands.len() + link.backlog.len() > 2;
             pipelines.start(commands.len(), session.send_first(commands), context);
@@ -78,7 +87,6 @@ impl<'a> Pipelines<'a> {
         // The first poll hands the commands to the connection, which fixes their order.
         match pipeline.poll_unpin(context) {
             Poll::Pending => self.pending.push_back((pipeline, Some(began))),
-            Poll::Ready(refused) if refused.is_empty() => {}
             Poll::Ready(refused) => {
                 self.pending.push_back((Box::pin(ready(refused)), None));
                 context.waker().wake_by_ref();
@@ -87,18 +95,14 @@ impl<'a> Pipelines<'a> {
     }
 
     /// Delivers the replies that have come. Refused commands go into a new pipeline, so that they
-    /// don't hold up later replies.
-    fn receive(&mut self, context: &mut Context<'_>) {
+    /// don't hold up later replies. Returns how long the last pipeline took, if one was answered.
+    fn receive(&mut self, context: &mut Context<'_>) -> Option<Duration> {
+        let mut latest = None;
         let mut refused = Vec::new();
         while let Some((first, began)) = self.pending.front_mut()
             && let Poll::Ready(mut more) = first.poll_unpin(context)
         {
-            let short = self.link.timeouts.short;
-            let is_corrected =
-                began.is_some_and(|began| self.session.correct_round_trip(began.elapsed(), short));
-            if is_corrected {
-                self.link.lower_reply_timeout(self.session.reply_timeout());
-            }
+            latest = began.or(latest);
             refused.append(&mut more);
             self.spare_buffer = more;
             self.pending.pop_front();
@@ -106,6 +110,7 @@ impl<'a> Pipelines<'a> {
         for commands in split_into_pipelines(refused) {
             self.start(commands.len(), self.session.send_again(commands), context);
         }
+        latest.map(|began| began.elapsed())
     }
 }
 

@@ -1,89 +1,92 @@
 //! Handles a connection that gets no replies. Either the server is stalled, and a new connection
-//! would be no faster, or the connection is dead without a FIN or RST. So the old connection is
-//! replaced only if the server reacts to a new one.
+//! would be no faster, or the connection is dead without a FIN or RST. `liveness.rs` decides which.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use ::redis::RedisResult;
 
-use crate::master::Fault;
-use crate::master::redis::link::{Link, LinkState};
-use crate::master::redis::session::Session;
-use crate::master::redis::wire::probe;
+use super::liveness::{Ask, Event, Liveness, State};
+use super::{Link, address};
+use crate::master::Diagnosis;
+use crate::master::redis::route::{Dialled, Priority};
+use crate::master::redis::session::{Cause, Session, ping};
+use crate::master::redis::wire::protocol::none_if_refused;
+use crate::master::redis::wire::{probe, refusal};
 use crate::runtime::log::{log, text};
-use crate::settings::timing::{SHORT_TIMEOUT, URGENT_RECONNECT_DELAY};
+use crate::settings::timing::{REDIAL_SILENT_AFTER, reply_timeout};
 
-/// Runs until the connection must be replaced, and returns the reason.
-pub(crate) async fn watch(link: &Link, session: &Arc<Session>) -> &'static str {
+/// Sends `PING` whenever the connection becomes silent. Returns only if the connection breaks.
+pub(super) async fn ping_while_silent(link: &Link, session: &Session) -> Cause {
     loop {
-        session.silence.until_reported().await;
-        let since = Instant::now();
-        link.backlog.end_silence();
-        link.set_state(LinkState::Silent {
-            session: session.clone(),
-            since,
-        });
-        let has_answered = AtomicBool::new(false);
-        let measured = session.measure_round_trip(|| {
-            has_answered.store(true, Relaxed);
-            link.backlog.end_silence();
-        });
-        tokio::select! {
-            biased;
-            answer = measured => if answer.is_err() {
-                return "the connection broke";
-            },
-            () = until_dead(link, session, &has_answered) => {
-                return "the connection was silent, though a new one was not";
-            }
-            never = link.backlog.measure_silence() => never,
-        }
+        link.until(Liveness::is_silent).await;
+        let since = link.queue().liveness.silent_since;
+        let Ok(round_trip) = measure_round_trip(link, session).await else {
+            return Cause::Broken;
+        };
         log!(
             DEBUG,
             master = text(link.route.address()),
             after = tracing::field::debug(since.elapsed()),
             "it answers again"
         );
-        session.silence.clear();
-        link.mark_connected(session);
+        // Parked attempts have used much of their time, so a slow server would grant them too late.
+        if 3 * round_trip > link.timeouts.behind
+            && let Some(fault) = link.outage()
+        {
+            link.queue().parked.refuse(|_| true, &fault);
+        }
+        link.report(Event::CaughtUp);
         // Notifications may have been missed.
         link.caller.listener.on_all_changed();
+        if since.elapsed() >= REDIAL_SILENT_AFTER {
+            address::check_after_hang(link, session).await;
+        }
     }
 }
 
-/// Waits until the server reacts to a new connection while the old one answers nothing. One reply
-/// is enough to keep the old connection, because the server may stall again before the next.
-async fn until_dead(link: &Link, session: &Session, has_answered: &AtomicBool) {
-    session.silence.until_redial_is_due().await;
+/// Sends `PING` until one is answered in time, and returns how long that one took.
+async fn measure_round_trip(link: &Link, session: &Session) -> RedisResult<Duration> {
+    let mut took = ping(&session.connection).await?;
+    // If the first answer is slow, it may only show how long the server was stalled.
+    let mut limit = reply_timeout(link.queue().liveness.round_trip);
+    while took > limit {
+        link.report(Event::Replied);
+        took = ping(&session.connection).await?;
+        link.report(Event::Measured(took));
+        limit = link.timeouts.behind;
+    }
+    link.report(Event::Measured(took));
+    Ok(took)
+}
+
+/// Returns a new connection that is answered while the session's connection is not.
+pub(super) async fn replacement(link: &Arc<Link>, session: &Session) -> Dialled {
     loop {
-        let began = Instant::now();
-        has_answered.store(false, Relaxed);
-        if !reacts_to_new_connection(link, session).await {
-            sleep(URGENT_RECONNECT_DELAY).await;
-            continue;
-        }
-        // A stall may have just ended, so give the old connection time to reply. Opening the new
-        // one took several round trips, which bounds the current latency.
-        let usual = session.reply_timeout().min(began.elapsed());
-        let grace = SHORT_TIMEOUT.max(usual) + link.backlog.time_to_execute();
-        sleep(grace).await;
-        if !has_answered.load(Relaxed) && !link.backlog.is_busy_but_replying(grace) {
-            return;
+        let dial = |priority| try_new_connection(link, session, priority);
+        let trial = link.first_success(&[State::Silent], dial).await;
+        link.report(Event::TrialAnswered(trial.dial.began.elapsed()));
+        tokio::select! {
+            biased;
+            () = link.until(|liveness| liveness.state() != State::Verifying) => {}
+            Ask::Replace = link.next_ask(&[State::Verifying], false) => return trial,
         }
     }
 }
 
-/// Whether a new connection is answered or refused in time. The probe is a write, because
-/// `CLIENT PAUSE WRITE` stalls only writes.
-async fn reacts_to_new_connection(link: &Link, session: &Session) -> bool {
-    let began = Instant::now();
-    match link.dialer.open(&session.endpoint).await {
-        Ok((connection, ..)) => {
-            let write = connection.ask(probe::ownership(&link.master_info.eligibility.key_prefix));
-            timeout(link.timeouts.connect, write).await.is_ok()
-        }
-        Err(Fault::Credentials { .. }) => false,
-        Err(_) => began.elapsed() < link.timeouts.connect,
-    }
+/// The probe is a write, because `CLIENT PAUSE WRITE` stalls only writes.
+async fn try_new_connection(
+    link: &Arc<Link>,
+    session: &Session,
+    priority: Priority,
+) -> Result<Option<Dialled>, Diagnosis> {
+    let Some(dial) = link.begin_dial(&session.endpoint, priority) else {
+        return Ok(None);
+    };
+    let mut trial = link.dialer.open(dial).await?;
+    let write = probe::ownership(&link.master_info.eligibility.key_prefix);
+    let answer = trial.dial.step(trial.connection.ask(write)).await;
+    none_if_refused(answer).map_err(|error| refusal::connect_fault(&error))?;
+    trial.dial.end();
+    Ok(Some(trial))
 }

@@ -1,9 +1,10 @@
-//! The task that maintains the connection to one master: it connects, detects a loss, reconnects
-//! with jittered backoff, and retries unconfirmed releases.
+//! The task that maintains the connection to one master: it connects, serves the connection until
+//! that ends, and retries unconfirmed releases.
 
 use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use ::redis::PushKind;
@@ -11,32 +12,21 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::handshake::{self, OpenedSession};
-use super::sender;
-use super::silence;
+use super::liveness::State;
 use super::switchover::{self, OldPrimary};
-use super::upkeep::{self, SILENT};
-use crate::core::Backoff;
+use super::{address, handshake, sender, silence, upkeep};
 use crate::format::token::{ClientName, Token};
-use crate::master::redis::link::{Link, LinkState};
-use crate::master::redis::route::Pushes;
+use crate::master::redis::link::Link;
+use crate::master::redis::route::{Dialled, Pushes};
 use crate::master::redis::server_info::log::VoteLog;
-use crate::master::redis::session::{QueuedCommand, Session};
+use crate::master::redis::session::{Cause, QueuedCommand, Session, ping};
 use crate::master::redis::wire::push::{changed_keys, parse_message};
-use crate::master::{Action, Command, ConnectionId, Fault, Inbox, ReplyTo};
+use crate::master::{Action, Command, ConnectionId, Fault, Inbox, ReplyTo, UnconfirmedRelease};
 use crate::runtime::log::{log, text};
-use crate::runtime::random;
-use crate::settings::timing::{
-    FIRST_RECONNECT_DELAY, LONGEST_RECONNECT_DELAY, RELEASE_RETRY_INTERVAL, STABLE_CONNECTION,
-    URGENT_RECONNECT_DELAY,
-};
+use crate::settings::timing::{LONGEST_RECONNECT_DELAY, RELEASE_RETRY_INTERVAL, STABLE_CONNECTION};
 
 /// Releases are retried in batches of this size, so that each batch gets a full timeout.
 const RELEASE_BATCH: usize = 1_000;
-
-/// Once the coordinator is dropped, unconfirmed releases are abandoned after this many consecutive
-/// failures to connect (about 1 s). Their keys then expire by TTL.
-const MAX_FAILURES_AFTER_CLOSE: u32 = 6;
 
 /// Spawns the supervisor, which runs until the master is no longer used. The outer task restarts
 /// the inner one after a panic.
@@ -54,9 +44,8 @@ pub(crate) fn start(link: &Arc<Link>) -> AbortHandle {
                 ended = text(ended),
                 "the task that keeps the connection"
             );
-            let cause = "a panic ended the task that kept the connection; its message says why";
-            link.refuse_queued(&Fault::unreachable(cause));
-            link.mark_disconnected(Fault::unreachable(cause), false);
+            link.abort("a panic ended the task that kept the connection; its message says why");
+            link.caller.listener.on_disconnected();
             if link.closed.is_cancelled() {
                 return;
             }
@@ -77,80 +66,71 @@ impl Drop for EndLinkOnDrop {
 }
 
 async fn run(guard: Arc<EndLinkOnDrop>) {
-    let link = guard.0.clone();
-    // Attempts to connect since the last stable connection.
-    let mut dials = 0;
+    let link = &guard.0;
     let mut log = link.master_info.log.vote_log();
     let mut old_primary = None;
+    let mut trial = None;
+    let mut previous = None;
     loop {
-        dials += 1;
-        // Always dial once more after the coordinator is dropped: the master may have just come
-        // back, and releases may be waiting for it.
-        let is_last = link.closed.is_cancelled() && dials > MAX_FAILURES_AFTER_CLOSE;
-        link.begin_dial();
-        let mut reconnects_at_once = false;
-        let fault = match Box::pin(handshake::open(&link)).await {
-            Ok(opened) => {
-                log!(DEBUG, master = text(link.route.address()), "connected");
-                let began = Instant::now();
-                let session = opened.session.clone();
-                let cause = serve_connection(&link, opened, &mut old_primary, &mut log).await;
-                // If this connection has not finished proving a switchover (S27), `old_primary` is
-                // kept for the next one.
-                if session.is_demoted()
-                    || !(session.may_be_switchover()
-                        && link.master_info.can_prove_switchover(&session.status))
-                {
-                    old_primary = OldPrimary::of(&link, &session);
-                }
-                // After a hang there is no immediate reconnection, so that commands don't wait for
-                // that server.
-                if cause != SILENT {
-                    if began.elapsed() >= STABLE_CONNECTION {
-                        dials = 0;
-                    }
-                    // One connection that is lost young is no sign of a failing server yet.
-                    reconnects_at_once = dials <= 1;
-                }
-                Fault::unreachable(cause)
-            }
-            Err(fault) => {
-                link.refuse_queued_before_dial(&fault);
-                fault
-            }
+        let dial = |priority| handshake::open(link, priority, trial.take());
+        let (session, dialled) = tokio::select! {
+            biased;
+            opened = link.first_success(&[State::Dialling, State::Down], dial) => opened,
+            () = until_abandoned(link) => return,
+            never = report_outage(link, &mut log) => never,
         };
+        log!(DEBUG, master = text(link.route.address()), "connected");
+        address::check_after_handshake(link, &session, &dialled.dial, previous);
+        let session = Arc::new(session);
+        let cause;
+        (cause, trial) =
+            serve_connection(link, &session, dialled, &mut old_primary, &mut log).await;
+        session.end(cause);
+        previous = Some((session.server_term(), session.status.replicas.load(Relaxed)));
         log!(
             DEBUG,
             master = text(link.route.address()),
-            cause = fault.cause().to_string(),
+            cause = text(cause),
             "no connection"
         );
-        if !reconnects_at_once && !link.closed.is_cancelled() {
-            log.report(Some(&fault));
-        }
-        link.mark_disconnected(fault, reconnects_at_once);
-        let reconnect_delay = if reconnects_at_once {
-            Duration::ZERO
-        } else {
-            reconnect_delay(dials - 1)
-        };
-        let is_over = tokio::select! {
-            biased;
-            () = until_unused(&link) => true,
-            () = sleep(reconnect_delay) => is_last,
-            () = until_needed(&link) => is_last,
-        };
-        if is_over {
+        link.caller.listener.on_disconnected();
+        if link.closed.is_cancelled() && link.unconfirmed.are_expired() {
             return;
+        }
+        // If this connection has not finished proving a switchover (S27), `old_primary` is kept for
+        // the next one.
+        if session.is_demoted()
+            || !(session.may_be_switchover()
+                && link.master_info.can_prove_switchover(&session.status))
+        {
+            old_primary = OldPrimary::of(link, &session);
         }
     }
 }
 
-/// Waits until a round can't be decided without this master. The sleep limits the rate of dials,
-/// however many requests there are.
-async fn until_needed(link: &Link) {
-    sleep(URGENT_RECONNECT_DELAY).await;
-    link.needed.notified().await;
+/// Waits until a master that is down is no longer used. Unconfirmed releases get a last chance,
+/// because the master may have just come back. After that their keys expire by TTL.
+async fn until_abandoned(link: &Link) {
+    link.closed.cancelled().await;
+    link.until(|liveness| liveness.state() == State::Down).await;
+    let _ = timeout(
+        LONGEST_RECONNECT_DELAY + link.timeouts.connect,
+        until_unused(link),
+    )
+    .await;
+}
+
+/// Reports the result of each failed dial to the log and the metrics.
+async fn report_outage(link: &Link, log: &mut VoteLog<'_>) -> ! {
+    loop {
+        let state_changed = link.state_changed.notified();
+        if let Some(fault) = link.outage().filter(|_| !link.closed.is_cancelled()) {
+            log.report(Some(&fault));
+            #[cfg(feature = "metrics")]
+            crate::metrics::not_connected(link.route.address());
+        }
+        state_changed.await;
+    }
 }
 
 /// Waits until the master is no longer used, and all its releases are confirmed or have expired.
@@ -169,29 +149,21 @@ async fn flush(link: &Link) {
     }
 }
 
-/// Backoff with equal jitter: half of the bound, plus a random part of the other half. Clients
-/// spread out, and none retries at once.
-fn reconnect_delay(failures: u32) -> Duration {
-    let backoff = Backoff::new(FIRST_RECONNECT_DELAY, LONGEST_RECONNECT_DELAY)
-        .expect("the bounds are in order");
-    (backoff.bound(failures) + backoff.delay(failures, random::number())) / 2
-}
-
-/// Serves an open connection until it ends. Returns the cause.
+/// Serves an open connection until it ends. Returns the cause, and any connection that replaces it.
 async fn serve_connection(
     link: &Arc<Link>,
-    opened: OpenedSession,
+    session: &Arc<Session>,
+    mut dialled: Dialled,
     old_primary: &mut Option<OldPrimary>,
     log: &mut VoteLog<'_>,
-) -> &'static str {
-    let OpenedSession {
-        ref session,
-        mut pushes,
-        login,
-    } = opened;
+) -> (Cause, Option<Dialled>) {
     // Unconfirmed releases go before any other command (S7). If this times out, the loop below
     // retries them.
-    let _ = timeout(link.housekeeping_timeout(), retry_releases(link, session)).await;
+    let _ = timeout(
+        link.timeouts.behind,
+        retry_releases(link, session, &link.unconfirmed.all()),
+    )
+    .await;
     link.mark_connected(session);
     let sender = sender::run(link.clone(), session.clone());
     let mut sender = AbortOnDropHandle::new(tokio::spawn(sender));
@@ -199,26 +171,42 @@ async fn serve_connection(
     let retrying = async {
         loop {
             let _ = timeout(RELEASE_RETRY_INTERVAL, link.unconfirmed.due.notified()).await;
-            retry_releases(link, session).await;
+            // A slow server must not get each release twice. It answers the first copies before
+            // this `PING`, unless they are lost.
+            let unconfirmed = link.unconfirmed.all();
+            if unconfirmed.iter().any(|release| release.first.is_some()) {
+                // The retries notice a broken connection.
+                let _ = link.await_reply(ping(&session.connection)).await;
+            }
+            retry_releases(link, session, &unconfirmed).await;
         }
     };
-    tokio::select! {
+    let lasting = async {
+        sleep(STABLE_CONNECTION).await;
+        dialled.dial.succeed();
+        pending().await
+    };
+    let cause = tokio::select! {
         biased;
-        () = forward_pushes(link, session, &mut pushes) => "the server closed the connection",
-        () = session.broken.notified() => "the connection broke",
+        () = forward_pushes(link, session, &mut dialled.pushes) => Cause::Closed,
+        cause = session.ended.wait() => *cause,
         // The handle is only borrowed: dropping it would abort the sender, which `flush` below
         // needs.
-        _ = &mut sender => "the task that sends has ended",
+        _ = &mut sender => Cause::Broken,
         () = until_unused(link) => {
             flush(link).await;
-            "nobody uses it any more"
+            Cause::Unused
         }
-        cause = upkeep::run(link, session, login) => cause,
-        cause = silence::watch(link, session) => cause,
+        cause = upkeep::run(link, session, dialled.login) => cause,
+        cause = silence::ping_while_silent(link, session) => cause,
+        trial = silence::replacement(link, session) => return (Cause::Silent, Some(trial)),
+        trial = address::replacement(link, session) => return (Cause::AddressMoved, Some(trial)),
+        never = lasting => never,
         never = retrying => never,
         never = switchover::watch(link, session, old_primary) => never,
         never = report_vote(link, session, log) => never,
-    }
+    };
+    (cause, None)
 }
 
 /// Periodically reports to the log whether the master can vote, and to the metrics whether it is
@@ -227,13 +215,14 @@ async fn report_vote(link: &Link, session: &Session, log: &mut VoteLog<'_>) -> !
     #[cfg(feature = "metrics")]
     let mut connected = None;
     loop {
-        let state = link.state();
-        let is_hung = matches!(state, LinkState::Silent { since, .. } if since.elapsed() >= link.housekeeping_timeout());
+        let outage = link.outage();
+        let is_hung =
+            matches!(outage, Some(Fault::Silent { since }) if since >= link.timeouts.behind);
         #[cfg(feature = "metrics")]
         if is_hung == connected.is_some() {
             connected = (!is_hung).then(|| crate::metrics::Connected::begin(link.route.address()));
         }
-        let fault = is_hung.then(|| state.fault());
+        let fault = outage.filter(|_| is_hung);
         log.report(fault.or_else(|| session.default_vote_fault()).as_ref());
         sleep(RELEASE_RETRY_INTERVAL).await;
     }
@@ -290,9 +279,8 @@ fn wake_next(link: &Link, key: &[u8]) {
 
 /// Resends the unconfirmed releases. Removes those that are confirmed, and those that are rejected
 /// after their key has expired.
-async fn retry_releases(link: &Link, session: &Session) {
-    let unconfirmed = link.unconfirmed.all();
-    link.drop_overtaken(&unconfirmed);
+async fn retry_releases(link: &Link, session: &Session, unconfirmed: &[UnconfirmedRelease]) {
+    link.drop_overtaken(unconfirmed);
     let ended = unconfirmed.iter();
     let ended: BTreeSet<&ConnectionId> = ended
         .filter_map(|release| release.kill_first.as_ref())
@@ -303,42 +291,33 @@ async fn retry_releases(link: &Link, session: &Session) {
             session.status.run_id.as_ref(),
             Some(connection),
         );
-        if session
-            .silence
-            .await_reply(link.housekeeping_timeout(), kill)
-            .await
-            .is_err()
-        {
-            return session.mark_broken();
+        if link.await_reply(kill).await.is_err() {
+            return session.end(Cause::Broken);
         }
     }
-    let mut are_settled = Vec::new();
-    for batch in unconfirmed.chunks(RELEASE_BATCH) {
-        let inbox = Inbox::default();
-        let releases = batch
+    let mut are_settled = Vec::from_iter(
+        unconfirmed
             .iter()
-            .enumerate()
-            .map(|(number, release)| QueuedCommand {
-                // A retried release must not remove this client from the lock's wait queue, because
-                // another local task may be waiting there by now.
-                command: release.command(Action::ReleaseAndWake(ClientName::NOBODY)),
-                reply: ReplyTo::new(&inbox, number),
-            });
-        let sent = session.exchange(releases.collect());
-        session
-            .silence
-            .await_reply(link.housekeeping_timeout(), sent)
-            .await;
-        let first = are_settled.len();
+            .map(UnconfirmedRelease::confirm_if_answered),
+    );
+    let open = Vec::from_iter((0..unconfirmed.len()).filter(|number| !are_settled[*number]));
+    for batch in open.chunks(RELEASE_BATCH) {
+        let inbox = Inbox::default();
+        let releases = batch.iter().map(|&number| QueuedCommand {
+            // A retried release must not remove this client from the lock's wait queue, because
+            // another local task may be waiting there by now.
+            command: unconfirmed[number].command(Action::ReleaseAndWake(ClientName::NOBODY)),
+            reply: ReplyTo::new(&inbox, number),
+        });
+        link.await_reply(session.exchange(releases.collect())).await;
         let now = Instant::now();
-        are_settled.resize(first + batch.len(), false);
         inbox.read(|number, reply, _| {
-            are_settled[first + number] = match reply {
+            are_settled[number] = match reply {
                 Ok(_) => {
-                    batch[number].confirm();
+                    unconfirmed[number].confirm();
                     true
                 }
-                Err(Fault::Rejected { .. }) => batch[number].is_expired(now),
+                Err(Fault::Rejected { .. }) => unconfirmed[number].is_expired(now),
                 Err(_) => false,
             };
         });

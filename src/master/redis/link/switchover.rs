@@ -3,14 +3,16 @@
 //! A client that was connected to the old primary asks both servers for the proof, and leaves a
 //! stamp on the new one. All clients rely on that stamp.
 
-use std::future::pending;
+use std::future::{pending, ready};
 
 use ::redis::RedisResult;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::core::Switchover;
 use crate::master::redis::link::Link;
-use crate::master::redis::route::Endpoint;
+use crate::master::redis::route::{Endpoint, Priority};
 use crate::master::redis::server_info::Info;
 use crate::master::redis::session::Session;
 use crate::master::redis::wire::connection::Connection;
@@ -35,22 +37,34 @@ impl OldPrimary {
         ended.is_demoted().then(connected)
     }
 
-    /// Reads the old primary's `INFO`; `None` on an error or a timeout. `open` keeps the connection
-    /// for the next call.
-    async fn ask(&self, link: &Link, open: &mut Option<Connection>) -> Option<Info> {
+    /// Reads the old primary's `INFO`; `None` on an error or a timeout. `kept` has the connection,
+    /// or its unfinished dial, for the next call.
+    async fn ask<'a>(&self, link: &'a Link, kept: &mut Option<Connecting<'a>>) -> Option<Info> {
         let asking = async {
-            let connection = match (self, open.take()) {
-                (_, Some(connection)) => connection,
-                (Self::Connected(connection), None) => connection.clone(),
-                (Self::At(endpoint), None) => link.dialer.open(endpoint).await.ok()?.0,
-            };
-            let info = Info::ask(&connection).await.ok()?;
-            *open = Some(connection);
-            Some(info)
+            let connection = kept
+                .get_or_insert_with(|| self.connect(link))
+                .clone()
+                .await?;
+            Info::ask(&connection).await.ok()
         };
-        timeout(link.timeouts.connect, asking).await.ok()?
+        let info = timeout(link.timeouts.connect, asking).await.ok()?;
+        kept.take_if(|_| info.is_none());
+        info
+    }
+
+    fn connect<'a>(&self, link: &'a Link) -> Connecting<'a> {
+        let connecting = match self {
+            Self::Connected(connection) => ready(Some(connection.clone())).boxed(),
+            Self::At(endpoint) => {
+                let dial = link.dialer.begin(endpoint, Priority::Reconnect);
+                async { Some(link.dialer.open(dial?).await.ok()?.connection) }.boxed()
+            }
+        };
+        connecting.shared()
     }
 }
+
+type Connecting<'a> = Shared<BoxFuture<'a, Option<Connection>>>;
 
 /// Until the server's quarantine is over, tries to prove that it lost no write when it took over,
 /// and checks whether another client has proved that.
@@ -68,16 +82,14 @@ pub(crate) async fn watch(link: &Link, session: &Session, old: &mut Option<OldPr
             is_replica = info.is_some_and(|info| link.master_info.record_step_down(&info, asked));
         }
         let time_left = SWITCHOVER_WAIT.saturating_sub(began.elapsed());
-        let is_proof_imminent =
-            match timeout(link.housekeeping_timeout(), poll_proof(link, session)).await {
-                Ok(Ok(Switchover::Possible)) => is_replica && !time_left.is_zero(),
-                Ok(Ok(Switchover::ProvedIn(_) | Switchover::Proved(_))) => !time_left.is_zero(),
-                Ok(Ok(Switchover::Unknown)) => {
-                    link.master_info.awaits_proof_by_others(&session.status)
-                }
-                // Other tasks notice a connection that is broken or silent.
-                Ok(Err(_)) | Err(_) => false,
-            };
+        let is_proof_imminent = match timeout(link.timeouts.behind, poll_proof(link, session)).await
+        {
+            Ok(Ok(Switchover::Possible)) => is_replica && !time_left.is_zero(),
+            Ok(Ok(Switchover::ProvedIn(_) | Switchover::Proved(_))) => !time_left.is_zero(),
+            Ok(Ok(Switchover::Unknown)) => link.master_info.awaits_proof_by_others(&session.status),
+            // Other tasks notice a connection that is broken or silent.
+            Ok(Err(_)) | Err(_) => false,
+        };
         session.expect_switchover(is_proof_imminent);
         // After `SWITCHOVER_WAIT`, poll less often: a proof then comes only from a slower client,
         // or with clocks that are far apart.

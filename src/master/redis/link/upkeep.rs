@@ -3,47 +3,45 @@
 
 use std::future::pending;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use super::handshake;
+use super::liveness::Liveness;
+use super::{address, handshake};
 use crate::core::LimitedPause;
 use crate::master::Topic;
-use crate::master::redis::link::{Link, address};
-use crate::master::redis::route::{Login, RenewalError};
-use crate::master::redis::session::Session;
+use crate::master::redis::link::Link;
+use crate::master::redis::route::{Login, change_login};
 use crate::master::redis::session::write_probe::probe_writes;
+use crate::master::redis::session::{Cause, Session};
 use crate::master::redis::wire::probe;
 use crate::master::redis::wire::protocol;
 use crate::master::redis::wire::server_error::ServerError;
 use crate::runtime::log::{log, text};
 use crate::runtime::mutex::lock;
-use crate::settings::timing::{CONFIRM_INTERVAL, INFO_POLL_INTERVAL};
+use crate::settings::timing::{CONFIRM_INTERVAL, INFO_POLL_INTERVAL, REDIAL_SILENT_AFTER};
 
 /// How often to retry storing the server stamp. A new primary refuses the write until a replica has
 /// attached. The retries are limited because an ACL may refuse it forever.
 const STAMP_RETRIES: u32 = 12;
 
-pub(crate) const SILENT: &str = "it was silent for too long";
-const BROKEN: &str = "the connection broke";
-
 const STAMPS_FORBIDDEN_WARNING: &str = "its ACL forbids the keys that `max_pause` needs, so it has the full \
     quarantine: allow +set on all keys under the key prefix";
 
 /// Runs until the connection must be replaced, and returns the reason.
-pub(crate) async fn run(link: &Link, session: &Session, login: Login) -> &'static str {
+pub(crate) async fn run(link: &Link, session: &Session, login: Login) -> Cause {
     tokio::select! {
         biased;
         cause = check_server(link, session) => cause,
         cause = watch_for_failover(link, session) => cause,
         cause = end_limited_pause(link, session) => cause,
-        cause = address::watch(link, session) => cause,
+        cause = watch_silent_node(link, session) => cause,
         cause = renew_login(link, session, login) => cause,
     }
 }
 
 /// Periodically checks that the server and its data are unchanged, and retries refused probes and
 /// stamps. Returns why the connection must be replaced.
-async fn check_server(link: &Link, session: &Session) -> &'static str {
+async fn check_server(link: &Link, session: &Session) -> Cause {
     let mut stamp_retries = if session.status.lacks_stamp {
         STAMP_RETRIES
     } else {
@@ -52,70 +50,56 @@ async fn check_server(link: &Link, session: &Session) -> &'static str {
     loop {
         sleep(INFO_POLL_INTERVAL).await;
         if session.status.disqualified.is_some() {
-            return "it is no master: asked again";
+            return Cause::NotMaster;
         }
-        let silence = &session.silence;
-        let limit = link.housekeeping_timeout();
-        match silence
-            .await_reply(
-                limit,
-                link.master_info
-                    .is_unchanged(&session.connection, &session.status),
-            )
-            .await
-        {
+        let checking = link
+            .master_info
+            .is_unchanged(&session.connection, &session.status);
+        match link.await_reply(checking).await {
             Ok(true) => {}
             // Probe once more before disconnecting. A demoted cluster node replies `MOVED`, which
             // shows that the failover was planned, and shortens its successor's quarantine.
             Ok(false) => {
-                return probe_ownership(link, session)
-                    .await
-                    .err()
-                    .unwrap_or("the server or its data are not the same any more");
+                let probed = probe_ownership(link, session).await;
+                return probed.err().unwrap_or(Cause::Changed);
             }
             Err(error) if ServerError::of(&error) == Some(ServerError::Busy) => {}
-            Err(_) => return BROKEN,
+            Err(_) => return Cause::Broken,
         }
         if stamp_retries > 0 {
-            stamp_retries = match silence
-                .await_reply(limit, link.master_info.retry_stamp(&session.connection))
-                .await
-            {
+            let storing = link.master_info.retry_stamp(&session.connection);
+            stamp_retries = match link.await_reply(storing).await {
                 Ok(true) => 0,
                 _ => stamp_retries - 1,
             };
         }
         if lock(&session.warnings).write_refusal.is_some() {
             // The probe records its result in `warnings`.
-            let _ = silence.await_reply(limit, probe_writes(session)).await;
+            let _ = link.await_reply(probe_writes(session)).await;
         }
     }
 }
 
 /// Sends a write that only the master accepts, and returns whether the server has the replicas that
 /// it needs. The error says why the connection must be replaced.
-async fn probe_ownership(link: &Link, session: &Session) -> Result<bool, &'static str> {
+async fn probe_ownership(link: &Link, session: &Session) -> Result<bool, Cause> {
     let prefix = &link.master_info.eligibility.key_prefix;
-    let limit = link.housekeeping_timeout();
-    let answer = if link.route.slot().is_some() {
-        // No waiting for a silent cluster node: only the other nodes know whether it was replaced.
-        let probed = session.connection.ask(probe::ownership(prefix));
-        timeout(limit, probed).await.map_err(|_| SILENT)?
-    } else {
+    let probe = match link.route.slot() {
+        Some(_) => probe::ownership(prefix),
         // A server that is out of memory refuses this `SET`, but accepts extensions. So the probe
         // makes even a client that only extends locks check whether the address has moved.
-        let probed = session.connection.ask(probe::write(prefix, 0));
-        session.silence.await_reply(limit, probed).await
+        None => probe::write(prefix, 0),
     };
+    let answer = link.await_reply(session.connection.ask(probe)).await;
     let Err(error) = answer else { return Ok(true) };
-    let refusal = ServerError::of(&error).ok_or(BROKEN)?;
+    let refusal = ServerError::of(&error).ok_or(Cause::Broken)?;
     session.handle_server_error(refusal, &protocol::describe(&error));
     Ok(refusal != ServerError::NoReplicas)
 }
 
 /// Periodically confirms that the server is still the primary. Returns why the connection must be
 /// replaced.
-async fn watch_for_failover(link: &Link, session: &Session) -> &'static str {
+async fn watch_for_failover(link: &Link, session: &Session) -> Cause {
     if session.status.overlaps.is_none() {
         return pending().await;
     }
@@ -125,7 +109,7 @@ async fn watch_for_failover(link: &Link, session: &Session) -> &'static str {
         sleep(CONFIRM_INTERVAL).await;
         let now = link.master_info.eligibility.clock.now();
         if session.is_confirmation_stale(now) {
-            return "it has not been seen as the master lately";
+            return Cause::Unconfirmed;
         }
         let (Some(discovery), None) = (&link.discovery, link.route.slot()) else {
             // Without sentinels, ask the server itself. A cluster node knows when it was replaced
@@ -133,19 +117,21 @@ async fn watch_for_failover(link: &Link, session: &Session) -> &'static str {
             awaits_replica &= session.server_term().is_in_overlap(now);
             match probe_ownership(link, session).await {
                 Err(cause) => return cause,
-                Ok(true) if session.is_demoted() => return "it is no master any more",
+                Ok(true) if session.is_demoted() => return Cause::NotMaster,
                 Ok(true) => {
                     awaits_replica = false;
                     link.master_info
                         .record_confirmation(session.server_term(), now);
                 }
-                // Only a new connection shows where a fixed address leads now.
-                Ok(false) if link.discovery.is_none() && !awaits_replica => {
-                    return "its replicas have left, perhaps for a new primary";
-                }
+                // The replicas have left, perhaps for a new primary.
+                Ok(false) if !awaits_replica => link.master_info.address_checks.request(),
                 Ok(false) => {}
             }
             session.confirm(now);
+            let took = link.master_info.eligibility.clock.now().since(now);
+            if took >= REDIAL_SILENT_AFTER + link.reply_timeout() {
+                address::check_after_hang(link, session).await;
+            }
             continue;
         };
         // Behind Sentinel, an old primary that is cut off with a replica never finds out that it
@@ -157,20 +143,38 @@ async fn watch_for_failover(link: &Link, session: &Session) -> &'static str {
                 link.master_info
                     .record_confirmation(session.server_term(), asked);
             }
-            Ok(_) => return "the sentinels name another primary",
-            Err(fault) => log!(
+            Ok(_) => return Cause::NotMaster,
+            Err(found) => log!(
                 DEBUG,
                 master = text(link.route.address()),
-                fault = text(fault),
+                fault = text(found.fault),
                 "not confirmed"
             ),
         }
     }
 }
 
+/// While a cluster node is behind, asks the other nodes whether it was replaced.
+async fn watch_silent_node(link: &Link, session: &Session) -> Cause {
+    let Some((discovery, slot)) = link.discovery.as_ref().zip(link.route.slot()) else {
+        return pending().await;
+    };
+    loop {
+        link.until(Liveness::is_silent).await;
+        sleep(CONFIRM_INTERVAL / 4).await;
+        if session.is_confirmation_stale(link.master_info.eligibility.clock.now()) {
+            return Cause::Unconfirmed;
+        }
+        let is_behind = link.lag(Instant::now()) >= CONFIRM_INTERVAL;
+        if is_behind && discovery.is_replaced(slot, &session.endpoint).await {
+            return Cause::NotMaster;
+        }
+    }
+}
+
 /// Advances the shortened quarantine of `max_pause` until it is over. Returns only if the
 /// connection breaks.
-async fn end_limited_pause(link: &Link, session: &Session) -> &'static str {
+async fn end_limited_pause(link: &Link, session: &Session) -> Cause {
     let pause = &session.status.pause;
     let eligibility = &link.master_info.eligibility;
     while let Some(due_in) = pause.due_in(eligibility) {
@@ -186,7 +190,7 @@ async fn end_limited_pause(link: &Link, session: &Session) -> &'static str {
             .await
             .is_err()
         {
-            return BROKEN;
+            return Cause::Broken;
         }
         if pause.state() != before {
             // The server now accepts writes, or its shortened quarantine is over. Wake the holders,
@@ -198,24 +202,24 @@ async fn end_limited_pause(link: &Link, session: &Session) -> &'static str {
 }
 
 /// Keeps the login valid. Returns why the connection must be replaced.
-async fn renew_login(link: &Link, session: &Session, mut login: Login) -> &'static str {
+async fn renew_login(link: &Link, session: &Session, mut login: Login) -> Cause {
     if !link.dialer.login_can_change(&session.endpoint) {
         pending::<()>().await;
     }
     loop {
         sleep(login.refresh_in()).await;
-        match link
-            .dialer
-            .renew(&session.endpoint, &session.connection, &login)
-            .await
-        {
-            Ok(renewed) => {
+        match link.dialer.next_login(&session.endpoint, &login).await {
+            Ok(Some(renewed)) => {
+                let change = || change_login(&session.connection, &session.endpoint, &renewed);
+                if !renewed.is_same(&login) && !link.await_reply(change()).await {
+                    return Cause::LoginUnconfirmed;
+                }
                 login = renewed;
                 lock(&session.warnings).login_renewal = None;
                 link.master_info.log.resolve(Topic::Renewal);
             }
-            Err(RenewalError::Unconfirmed) => return "it did not confirm a new login",
-            Err(RenewalError::NotSent(fault)) => {
+            Ok(None) => sleep(login.retry_in()).await,
+            Err(fault) => {
                 let warning = format!("its login could not be renewed, and is retried: {fault}");
                 link.master_info.log.warn(Topic::Renewal, &warning);
                 lock(&session.warnings).login_renewal = Some(warning.into());

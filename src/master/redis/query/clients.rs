@@ -9,11 +9,11 @@ use crate::master::redis::link::Link;
 use crate::master::redis::wire::protocol::{describe, is_server_reply};
 use crate::master::redis::wire::server_error::ServerError;
 use crate::settings::shared::ConnectionName;
-use crate::settings::timing::ADMIN_COMMAND_TIMEOUT;
+use crate::settings::timing::SINGLE_TRY_TIMEOUT;
 
 pub(crate) async fn list(link: &Link) -> Result<ClientList, Fault> {
     let session = link.ready(link.timeouts.short).await?;
-    let after = ADMIN_COMMAND_TIMEOUT;
+    let after = SINGLE_TRY_TIMEOUT;
     let reply = session.connection.ask(cmd("CLIENT").arg("LIST").take());
     let reply = timeout(after, reply)
         .await
@@ -21,9 +21,7 @@ pub(crate) async fn list(link: &Link) -> Result<ClientList, Fault> {
     let reply = reply.map_err(|error| {
         let cause = describe(&error);
         if !is_server_reply(&error) {
-            return Fault::Broken {
-                cause: cause.into(),
-            };
+            return Fault::broken(cause);
         }
         let is_denied = ServerError::of(&error) == Some(ServerError::DeniedCommand);
         Fault::rejected(&cause, is_denied.then(|| "allow +client|list".to_owned()))

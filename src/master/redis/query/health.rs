@@ -11,9 +11,8 @@ use crate::master::redis::wire::probe;
 use crate::master::redis::wire::refusal;
 use crate::master::redis::wire::refused::{NO_UPKEEP, RefusedCommands};
 use crate::master::redis::wire::server_error::ServerError;
-use crate::master::{Fault, MasterState};
+use crate::master::{Diagnosis, Fault, MasterState, Mistake, Need};
 use crate::runtime::mutex::lock;
-use crate::settings::timing::REDIAL_SILENT_AFTER;
 
 const NO_FALLBACK_SENTINEL: &str = "its other sentinels don't answer at the addresses that they announce, so locks stop with a \
     listed one: list three, or set announce-ip";
@@ -47,6 +46,10 @@ pub(crate) async fn check(link: &Link, ttl: Ttl) -> MasterState {
             state
         }
         Err(fault) => MasterState {
+            mistake: link
+                .last_fault()
+                .filter(|last| last.fault == fault)
+                .and_then(|last| last.mistake),
             connected: matches!(fault, Fault::Silent { .. } | Fault::Replica),
             ..MasterState::unconnected(link.route.address().clone(), fault)
         },
@@ -58,7 +61,7 @@ pub(crate) async fn check(link: &Link, ttl: Ttl) -> MasterState {
         state.warnings.push(INSECURE_TLS_WARNING.into());
     }
     MasterState {
-        last_error: link.last_error(),
+        last_error: link.last_fault().map(|last| last.fault.cause()),
         slot: link.route.slot(),
         ..state
     }
@@ -85,7 +88,7 @@ async fn check_session(link: &Link, session: &Session, ttl: Ttl) -> MasterState 
         .warnings
         .extend(lock(&session.warnings).login_renewal.clone());
 
-    let limit = link.timeouts.long.max(session.reply_timeout());
+    let limit = link.timeouts.long.max(link.reply_timeout());
     let asked = Instant::now();
     let probes = async {
         tokio::join!(
@@ -97,32 +100,25 @@ async fn check_session(link: &Link, session: &Session, ttl: Ttl) -> MasterState 
     };
     let probed = timeout(limit, probes).await;
     let now = link.master_info.eligibility.clock.now();
-    state.fault = match probed {
+    let found = match probed {
         Err(_) => {
-            session.silence.report(REDIAL_SILENT_AFTER);
-            Some(Fault::TimedOut {
-                after: asked.elapsed(),
-            })
+            link.report_overdue(Need::Needed);
+            let after = asked.elapsed();
+            Some(Fault::TimedOut { after }.into())
         }
-        Ok((Err(broken @ Fault::Broken { .. }), ..)) => Some(broken),
+        Ok((Err(found), ..)) if matches!(found.fault, Fault::Broken { .. }) => Some(found),
         Ok((writes, upkeep, setup, features)) => {
+            link.report_reply();
             state.latency = Some(asked.elapsed());
             state.warnings.extend(writes.clone().ok().flatten());
-            let disqualified = session.status.disqualified.clone();
+            let as_mistake = |fault: Fault| fault.due_to(Mistake::Other);
+            let disqualified = session.status.disqualified.clone().map(as_mistake);
             // If the ACL forbids the probe keys altogether, `probe_writes` has already warned of
             // that.
-            let is_key_denial = |fault: &Fault| {
-                matches!(
-                    fault,
-                    Fault::Unusable {
-                        remedy: WRITE_ONLY_ACL_REMEDY,
-                        ..
-                    }
-                )
-            };
             let upkeep = upkeep
                 .err()
-                .filter(|fault| writes == Ok(None) || !is_key_denial(fault));
+                .filter(|(_, error)| writes == Ok(None) || *error != Some(ServerError::DeniedKey));
+            let upkeep = upkeep.map(|(fault, _)| as_mistake(fault));
             let fault = disqualified.or(writes.err()).or(upkeep);
             match setup {
                 _ if session.status.disqualified.is_some() => fault,
@@ -136,20 +132,22 @@ async fn check_session(link: &Link, session: &Session, ttl: Ttl) -> MasterState 
                         None => state.setup = Some(setup),
                         Some(_) => state.faulty_setup = Some(setup),
                     }
-                    fault.or_else(|| session.vote_fault(ttl, now))
+                    fault.or_else(|| session.vote_fault(ttl, now).map(Diagnosis::from))
                 }
                 Err(error) => fault.or(Some(refusal::connect_fault(&error))),
             }
         }
     };
+    state.mistake = found.as_ref().and_then(|found| found.mistake);
+    state.fault = found.map(|found| found.fault);
     state.connected = !matches!(state.fault, Some(Fault::Broken { .. }));
     state.age = Some(session.server_term().age().at(now));
     state
 }
 
 /// Fails if the server would grant a lock, but not extend or release it. Other refusals show in
-/// [`probe_writes`].
-async fn probe_extend_and_release(session: &Session) -> Result<(), Fault> {
+/// [`probe_writes`]. The fault comes with the script's error, if that is its cause.
+async fn probe_extend_and_release(session: &Session) -> Result<(), (Fault, Option<ServerError>)> {
     if !session.capabilities.runs_scripts() {
         return Ok(());
     }
@@ -162,16 +160,15 @@ async fn probe_extend_and_release(session: &Session) -> Result<(), Fault> {
     // If the connection has failed, the other probes say so.
     let refused = refused.ok();
     if let Some(fault) = refused.and_then(|refused| session.capabilities.upkeep_fault(&refused)) {
-        return Err(fault);
+        return Err((fault, None));
     }
     // Selectors can allow each command alone, and yet forbid the script.
-    let remedy = match ServerError::of_answer(&script) {
+    let error = ServerError::of_answer(&script);
+    let remedy = match error {
         Some(ServerError::DeniedCommand) => "allow +get, +pexpire and +del",
         Some(ServerError::DeniedKey) => WRITE_ONLY_ACL_REMEDY,
         _ => return Ok(()),
     };
-    Err(Fault::Unusable {
-        cause: NO_UPKEEP.into(),
-        remedy,
-    })
+    let cause = NO_UPKEEP.into();
+    Err((Fault::Unusable { cause, remedy }, error))
 }

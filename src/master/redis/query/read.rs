@@ -9,15 +9,15 @@ use futures::future::try_join_all;
 use tokio::time::timeout;
 
 use crate::format::{key, value};
-use crate::master::Fault;
 use crate::master::read::{Content, KEYS_PER_SCAN, Page, Query, Share};
 use crate::master::redis::link::Link;
-use crate::master::redis::session::Session;
+use crate::master::redis::session::{Cause, Session};
 use crate::master::redis::wire::permissions;
 use crate::master::redis::wire::protocol;
 use crate::master::redis::wire::script::READ;
 use crate::master::redis::wire::server_error::ServerError;
-use crate::settings::timing::{ADMIN_COMMAND_TIMEOUT, LONG_TIMEOUT};
+use crate::master::{Fault, Need};
+use crate::settings::timing::{LONG_TIMEOUT, SINGLE_TRY_TIMEOUT};
 
 const KEYS_PER_CALL: usize = 128;
 const MEMBERS_PER_CALL: usize = 512;
@@ -27,17 +27,21 @@ const MEMBERS_PER_CALL: usize = 512;
 type KeyRow = (u8, u64, Vec<Vec<u8>>);
 
 pub(crate) async fn read(link: &Link, query: Query<'_>) -> Result<Vec<Content>, Fault> {
-    repeat_if_broken(|| read_once(link, query)).await
+    run(link, || read_once(link, query)).await
 }
 
-/// A connection may have been closed just before a read, which is harmless to repeat.
-async fn repeat_if_broken<T, F>(read: impl Fn() -> F) -> Result<T, Fault>
+/// Runs a read, and repeats it once if its connection has just been closed.
+async fn run<T, F>(link: &Link, read: impl Fn() -> F) -> Result<T, Fault>
 where
     F: Future<Output = Result<T, Fault>>,
 {
     match read().await {
         Err(Fault::Broken { .. }) => read().await,
-        result => result,
+        Err(late @ Fault::TimedOut { after }) if after >= LONG_TIMEOUT => {
+            link.report_overdue(Need::Needed);
+            Err(late)
+        }
+        result => result.inspect(|_| link.report_reply()),
     }
 }
 
@@ -155,21 +159,17 @@ fn parse_row((kind, left, words): KeyRow, now: u64) -> Content {
 }
 
 pub(crate) async fn scan(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Fault> {
-    repeat_if_broken(|| scan_once(link, prefix, cursor)).await
+    run(link, || scan_once(link, prefix, cursor)).await
 }
 
 async fn scan_once(link: &Link, prefix: &[u8], cursor: u64) -> Result<Page, Fault> {
-    let session = usable_session(link, ADMIN_COMMAND_TIMEOUT).await?;
+    let session = usable_session(link, SINGLE_TRY_TIMEOUT).await?;
     let mut scan = cmd("SCAN");
     scan.arg(cursor).arg("COUNT").arg(KEYS_PER_SCAN);
     scan.arg("MATCH")
         .arg(key::glob(&with_tag(&session, prefix)));
-    let (cursor, keys): (u64, Vec<Vec<u8>>) = receive(
-        &session,
-        ADMIN_COMMAND_TIMEOUT,
-        session.connection.ask(scan),
-    )
-    .await?;
+    let (cursor, keys): (u64, Vec<Vec<u8>>) =
+        receive(&session, SINGLE_TRY_TIMEOUT, session.connection.ask(scan)).await?;
     let keys = keys
         .iter()
         .map(|key| session.without_tag(key).into())
@@ -195,19 +195,12 @@ async fn receive<T: FromRedisValue>(
 ) -> Result<T, Fault> {
     let reply = timeout(after, reply)
         .await
-        .inspect_err(|_| {
-            if after >= LONG_TIMEOUT {
-                session.silence.report(Duration::ZERO)
-            }
-        })
         .map_err(|_| Fault::TimedOut { after })?;
     let value = reply.map_err(|error| {
         let cause = protocol::describe(&error);
         let Some(error) = ServerError::of(&error) else {
-            session.mark_broken();
-            return Fault::Broken {
-                cause: cause.into(),
-            };
+            session.end(Cause::Broken);
+            return Fault::broken(cause);
         };
         session.note_sharding(error);
         let prefix = &session.master_info.eligibility.key_prefix;
@@ -219,9 +212,7 @@ async fn receive<T: FromRedisValue>(
 }
 
 fn mismatched_reply() -> Fault {
-    Fault::Broken {
-        cause: "an answer to another command than a read".into(),
-    }
+    Fault::broken("an answer to another command than a read")
 }
 
 fn with_tag(session: &Session, key: &[u8]) -> Vec<u8> {

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use ::redis::{Value, from_redis_value_ref};
 
 use super::endpoint::Address;
-use crate::master::Fault;
+use crate::master::{Diagnosis, Fault, Mistake};
 
 const SLOTS: usize = 16_384;
 
@@ -77,14 +77,15 @@ impl SlotMap {
             .len()
     }
 
-    pub(super) fn owner(&self, slot: usize) -> Result<Address, Fault> {
+    pub(super) fn owner(&self, slot: usize) -> Result<Address, Diagnosis> {
         match self.owners.iter().find(|(slots, _)| slots.contains(&slot)) {
             Some((_, (host, _))) if host == UNKNOWN_HOST => Err(Fault::Unusable {
                 cause: format!("the node with slot {slot} announces no host name").into(),
                 remedy: "set cluster-announce-hostname, or cluster-preferred-endpoint-type ip",
-            }),
+            }
+            .due_to(Mistake::Other)),
             Some((_, owner)) => Ok(owner.clone()),
-            None => Err(Fault::unreachable(format!("nobody has slot {slot}"))),
+            None => Err(Fault::unreachable(format!("nobody has slot {slot}")).into()),
         }
     }
 }
@@ -150,7 +151,7 @@ mod tests {
         for (slot, host, port) in [(99, "a", 1), (100, "asked", 2), (300, "asked", 3)] {
             assert_eq!(map.owner(slot), Ok((host.to_owned(), port)));
         }
-        let fault = |slot| map.owner(slot).unwrap_err().to_string();
+        let fault = |slot| map.owner(slot).unwrap_err().fault.to_string();
         assert!(fault(301).contains("cluster-announce-hostname"));
         assert!(fault(401).contains("nobody has slot 401"));
         assert_eq!(map.nodes.len(), 4, "three primaries and the replica");

@@ -165,7 +165,7 @@ impl Login {
         (self.credentials.refresh_after / 4).clamp(LOGIN_MIN_REFRESH, LOGIN_MAX_RETRY)
     }
 
-    pub(super) fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
         let own = &self.credentials;
         let other = &other.credentials;
         own.username == other.username && own.password == other.password

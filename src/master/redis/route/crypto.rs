@@ -1,13 +1,14 @@
 //! The crypto provider of rustls. The redis crate uses the default one, and panics without it.
 
+use std::io;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ::redis::{ErrorKind, RedisResult};
+use ::redis::RedisResult;
 use futures::FutureExt;
 
-use crate::master::redis::wire::refusal::NO_PROVIDER;
+use crate::master::redis::wire::refusal::NoProvider;
 
 #[derive(Clone, Default)]
 pub(super) struct CryptoSetup {
@@ -35,7 +36,7 @@ impl CryptoSetup {
         )]
         let _ = rustls::crypto::ring::default_provider().install_default();
 
-        let no_provider = || Err((ErrorKind::InvalidClientConfig, NO_PROVIDER).into());
+        let no_provider = || Err(io::Error::other(NoProvider).into());
         if self.lacks_provider() {
             return no_provider();
         }

@@ -1,30 +1,39 @@
 //! Opens and authenticates every connection: to masters, sentinels and cluster nodes.
 
+use std::collections::HashMap;
+use std::io;
 use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
 
 use ::redis::{
-    AsyncConnectionConfig, ConnectionAddr, ConnectionInfo, ErrorKind, ProtocolVersion, PushInfo,
-    RedisError, RedisResult, ServerErrorKind, cmd,
+    AsyncConnectionConfig, ConnectionInfo, ErrorKind, ProtocolVersion, PushInfo, RedisError,
+    RedisResult, ServerErrorKind, cmd,
 };
+use futures::future::{Either, select};
 use tokio::runtime::Handle;
-use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout};
 
+use super::budget::{Budget, Outcome, Priority};
 use super::credentials::{CredentialSources, Login, Logins};
 use super::crypto::CryptoSetup;
+use super::dial::{Dial, watch_tcp};
 use super::endpoint::{Endpoint, with_address};
 use super::files::FileError;
 use super::resolver::Resolver;
 use super::tls::{Tls, TlsFiles};
-use crate::master::Fault;
 use crate::master::redis::route::timeouts::ConnectionTimeouts;
 use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::protocol::{describe, is_server_reply};
 use crate::master::redis::wire::refusal;
 use crate::master::redis::wire::server_error::ServerError;
+use crate::master::{Diagnosis, Fault};
 use crate::runtime::log::log;
+use crate::runtime::mutex::lock;
 use crate::runtime::offload::Offload;
-use crate::runtime::rounded::Rounded;
+use crate::runtime::per_process::PerProcess;
+use crate::runtime::random;
 use crate::settings::shared::ConnectionName;
 
 /// The capacity of the redis crate's send queue. It is far above the limit of a master's backlog,
@@ -36,16 +45,19 @@ const SEND_QUEUE_CAPACITY: usize = 1 << 20;
 /// command detects a lost connection.
 pub(crate) type Pushes = mpsc::UnboundedReceiver<PushInfo>;
 
-pub(crate) enum RenewalError {
-    /// The connection still has its old login.
-    NotSent(Fault),
-    /// The connection must be replaced, because its replies may no longer match its commands.
-    Unconfirmed,
+/// A new connection that has logged in.
+pub(crate) struct Dialled {
+    pub(crate) connection: Connection,
+    pub(crate) pushes: Pushes,
+    pub(crate) login: Login,
+    pub(crate) dial: Dial,
 }
 
 pub(crate) struct Dialer {
     pub(crate) timeouts: ConnectionTimeouts,
     name: ConnectionName,
+    /// One for each server, and one more for the trials of new logins there.
+    budgets: PerProcess<Mutex<HashMap<String, Arc<Mutex<Budget>>>>>,
     logins: Logins,
     resolver: Resolver,
     tls: Tls,
@@ -65,6 +77,7 @@ impl Dialer {
         Ok(Self {
             timeouts,
             name,
+            budgets: PerProcess::new(),
             logins: Logins::new(credentials, timeouts)?,
             resolver: Resolver::new(timeouts.thread_wait()),
             tls: Tls::new(tls)?,
@@ -76,33 +89,33 @@ impl Dialer {
         })
     }
 
-    /// Limits one step of setting up a connection to the connect timeout.
-    pub(crate) async fn with_connect_timeout<T>(
-        &self,
-        step: impl Future<Output = RedisResult<T>>,
-    ) -> RedisResult<T> {
-        let limit = self.timeouts.connect;
-        let late = |_| {
-            Err(std::io::Error::other(format!(
-                "no connection within {} (for a distant server, raise connect_timeout)",
-                Rounded(limit)
-            ))
-            .into())
-        };
-        timeout(limit, step).await.unwrap_or_else(late)
+    /// Asks the server's budget for a dial. `None` if it is too early for one.
+    pub(crate) fn begin(&self, endpoint: &Endpoint, priority: Priority) -> Option<Dial> {
+        self.begin_on(endpoint.name(), endpoint, priority)
+    }
+
+    fn begin_on(&self, account: String, endpoint: &Endpoint, priority: Priority) -> Option<Dial> {
+        let began = Instant::now();
+        let mut budgets = lock(&self.budgets);
+        let budget = budgets
+            .entry(account)
+            .or_insert_with(|| Mutex::new(Budget::new(random::fraction())).into());
+        lock(budget).begin(began, priority).then(|| Dial {
+            endpoint: endpoint.clone(),
+            began,
+            outcome: Outcome::Free,
+            on_late: Box::new(drop),
+            timeouts: self.timeouts,
+            budget: budget.clone(),
+            is_under_way: true,
+            is_accepted: Arc::default(),
+        })
     }
 
     /// Connects and logs in. Tries the login that worked last, then the latest known, then a fresh
     /// one.
-    pub(crate) async fn open(
-        &self,
-        endpoint: &Endpoint,
-    ) -> Result<(Connection, Pushes, Login), Fault> {
-        let info = self
-            .tls
-            .apply(endpoint.info.clone(), self.timeouts.connect)
-            .await;
-        let server = endpoint.credentials_request();
+    pub(crate) async fn open(&self, mut dial: Dial) -> Result<Dialled, Diagnosis> {
+        let server = dial.endpoint.credentials_request();
         let mut known = [self.logins.accepted(&server), self.logins.latest(&server)]
             .into_iter()
             .flatten();
@@ -112,70 +125,79 @@ impl Dialer {
                 Some(login) => (login, false),
                 None => (self.logins.fetch(&server).await?, true),
             };
-            let info = with_login(&info, &login);
             let opened = match refused.take() {
                 Some((tried, error)) if tried.is_same(&login) => Err(error),
-                _ => self.connect_trying_tls_names(endpoint, &info).await,
+                _ => self.log_in(&mut dial, &login).await,
             };
             match opened {
                 Ok((connection, pushes)) => {
-                    self.logins.accept(server, &login);
-                    return Ok((connection, pushes, login));
+                    return Ok(Dialled {
+                        connection,
+                        pushes,
+                        login,
+                        dial,
+                    });
                 }
                 Err(error) if !is_fresh && refusal::is_login_error(&error) => {
                     refused = Some((login, error))
                 }
-                Err(error) => {
-                    return Err(refusal::login_fault(
-                        &error,
-                        info.redis_settings().password(),
-                    ));
-                }
+                Err(error) => return Err(login_fault(&error, &dial.endpoint, &login)),
             }
         }
+    }
+
+    /// Connects with this login, and notes what that has cost the server.
+    async fn log_in(&self, dial: &mut Dial, login: &Login) -> RedisResult<(Connection, Pushes)> {
+        let info = with_login(&dial.endpoint.info, login);
+        let info = self.tls.apply(info, self.timeouts.connect).await;
+        let opened = self.connect_trying_tls_names(dial, &info).await;
+        dial.outcome = match &opened {
+            Ok(_) => {
+                self.logins
+                    .accept(dial.endpoint.credentials_request(), login);
+                Outcome::Unused
+            }
+            Err(error) if refusal::is_rejection(error) => Outcome::Rejected,
+            Err(_) => Outcome::Free,
+        };
+        opened
     }
 
     pub(crate) fn login_can_change(&self, endpoint: &Endpoint) -> bool {
         self.logins.can_change(&endpoint.credentials_request())
     }
 
-    /// Authenticates an open connection again if its credentials have changed. `AUTH` keeps
-    /// subscriptions and tracking. (The redis crate's own provider is not used, because it stops
-    /// renewing after one refusal.)
+    /// Returns the login that open connections should have from now on. `None` if the server's
+    /// budget does not allow finding that out yet.
     ///
-    /// A refused `AUTH` costs the connection (`wire/login_renewal.rs`), whose old login may still
-    /// be valid. So the new login is first tried on a connection of its own.
-    pub(crate) async fn renew(
+    /// A refused `AUTH` costs a connection (`wire/login_renewal.rs`), whose old login may still be
+    /// valid. So a new login is first tried on a connection of its own. (The redis crate's own
+    /// provider is not used, because it stops renewing after one refusal.)
+    pub(crate) async fn next_login(
         &self,
         endpoint: &Endpoint,
-        connection: &Connection,
         old: &Login,
-    ) -> Result<Login, RenewalError> {
+    ) -> Result<Option<Login>, Fault> {
         let server = endpoint.credentials_request();
         let new = match self.logins.accepted(&server) {
-            Some(login) if !login.refresh_in().is_zero() => login,
-            _ => self
-                .logins
-                .fetch(&server)
-                .await
-                .map_err(RenewalError::NotSent)?,
+            Some(login) if !login.refresh_in().is_zero() => return Ok(Some(login)),
+            _ => self.logins.fetch(&server).await?,
         };
-        let info = with_login(&endpoint.info, &new);
-        let settings = info.redis_settings();
-        if let Some(password) = settings.password().filter(|_| !new.is_same(old)) {
-            let trial = self.tls.apply(info.clone(), self.timeouts.connect).await;
-            if let Err(error) = self.connect_trying_tls_names(endpoint, &trial).await {
-                return Err(RenewalError::NotSent(Fault::Credentials {
-                    cause: refusal::login_fault(&error, Some(password)).cause(),
-                }));
-            }
-            let renewing = connection.renew_login(settings.username(), password);
-            if timeout(self.timeouts.connect, renewing).await != Ok(true) {
-                return Err(RenewalError::Unconfirmed);
-            }
+        if new.is_same(old) {
+            self.logins.accept(server, &new);
+            return Ok(Some(new));
         }
-        self.logins.accept(server, &new);
-        Ok(new)
+        // Refusals of the new login must not delay the dials with the old one, which still works.
+        let account = format!("a new login at {}", endpoint.name());
+        let Some(mut dial) = self.begin_on(account, endpoint, Priority::Trial) else {
+            return Ok(None);
+        };
+        if let Err(error) = self.log_in(&mut dial, &new).await {
+            let cause = login_fault(&error, endpoint, &new).fault.cause();
+            return Err(Fault::Credentials { cause });
+        }
+        dial.succeed();
+        Ok(Some(new))
     }
 
     /// Sentinels and clusters announce IP addresses by default, while certificates carry host
@@ -183,20 +205,18 @@ impl Dialer {
     /// the user configured for the group.
     async fn connect_trying_tls_names(
         &self,
-        endpoint: &Endpoint,
+        dial: &Dial,
         info: &ConnectionInfo,
     ) -> RedisResult<(Connection, Pushes)> {
         let is_rejected = |result: &RedisResult<_>| matches!(result, Err(error) if !is_server_reply(error) && error.to_string().contains("certificate"));
-        let by_address = self.connect_resp3_or_resp2(endpoint, info, None).await;
-        let (host, port) = endpoint.address();
+        let by_address = self.connect_resp3_or_resp2(dial, info, None).await;
+        let (host, port) = dial.endpoint.address();
         if is_rejected(&by_address)
             && let Ok(ip) = host.parse()
         {
-            for name in endpoint.tls_names.iter() {
+            for name in dial.endpoint.tls_names.iter() {
                 let named = with_address(info, (name.clone(), port));
-                let by_name = self
-                    .connect_resp3_or_resp2(endpoint, &named, Some(ip))
-                    .await;
+                let by_name = self.connect_resp3_or_resp2(dial, &named, Some(ip)).await;
                 if !is_rejected(&by_name) {
                     return by_name;
                 }
@@ -207,14 +227,13 @@ impl Dialer {
 
     async fn connect_resp3_or_resp2(
         &self,
-        endpoint: &Endpoint,
+        dial: &Dial,
         info: &ConnectionInfo,
         ip: Option<IpAddr>,
     ) -> RedisResult<(Connection, Pushes)> {
         let connect = |protocol| {
-            self.with_connect_timeout(async move {
-                let (connection, pushes) =
-                    self.connect(endpoint, info.clone(), ip, protocol).await?;
+            dial.step(async move {
+                let (connection, pushes) = self.connect(dial, info.clone(), ip, protocol).await?;
                 self.set_name(&connection, protocol).await?;
                 Ok((connection, pushes))
             })
@@ -257,7 +276,7 @@ impl Dialer {
 
     async fn connect(
         &self,
-        endpoint: &Endpoint,
+        dial: &Dial,
         info: ConnectionInfo,
         ip: Option<IpAddr>,
         protocol: ProtocolVersion,
@@ -277,26 +296,64 @@ impl Dialer {
             .set_redis_settings(settings.set_protocol(protocol))
             .set_tcp_settings(tcp);
         #[cfg(feature = "testing")]
-        if let Some(connector) = &endpoint.connector {
-            return Ok((
-                Connection::simulate(&**connector, info, config).await?,
-                pushes,
-            ));
+        if let Some(connector) = &dial.endpoint.connector {
+            let opening = Connection::simulate(&**connector, info, config);
+            return Ok((watch_tcp(dial.is_accepted.clone(), opening).await?, pushes));
         }
-        let is_tls = matches!(info.addr(), ConnectionAddr::TcpTls { .. });
         // The look-up ends before the TLS thread starts, so a dial needs one thread at a time.
         let resolved = self.resolver.resolve(info.addr(), ip).await?;
         let opening = Connection::open(info, config.set_dns_resolver(resolved));
-        let connection = if is_tls {
+        let opening = watch_tcp(dial.is_accepted.clone(), opening);
+        let connection = if dial.endpoint.uses_tls() {
             let opening = self.crypto.clone().dial(opening);
-            self.tls_threads
-                .run(&endpoint.name(), Handle::current(), opening)
-                .await??
+            self.run_on_thread(&dial.endpoint, opening).await??
         } else {
             opening.await?
         };
         Ok((connection, pushes))
     }
+
+    /// Runs a TLS dial on a thread of its own. A late dial has read its certificates, so it goes on
+    /// in this task. The dials to a hung server would otherwise use up the threads.
+    async fn run_on_thread<T: Send + 'static>(
+        &self,
+        endpoint: &Endpoint,
+        opening: impl Future<Output = T> + Send + 'static,
+    ) -> io::Result<T> {
+        let (keep_on_thread, recalled) = oneshot::channel::<()>();
+        let (server, work) = (endpoint.name(), select(Box::pin(opening), recalled));
+        let mut on_thread = pin!(self.tls_threads.run(&server, Handle::current(), work));
+        let in_time = timeout(self.timeouts.connect, &mut on_thread).await;
+        drop(keep_on_thread);
+        let ended = match in_time {
+            Ok(ended) => ended,
+            Err(_) => on_thread.await,
+        };
+        Ok(match ended? {
+            Either::Left((opened, _)) => opened,
+            Either::Right((_, opening)) => opening.await,
+        })
+    }
+}
+
+/// Gives an open connection another login, and returns whether the server has confirmed it. `AUTH`
+/// keeps subscriptions and tracking.
+pub(crate) async fn change_login(
+    connection: &Connection,
+    endpoint: &Endpoint,
+    login: &Login,
+) -> bool {
+    let info = with_login(&endpoint.info, login);
+    let settings = info.redis_settings();
+    match settings.password() {
+        Some(password) => connection.renew_login(settings.username(), password).await,
+        None => true,
+    }
+}
+
+fn login_fault(error: &RedisError, endpoint: &Endpoint, login: &Login) -> Diagnosis {
+    let info = with_login(&endpoint.info, login);
+    refusal::login_fault(error, info.redis_settings().password())
 }
 
 fn with_login(info: &ConnectionInfo, login: &Login) -> ConnectionInfo {

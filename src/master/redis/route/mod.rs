@@ -4,13 +4,16 @@
 //! |---|---|
 //! | `mod.rs` | a master as configured: at a fixed address, behind sentinels, or a slot of a cluster |
 //! | `discovery/`, `node.rs`, `peers.rs`, `cluster.rs` | where a master that can move is now |
-//! | `dialer.rs`, `endpoint.rs` | opening a connection to any server |
+//! | `dialer.rs`, `dial.rs`, `endpoint.rs` | opening a connection to any server |
+//! | `budget.rs` | how often a server may be dialled |
 //! | `credentials.rs`, `tls.rs`, `files.rs` | passwords, tokens and certificates |
 //! | `crypto.rs` | the crypto provider of rustls |
 
+mod budget;
 mod cluster;
 mod credentials;
 mod crypto;
+mod dial;
 mod dialer;
 mod discovery;
 mod endpoint;
@@ -28,11 +31,13 @@ use std::sync::Arc;
 
 use ::redis::{Client, ConnectionAddr};
 
+pub(crate) use self::budget::Priority;
 pub(crate) use self::cluster::SlotMap;
 pub(crate) use self::credentials::CredentialSources;
 pub(crate) use self::credentials::Login;
 pub use self::credentials::{Credentials, CredentialsRequest};
-pub(crate) use self::dialer::{Dialer, Pushes, RenewalError};
+pub(crate) use self::dial::Dial;
+pub(crate) use self::dialer::{Dialer, Dialled, Pushes, change_login};
 pub(crate) use self::discovery::Discovery;
 use self::discovery::DiscoveryGroup;
 pub(crate) use self::endpoint::Endpoint;

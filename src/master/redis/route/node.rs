@@ -3,23 +3,26 @@
 use std::sync::{Arc, Mutex};
 
 use ::redis::{Cmd, RedisResult, Value, cmd};
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::peers::Peers;
-use super::{Dialer, Endpoint};
+use super::{Dial, Dialer, Endpoint, Priority};
 use crate::core::Moment;
-use crate::master::Fault;
 use crate::master::redis::wire::connection::Connection;
 use crate::master::redis::wire::protocol::{describe, is_server_reply};
 use crate::master::redis::wire::refusal;
 use crate::master::redis::wire::server_error::ServerError;
 use crate::master::redis::wire::substitutes::Substitutes;
+use crate::master::{Diagnosis, Fault};
 use crate::runtime::background;
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
-use crate::settings::timing::{DISCOVERY_IDLE, DISCOVERY_SHARED_FOR};
+use crate::settings::timing::{CONFIRMED_FOR, DISCOVERY_IDLE, DISCOVERY_SHARED_FOR, LONGEST_DIAL};
 
 /// What the nodes of one group are asked.
 #[derive(Clone)]
@@ -45,15 +48,16 @@ pub(super) struct Response {
     pub(super) peers: Option<Arc<Peers>>,
 }
 
-type ResponseSender = oneshot::Sender<Result<Response, Fault>>;
+/// Where the response goes, and whether the last lookup in the group has failed.
+type Request = (oneshot::Sender<Result<Response, Diagnosis>>, bool);
 
 /// The outcome of a node's latest query.
-type LatestResponse = Arc<Mutex<Option<Result<Response, Fault>>>>;
+type LatestResponse = Arc<Mutex<Option<Result<Response, Diagnosis>>>>;
 
 /// A handle to the task that queries one sentinel or cluster node. Dropping it ends the task.
 pub(super) struct Node {
     pub(super) endpoint: Endpoint,
-    task: Option<mpsc::UnboundedSender<ResponseSender>>,
+    task: Option<mpsc::UnboundedSender<Request>>,
     latest: LatestResponse,
 }
 
@@ -83,7 +87,8 @@ impl Node {
         dialer: &Arc<Dialer>,
         clock: Clock,
         query: &DiscoveryQuery,
-    ) -> impl Future<Output = Result<Response, Fault>> + use<> {
+        is_needed: bool,
+    ) -> impl Future<Output = Result<Response, Diagnosis>> + use<> {
         self.task.take_if(|task| task.is_closed());
         let task = self.task.get_or_insert_with(|| {
             let (task, requests) = mpsc::unbounded_channel();
@@ -93,6 +98,8 @@ impl Node {
                 clock,
                 query: query.clone(),
                 connection: None,
+                dialled_at: Instant::now(),
+                pending: FuturesUnordered::new(),
                 latest: self.latest.clone(),
             };
             // With a simulated clock, stay on the caller's runtime, which owns that clock.
@@ -105,36 +112,51 @@ impl Node {
         });
         let (respond, response) = oneshot::channel();
         // If the task has ended, awaiting the response fails.
-        let _ = task.send(respond);
+        let _ = task.send((respond, is_needed));
         async {
             response
                 .await
-                .unwrap_or_else(|_| Err(Fault::unreachable("a panic ended the query")))
+                .unwrap_or_else(|_| Err(Fault::unreachable("a panic ended the query").into()))
         }
     }
 }
+
+/// A connection, with its dial until the first query has been answered.
+type NodeConnection = (Connection, Option<Dial>);
 
 struct QueryWorker {
     endpoint: Endpoint,
     dialer: Arc<Dialer>,
     clock: Clock,
     query: DiscoveryQuery,
-    connection: Option<Connection>,
+    connection: Option<NodeConnection>,
+    dialled_at: Instant,
+    /// The dials that are under way, and a connection that is silent. The first to be answered is
+    /// used.
+    pending: FuturesUnordered<BoxFuture<'static, Result<NodeConnection, Diagnosis>>>,
     latest: LatestResponse,
 }
 
 impl QueryWorker {
-    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<ResponseSender>) {
+    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Request>) {
         let mut last = None;
         loop {
-            match timeout(DISCOVERY_IDLE, requests.recv()).await {
+            let request = tokio::select! {
+                biased;
+                Some(answered) = self.pending.next() => {
+                    self.connection = self.connection.take().or(answered.ok());
+                    continue;
+                }
+                request = timeout(DISCOVERY_IDLE, requests.recv()) => request,
+            };
+            match request {
                 Err(_) => self.connection = None,
                 Ok(None) => return,
-                Ok(Some(respond)) => {
+                Ok(Some((respond, is_needed))) => {
                     last.take_if(|(_, at)| self.clock.now().since(*at) > DISCOVERY_SHARED_FOR);
                     let (response, _) = match &last {
                         Some(last) => last,
-                        None => last.insert((self.ask().await, self.clock.now())),
+                        None => last.insert((self.ask(is_needed).await, self.clock.now())),
                     };
                     *lock(&self.latest) = Some(response.clone());
                     // The receiver is gone if other nodes have decided the lookup already.
@@ -144,24 +166,66 @@ impl QueryWorker {
         }
     }
 
-    async fn ask(&mut self) -> Result<Response, Fault> {
+    async fn ask(&mut self, is_needed: bool) -> Result<Response, Diagnosis> {
         loop {
-            let (connection, is_new) = match self.connection.take() {
-                Some(connection) => (connection, false),
-                None => (self.dialer.open(&self.endpoint).await?.0, true),
+            let (connection, dial) = match self.connection.take() {
+                Some(connection) => connection,
+                None => self.connect(is_needed).await?,
             };
-            let response = self
-                .dialer
-                .with_connect_timeout(self.query.send(&connection, self.clock.now()))
-                .await;
+            let asking = self.query.send(&connection, self.clock.now());
+            let Ok(response) = timeout(self.dialer.timeouts.connect, asking).await else {
+                let late = self.late();
+                self.pending.push(Box::pin(async move {
+                    let answer = timeout(LONGEST_DIAL, connection.ask(cmd("PING"))).await;
+                    answer.map(|_| (connection, None)).map_err(|_| late)
+                }));
+                return Err(self.late());
+            };
             // The server may have closed a reused connection, or its token may have expired.
             let is_lost = matches!(&response, Err(error) if !is_server_reply(error) || refusal::is_login_error(error));
-            self.connection = (!is_lost).then_some(connection);
-            if is_new || !is_lost {
-                return response
-                    .map_err(|error| refusal::setup_step_fault(&error, self.query.acl_rule()));
+            self.connection = (!is_lost).then_some((connection, None));
+            match dial {
+                None if is_lost => continue,
+                Some(dial) if !is_lost => dial.succeed(),
+                _ => {}
             }
+            return response
+                .map_err(|error| refusal::setup_step_fault(&error, self.query.acl_rule()));
         }
+    }
+
+    /// Dials if the budget allows it, and otherwise fails like the last query.
+    async fn connect(&mut self, is_needed: bool) -> Result<NodeConnection, Diagnosis> {
+        let last_fault = lock(&self.latest).clone().and_then(Result::err);
+        // Without a lookup, the primary's confirmation runs out (S23), and then the held locks do.
+        // These dials cover both times.
+        let is_due = self.dialled_at.elapsed() >= CONFIRMED_FOR / 3 && self.pending.len() < 8;
+        let priority = match last_fault {
+            None => Priority::Urgent,
+            Some(_) if self.pending.is_empty() => Priority::Reconnect,
+            Some(_) if is_needed && is_due => Priority::Holder,
+            Some(_) => Priority::Trial,
+        };
+        let dial = self.dialer.begin(&self.endpoint, priority);
+        let mut dial = dial.ok_or_else(|| last_fault.unwrap_or_else(|| self.late()))?;
+        self.dialled_at = dial.began;
+        let (report, mut late) = mpsc::unbounded_channel();
+        dial.on_late = Box::new(move |fault| drop(report.send(fault)));
+        let dialer = self.dialer.clone();
+        self.pending.push(Box::pin(async move {
+            let mut dialled = dialer.open(dial).await?;
+            dialled.dial.end();
+            Ok((dialled.connection, Some(dialled.dial)))
+        }));
+        tokio::select! {
+            biased;
+            answered = self.pending.select_next_some() => answered,
+            Some(fault) = late.recv() => Err(fault.into()),
+        }
+    }
+
+    fn late(&self) -> Diagnosis {
+        Fault::unreachable(self.dialer.timeouts.describe_late_step()).into()
     }
 }
 

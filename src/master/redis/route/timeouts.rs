@@ -2,17 +2,27 @@
 
 use std::time::Duration;
 
+use crate::runtime::rounded::Rounded;
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConnectionTimeouts {
     /// The timeout for a reply that the result of a round does not depend on.
     pub(crate) short: Duration,
     /// The timeout for a reply that is needed to decide a round, at the default TTL.
     pub(crate) long: Duration,
-    /// The timeout for each step of setting up a connection.
+    /// The age of an unanswered command from which the master counts as behind.
+    pub(crate) behind: Duration,
+    /// How long callers wait for each step of setting up a connection.
     pub(crate) connect: Duration,
 }
 
 impl ConnectionTimeouts {
+    /// The message for a step that has reached the connect timeout.
+    pub(crate) fn describe_late_step(self) -> String {
+        let limit = Rounded(self.connect);
+        format!("no connection within {limit} (for a distant server, raise connect_timeout)")
+    }
+
     /// The timeout for a credentials provider, which may need several connections of its own.
     pub(crate) fn provider(self) -> Duration {
         self.connect.saturating_mul(5)

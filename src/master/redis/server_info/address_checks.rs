@@ -1,9 +1,8 @@
-//! Lets one connection ask all others to check whether the master's address has moved.
+//! Asks connections to check whether the master's address has moved.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Counts the requests to check a master's address. All connections to the master share it, because
-/// the one that extends locks may never meet a refusal itself.
+/// Counts the requests to check a master's address.
 #[derive(Default)]
 pub(crate) struct AddressChecks(AtomicU64);
 

@@ -10,6 +10,7 @@ mod switchover;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use ::redis::{ErrorKind, RedisResult, ServerErrorKind, Value, cmd, from_redis_value};
@@ -31,6 +32,7 @@ use crate::settings::timing::{CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS, SENTINEL_OVER
 pub(crate) struct MasterInfo {
     pub(crate) eligibility: Eligibility,
     pub(crate) log: MasterLog,
+    /// All connections share these, because the one that extends locks may never meet a refusal.
     pub(crate) address_checks: AddressChecks,
     master_index: usize,
     route: Route,
@@ -50,6 +52,10 @@ pub(crate) struct ServerStatus {
     pub(crate) replication: Replication,
     /// How long a replaced primary may keep granting locks. `None` if the master can't fail over.
     pub(crate) overlaps: Option<Overlaps>,
+    /// The most replicas that the server has had, since it was last checked after a hang.
+    pub(crate) replicas: AtomicU64,
+    /// The checks that concern only this connection.
+    pub(crate) address_checks: AddressChecks,
     pub(crate) is_cluster_node: bool,
     pub(crate) pause: StoredPause,
     /// The time in the stamp of a server without a usable uptime. The loss of that stamp may be the
@@ -151,6 +157,7 @@ impl MasterInfo {
         let asked = self.eligibility.clock.now();
         let info = Info::ask(connection).await?;
         self.record_time(&info.replication(), info.time, Some(asked));
+        status.replicas.fetch_max(info.replicas, Relaxed);
         if let Some((since, name)) = status.expected_stamp.zip(info.stamp_name())
             && stamp::find(connection, &self.eligibility.key_prefix, &name).await? != Some(since)
         {
@@ -271,6 +278,8 @@ impl MasterInfo {
             server_term,
             replication: info.replication(),
             overlaps,
+            replicas: info.replicas.into(),
+            address_checks: AddressChecks::default(),
             is_cluster_node: info.is_cluster_node,
             pause,
             expected_stamp: stamp.filter(|_| info.uptime.is_none()),

@@ -1,7 +1,7 @@
 //! What a server supports and allows this user. An old version, an ACL or a proxy may rule out some
 //! features.
 
-use ::redis::{ErrorKind, RedisResult, cmd};
+use ::redis::{ErrorKind, RedisError, RedisResult, cmd};
 
 use crate::format::token::ClientName;
 use crate::master::Fault;
@@ -30,12 +30,13 @@ pub(crate) struct Capabilities {
 
 impl Capabilities {
     /// Enables tracking, subscribes to wake-ups and loads the scripts, as far as the server allows.
-    /// Takes one round trip, or two if the server refuses `SCRIPT LOAD`.
+    /// Takes one round trip, or two if the server refuses `SCRIPT LOAD`. Also returns the fault of
+    /// a server that has no way to release a lock.
     pub(crate) async fn negotiate(
         connection: &Connection,
         prefix: &[u8],
         client: ClientName,
-    ) -> RedisResult<Self> {
+    ) -> RedisResult<(Self, Option<Fault>)> {
         let tracking = cmd("CLIENT")
             .arg(&["TRACKING", "ON", "OPTIN", "NOLOOP"])
             .take();
@@ -43,23 +44,26 @@ impl Capabilities {
             biased;
             connection.ask_optional(tracking),
             connection.ask_optional(protocol::track_next_read()),
-            subscribe(connection.clone(), client),
+            subscribe(connection, client),
             protocol::load_scripts(connection),
             NativeCompare::find(connection, prefix),
         )?;
         let has_loaded_scripts = loads_scripts && connection.substitutes.is_empty();
-        let script_refusal = if has_loaded_scripts {
+        let refusal = if has_loaded_scripts {
             None
         } else {
             eval_refusal(connection).await?
         };
-        Ok(Self {
+        let script_refusal = refusal.as_ref().and_then(ServerError::of);
+        let capabilities = Self {
             native_compare,
             script_refusal,
             has_loaded_scripts,
             tracks_keys: tracking.is_some() && caching.is_some(),
             can_wake: subscribed && script_refusal.is_none(),
-        })
+        };
+        let fatal = refusal.filter(|_| native_compare.is_none());
+        Ok((capabilities, fatal.as_ref().map(no_release)))
     }
 
     pub(crate) fn runs_scripts(self) -> bool {
@@ -72,33 +76,36 @@ impl Capabilities {
             .fault(self.has_loaded_scripts)
             .filter(|_| self.runs_scripts())
     }
+}
 
-    /// The fault of a server that has no way to release a lock.
-    pub(crate) fn fault(self) -> Option<Fault> {
-        let error = self
-            .script_refusal
-            .filter(|_| self.native_compare.is_none())?;
-        // The `NOPERM` prefix classifies the fault as permanent.
-        let cause =
-            "NOPERM it allows neither EVAL nor DELIFEQ nor DELEX, so that locks can't be released";
-        let remedy = remedy_for_scripts(error).unwrap_or("allow +eval +evalsha");
-        Some(Fault::rejected(cause, Some(remedy.to_owned())))
+/// The fault of a server that refuses `EVAL` with this error, and has no other way to release a lock.
+fn no_release(error: &RedisError) -> Fault {
+    let kind = ServerError::of(error);
+    let remedy = kind
+        .and_then(remedy_for_scripts)
+        .unwrap_or("allow +eval +evalsha");
+    let said = protocol::describe(error);
+    let cause = format!("{said}; it allows neither EVAL nor DELIFEQ nor DELEX, so that locks can't be released ({remedy})").into();
+    if kind.is_some_and(ServerError::is_permanent) {
+        Fault::Rejected { cause }
+    } else {
+        Fault::NoScripts { cause }
     }
 }
 
 /// Why the server refuses `EVAL`, if it does.
-async fn eval_refusal(connection: &Connection) -> RedisResult<Option<ServerError>> {
+async fn eval_refusal(connection: &Connection) -> RedisResult<Option<RedisError>> {
     let script = cmd("EVAL").arg("return 1").arg(0).take();
     let answer = connection.ask(script).await;
     match ServerError::of_answer(&answer) {
-        Some(error) if !error.affects_all_commands() => Ok(Some(error)),
+        Some(error) if !error.affects_all_commands() => Ok(answer.err()),
         _ => answer.map(|_| None),
     }
 }
 
 /// Subscribes to this client's wake-up channel. Returns whether that worked. It needs RESP3.
-async fn subscribe(mut connection: Connection, client: ClientName) -> RedisResult<bool> {
-    match connection.subscribe(client.channel()).await {
+async fn subscribe(connection: &Connection, client: ClientName) -> RedisResult<bool> {
+    match connection.subscribe(&client.channel()).await {
         Ok(()) => Ok(true),
         Err(error) if ServerError::of(&error).is_some_and(ServerError::affects_all_commands) => {
             Err(error)

@@ -8,7 +8,7 @@ use ::redis::{RedisResult, Value};
 use super::batch::BatchKinds;
 use super::encoding::EncodingOptions;
 use crate::core::Moment;
-use crate::master::redis::session::{QueuedCommand, Session};
+use crate::master::redis::session::{Cause, QueuedCommand, Session};
 use crate::master::redis::wire::protocol;
 use crate::master::redis::wire::server_error::ServerError;
 use crate::master::{Action, Fault};
@@ -207,7 +207,7 @@ impl Session {
                 }
             }
             Err(cause) => {
-                self.mark_broken();
+                self.end(Cause::Broken);
                 let fault = Fault::Broken { cause };
                 for index in batch {
                     commands[*index].reply.answer(Err(fault.clone()), answered);

@@ -3,24 +3,24 @@
 
 pub(super) mod batch;
 pub(super) mod capabilities;
+mod cause;
 mod denied_queues;
 pub(super) mod encoding;
 pub(super) mod exchange;
-mod silence;
 pub(super) mod write_probe;
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use ::redis::{RedisResult, Value, cmd};
-use tokio::sync::Notify;
+use tokio::sync::SetOnce;
 use tokio::time::Instant;
 
 use self::batch::BatchPolicy;
 use self::capabilities::Capabilities;
+pub(crate) use self::cause::Cause;
 use self::denied_queues::DeniedQueues;
-use self::silence::SilenceReports;
 use crate::core::{Moment, Term, Ttl};
 use crate::format::key;
 use crate::master::redis::route::Endpoint;
@@ -30,11 +30,9 @@ use crate::master::redis::wire::permissions;
 use crate::master::redis::wire::protocol;
 use crate::master::redis::wire::refusal;
 use crate::master::redis::wire::server_error::ServerError;
-use crate::master::{Action, Command, Fault, Reply, ReplyTo, ServerParams, Topic};
+use crate::master::{Action, Command, ConnectionId, Fault, Reply, ReplyTo, ServerParams, Topic};
 use crate::runtime::mutex::lock;
-use crate::settings::timing::{
-    CONFIRMED_FOR, LONGEST_REPLY_TIMEOUT, SCHEDULING_DELAY, SHORT_TIMEOUT, SWITCHOVER_POLL,
-};
+use crate::settings::timing::{CONFIRMED_FOR, SWITCHOVER_POLL};
 
 /// A command that is to be sent, and where the reply goes.
 pub(crate) struct QueuedCommand {
@@ -44,6 +42,8 @@ pub(crate) struct QueuedCommand {
 
 /// A connection that is ready for commands.
 pub(crate) struct Session {
+    /// `None` if the server does not tell its own id or that of the connection.
+    pub(crate) id: Option<ConnectionId>,
     pub(crate) master_info: Arc<MasterInfo>,
     pub(crate) connection: Connection,
     pub(crate) endpoint: Endpoint,
@@ -70,13 +70,10 @@ pub(crate) struct Session {
     pub(crate) is_demoted: AtomicBool,
     /// A hash that identifies the server, the same in all clients.
     pub(crate) server_hash: u64,
-    /// How long the server takes to answer, in microseconds.
-    pub(crate) round_trip: AtomicU64,
-    /// The connection failed, or the server is no longer the master. `broken` notifies the
-    /// supervisor.
-    pub(crate) is_broken: AtomicBool,
-    pub(crate) broken: Notify,
-    pub(crate) silence: SilenceReports,
+    /// How long the server took to answer in the handshake.
+    pub(crate) round_trip: Duration,
+    /// Once this is set, nothing more is sent on the connection, and the link reconnects.
+    pub(crate) ended: SetOnce<Cause>,
 }
 
 /// What is wrong on a connection that stays open.
@@ -90,10 +87,9 @@ pub(crate) struct ConnectionWarnings {
 }
 
 impl Session {
-    /// Marks the connection as broken, so that nothing more is sent on it.
-    pub(crate) fn mark_broken(&self) {
-        self.is_broken.store(true, Ordering::Relaxed);
-        self.broken.notify_one();
+    /// Ends the session. The first cause counts.
+    pub(crate) fn end(&self, cause: Cause) {
+        let _ = self.ended.set(cause);
     }
 
     pub(crate) fn is_sharded(&self) -> bool {
@@ -110,38 +106,6 @@ impl Session {
 
     pub(crate) fn can_wake(&self) -> bool {
         self.capabilities.can_wake && !self.denied_queues.are_all_denied()
-    }
-
-    /// Measures the round trip. A slow one is measured again, because the server may have been
-    /// stalled. Calls `answered` at the first reply.
-    pub(crate) async fn measure_round_trip(&self, answered: impl FnOnce()) -> RedisResult<()> {
-        let mut took = ping(&self.connection).await?;
-        answered();
-        if took > self.reply_timeout() {
-            took = ping(&self.connection).await?;
-        }
-        let micros = took.as_micros() as u64;
-        self.round_trip.store(micros, Ordering::Relaxed);
-        Ok(())
-    }
-
-    /// Replaces the measured round trip with `took`, if the measurement raises the `short` timeout
-    /// and is more than twice as long. It was then made during a stall, or on a network path that
-    /// has recovered. Returns whether it was replaced.
-    pub(crate) fn correct_round_trip(&self, took: Duration, short: Duration) -> bool {
-        let measured = Duration::from_micros(self.round_trip.load(Ordering::Relaxed));
-        let is_outdated = measured > 2 * took && self.reply_timeout() > short.min(SHORT_TIMEOUT);
-        if is_outdated {
-            self.round_trip
-                .store(took.as_micros() as u64, Ordering::Relaxed);
-        }
-        is_outdated
-    }
-
-    /// The longest that a reply normally takes.
-    pub(crate) fn reply_timeout(&self) -> Duration {
-        let round_trip = Duration::from_micros(self.round_trip.load(Ordering::Relaxed));
-        (SCHEDULING_DELAY + 2 * round_trip).min(LONGEST_REPLY_TIMEOUT)
     }
 
     /// Strips the cluster's hash tag from a key on the server.
@@ -225,10 +189,8 @@ impl Session {
             return self.status.disqualified.clone();
         }
         if self.is_confirmation_stale(now) {
-            self.mark_broken();
-            return Some(Fault::Unreachable {
-                cause: "it has not been seen as the master lately".into(),
-            });
+            self.end(Cause::Unconfirmed);
+            return Some(Fault::unreachable(Cause::Unconfirmed.to_string()));
         }
         if action.uses_counter() && self.status.generation.is_none() {
             return Some(Fault::NoGeneration);
@@ -268,12 +230,12 @@ impl Session {
         }
         if error.is_not_master() {
             self.is_demoted.store(true, Ordering::Relaxed);
-            self.mark_broken();
+            self.end(Cause::NotMaster);
         } else if error == ServerError::NoAuth {
-            self.mark_broken();
+            self.end(Cause::Broken);
         } else if error == ServerError::NoLua && self.capabilities.runs_scripts() {
             // The next connection extends and releases locks without scripts.
-            self.mark_broken();
+            self.end(Cause::Broken);
         } else if let Some(fault) = refusal::unusable_fault(cause) {
             lock(&self.warnings).write_refusal = Some(fault);
         }
@@ -398,7 +360,7 @@ impl Session {
         let error = ServerError::of_answer(&answer);
         let mut reply = protocol::parse_reply(command, answer);
         match (&reply, error) {
-            (Err(Fault::Broken { .. }), _) => self.mark_broken(),
+            (Err(Fault::Broken { .. }), _) => self.end(Cause::Broken),
             (Err(Fault::Rejected { cause }), Some(error)) => {
                 self.handle_server_error(error, cause);
                 let remedy = permissions::remedy(error, command, &eligibility.key_prefix)

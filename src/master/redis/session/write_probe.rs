@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 
-use super::Session;
-use crate::master::Fault;
+use super::{Cause, Session};
 use crate::master::redis::wire::server_error::ServerError;
 use crate::master::redis::wire::{permissions, probe, protocol, refusal};
+use crate::master::{Diagnosis, Fault, Mistake};
 use crate::runtime::mutex::lock;
 
 /// How many slots to probe on a cluster node that is listed as an independent master. Such a node
@@ -16,7 +16,7 @@ const SAMPLED_SLOTS: usize = 16;
 
 /// Checks whether the server accepts writes, and updates the session's `write_refusal`. Returns a
 /// warning if the ACL prevents the check.
-pub(crate) async fn probe_writes(session: &Session) -> Result<Option<Arc<str>>, Fault> {
+pub(crate) async fn probe_writes(session: &Session) -> Result<Option<Arc<str>>, Diagnosis> {
     let is_cluster_node_used_alone = session.status.is_cluster_node && session.tag.is_none();
     let prefix = &session.master_info.eligibility.key_prefix;
     let numbers = 0..if is_cluster_node_used_alone {
@@ -34,13 +34,14 @@ pub(crate) async fn probe_writes(session: &Session) -> Result<Option<Arc<str>>, 
     let cause: Arc<str> = protocol::describe(&error).into();
     match ServerError::of(&error) {
         None => {
-            session.mark_broken();
-            Err(Fault::Broken { cause })
+            session.end(Cause::Broken);
+            Err(Fault::Broken { cause }.into())
         }
         Some(ServerError::Moved) if is_cluster_node_used_alone => Err(Fault::Unusable {
             cause: "it is one node of a cluster".into(),
             remedy: "configure it under `cluster`, not `masters`",
-        }),
+        }
+        .due_to(Mistake::ClusterNode)),
         // An ACL may allow only the keys of certain locks.
         Some(ServerError::DeniedKey) => {
             let rule = permissions::lock_key_rule(prefix, session.tag.as_deref());
@@ -57,7 +58,10 @@ pub(crate) async fn probe_writes(session: &Session) -> Result<Option<Arc<str>>, 
                 ServerError::UnknownCommand => "undo the renaming of SET".to_owned(),
                 _ => refusal::remedy(error).unwrap_or("allow +set").to_owned(),
             });
-            Err(refusal::unusable_fault(&cause).unwrap_or_else(|| Fault::rejected(&cause, remedy)))
+            let rejected = || Fault::rejected(&cause, remedy);
+            Err(refusal::unusable_fault(&cause)
+                .unwrap_or_else(rejected)
+                .into())
         }
     }
 }

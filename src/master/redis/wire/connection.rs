@@ -1,6 +1,5 @@
 //! An open connection, over the network or over a simulated stream.
 
-use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use ::redis::aio::MultiplexedConnection;
@@ -8,7 +7,7 @@ use ::redis::{AsyncConnectionConfig, Client, Cmd, ConnectionInfo, Pipeline, Redi
 use futures::future::BoxFuture;
 
 use crate::master::redis::wire::login_renewal::LoginRenewal;
-use crate::master::redis::wire::protocol::{ask, optional};
+use crate::master::redis::wire::protocol::optional;
 use crate::master::redis::wire::server_error::ServerError;
 use crate::master::redis::wire::substitutes::Substitutes;
 
@@ -105,14 +104,20 @@ impl Connection {
         self.login_renewal.run(connection, user, password).await
     }
 
+    pub(crate) async fn subscribe(&self, channel: &str) -> RedisResult<()> {
+        self.inner.clone().subscribe(channel).await?;
+        self.login_renewal.check_reply().await
+    }
+
+    /// Like [`send`](Self::send), but an error reply is an `Err`.
     pub(crate) async fn ask(&self, command: Cmd) -> RedisResult<Value> {
-        ask(self.clone(), &command).await
+        self.clone().send(&command).await?.extract_error()
     }
 
     /// Sends a command that the client can do without: `None` if the server does not know or allow
     /// it.
     pub(crate) async fn ask_optional(&self, command: Cmd) -> RedisResult<Option<Value>> {
-        match ask(self.clone(), &command).await {
+        match self.ask(command.clone()).await {
             Err(error)
                 if ServerError::of(&error).is_some_and(ServerError::affects_all_commands) =>
             {
@@ -132,19 +137,5 @@ impl Connection {
             Some(error) if !error.affects_all_commands() => Ok(None),
             _ => answer.map(|_| None),
         }
-    }
-}
-
-impl Deref for Connection {
-    type Target = MultiplexedConnection;
-
-    fn deref(&self) -> &MultiplexedConnection {
-        &self.inner
-    }
-}
-
-impl DerefMut for Connection {
-    fn deref_mut(&mut self) -> &mut MultiplexedConnection {
-        &mut self.inner
     }
 }

@@ -79,11 +79,6 @@ pub(crate) fn track_next_read() -> Cmd {
     caching
 }
 
-/// Sends a command, in order with all others, and turns an error reply into `Err`.
-pub(crate) async fn ask(mut connection: Connection, cmd: &Cmd) -> RedisResult<Value> {
-    connection.send(cmd).await?.extract_error()
-}
-
 /// Turns an error reply into `None`, for commands that a server may not know or allow. Only a
 /// connection error stays an error.
 pub(crate) fn none_if_refused(answer: RedisResult<Value>) -> RedisResult<Option<Value>> {
@@ -131,7 +126,7 @@ pub(crate) async fn load_scripts(connection: &Connection) -> RedisResult<bool> {
     let load = async |script: &LuaScript| {
         let mut command = cmd("SCRIPT");
         command.arg("LOAD").arg(&script.text);
-        optional(&command, ask(connection.clone(), &command).await)
+        optional(&command, connection.ask(command.clone()).await)
     };
     let loaded = try_join_all(script::CALLED_BY_HASH.map(|script| load(script))).await?;
     Ok(loaded.iter().all(Option::is_some))
@@ -268,9 +263,7 @@ fn parse_advice(value: &Value) -> Reply {
 /// The fault for a reply that can't belong to its command. The reply is not quoted, because it may
 /// be an application's data.
 fn mismatched_reply() -> Fault {
-    Fault::Broken {
-        cause: "an answer to another command".into(),
-    }
+    Fault::broken("an answer to another command")
 }
 
 /// Whether the command is sent as a plain `SET` or `GET`.
@@ -284,9 +277,9 @@ fn never_replies_with_integer(command: &Command) -> bool {
 fn parse_count(count: i64) -> Reply {
     match u64::try_from(count) {
         Ok(exact) if count < COUNT_LIMIT => Ok(Answer::Counted(exact)),
-        _ => Err(Fault::Broken {
-            cause: format!("a count that the script doesn't give: {count}").into(),
-        }),
+        _ => Err(Fault::broken(format!(
+            "a count that the script doesn't give: {count}"
+        ))),
     }
 }
 

@@ -1,12 +1,16 @@
 //! Turns the errors of a server or a connection into faults, with what the operator can do about
 //! them.
 
+use std::error::Error;
+use std::io;
+use std::sync::Arc;
+
 use ::redis::{ErrorKind, RedisError};
 
 use super::protocol::describe;
 use super::server_error::ServerError;
 use super::tls_features::rustls_trusts_system;
-use crate::master::Fault;
+use crate::master::{Diagnosis, Fault, Mistake};
 use crate::runtime::limit;
 
 const NO_PASSWORD: &str = "the server needs a password (write the URL as redis://:password@host)";
@@ -14,11 +18,8 @@ const WRONG_PASSWORD: &str =
     "the user name or password is wrong, or the user is disabled (WRONGPASS)";
 const LOGIN_FAILED: &str = "authentication failed (check the user name and the password)";
 
-/// Our own messages, and the TLS alerts about a client's certificate as rustls and OpenSSL name them.
-const LOGIN_REFUSALS: &[&str] = &[
-    NO_PASSWORD,
-    WRONG_PASSWORD,
-    LOGIN_FAILED,
+/// The TLS alerts about a client's certificate, as rustls and OpenSSL name them.
+const CERTIFICATE_ALERTS: &[&str] = &[
     "alert: CertificateRequired",
     "alert: CertificateExpired",
     "alert: BadCertificate",
@@ -48,7 +49,22 @@ const REISSUE_CERTIFICATE_MIXED_TLS: &str = "reissue the server's certificate wi
     basicConstraints=critical,CA:FALSE and subjectAltName: the redis crate's feature \
     tokio-rustls-comp needs them, and overrides tokio-native-tls-comp";
 
-pub(crate) const NO_PROVIDER: &str = if cfg!(feature = "tls-rustls-no-provider") {
+/// The error of a TLS dial if rustls has no crypto provider.
+#[derive(Debug, thiserror::Error)]
+#[error("{NO_PROVIDER}")]
+pub(crate) struct NoProvider;
+
+impl NoProvider {
+    fn is_cause_of(error: &RedisError) -> bool {
+        let shared = error
+            .source()
+            .and_then(|source| source.downcast_ref::<Arc<dyn Error + Send + Sync>>());
+        let inner = shared.and_then(|source| source.downcast_ref::<io::Error>()?.get_ref());
+        inner.is_some_and(|inner| inner.is::<Self>())
+    }
+}
+
+const NO_PROVIDER: &str = if cfg!(feature = "tls-rustls-no-provider") {
     "rustls has no crypto provider, and picks one only if exactly one of its features aws-lc-rs and \
      ring is on (call CryptoProvider::install_default at the start of main; a program without \
      rustls of its own needs redquorum's feature tls-rustls)"
@@ -128,7 +144,7 @@ pub(crate) fn remedy(error: ServerError) -> Option<&'static str> {
 }
 
 /// Like [`connect_fault`], for a step that needs this ACL rule.
-pub(crate) fn setup_step_fault(error: &RedisError, rule: &str) -> Fault {
+pub(crate) fn setup_step_fault(error: &RedisError, rule: &str) -> Diagnosis {
     match ServerError::of(error).filter(|error| error.is_permanent()) {
         Some(refusal) => {
             let remedy = match refusal {
@@ -137,14 +153,18 @@ pub(crate) fn setup_step_fault(error: &RedisError, rule: &str) -> Fault {
                 }
                 _ => remedy(refusal).map_or_else(|| format!("allow {rule}"), str::to_owned),
             };
-            Fault::rejected(&describe(error), Some(remedy))
+            Fault::rejected(&describe(error), Some(remedy)).into()
         }
         None => connect_fault(error),
     }
 }
 
 /// Why a connection could not be set up.
-pub(crate) fn connect_fault(error: &RedisError) -> Fault {
+pub(crate) fn connect_fault(error: &RedisError) -> Diagnosis {
+    with_remedy(error).due_to(is_login_refusal(error).then_some(Mistake::Login))
+}
+
+fn with_remedy(error: &RedisError) -> Fault {
     if let Some(cause) = missing_feature(error) {
         return Fault::Untrusted {
             cause: cause.into(),
@@ -182,7 +202,7 @@ pub(crate) fn connect_fault(error: &RedisError) -> Fault {
 fn missing_feature(error: &RedisError) -> Option<&'static str> {
     let text = error.to_string();
     match error.kind() {
-        ErrorKind::InvalidClientConfig if text.contains(NO_PROVIDER) => Some(NO_PROVIDER),
+        _ if NoProvider::is_cause_of(error) => Some(NO_PROVIDER),
         ErrorKind::InvalidClientConfig if text.contains("tls-rustls-insecure") => {
             Some(INSECURE_FEATURE_MISSING)
         }
@@ -225,14 +245,13 @@ fn tls_remedy(error: &RedisError) -> Option<&'static str> {
 }
 
 /// Like [`connect_fault`], for an error that may be due to this password.
-pub(crate) fn login_fault(error: &RedisError, password: Option<&str>) -> Fault {
+pub(crate) fn login_fault(error: &RedisError, password: Option<&str>) -> Diagnosis {
     if !is_login_error(error) {
         setup_step_fault(error, "+select")
     } else if password.is_some_and(|password| password != password.trim()) {
         Fault::unreachable(format!(
             "{} (white space before or after a password is part of it: remove it from the password file, provider or URL)",
-            connect_fault(error)
-        ))
+with_remedy(error))).due_to(Mistake::Login)
     } else {
         connect_fault(error)
     }
@@ -246,13 +265,15 @@ pub(crate) fn is_login_error(error: &RedisError) -> bool {
         )
 }
 
-/// Whether the cause of an unreachable master is a refused login or client certificate. The cause
-/// may list several sentinels or cluster nodes, and then all of them must have refused.
-pub(crate) fn is_login_refusal(cause: &str) -> bool {
-    cause.split("; ").all(|one_server| {
-        let mut signs = LOGIN_REFUSALS.iter();
-        signs.any(|sign| one_server.contains(sign))
-    })
+/// Whether the server or the TLS library has refused a new connection.
+pub(crate) fn is_rejection(error: &RedisError) -> bool {
+    error.code().is_some() || is_untrusted(error) || is_login_refusal(error)
+}
+
+/// Whether the server has refused the login or the client's certificate.
+fn is_login_refusal(error: &RedisError) -> bool {
+    let text = error.to_string();
+    is_login_error(error) || CERTIFICATE_ALERTS.iter().any(|alert| text.contains(alert))
 }
 
 /// The address in a `MOVED` error.
@@ -265,10 +286,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_missing_crypto_provider_is_recognised_by_its_type() {
+        assert!(with_remedy(&io::Error::other(NoProvider).into()).is_permanent());
+        assert!(!with_remedy(&io::Error::other(NO_PROVIDER).into()).is_permanent());
+    }
+
+    #[test]
     #[cfg(unix)]
     fn a_trust_store_that_meets_the_limit_on_files_is_not_blamed() {
         let text = "failed to read PEM from file: Too many open files (os error 24) at '/ca.pem'";
-        let fault = connect_fault(&std::io::Error::other(text).into()).to_string();
+        let fault = with_remedy(&std::io::Error::other(text).into()).to_string();
         assert!(fault.contains("`ulimit -n`"), "{fault}");
         assert!(!fault.contains("SSL_CERT_FILE"), "{fault}");
     }

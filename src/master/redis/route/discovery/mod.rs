@@ -15,8 +15,8 @@ use super::endpoint::Address;
 use super::node::{DiscoveryQuery, Node, Response};
 use super::{Dialer, Endpoint};
 use crate::core::Moment;
-use crate::master::Fault;
 use crate::master::redis::wire::probe;
+use crate::master::{Diagnosis, Fault};
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::PerProcess;
@@ -66,6 +66,7 @@ struct KnownNodes {
     /// The ids of the cluster's nodes, or of the group's sentinels.
     ids: HashSet<String>,
     agreed_primary: Option<AgreedPrimary>,
+    has_lookup_failed: bool,
 }
 
 impl KnownNodes {
@@ -74,6 +75,7 @@ impl KnownNodes {
             nodes: group.seeds.iter().cloned().map(Node::new).collect(),
             ids: HashSet::new(),
             agreed_primary: None,
+            has_lookup_failed: false,
         }
     }
 }
@@ -101,11 +103,16 @@ impl Discovery {
     }
 
     /// Returns the primary of the group or slot, and a time: it was the primary then or later.
-    pub(crate) async fn locate(&self, slot: Option<usize>) -> Result<(Endpoint, Moment), Fault> {
-        let (address, asked) = match slot {
-            Some(slot) => self.owner(slot).await?,
-            None => self.primary().await?,
+    pub(crate) async fn locate(
+        &self,
+        slot: Option<usize>,
+    ) -> Result<(Endpoint, Moment), Diagnosis> {
+        let found = match slot {
+            Some(slot) => self.owner(slot, None).await,
+            None => self.primary().await,
         };
+        self.known().has_lookup_failed = found.is_err();
+        let (address, asked) = found?;
         Ok((self.group.template.at(address), asked))
     }
 
@@ -113,13 +120,14 @@ impl Discovery {
     fn ask<W: Fn(usize, &Address) -> bool>(
         &self,
         is_wanted: W,
-    ) -> impl Stream<Item = (Address, Result<Response, Fault>)> + use<W> {
+    ) -> impl Stream<Item = (Address, Result<Response, Diagnosis>)> + use<W> {
         let mut known = self.known();
+        let is_needed = known.has_lookup_failed;
         let nodes = known.nodes.iter_mut().enumerate();
         let asked = nodes.filter_map(|(index, node)| {
             let address = node.endpoint.address();
             is_wanted(index, &address).then(|| {
-                node.ask(&self.dialer, self.clock, &self.query)
+                node.ask(&self.dialer, self.clock, &self.query, is_needed)
                     .map(|response| (address, response))
             })
         });
@@ -133,16 +141,18 @@ impl Discovery {
 }
 
 /// Combines the nodes' faults into that of the lookup, which is permanent only if all of them are.
-fn not_found(what: &str, mut faults: Vec<(Address, Fault)>) -> Fault {
+fn not_found(what: &str, mut faults: Vec<(Address, Diagnosis)>) -> Diagnosis {
     faults.sort_by(|one, other| one.0.cmp(&other.0));
     if let Some((_, first)) = faults.first()
-        && faults.iter().all(|(_, fault)| fault.is_permanent())
+        && faults.iter().all(|(_, found)| found.fault.is_permanent())
     {
         return first.clone();
     }
     let quoted = faults.iter().take(MAX_QUOTED_FAULTS);
     let quoted: Vec<_> = quoted
-        .map(|((host, port), fault)| format!("{host}:{port}: {fault}"))
+        .map(|((host, port), found)| format!("{host}:{port}: {}", found.fault))
         .collect();
-    Fault::unreachable(format!("{what}: {}", quoted.join("; ")))
+    let mistakes = faults.iter().map(|(_, found)| found.mistake);
+    let mistake_of_all = mistakes.reduce(Option::and).flatten();
+    Fault::unreachable(format!("{what}: {}", quoted.join("; "))).due_to(mistake_of_all)
 }

@@ -12,10 +12,10 @@ use futures::StreamExt;
 use super::group_state::AgreedPrimary;
 use super::{Discovery, MAX_LEARNED_NODES, not_found};
 use crate::core::Moment;
-use crate::master::Fault;
 use crate::master::redis::route::endpoint::Address;
 use crate::master::redis::route::node::{Node, Response};
 use crate::master::redis::route::peers::Peers;
+use crate::master::{Diagnosis, Fault};
 
 /// The primary that one sentinel names, in a reply that has passed validation.
 struct SentinelVote {
@@ -25,7 +25,7 @@ struct SentinelVote {
 }
 
 impl Discovery {
-    pub(super) async fn primary(&self) -> Result<(Address, Moment), Fault> {
+    pub(super) async fn primary(&self) -> Result<(Address, Moment), Diagnosis> {
         let listed = self.group.seeds.len();
         let mut faults = Vec::new();
         for (nodes, needed) in [(0..listed, listed / 2 + 1), (listed..usize::MAX, 1)] {
@@ -33,7 +33,7 @@ impl Discovery {
             let mut responses = self.ask(|index, _| nodes.contains(&index));
             let mut votes: BTreeMap<Address, Vec<SentinelVote>> = BTreeMap::new();
             while let Some((sentinel, response)) = responses.next().await {
-                let vote = match response.and_then(|response| self.vote(response, is_listed)) {
+                let vote = match response.and_then(|response| Ok(self.vote(response, is_listed)?)) {
                     Ok(vote) => vote,
                     Err(fault) => {
                         faults.push((sentinel, fault));
@@ -44,7 +44,7 @@ impl Discovery {
                 let asked = vote.asked;
                 faults.push((
                     sentinel,
-                    Fault::unreachable(format!("{}:{}", primary.0, primary.1)),
+                    Fault::unreachable(format!("{}:{}", primary.0, primary.1)).into(),
                 ));
                 let agreed = votes.entry(primary.clone()).or_default();
                 agreed.push(vote);

@@ -4,16 +4,27 @@ use futures::StreamExt;
 
 use super::{Discovery, MAX_LEARNED_NODES, not_found};
 use crate::core::Moment;
-use crate::master::Fault;
 use crate::master::redis::route::cluster::SlotMap;
-use crate::master::redis::route::endpoint::Address;
+use crate::master::redis::route::endpoint::{Address, Endpoint};
 use crate::master::redis::route::node::Node;
+use crate::master::{Diagnosis, Fault};
 
 impl Discovery {
+    /// Whether the other nodes say that a silent node has lost this slot.
+    pub(crate) async fn is_replaced(&self, slot: usize, silent: &Endpoint) -> bool {
+        let silent = silent.address();
+        let found = self.owner(slot, Some(&silent)).await;
+        found.is_ok_and(|(owner, _)| owner != silent)
+    }
+
     /// Finds the primary that serves the slot. The first node that is in touch with its cluster
     /// decides. If its view is stale, the owner it names answers `MOVED`.
-    pub(super) async fn owner(&self, slot: usize) -> Result<(Address, Moment), Fault> {
-        let mut responses = self.ask(|_, _| true);
+    pub(super) async fn owner(
+        &self,
+        slot: usize,
+        unasked: Option<&Address>,
+    ) -> Result<(Address, Moment), Diagnosis> {
+        let mut responses = self.ask(|_, node| Some(node) != unasked);
         let mut faults = Vec::new();
         let mut fault_with_remedy = None;
         while let Some((node, response)) = responses.next().await {
@@ -25,12 +36,13 @@ impl Discovery {
             });
             match owner {
                 Ok(found) => return Ok(found),
-                Err(fault)
-                    if fault.is_permanent() || matches!(fault, Fault::Unreachable { .. }) =>
+                Err(found)
+                    if found.fault.is_permanent()
+                        || matches!(found.fault, Fault::Unreachable { .. }) =>
                 {
-                    faults.push((node, fault))
+                    faults.push((node, found))
                 }
-                Err(fault) => fault_with_remedy = Some(fault),
+                Err(found) => fault_with_remedy = Some(found),
             }
         }
         Err(fault_with_remedy

@@ -1,0 +1,139 @@
+//! How commands enter a link's queue, and how they leave it for the connection.
+
+use std::collections::HashSet;
+use std::mem;
+use std::sync::{Arc, MutexGuard};
+use std::task::Waker;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::liveness::{Admission, Event, State};
+use super::{Link, RUNTIME_ENDED, SendQueue};
+use crate::core::Moment;
+use crate::master::redis::session::{QueuedCommand, Session};
+use crate::master::{Action, Command, Fault, Need, ReplyTo, UnconfirmedRelease};
+use crate::settings::timing::{SHORT_TIMEOUT, reply_timeout};
+
+impl Link {
+    /// Queues a command, unless the master has no vote, or can't be reached.
+    pub(crate) fn send(&self, command: &Arc<Command>, now: Moment, need: Need, mut reply: ReplyTo) {
+        let action = command.action;
+        let mut queue = self.queue();
+        if let Action::Extend { voting_on, .. } = action {
+            self.handle(&mut queue, Event::Extending(voting_on.as_duration()));
+        }
+        // A release must follow the commands that wait for the next connection (S7).
+        let must_follow =
+            action.is_release() && queue.session.is_none() && !queue.commands.is_empty();
+        let admission = queue.liveness.admit(Instant::now, action, need);
+        let refusal = match &queue.session {
+            _ if queue.has_ended => Some(Fault::unreachable(RUNTIME_ENDED)),
+            _ if admission == Admission::Refuse && !must_follow => queue.outage(),
+            Some(session) => session.refusal(action, now),
+            None => None,
+        };
+        if let Some(fault) = refusal.or_else(|| self.backlog.refusal(action)) {
+            return reply.refuse(fault);
+        }
+        if queue.session.is_none() && admission != Admission::Refuse {
+            let position = queue.commands.len();
+            queue.first_since_dial.get_or_insert(position);
+            self.handle(&mut queue, Event::Needed);
+        }
+        let command = command.clone();
+        if admission == Admission::Park {
+            let fault = queue.fault();
+            queue.parked.park(QueuedCommand { command, reply }, fault);
+        } else {
+            self.enqueue(queue, QueuedCommand { command, reply });
+        }
+    }
+
+    /// Queues a wake-up or a departure from a queue, without awaiting its reply. Both are hints
+    /// (S19), and are dropped if the master is down or behind.
+    pub(crate) fn send_unawaited(&self, release: &Arc<Command>) {
+        let queue = self.queue();
+        if queue.liveness.state() != State::Down
+            && !queue.liveness.is_behind(Instant::now())
+            && self.backlog.refusal(release.action).is_none()
+        {
+            let (command, reply) = (release.clone(), ReplyTo::nobody());
+            self.enqueue(queue, QueuedCommand { command, reply });
+        }
+    }
+
+    fn enqueue(&self, mut queue: MutexGuard<'_, SendQueue>, queued: QueuedCommand) {
+        let earlier = queue.parked.unpark_before(&queued.command);
+        queue.commands.extend(earlier);
+        queue.commands.push(queued);
+        queue.liveness.record_command(Instant::now);
+        self.backlog.set_queued(queue.commands.len());
+        let sender = queue.sender.take();
+        drop(queue);
+        if let Some(sender) = sender {
+            sender.wake();
+        }
+    }
+
+    /// Drops the queued commands that these releases are about to overtake. Otherwise one could set
+    /// a released key again (S12).
+    pub(crate) fn drop_overtaken(&self, releases: &[UnconfirmedRelease]) {
+        if releases.is_empty() {
+            return;
+        }
+        let tokens: HashSet<&str> = releases
+            .iter()
+            .map(|release| release.token.as_str())
+            .collect();
+        let mut queue = self.queue();
+        let fault = queue.fault();
+        let is_overtaken = |command: &Command| {
+            !command.action.is_release() && tokens.contains(command.token.as_str())
+        };
+        queue.parked.refuse(is_overtaken, &fault);
+        queue.refuse(|queued| is_overtaken(&queued.command).then(|| fault.clone()));
+        self.backlog.set_queued(queue.commands.len());
+    }
+
+    /// Takes the queued commands, unless `session` has ended. The empty vector `spare` becomes the
+    /// new queue. `sender` is woken when another command is queued.
+    ///
+    /// To save locking the queue twice, the sender also reports here how long a new reply took, and
+    /// when it wrote the oldest pipeline that is still `in_flight`.
+    pub(crate) fn take_queued(
+        &self,
+        session: &Arc<Session>,
+        (reply_time, in_flight): (Option<Duration>, Option<Instant>),
+        sender: &Waker,
+        spare: &mut Vec<QueuedCommand>,
+    ) -> Vec<QueuedCommand> {
+        let mut queue = self.queue();
+        if session.ended.initialized() {
+            return Vec::new();
+        }
+        if let Some(took) = reply_time {
+            // A measurement that raises the short timeout is replaced if replies take less than
+            // half as long. It was made during a stall, or on a network path that has recovered.
+            let measured = queue.liveness.round_trip;
+            if measured > 2 * took
+                && reply_timeout(measured) > self.timeouts.short.min(SHORT_TIMEOUT)
+            {
+                self.handle(&mut queue, Event::Measured(took));
+            }
+            self.handle(&mut queue, Event::Replied);
+        }
+        queue.liveness.oldest_unanswered = in_flight;
+        match &mut queue.sender {
+            Some(before) => before.clone_from(sender),
+            none => *none = Some(sender.clone()),
+        }
+        self.backlog.set_queued(0);
+        if queue.commands.is_empty() {
+            Vec::new()
+        } else {
+            queue.liveness.record_command(Instant::now);
+            mem::replace(&mut queue.commands, mem::take(spare))
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Runs the dials that a link's liveness asks for.
+
+use std::sync::Arc;
+
+use futures::StreamExt;
+use futures::future::OptionFuture;
+use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep_until};
+
+use super::Link;
+use super::liveness::{Ask, Event, State};
+use crate::master::redis::route::{Dial, Endpoint, Priority};
+use crate::master::{Diagnosis, Fault};
+
+impl Link {
+    /// Waits until the liveness asks for something, in a state for which the caller is responsible.
+    pub(super) async fn next_ask(&self, states: &[State], has_late_dial: bool) -> Ask {
+        loop {
+            let state_changed = self.state_changed.notified();
+            let now = Instant::now();
+            let timeout = match &mut self.queue().liveness {
+                liveness if states.contains(&liveness.state()) => {
+                    match liveness.tick(now, has_late_dial) {
+                        Some(ask) => return ask,
+                        None => liveness.timeout(now),
+                    }
+                }
+                _ => None,
+            };
+            tokio::select! {
+                biased;
+                () = state_changed => {}
+                Some(()) = OptionFuture::from(timeout.map(sleep_until)) => {}
+            }
+        }
+    }
+
+    /// Calls `dial` whenever one is due in these `states`, and returns the first success. A late
+    /// dial goes on beside the next ones. `dial` yields `None` if the budget does not allow it.
+    pub(super) async fn first_success<T, F>(
+        &self,
+        states: &[State],
+        mut dial: impl FnMut(Priority) -> F,
+    ) -> T
+    where
+        F: Future<Output = Result<Option<T>, Diagnosis>>,
+    {
+        let mut dials = FuturesUnordered::<F>::new();
+        loop {
+            let has_late_dial = !dials.is_empty();
+            tokio::select! {
+                biased;
+                Some(result) = dials.next() => match result {
+                    Ok(Some(success)) => return success,
+                    Ok(None) => self.report(Event::DialDeferred),
+                    Err(found) => self.report_dial(Event::DialFailed, found),
+                },
+                Ask::Dial(priority) = self.next_ask(states, has_late_dial) => {
+                    self.queue().first_since_dial = None;
+                    dials.push(dial(priority));
+                }
+            }
+        }
+    }
+
+    /// Asks the budget for a dial, which reports to this link if it is late.
+    pub(super) fn begin_dial(
+        self: &Arc<Self>,
+        endpoint: &Endpoint,
+        priority: Priority,
+    ) -> Option<Dial> {
+        let mut dial = self.dialer.begin(endpoint, priority)?;
+        let (link, server) = (self.clone(), endpoint.name());
+        dial.on_late = Box::new(move |fault| {
+            link.report_dial(Event::DialLate, link.explain(fault.into(), &server));
+        });
+        Some(dial)
+    }
+
+    /// Adds where sentinels or cluster nodes have found the server that can't be reached.
+    pub(super) fn explain(&self, mut found: Diagnosis, server: &str) -> Diagnosis {
+        if let Fault::Unreachable { cause } | Fault::Untrusted { cause } = &mut found.fault
+            && self.discovery.is_some()
+        {
+            *cause = format!("found at {server}: {cause}").into();
+        }
+        found
+    }
+}

@@ -1,0 +1,365 @@
+//! Decides whether a link is alive, which commands it takes, and when it dials.
+//!
+//! Callers report facts as [`Event`]s, and choose no times. There is no I/O here: `dialling.rs`
+//! waits for the next [timeout](Liveness::timeout), and does what [`Liveness::tick`] asks for.
+//!
+//! A server is usually late because it is busy, and a handshake costs it far more than a command.
+//! So a silent connection gets a *trial* dial only after half a second. The connection is replaced
+//! only if the trial is answered, and the old connection still is not.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::master::redis::route::Priority;
+use crate::master::redis::session::Cause;
+use crate::master::{Action, Need};
+use crate::settings::timing::{
+    FIRST_RECONNECT_DELAY, INFO_POLL_INTERVAL, LONG_TIMEOUT, LONGEST_RECONNECT_DELAY,
+    REDIAL_SILENT_AFTER, SHORT_TIMEOUT, STABLE_CONNECTION, URGENT_RECONNECT_DELAY, reply_timeout,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    /// Connecting for the first time, or right after a loss. All commands wait for the connection.
+    Dialling,
+    Up,
+    /// A reply is overdue. The link waits for the answer to a `PING`.
+    Silent,
+    /// A trial connection was answered. The silent connection has a last chance to reply.
+    Verifying,
+    /// There is no connection, and a dial has failed or is late.
+    Down,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Event {
+    /// The connection has delivered a reply.
+    Replied,
+    /// The round trip was measured.
+    Measured(Duration),
+    /// A reply is overdue.
+    Overdue,
+    /// A round can't be decided without this master.
+    Needed,
+    /// A holder tries to extend a lock with this TTL.
+    Extending(Duration),
+    /// The silent connection has answered a `PING` in time.
+    CaughtUp,
+    /// A new connection is ready for commands.
+    Connected,
+    /// A trial connection was answered, this long after its dial began.
+    TrialAnswered(Duration),
+    /// A dial goes on, but callers have waited for it long enough.
+    DialLate,
+    /// The server's budget did not allow a dial.
+    DialDeferred,
+    DialFailed,
+    Lost(Cause),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ask {
+    /// Dial if the server's budget allows it. Beside a silent connection, that is a trial.
+    Dial(Priority),
+    /// Close the silent connection, and use the trial connection instead.
+    Replace,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Admission {
+    Send,
+    /// Send the command when the master has caught up, if its round still waits then.
+    Park,
+    Refuse,
+}
+
+pub(super) struct Liveness {
+    state: State,
+    behind_after: Duration,
+    /// A random number from 0 to 1, which spreads the dials of a fleet.
+    jitter: f64,
+    /// When the oldest unanswered command was queued or sent.
+    pub(super) oldest_unanswered: Option<Instant>,
+    /// The highest lag at which the silent connection has replied.
+    worst_lag: Duration,
+    connected_at: Instant,
+    replied_at: Instant,
+    /// About when the last command of a lock was queued.
+    used_at: Instant,
+    needed_at: Option<Instant>,
+    pub(super) silent_since: Instant,
+    /// For how long a silent connection has answered nothing. This is counted in ticks, so that it
+    /// does not grow while the process is paused, or too busy to read replies.
+    silence: Duration,
+    /// For how much of that silence a trial has been due.
+    trial_time: Duration,
+    pub(super) round_trip: Duration,
+    pub(super) shortest_round_trip: Option<Duration>,
+    next_tick: Instant,
+    /// The number of dials since the last stable connection.
+    dials: u32,
+    /// When the pause before the next dial began. `None` while a dial is awaited.
+    pause_began: Option<Instant>,
+    holder: Option<Holder>,
+}
+
+/// A holder whose extension is unanswered. A proxy may accept a dial and never answer it, so the
+/// link dials a few times within the lease, without waiting for earlier dials.
+#[derive(Clone, Copy)]
+struct Holder {
+    ttl: Duration,
+    last_extension: Instant,
+    /// The time of the first unanswered extension, or of the last dial for this holder.
+    waits_since: Instant,
+}
+
+impl Liveness {
+    pub(super) fn new(now: Instant, behind_after: Duration, jitter: f64) -> Self {
+        Self {
+            state: State::Dialling,
+            behind_after,
+            jitter,
+            oldest_unanswered: None,
+            worst_lag: Duration::ZERO,
+            connected_at: now,
+            replied_at: now,
+            used_at: now,
+            needed_at: None,
+            silent_since: now,
+            silence: Duration::ZERO,
+            trial_time: Duration::ZERO,
+            round_trip: Duration::ZERO,
+            shortest_round_trip: None,
+            next_tick: now,
+            dials: 0,
+            pause_began: Some(now),
+            holder: None,
+        }
+    }
+
+    pub(super) fn state(&self) -> State {
+        self.state
+    }
+
+    pub(super) fn is_silent(&self) -> bool {
+        matches!(self.state, State::Silent | State::Verifying)
+    }
+
+    /// Records that a command was queued. `now` is called only if no other command is unanswered.
+    pub(super) fn record_command(&mut self, now: impl Fn() -> Instant) {
+        self.used_at = *self.oldest_unanswered.get_or_insert_with(now);
+    }
+
+    pub(super) fn handle(&mut self, now: Instant, event: Event) {
+        self.state = self.next_state(now, event);
+        if !self.is_silent() {
+            (self.silence, self.trial_time, self.worst_lag) = Default::default();
+        }
+    }
+
+    fn next_state(&mut self, now: Instant, event: Event) -> State {
+        use State::{Dialling, Down, Silent, Up, Verifying};
+        match event {
+            Event::Replied | Event::CaughtUp | Event::Connected => {
+                self.worst_lag = self.lag(now);
+                self.replied_at = now;
+                (self.silence, self.trial_time) = Default::default();
+                self.holder = None;
+            }
+            Event::Needed => self.needed_at = Some(now),
+            Event::Extending(ttl) => self.record_extension(now, ttl),
+            Event::DialLate => self.pause_began = self.pause_began.or(Some(now)),
+            Event::DialDeferred | Event::DialFailed | Event::TrialAnswered(_) | Event::Lost(_) => {
+                self.pause_began = Some(now)
+            }
+            Event::Measured(round_trip) => {
+                self.round_trip = round_trip;
+                let shortest = self.shortest_round_trip.unwrap_or(round_trip);
+                self.shortest_round_trip = Some(shortest.min(round_trip));
+            }
+            Event::Overdue => {}
+        }
+        match (self.state, event) {
+            (Dialling | Down, Event::Connected) => {
+                self.connected_at = now;
+                self.pause_began = Some(now);
+                Up
+            }
+            (Dialling, Event::DialLate | Event::DialFailed) => Down,
+            (Up, Event::Overdue) => {
+                self.silent_since = now;
+                self.next_tick = now;
+                Silent
+            }
+            (Silent | Verifying, Event::CaughtUp) => Up,
+            // One reply since the dial keeps the old connection, because the server may be slow.
+            (Silent, Event::TrialAnswered(took)) if now - self.replied_at > took => {
+                // A stall may have just ended, so the old connection gets as long as the trial took.
+                self.next_tick = now + took.clamp(SHORT_TIMEOUT, REDIAL_SILENT_AFTER);
+                Verifying
+            }
+            (Verifying, Event::Replied) => Silent,
+            (Up | Silent | Verifying, Event::Lost(cause)) => self.state_after_loss(now, cause),
+            (state, _) => state,
+        }
+    }
+
+    /// Remembers the shortest TTL of the locks that are being extended.
+    fn record_extension(&mut self, now: Instant, ttl: Duration) {
+        let known = self.active_holder(now);
+        if known.is_none_or(|holder| ttl <= holder.ttl) {
+            let waits_since = known.map_or(now, |holder| holder.waits_since);
+            self.holder = Some(Holder {
+                ttl,
+                last_extension: now,
+                waits_since,
+            });
+        }
+    }
+
+    fn active_holder(&self, now: Instant) -> Option<Holder> {
+        self.holder
+            .filter(|holder| now - holder.last_extension < holder.ttl / 3)
+    }
+
+    /// The silence after which the connection gets a trial.
+    fn trial_after(&self, now: Instant) -> Duration {
+        // The periodic checks have not run, so the process was frozen. A firewall may well have
+        // forgotten the connection meanwhile.
+        if self.silent_since - self.replied_at > 2 * INFO_POLL_INTERVAL {
+            return Duration::ZERO;
+        }
+        // A server that is known to be slow gets more time. Otherwise the handshakes of some
+        // clients would make the next clients dial.
+        let usual = REDIAL_SILENT_AFTER.max(4 * self.round_trip.min(LONG_TIMEOUT));
+        let patience = if self.is_needed(now) { 1.0 } else { 5.0 };
+        usual.mul_f64(patience * (1.0 + self.jitter / 5.0))
+    }
+
+    /// The longest that a reply normally takes. Zero without a responsive connection.
+    pub(super) fn reply_timeout(&self) -> Duration {
+        match self.state {
+            State::Up => reply_timeout(self.round_trip),
+            _ => Duration::ZERO,
+        }
+    }
+
+    fn state_after_loss(&mut self, now: Instant, cause: Cause) -> State {
+        if now - self.connected_at >= STABLE_CONNECTION {
+            self.dials = 0;
+        }
+        match cause {
+            Cause::Silent | Cause::AddressMoved => State::Dialling,
+            // Commands must not wait for a server that is known to hang.
+            Cause::Unconfirmed if self.is_silent() => State::Down,
+            // One connection that is lost young is no sign of a failing server yet.
+            _ if self.dials <= 1 => State::Dialling,
+            _ => State::Down,
+        }
+    }
+
+    /// When to call [`tick`](Self::tick). Each event may change this time.
+    pub(super) fn timeout(&self, now: Instant) -> Option<Instant> {
+        match self.state {
+            State::Up => None,
+            State::Silent | State::Verifying => Some(self.next_tick),
+            State::Dialling if self.is_in_use(now) => self.pause_began,
+            State::Dialling | State::Down => self.pause_ends(now),
+        }
+    }
+
+    /// `has_late_dial` says that an earlier dial of this link is still under way.
+    pub(super) fn tick(&mut self, now: Instant, has_late_dial: bool) -> Option<Ask> {
+        self.timeout(now).filter(|timeout| *timeout <= now)?;
+        if self.state == State::Verifying {
+            return Some(Ask::Replace);
+        }
+        if self.state == State::Silent {
+            self.silence += SHORT_TIMEOUT;
+            self.next_tick = now + SHORT_TIMEOUT;
+            if self.silence <= self.trial_after(now) {
+                return None;
+            }
+            self.trial_time += SHORT_TIMEOUT;
+            if now < self.pause_ends(now)? {
+                return None;
+            }
+        }
+        self.dials = self.dials.saturating_add(1);
+        self.pause_began = None;
+        let is_due = |holder: &Holder| now - holder.waits_since >= LONG_TIMEOUT.max(holder.ttl / 5);
+        let holder = self.active_holder(now).filter(is_due);
+        Some(Ask::Dial(match (self.state, holder) {
+            (State::Dialling, _) if self.is_in_use(now) => Priority::Urgent,
+            (_, Some(mut holder)) if self.is_needed(now) => {
+                holder.waits_since = now;
+                self.holder = Some(holder);
+                Priority::Holder
+            }
+            (State::Down, _) if !has_late_dial && self.is_in_use(now) => Priority::Reconnect,
+            _ => Priority::Trial,
+        }))
+    }
+
+    /// A link that is not in use reconnects after the others of its `Redlock`. If a fleet has lost
+    /// all its connections, that halves the handshakes for which its holders must wait.
+    fn is_in_use(&self, now: Instant) -> bool {
+        self.is_needed(now) || now - self.used_at < INFO_POLL_INTERVAL
+    }
+
+    fn is_needed(&self, now: Instant) -> bool {
+        self.needed_at.is_some_and(|at| now - at < LONG_TIMEOUT)
+    }
+
+    /// The end of the backoff between two dials. This suits dials that cost the server nothing. The
+    /// server's budget adds longer pauses after the others.
+    fn pause_ends(&self, now: Instant) -> Option<Instant> {
+        let bound = FIRST_RECONNECT_DELAY * 2_u32.saturating_pow(self.dials.saturating_sub(1));
+        let mut pause = bound
+            .min(LONGEST_RECONNECT_DELAY)
+            .mul_f64(0.5 + self.jitter / 2.0);
+        if self.is_needed(now) {
+            pause = pause.min(URGENT_RECONNECT_DELAY);
+        }
+        Some(self.pause_began? + pause)
+    }
+
+    /// The age of the oldest unanswered command, which may be a `PING`. It does not fall until a
+    /// silent connection has caught up: one late reply does not show that the server has room.
+    pub(super) fn lag(&self, now: Instant) -> Duration {
+        let age = now - self.oldest_unanswered.unwrap_or(now);
+        age.max(self.silence).max(self.worst_lag)
+    }
+
+    /// Whether a caller that accepts a silence of `limit` should go on waiting. Only a trial can
+    /// tell a hung server from a dead connection, so a patient caller waits for that too.
+    pub(super) fn is_catching_up(&self, limit: Duration) -> bool {
+        let awaits_trial = self.trial_time < limit / 3 || self.state == State::Verifying;
+        self.state != State::Down && (self.silence < limit || limit >= LONG_TIMEOUT && awaits_trial)
+    }
+
+    /// Whether a late join of a lock's queue counts as overdue. The end of a silence wakes all
+    /// waiters, which a short stall is not worth.
+    pub(super) fn is_join_overdue(&self, now: Instant) -> bool {
+        self.lag(now) >= REDIAL_SILENT_AFTER
+    }
+
+    /// Whether new attempts would only time out, and add to the server's work.
+    pub(super) fn is_behind(&self, now: Instant) -> bool {
+        self.lag(now) >= self.behind_after
+    }
+
+    /// `now` is called only during an outage, which keeps the clock off the path of every lock.
+    pub(super) fn admit(&self, now: impl Fn() -> Instant, action: Action, need: Need) -> Admission {
+        match self.state {
+            State::Up | State::Dialling => Admission::Send,
+            _ if need == Need::Optional => Admission::Refuse,
+            _ if action.is_part_of_attempt() && self.is_behind(now()) => Admission::Park,
+            _ => Admission::Send,
+        }
+    }
+}

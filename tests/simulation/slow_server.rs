@@ -1,0 +1,388 @@
+//! P5 for one client: a slow server gets no needless dial, and a working connection is kept.
+
+use std::future::pending;
+use std::time::Duration;
+
+use futures::future::join_all;
+use redquorum::{HoldError, Wait};
+use tokio::sync::oneshot::Receiver;
+use tokio::time::sleep;
+
+use super::clock::{ms, now};
+use super::failover::{self, Plan, Route};
+use super::fleet::with_nodes;
+use super::master::Kept;
+use super::network::{Flaw, Health};
+use super::scene::{self, BEGIN, Scene};
+use super::server::Next;
+use super::setting::Setting;
+use crate::support::kind::Kind;
+
+const DEAD: Flaw = Flaw {
+    deaf: true,
+    mute: false,
+    held: false,
+    delay: Duration::ZERO,
+};
+
+/// Its clients have two connections to each master.
+fn scene(masters: usize) -> Scene {
+    Scene::new(Setting {
+        has_two_sets: true,
+        ..scene::setting(masters)
+    })
+}
+
+/// The result comes only if the lock is lost. The first extension is due after 3.3 s.
+fn start_holder(scene: &mut Scene) -> Receiver<Result<(), HoldError>> {
+    scene.start(0, async |redlock| {
+        redlock.lock("a").hold(|_| pending()).await
+    })
+}
+
+/// How many connections the servers have accepted since the last call.
+fn dials(scene: &Scene) -> usize {
+    std::mem::take(&mut scene.world.network().accepted)
+}
+
+fn spoil_connections(scene: &Scene, flaw: Flaw) {
+    for connection in scene
+        .world
+        .masters
+        .iter()
+        .flat_map(|master| master.connections())
+    {
+        scene.world.network().spoil(connection, flaw);
+    }
+}
+
+fn reset_connections(scene: &Scene) {
+    let master = &scene.world.masters[0];
+    for connection in master.connections() {
+        master.reset(&scene.world, connection);
+    }
+}
+
+fn stall(scene: &mut Scene, from: u64, to: u64) {
+    for (time, health) in [(from, Health::Stalled), (to, Health::Up)] {
+        scene.run_until(time);
+        scene.world.network().set_master(0, health);
+    }
+}
+
+/// Takes and releases every kind of lock again and again for 3 s. No call may fail.
+fn start_busy_client(scene: &mut Scene) -> Receiver<Vec<()>> {
+    scene.start(0, async |redlock| {
+        let repeat = async |kind: Kind| {
+            while now() < BEGIN + ms(3_000) {
+                let call = kind.prepare(redlock, &format!("{kind:?}{:?}", now())).await;
+                assert!(call.hold(Wait::No, || ()).await.unwrap());
+                sleep(ms(20)).await;
+            }
+        };
+        join_all(Kind::all_but(&[Kind::Blocking]).map(repeat)).await
+    })
+}
+
+/// As after a lost packet, which does not delay a new connection.
+#[test]
+fn p5_replies_that_come_220_ms_late_cost_no_dial_and_no_call() {
+    for masters in [1, 5] {
+        let mut scene = scene(masters);
+        let mut done = start_busy_client(&mut scene);
+        for begins in (100..2_700).step_by(451) {
+            scene.run_until(begins);
+            spoil_connections(
+                &scene,
+                Flaw {
+                    delay: ms(220),
+                    ..Flaw::default()
+                },
+            );
+            scene.run_until(begins + 220);
+            scene.world.network().end_delays();
+        }
+        scene.run_until(3_200);
+        done.try_recv().unwrap();
+        assert_eq!(dials(&scene), 2 * masters);
+    }
+}
+
+#[test]
+fn p5_a_refused_dial_does_not_cost_a_stalled_connection() {
+    let mut scene = scene(1);
+    let mut done = start_busy_client(&mut scene);
+    scene.run_until(0);
+    scene.world.network().refuse_callers(true);
+    stall(&mut scene, 500, 800);
+    stall(&mut scene, 1_500, 2_400);
+    scene.run_until(3_200);
+    done.try_recv().unwrap();
+}
+
+#[test]
+fn p5_a_handshake_outlasts_a_stall() {
+    let mut scene = scene(1);
+    let mut held = scene.start(0, async |redlock| {
+        sleep(ms(1_100)).await;
+        redlock.lock("a").await.map(drop)
+    });
+    scene.run_until(1_000);
+    dials(&scene);
+    reset_connections(&scene);
+    stall(&mut scene, 1_000, 5_500);
+    scene.run_until(5_800);
+    held.try_recv().unwrap().unwrap();
+    assert_eq!(dials(&scene), 2);
+}
+
+#[test]
+fn p5_a_server_that_loads_its_data_is_dialled_once() {
+    let mut scene = scene(1);
+    scene.start(0, async |_| ());
+    scene.run_until(1_000);
+    dials(&scene);
+    let world = scene.world.clone();
+    world.masters[0].kill(&world, false);
+    world.masters[0].go_on(&world, Next::Restarted, Kept::All);
+    world.masters[0].server().is_loading = true;
+    scene.run_until(6_000);
+    world.masters[0].server().is_loading = false;
+    scene.run_until(7_000);
+    assert_eq!(dials(&scene), 2);
+}
+
+#[test]
+fn p5_the_trial_connection_replaces_a_dead_one() {
+    let mut scene = scene(1);
+    let mut lost = start_holder(&mut scene);
+    scene.run_until(1_000);
+    dials(&scene);
+    spoil_connections(&scene, DEAD);
+    scene.run_until(11_000);
+    assert!(lost.try_recv().is_err());
+    assert_eq!(dials(&scene), 2);
+}
+
+/// The connections of those seconds are never answered, but later ones are.
+#[test]
+fn p1_a_proxy_that_accepts_and_stays_silent_costs_no_held_lock() {
+    for is_reset in [false, true] {
+        for ends in [4_500, 6_000, 7_500, 9_000] {
+            let mut scene = scene(1);
+            let mut lost = start_holder(&mut scene);
+            scene.run_until(3_000);
+            if is_reset {
+                reset_connections(&scene);
+            }
+            for time in 3_000..ends {
+                scene.run_until(time);
+                spoil_connections(&scene, DEAD);
+            }
+            scene.run_until(11_000);
+            assert!(
+                lost.try_recv().is_err(),
+                "until {ends} ms, reset: {is_reset}"
+            );
+        }
+    }
+}
+
+/// Such a dial has cost the server nothing, and the kernel would repeat it ever more rarely.
+#[test]
+fn p2_a_dial_without_an_answer_to_its_syn_ends_at_the_connect_timeout() {
+    let mut scene = scene(1);
+    scene.start(0, async |_| ());
+    scene.run_until(1_000);
+    dials(&scene);
+    reset_connections(&scene);
+    scene.run_until(1_002);
+    scene.delay(0, 0, ms(60_000));
+    scene.run_until(3_500);
+    scene.delay(0, 0, ms(0));
+    scene.run_until(3_600);
+    assert_eq!(dials(&scene), 2 * 3);
+}
+
+#[test]
+fn p5_a_release_that_is_answered_late_is_not_sent_again() {
+    let mut scene = scene(1);
+    scene.start(0, async |redlock| {
+        let _guard = redlock.lock("late").await.unwrap();
+        sleep(ms(100)).await;
+    });
+    stall(&mut scene, 50, 450);
+    scene.run_until(2_000);
+    assert_eq!(scene.lines(&["EVAL", " late "]).len(), 1);
+    assert_eq!(scene.world.masters[0].keys(), [""; 0]);
+}
+
+/// The waves must grow, although each takes over half of the timeout.
+#[test]
+fn p5_requests_to_a_distant_server_are_prompt_again_after_a_stall() {
+    for each_way in [150, 260, 400] {
+        let mut scene = scene(1);
+        let mut waits = scene.start(0, async |redlock| {
+            let request = async |number: u64| {
+                sleep(ms(100 * number)).await;
+                let asked = now();
+                drop(redlock.lock(number.to_string()).await.unwrap());
+                now() - asked
+            };
+            join_all((0..250).map(request)).await
+        });
+        scene.run_until(0);
+        scene.delay(0, 0, ms(each_way));
+        stall(&mut scene, 3_000, 5_000);
+        scene.run_until(26_000);
+        assert!(waits.try_recv().unwrap().pop().unwrap() < ms(2 * each_way + 10));
+    }
+}
+
+#[test]
+fn p5_the_distance_of_a_server_does_not_count_as_load() {
+    let mut scene = Scene::new(Setting {
+        latency: (ms(360), ms(420)),
+        ..scene::setting(1)
+    });
+    let mut waits = scene.start(0, async |redlock| {
+        sleep(ms(6_000) - now()).await;
+        let request = async |number: u64| {
+            sleep(ms(20 * number)).await;
+            let asked = now();
+            drop(redlock.lock(number.to_string()).await.unwrap());
+            now() - asked
+        };
+        join_all((0..900).map(request)).await
+    });
+    stall(&mut scene, 7_000, 9_000);
+    scene.run_until(40_000);
+    let last_waits = waits.try_recv().unwrap().split_off(750);
+    assert!(
+        last_waits.iter().all(|wait| *wait < ms(900)),
+        "{last_waits:?}"
+    );
+}
+
+#[test]
+fn p2_a_default_wait_outlasts_the_dials_that_a_proxy_has_swallowed() {
+    let mut scene = scene(1);
+    let mut held = scene.start(0, async |redlock| {
+        let _guard = redlock.lock("a").auto_extend().await.unwrap();
+        sleep(ms(10_000)).await;
+        redlock.lock("b").await.map(drop)
+    });
+    scene.run_until(1_000);
+    reset_connections(&scene);
+    for time in 1_000..10_000 {
+        scene.run_until(time);
+        spoil_connections(&scene, DEAD);
+    }
+    scene.run_until(20_500);
+    held.try_recv().unwrap().unwrap();
+}
+
+/// A primary with two replicas, which fails over only if the test does that.
+fn group(route: Route) -> Scene {
+    let (plan, _) = Plan::of_fleet(route, failover::Kind::Crash, 3, ms(3_600_000));
+    let scene = Scene::new(with_nodes(
+        plan,
+        Setting {
+            has_two_sets: true,
+            ..scene::setting(1)
+        },
+    ));
+    scene.world.masters[0].set_replicas(2);
+    scene
+}
+
+#[test]
+fn p1_a_silent_proxy_before_the_sentinels_costs_no_held_lock() {
+    for ends in [9_000, 12_000, 13_500] {
+        let mut scene = group(Route::Sentinel);
+        let mut lost = start_holder(&mut scene);
+        for time in 2_000..ends {
+            scene.run_until(time);
+            let sentinels = scene.world.masters[3..].iter();
+            for connection in sentinels.flat_map(|sentinel| sentinel.connections()) {
+                scene.world.network().spoil(connection, DEAD);
+            }
+        }
+        scene.run_until(18_000);
+        assert!(lost.try_recv().is_err(), "until {ends} ms");
+    }
+}
+
+/// Promotes a replica of the frozen primary, and moves the address to it.
+fn replace_primary(scene: &Scene) {
+    let world = &scene.world;
+    world.masters[1].promote(world, &world.masters[0], BEGIN);
+    world.masters[0].set_replicas(1);
+    world.network().set_endpoint(0, &[1]);
+}
+
+/// Whether both connections have moved by the end of the overlap of a promotion at this time.
+fn has_followed(scene: &mut Scene, promoted: u64) -> bool {
+    scene.run_until(promoted + 15_000);
+    scene.world.masters[1].connections().len() == 2
+}
+
+/// The frozen server's kernel accepts the trial, so the client does not see the address move.
+#[test]
+fn s13_a_primary_that_was_replaced_while_it_was_frozen_is_left_within_the_overlap() {
+    for (promoted, thawed) in [
+        (5_500, 6_000),
+        (5_500, 9_000),
+        (5_500, 20_500),
+        (300, 1_600),
+    ] {
+        let mut scene = group(Route::Endpoint);
+        scene.start(0, async |_| ());
+        stall(&mut scene, 0, promoted);
+        replace_primary(&scene);
+        stall(&mut scene, promoted, thawed);
+        assert!(has_followed(&mut scene, promoted), "thawed at {thawed} ms");
+    }
+}
+
+#[test]
+fn s13_a_primary_that_was_replaced_during_the_handshake_is_left_within_the_overlap() {
+    for is_new_client in [true, false] {
+        let mut scene = group(Route::Endpoint);
+        if is_new_client {
+            scene.run_until(0);
+        }
+        scene.start(0, async |_| ());
+        scene.run_until(0);
+        reset_connections(&scene);
+        stall(&mut scene, 0, 2_000);
+        replace_primary(&scene);
+        stall(&mut scene, 2_000, 4_000);
+        assert!(has_followed(&mut scene, 2_000), "{is_new_client}");
+    }
+}
+
+#[test]
+fn s13_a_check_of_the_address_is_repeated_until_it_is_answered() {
+    let mut scene = group(Route::Endpoint);
+    scene.start(0, async |_| ());
+    stall(&mut scene, 0, 5_500);
+    replace_primary(&scene);
+    scene.world.network().refuse_callers(true);
+    stall(&mut scene, 5_500, 6_000);
+    scene.run_until(10_000);
+    scene.world.network().refuse_callers(false);
+    assert!(has_followed(&mut scene, 5_500));
+}
+
+#[test]
+fn p5_a_late_handshake_costs_no_second_dial_if_the_primary_has_kept_its_replicas() {
+    let mut scene = group(Route::Endpoint);
+    scene.start(0, async |_| ());
+    scene.run_until(0);
+    dials(&scene);
+    reset_connections(&scene);
+    stall(&mut scene, 0, 4_000);
+    scene.run_until(15_000);
+    assert_eq!(dials(&scene), 2);
+}
