@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-root test-long build-hosts test-hosts check-install interop tls model mutants simulate chaos test-compose test-servers test-valkey lint docs features msrv licences platforms bench bench-regression bench-core bench-instructions bench-life ci
+.PHONY: help demo test test-root test-long build-hosts test-hosts check-install interop tls model mutants simulate simulate-fleet chaos test-compose test-servers test-valkey lint docs features msrv licences platforms bench bench-regression bench-recovery bench-core bench-instructions bench-life ci
 
 # Where scripts/need links Valkey under Redis's names, on a machine without Redis.
 export PATH := $(PATH):$(CURDIR)/target/valkey
@@ -63,6 +63,9 @@ mutants: ## Run mutation tests on the pure core
 simulate: ## Run the simulation (SEEDS=10000), or replay one seed (SEED=123)
 	SEED=$(SEED) SEEDS=$(SEEDS) FROM=$(FROM) cargo test --locked -p redquorum --release $(ASSERTIONS) --test simulation simulate -- --exact --ignored --nocapture
 
+simulate-fleet: ## Simulate 200 and 2 000 clients on a server with one thread
+	cargo test --locked -p redquorum --release $(ASSERTIONS) --test simulation fleet:: -- --include-ignored --nocapture --test-threads=1
+
 # BREAK switches a rule off, some rules in a build of its own.
 BROKEN_BUILD = RUSTFLAGS="--cfg redquorum_break" CARGO_TARGET_DIR=target/break
 chaos: ## Run the chaos test (SECONDS=30, SEED=1; BREAK=quorum disables a safety rule)
@@ -119,6 +122,10 @@ bench-regression: ## Compare with the last release (8 minutes); ARGS=--check fai
 	@scripts/need redis-server cc git
 	scripts/build-released --bench
 	cargo bench --locked -p redquorum-benches --bench regression -- $(ARGS) $(OUT_OPTION)
+
+bench-recovery: ## Measure how a fleet of clients recovers on a TLS server (20 minutes)
+	@scripts/need redis-server cc openssl
+	cargo bench --locked -p redquorum-benches --features tls --bench recovery -- $(ARGS) $(OUT_OPTION)
 
 bench-core: ## Measure the decisions of the pure core
 	cargo bench --locked -p redquorum-benches --bench core

@@ -8,6 +8,7 @@
 //! | `contention/` | waiting for a busy lock, in several processes |
 //! | `leases.rs` | keeping many locks |
 //! | `regression/` | the working tree beside the last release |
+//! | `recovery.rs` | a fleet of clients after a fault of their TLS server |
 //! | `listing.rs` | listing locks beside an application's data, or beside markers |
 //! | `costs.rs` | commands, connections and memory on a server |
 //! | `core.rs` | the decisions of the pure core, in nanoseconds |

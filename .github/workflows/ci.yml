@@ -43,6 +43,7 @@ jobs:
           - make test-servers
           - make model
           - make simulate SEEDS=10000 && make simulate SEEDS=1000 FROM=1000000
+          - make simulate-fleet
           - make chaos SECONDS=600
           - make mutants
     steps:
