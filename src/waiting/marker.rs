@@ -20,12 +20,8 @@ use crate::settings::timing::{FIRST_MARKER_POLL, POLL_INTERVAL};
 /// the job has run. `false` proves nothing, because a run may be under way.
 async fn has_run(lock: &Target<'_>, marker: Marker, progress: &WaitProgress) -> bool {
     // Reads would pile up on masters that hang.
-    if !lock
-        .masters
-        .settings
-        .quorum
-        .is_met_by(lock.masters.reachable().len())
-    {
+    let reachable = lock.masters.reachable().len();
+    if !lock.masters.settings.quorum.is_met_by(reachable) {
         return false;
     }
     let limit = progress.round_timeout(&lock.masters, lock.terms.ttl().as_duration());

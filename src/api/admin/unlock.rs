@@ -126,7 +126,7 @@ async fn remove_holder(
 }
 
 /// Sends the command to all masters, and waits for the replies. If a master's connection breaks,
-/// the command is sent once more. The repetition is harmless, because the command changes only a
+/// the command is sent again, twice at most. That is harmless, because the command changes only a
 /// key that has the token.
 async fn send_to_all(masters: &Arc<Masters>, command: &Arc<Command>) -> Replies {
     let mut replies = Replies::send(masters, command);
@@ -136,7 +136,7 @@ async fn send_to_all(masters: &Arc<Masters>, command: &Arc<Command>) -> Replies 
     // The masters that `Replies` skipped because they are known to be down. The loop sends them the
     // command anyway.
     let mut down = MasterSet::EMPTY;
-    // The masters that were sent the command a second time, after their connection broke.
+    // The masters to which the loop has sent the command again, after their connection broke.
     let mut repeated = MasterSet::EMPTY;
     loop {
         let skipped = replies.skipped();
