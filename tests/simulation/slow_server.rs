@@ -386,3 +386,35 @@ fn p5_a_late_handshake_costs_no_second_dial_if_the_primary_has_kept_its_replicas
     scene.run_until(15_000);
     assert_eq!(dials(&scene), 2);
 }
+
+/// An extension finds all masters late. The last is still stalled when the next lock is taken.
+#[test]
+fn a_late_master_is_skipped_only_after_the_master_timeout() {
+    for (timeout, stalled_for, grants) in [(None, 300, 2), (Some(500), 300, 3), (Some(500), 600, 2)]
+    {
+        let mut scene = Scene::new(Setting {
+            master_timeout: timeout.map(ms),
+            ..scene::setting(3)
+        });
+        let mut granted = scene.start(0, async move |redlock| {
+            let first = redlock.lock("a").await.unwrap();
+            sleep(ms(100)).await;
+            let (extended, ()) = tokio::join!(first.extend(ms(10_000)), sleep(ms(stalled_for)));
+            extended.unwrap();
+            let second = redlock.lock("b").await.unwrap();
+            sleep(ms(100)).await;
+            second.granted()
+        });
+        for (time, masters, health) in [
+            (100, 0..3, Health::Stalled),
+            (200, 0..2, Health::Up),
+            (130 + stalled_for, 2..3, Health::Up),
+        ] {
+            scene.run_until(time);
+            masters.for_each(|master| scene.world.network().set_master(master, health));
+        }
+        scene.run_until(1_000);
+        let case = format!("{timeout:?}, stalled for {stalled_for} ms");
+        assert_eq!(granted.try_recv(), Ok(grants), "{case}");
+    }
+}

@@ -15,7 +15,7 @@ use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
 /// Longer than a master is waited for by default.
 const A_WHILE: Duration = Duration::from_millis(200);
 
-/// No master counts as silent, so each gets every command, and is checked only when it notifies.
+/// No master is skipped for a late reply, so each gets every command.
 async fn watched_lock(fleet: &Fleet, is_auto_extended: bool) -> Guard {
     let builder = fleet.builder().ttl(LONG_TTL).master_timeout(LIMIT);
     let mut request = client::connect(builder).await.lock("a");

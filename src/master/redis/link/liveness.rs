@@ -15,6 +15,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::master::redis::route::Priority;
+use crate::master::redis::route::timeouts::ConnectionTimeouts;
 use crate::master::redis::session::Cause;
 use crate::master::{Action, Need};
 use crate::settings::timing::{
@@ -79,7 +80,7 @@ pub(super) enum Admission {
 
 pub(super) struct Liveness {
     state: State,
-    behind_after: Duration,
+    timeouts: ConnectionTimeouts,
     /// A random number from 0 to 1, which spreads the dials of a fleet.
     jitter: f64,
     /// When the oldest unanswered command was queued or sent.
@@ -118,10 +119,10 @@ struct Holder {
 }
 
 impl Liveness {
-    pub(super) fn new(now: Instant, behind_after: Duration, jitter: f64) -> Self {
+    pub(super) fn new(now: Instant, timeouts: ConnectionTimeouts, jitter: f64) -> Self {
         Self {
             state: State::Dialling,
-            behind_after,
+            timeouts,
             jitter,
             oldest_unanswered: None,
             worst_lag: Duration::ZERO,
@@ -350,13 +351,18 @@ impl Liveness {
 
     /// Whether new attempts would only time out, and add to the server's work.
     pub(super) fn is_behind(&self, now: Instant) -> bool {
-        self.lag(now) >= self.behind_after
+        self.lag(now) >= self.timeouts.behind
     }
 
     /// `now` is called only during an outage, which keeps the clock off the path of every lock.
     pub(super) fn admit(&self, now: impl Fn() -> Instant, action: Action, need: Need) -> Admission {
         match self.state {
             State::Up | State::Dialling => Admission::Send,
+            // A link counts as silent after `SHORT_TIMEOUT`, so that its trial comes in time. With a
+            // longer `master_timeout`, it is too early to skip the master then.
+            _ if self.is_silent() && self.lag(now()).max(SHORT_TIMEOUT) < self.timeouts.short => {
+                Admission::Send
+            }
             _ if need == Need::Optional => Admission::Refuse,
             _ if action.is_part_of_attempt() && self.is_behind(now()) => Admission::Park,
             _ => Admission::Send,

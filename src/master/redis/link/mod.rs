@@ -124,7 +124,7 @@ impl Link {
         master_info: Arc<MasterInfo>,
         caller: ConnectionOwner,
     ) -> Self {
-        let liveness = Liveness::new(Instant::now(), dialer.timeouts.behind, random::fraction());
+        let liveness = Liveness::new(Instant::now(), dialer.timeouts, random::fraction());
         Self {
             master_info,
             unconfirmed: UnconfirmedReleases::new(route.address().clone()),

@@ -18,7 +18,13 @@ impl Link {
     /// A link without jitter that has just entered this state.
     fn in_state(state: State) -> Self {
         let now = Instant::now();
-        let liveness = Liveness::new(now, LONG_TIMEOUT, 0.0);
+        let timeouts = ConnectionTimeouts {
+            short: SHORT_TIMEOUT,
+            long: LONG_TIMEOUT,
+            behind: LONG_TIMEOUT,
+            connect: LONG_TIMEOUT,
+        };
+        let liveness = Liveness::new(now, timeouts, 0.0);
         let mut link = Self { liveness, now };
         assert_eq!(link.next_ask(&[]), Some((0, Ask::Dial(Priority::Urgent))));
         let events: &[Event] = match state {
