@@ -15,6 +15,7 @@ use tokio::time::{sleep, timeout};
 use crate::support::fleet::Fleet;
 use crate::support::wait::{LIMIT, finished};
 use crate::support::{self, client};
+use crate::waiting::relay;
 
 /// With this TTL or backoff, no extension, expiry or retry comes in time to pass a test that needs
 /// a notification.
@@ -54,6 +55,14 @@ impl Masters {
         let retry = Retry::default().base(HOUR).cap(HOUR);
         let builder = support::pin_timeout(builder).ttl(HOUR).wait(HOUR);
         client::connect(builder.retry(retry)).await
+    }
+
+    /// An instance whose place in a queue does not depend on how late its join arrives.
+    async fn redlock_at(&self, position: usize) -> Redlock {
+        match self {
+            Self::Real(fleet) => relay::at_position(fleet, position).await,
+            Self::Memory(_) => self.redlock().await,
+        }
     }
 
     /// Takes the lock on all masters.
@@ -144,7 +153,7 @@ async fn waiters_are_woken_in_order(masters: Masters) {
             let (redlock, queued) = if is_one_instance {
                 (shared.clone(), 1)
             } else {
-                (masters.redlock().await, number + 1)
+                (masters.redlock_at(number).await, number + 1)
             };
             let order = order.clone();
             let section = redlock.lock(KEY).hold(move |_| async move {
@@ -176,7 +185,8 @@ async fn a_waiter_that_gave_up_is_skipped(masters: Masters) {
 }
 
 async fn a_waiting_writer_goes_before_later_readers(masters: Masters) {
-    let [reader, writer, second, third] = masters.redlocks().await;
+    let reader = masters.redlock().await;
+    let writer = masters.redlock_at(0).await;
     let read = reader.lock(KEY).shared().await.unwrap();
     if let Masters::Real(fleet) = &masters {
         fleet.until_held(&read.lease()).await;
@@ -185,7 +195,8 @@ async fn a_waiting_writer_goes_before_later_readers(masters: Masters) {
         .start_waiter(1, writer.lock(KEY).into_future())
         .await;
     let mut reads = Vec::new();
-    for redlock in [second, third] {
+    for position in [1, 2] {
+        let redlock = masters.redlock_at(position).await;
         let request = redlock.lock(KEY).shared().into_future();
         reads.push(masters.start_waiter(2 + reads.len(), request).await);
     }
@@ -363,24 +374,28 @@ macro_rules! suite {
             )*
         }
     };
-    (any_clock: $($any:ident),*; running_clock: $($running:ident),*;) => {
+    (any_clock: $($any:ident),*; order: $($order:ident),*; running_clock: $($running:ident),*;) => {
         suite!(real, false, Masters::Real(Fleet::start(3).await), [$($any,)* $($running),*]);
-        suite!(memory, false, Masters::memory(), [$($any,)* $($running),*]);
-        suite!(paused, true, Masters::memory(), [$($any),*]);
+        // A waiter moves to another master's queue if its join is 10 ms late. So on a real clock,
+        // the order is exact only with one server.
+        suite!(one_server, false, Masters::Real(Fleet::start(1).await), [$($order),*]);
+        suite!(memory, false, Masters::memory(), [$($any,)* $($order,)* $($running),*]);
+        suite!(paused, true, Masters::memory(), [$($any,)* $($order),*]);
     };
 }
 
 suite! {
     any_clock:
         a_holder_notices_that_its_key_is_gone,
-        waiters_are_woken_in_order,
         a_waiter_that_gave_up_is_skipped,
-        a_waiting_writer_goes_before_later_readers,
         a_released_permit_goes_to_a_waiter,
         a_minority_may_fail_and_a_majority_may_not,
         an_operator_finds_and_unlocks_a_lock,
         a_job_runs_once_and_a_ticket_is_resumed_once,
         an_applications_key_is_no_lock;
+    order:
+        waiters_are_woken_in_order,
+        a_waiting_writer_goes_before_later_readers;
     running_clock:
         a_section_that_blocks_its_thread_keeps_its_lock,
         a_section_that_blocks_its_thread_notices_a_loss;

@@ -3,7 +3,7 @@
 mod attempts;
 mod crowds;
 mod order;
-mod relay;
+pub mod relay;
 mod wakeup;
 
 use std::time::Duration;
