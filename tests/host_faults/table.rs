@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use redquorum::{LossReason, Wait};
+use tokio::sync::Semaphore;
 
 use crate::fault::{HostFault, block_library_thread};
 use crate::holder::Holder;
@@ -22,10 +23,14 @@ const TTL: Duration = Duration::from_secs(10);
 /// More requests than the queues of the log and of the metrics have room for.
 const FLOOD: usize = 70_000;
 
+/// A row has 240 holders, and takes half a core. More rows at once would starve the library's thread.
+static ROWS_AT_ONCE: Semaphore = Semaphore::const_new(2);
+
 macro_rules! table {
     ($($test:ident: $fault:ident,)*) => {$(
         #[tokio::test(flavor = "multi_thread")]
         async fn $test() {
+            let _turn = ROWS_AT_ONCE.acquire().await.unwrap();
             if is_own_process().await {
                 locks_work_despite(HostFault::$fault).await;
             }
