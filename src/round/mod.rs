@@ -105,7 +105,15 @@ pub(crate) async fn run<O: Operation + Copy, B: VoteCounter>(
             break;
         }
         if !has_enough::<B>(round.tally(), 0) {
-            let overdue = replies.report_overdue(waited, Need::Needed);
+            // Acquisitions, reads and releases are sent again on a new connection. Any other command
+            // would break off with the old one (S5), so it gets half of a long `master_timeout`.
+            let is_patient = !B::ACCEPTS_SPLIT_VOTE && waited < halfway.min(short / 2);
+            let need = if is_patient {
+                Need::Optional
+            } else {
+                Need::Needed
+            };
+            let overdue = replies.report_overdue(waited, need);
             if replies.skipped().is_empty()
                 && overdue == replies.awaited()
                 && counter.gives_up(replies)

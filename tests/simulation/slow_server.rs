@@ -108,6 +108,49 @@ fn p5_replies_that_come_220_ms_late_cost_no_dial_and_no_call() {
     }
 }
 
+/// These commands are not sent again, so a new connection could only make them fail.
+#[test]
+fn a_swap_or_an_extension_gets_half_of_its_timeout_on_a_slow_connection() {
+    for (timeout, delay) in [(2_000, 900), (3_000, 1_200), (5_000, 2_200)] {
+        for call in ["extend", "detach", "resume"] {
+            let mut scene = Scene::new(Setting {
+                master_timeout: Some(ms(timeout)),
+                has_two_sets: true,
+                ..scene::setting(1)
+            });
+            let mut done = scene.start(0, async move |redlock| {
+                let guard = redlock.lock("a").await.unwrap();
+                let ticket = redlock.lock("b").await.unwrap().detach(ms(10_000)).await;
+                sleep(BEGIN + ms(100) - now()).await;
+                match call {
+                    "extend" => drop(guard.extend(ms(10_000)).await.unwrap()),
+                    "detach" => drop(guard.detach(ms(10_000)).await.unwrap()),
+                    _ => drop(redlock.resume(&ticket.unwrap()).await.unwrap()),
+                }
+            });
+            scene.run_until(99);
+            dials(&scene);
+            let world = scene.world.clone();
+            let tokens = || ["a", "b"].map(|key| world.masters[0].token(key));
+            let before = tokens();
+            let executed = (99..200).find(|time| {
+                scene.run_until(*time);
+                call == "extend" || tokens() != before
+            });
+            let flaw = Flaw {
+                delay: ms(delay),
+                ..Flaw::default()
+            };
+            spoil_connections(&scene, flaw);
+            scene.run_until(executed.unwrap() + delay);
+            scene.world.network().end_delays();
+            scene.run_until(3_000);
+            done.try_recv().unwrap();
+            assert_eq!(dials(&scene), 0, "{call}, {delay} ms late");
+        }
+    }
+}
+
 #[test]
 fn p5_a_refused_dial_does_not_cost_a_stalled_connection() {
     let mut scene = scene(1);

@@ -25,7 +25,9 @@ impl Builder {
     ///
     /// Replacing a connection that has died silently takes up to 750 ms and a few round trips. If
     /// the long timeout is shorter, as it is by default for a TTL below 8 s, a single attempt on
-    /// such a connection can fail.
+    /// such a connection can fail. An extension or a hand-over fails if its connection is replaced,
+    /// so it allows a late reply half of this setting first, up to about 2.5 s. Other requests on
+    /// that connection may have it replaced sooner.
     ///
     /// The client measures the round trip to each master with `PING`, on connecting and after the
     /// master has failed to answer. If two round trips plus 10 ms exceed the timeout, a command
