@@ -29,6 +29,7 @@ pub(crate) struct Server {
     pub(crate) started: u64,
     /// It answers, but refuses all commands that need its data.
     pub(crate) is_loading: bool,
+    pub(crate) refuses_logins: bool,
     /// What it tells its clients by itself.
     pub(crate) pushes: Vec<(i64, Vec<u8>)>,
     /// The clients that were killed by others.
@@ -126,6 +127,7 @@ impl Server {
             run_id,
             started: now,
             is_loading: false,
+            refuses_logins: false,
             pushes: Vec::new(),
             killed: Vec::new(),
         }
@@ -221,6 +223,9 @@ impl Server {
                 self.client(call, &text(sub).to_ascii_uppercase(), args)
             }
             ("SUBSCRIBE", [channel]) => self.subscribe(call, channel),
+            ("HELLO", _) if self.refuses_logins => {
+                Reply::error("WRONGPASS invalid username-password pair or user is disabled.")
+            }
             ("HELLO", args) => self.hello(call, args),
             ("PING", []) => Reply::Simple("PONG"),
             ("INFO", _) => Reply::Text(self.info(call.now)),

@@ -356,6 +356,53 @@ fn p1_a_silent_proxy_before_the_sentinels_costs_no_held_lock() {
     }
 }
 
+/// The sentinels close their connections, and refuse all logins from 2 s until this time.
+fn lock_out_of_sentinels(scene: &mut Scene, until: u64) {
+    let world = scene.world.clone();
+    for (time, is_refused) in [(2_000, true), (until, false)] {
+        scene.run_until(time);
+        for sentinel in &world.masters[3..] {
+            sentinel.server().refuses_logins = is_refused;
+            for connection in sentinel.connections() {
+                sentinel.reset(&world, connection);
+            }
+        }
+    }
+}
+
+/// The primary's confirmation runs out 6 s into the fault. The logins work again a fifth of the TTL
+/// before the lease ends, or earlier.
+#[test]
+fn p5_a_holder_keeps_dialling_sentinels_that_refuse_its_login() {
+    for (ttl, ends) in [(10_000, 11_000), (10_000, 14_000), (25_000, 19_500)] {
+        let mut scene = group(Route::Sentinel);
+        let mut held = Vec::from_iter((0..3).map(|client| {
+            scene.start(client, async move |redlock| {
+                let request = redlock.lock(client.to_string()).ttl(ms(ttl));
+                request.hold(|_| pending::<()>()).await
+            })
+        }));
+        lock_out_of_sentinels(&mut scene, ends);
+        scene.run_until(26_000);
+        for lost in &mut held {
+            let lost = lost.try_recv();
+            assert!(lost.is_err(), "TTL {ttl}, until {ends} ms: {lost:?}");
+        }
+    }
+}
+
+#[test]
+fn p5_a_client_without_a_lock_backs_off_from_sentinels_that_refuse_its_login() {
+    let mut scene = group(Route::Sentinel);
+    scene.start(0, async |_| ());
+    let sentinels = scene.world.masters.len() - 3;
+    scene.run_until(2_000);
+    dials(&scene);
+    lock_out_of_sentinels(&mut scene, 62_000);
+    // Nine dials until the pause has grown to 5 s, and at most two for the confirmation.
+    assert!(dials(&scene) <= sentinels * (9 + 2 + 55 / 5));
+}
+
 /// Promotes a replica of the frozen primary, and moves the address to it.
 fn replace_primary(scene: &Scene) {
     let world = &scene.world;

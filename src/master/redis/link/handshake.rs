@@ -40,9 +40,13 @@ pub(super) async fn open(
     trial: Option<Dialled>,
 ) -> Result<Option<(Session, Dialled)>, Diagnosis> {
     let (endpoint, confirmed_at) = match &link.discovery {
-        Some(discovery) => locate(link, discovery)
-            .await
-            .map(|(found, at)| (found, Some(at)))?,
+        Some(discovery) => {
+            if priority == Priority::Holder {
+                discovery.report_holder();
+            }
+            let (found, at) = locate(link, discovery).await?;
+            (found, Some(at))
+        }
         None => (Endpoint::clone(&link.route.endpoint), None),
     };
     let explain = |fault| link.explain(fault, &endpoint.name());

@@ -48,7 +48,7 @@ pub(super) struct Response {
     pub(super) peers: Option<Arc<Peers>>,
 }
 
-/// Where the response goes, and whether the last lookup in the group has failed.
+/// Where the response goes, and whether the primary's confirmation or a held lock depends on it.
 type Request = (oneshot::Sender<Result<Response, Diagnosis>>, bool);
 
 /// The outcome of a node's latest query.
@@ -197,13 +197,11 @@ impl QueryWorker {
     /// Dials if the budget allows it, and otherwise fails like the last query.
     async fn connect(&mut self, is_needed: bool) -> Result<NodeConnection, Diagnosis> {
         let last_fault = lock(&self.latest).clone().and_then(Result::err);
-        // Without a lookup, the primary's confirmation runs out (S23), and then the held locks do.
-        // These dials cover both times.
-        let is_due = self.dialled_at.elapsed() >= CONFIRMED_FOR / 3 && self.pending.len() < 8;
+        let is_due = self.dialled_at.elapsed() >= CONFIRMED_FOR / 3;
         let priority = match last_fault {
             None => Priority::Urgent,
-            Some(_) if self.pending.is_empty() => Priority::Reconnect,
             Some(_) if is_needed && is_due => Priority::Holder,
+            Some(_) if self.pending.is_empty() => Priority::Reconnect,
             Some(_) => Priority::Trial,
         };
         let dial = self.dialer.begin(&self.endpoint, priority);

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, Stream};
+use tokio::time::Instant;
 
 use self::group_state::AgreedPrimary;
 use super::endpoint::Address;
@@ -20,6 +21,7 @@ use crate::master::{Diagnosis, Fault};
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::PerProcess;
+use crate::settings::timing::CONFIRMED_FOR;
 
 /// The most nodes to remember besides the seeds. A lookup connects to each, and hundreds of TLS
 /// handshakes would stall the thread that extends locks.
@@ -66,7 +68,8 @@ struct KnownNodes {
     /// The ids of the cluster's nodes, or of the group's sentinels.
     ids: HashSet<String>,
     agreed_primary: Option<AgreedPrimary>,
-    has_lookup_failed: bool,
+    /// When lookups began to fail, or a holder has last needed one. `None` after a success.
+    urgent_since: Option<Instant>,
 }
 
 impl KnownNodes {
@@ -75,7 +78,7 @@ impl KnownNodes {
             nodes: group.seeds.iter().cloned().map(Node::new).collect(),
             ids: HashSet::new(),
             agreed_primary: None,
-            has_lookup_failed: false,
+            urgent_since: None,
         }
     }
 }
@@ -111,9 +114,16 @@ impl Discovery {
             Some(slot) => self.owner(slot, None).await,
             None => self.primary().await,
         };
-        self.known().has_lookup_failed = found.is_err();
+        let urgent_since = &mut self.known().urgent_since;
+        urgent_since.get_or_insert_with(Instant::now);
         let (address, asked) = found?;
+        *urgent_since = None;
         Ok((self.group.template.at(address), asked))
+    }
+
+    /// Records that a held lock depends on the next lookups.
+    pub(crate) fn report_holder(&self) {
+        self.known().urgent_since = Some(Instant::now());
     }
 
     /// Queries the known nodes that `is_wanted` selects by index and address.
@@ -122,7 +132,9 @@ impl Discovery {
         is_wanted: W,
     ) -> impl Stream<Item = (Address, Result<Response, Diagnosis>)> + use<W> {
         let mut known = self.known();
-        let is_needed = known.has_lookup_failed;
+        // Without a lookup, the primary's confirmation runs out in this time (S23).
+        let is_recent = |since: Instant| since.elapsed() < CONFIRMED_FOR;
+        let is_needed = known.urgent_since.is_some_and(is_recent);
         let nodes = known.nodes.iter_mut().enumerate();
         let asked = nodes.filter_map(|(index, node)| {
             let address = node.endpoint.address();
