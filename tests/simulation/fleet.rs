@@ -212,19 +212,23 @@ fn p5_a_large_fleet_recovers_from_each_fault_with_dials_in_proportion() {
     }
 }
 
-/// The servers can serve 100 locks a second. They are offered 200 for 5 s, and then 50.
-fn assert_recovers_from_overload(clients: usize, masters: usize, kind: Kind, wait: Wait) {
-    let mut fleet = Fleet::start(setting(clients, masters), 2, 50);
-    fleet.kind = kind;
-    fleet.wait = wait;
+/// The servers can serve 100 locks a second. They are offered 200 for this long, and then 50.
+fn overload(fleet: &mut Fleet, time: Duration) {
     fleet.settle();
     fleet.set_costs(Costs {
         handshake: ms(2),
         command: ms(5),
     });
     fleet.rate = 200;
-    fleet.run_for(ms(5_000));
+    fleet.run_for(time);
     fleet.rate = 50;
+}
+
+fn assert_recovers_from_overload(clients: usize, masters: usize, kind: Kind, wait: Wait) {
+    let mut fleet = Fleet::start(setting(clients, masters), 2, 50);
+    fleet.kind = kind;
+    fleet.wait = wait;
+    overload(&mut fleet, ms(5_000));
     print!("{clients} clients, {masters} masters, {kind:?}, {wait:?}: ");
     let took = fleet.assert_recovers_within(ms(30_000));
     let results = fleet.results.take();
@@ -252,6 +256,16 @@ fn p5_an_overload_ends_for_other_fleets_too() {
     ] {
         assert_recovers_from_overload(clients, masters, kind, Wait::For(ms(15_000)));
     }
+}
+
+/// The requests that have piled up then all reach the end of their wait, where nothing delays them.
+#[test]
+#[ignore = "needs an optimised build: make simulate-fleet"]
+fn p5_an_overload_that_outlasts_the_waits_ends_too() {
+    let mut fleet = Fleet::start(setting(20, 1), 0, 50);
+    overload(&mut fleet, ms(40_000));
+    let took = fleet.assert_recovers_within(ms(30_000));
+    println!("20 clients, an overload of 40 s: well after {took:?}");
 }
 
 #[test]
