@@ -7,10 +7,10 @@
 mod sample;
 
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use redis::{Client, TlsCertificates};
-use redquorum::Builder;
+use redquorum::{Builder, Wait};
 use redquorum_test_support as support;
 use support::authority::Authority;
 use support::client;
@@ -19,6 +19,8 @@ use support::port::free_port;
 use support::process;
 use support::server::Server;
 use support::wait::{LIMIT, LONG_TTL, finished};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 
 /// The server asks for no client certificate.
 const NO_CLIENTS: [&str; 2] = ["tls-auth-clients", "no"];
@@ -44,6 +46,47 @@ async fn fault(builder: Builder) -> String {
     let masters = redlock.masters().await;
     let fault = masters.masters()[0].fault.as_ref();
     fault.expect("it can't be reached").to_string()
+}
+
+/// Relays the TLS handshake of one connection, and closes it before the login.
+async fn close_after_handshake(listener: &TcpListener, server: &str) {
+    let (mut client, _) = listener.accept().await.unwrap();
+    let mut server = TcpStream::connect(server).await.unwrap();
+    let (mut from_client, mut to_client) = client.split();
+    let mut buffer = [0; 4096];
+    let length = from_client.read(&mut buffer).await.unwrap();
+    server.write_all(&buffer[..length]).await.unwrap();
+    tokio::select! {
+        finish = from_client.read(&mut buffer) => assert_ne!(finish.unwrap(), 0),
+        ended = tokio::io::copy(&mut server, &mut to_client) => panic!("{ended:?}"),
+    }
+}
+
+/// That is what a proxy does that ends TLS, while its server is down.
+#[tokio::test]
+async fn p5_a_peer_that_closes_after_each_handshake_is_dialled_ever_more_rarely() {
+    let server = Server::start().await;
+    let authority = Authority::new();
+    let url = authority.serve(&server, "here", &NO_CLIENTS).await;
+    let (host, port) = url.rsplit_once(':').unwrap();
+    let address = format!("127.0.0.1:{port}");
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("{host}:{}", listener.local_addr().unwrap().port());
+    let builder = support::builder().masters([url]);
+    let began = Instant::now();
+    let redlock = client::cold(builder.tls_ca_file(authority.certificate("authority")));
+    let closing = async {
+        // The first dial of each of the two connections waits for nothing.
+        for _ in 0..2 + 21 {
+            close_after_handshake(&listener, &address).await;
+        }
+    };
+    tokio::select! {
+        () = finished(closing) => {}
+        held = redlock.lock("a").wait(Wait::Forever) => panic!("{held:?}"),
+    }
+    // The pauses grow by a quarter from 20 ms. Two dials may share one.
+    assert!(began.elapsed() >= Duration::from_secs(4));
 }
 
 #[tokio::test]

@@ -158,6 +158,8 @@ impl Dialer {
                 Outcome::Unused
             }
             Err(error) if refusal::is_rejection(error) => Outcome::Rejected,
+            // A proxy whose server is down may complete the TLS handshake before it closes.
+            Err(error) if dial.endpoint.uses_tls() && was_closed(error) => Outcome::Unused,
             Err(_) => Outcome::Free,
         };
         opened
@@ -349,6 +351,11 @@ pub(crate) async fn change_login(
         Some(password) => connection.renew_login(settings.username(), password).await,
         None => true,
     }
+}
+
+/// Whether the peer has accepted the connection, and then closed it.
+fn was_closed(error: &RedisError) -> bool {
+    error.is_connection_dropped() && !error.is_connection_refusal()
 }
 
 fn login_fault(error: &RedisError, endpoint: &Endpoint, login: &Login) -> Diagnosis {
