@@ -231,6 +231,25 @@ fn p1_a_proxy_that_accepts_and_stays_silent_costs_no_held_lock() {
     }
 }
 
+/// The backoff is seconds long by then. The extension is due at 3.3 s, and the lease ends at 9.9 s.
+#[test]
+fn p5_a_holder_whose_login_is_refused_dials_every_second() {
+    for ends in (5_000..=8_500).step_by(500) {
+        let mut scene = scene(1);
+        let mut lost = start_holder(&mut scene);
+        scene.run_until(1_000);
+        scene.world.masters[0].server().refuses_logins = true;
+        reset_connections(&scene);
+        scene.run_until(ends);
+        scene.world.masters[0].server().refuses_logins = false;
+        let extensions = |scene: &Scene| scene.lines(&["EVAL", " a "]).len();
+        let before = extensions(&scene);
+        scene.run_until(ends + 1_300);
+        assert!(extensions(&scene) > before, "until {ends} ms");
+        assert!(lost.try_recv().is_err());
+    }
+}
+
 /// Such a dial has cost the server nothing, and the kernel would repeat it ever more rarely.
 #[test]
 fn p2_a_dial_without_an_answer_to_its_syn_ends_at_the_connect_timeout() {

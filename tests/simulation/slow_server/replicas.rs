@@ -54,11 +54,17 @@ fn lock_out_of_sentinels(scene: &mut Scene, until: u64) {
     }
 }
 
-/// The primary's confirmation runs out 6 s into the fault. The logins work again a fifth of the TTL
-/// before the lease ends, or earlier.
+/// The primary's confirmation runs out 6 s into the fault. The logins work again a little over a
+/// tenth of the TTL before the lease ends, or earlier.
 #[test]
 fn p5_a_holder_keeps_dialling_sentinels_that_refuse_its_login() {
-    for (ttl, ends) in [(10_000, 11_000), (10_000, 14_000), (25_000, 19_500)] {
+    for (ttl, ends) in [
+        (10_000, 11_000),
+        (10_000, 14_000),
+        (10_000, 14_700),
+        (10_000, 15_200),
+        (25_000, 21_500),
+    ] {
         let mut scene = group(Route::Sentinel);
         let mut held = Vec::from_iter((0..3).map(|client| {
             scene.start(client, async move |redlock| {
@@ -83,8 +89,8 @@ fn p5_a_client_without_a_lock_backs_off_from_sentinels_that_refuse_its_login() {
     scene.run_until(2_000);
     dials(&scene);
     lock_out_of_sentinels(&mut scene, 62_000);
-    // Nine dials until the pause has grown to 5 s, and at most two for the confirmation.
-    assert!(dials(&scene) <= sentinels * (9 + 2 + 55 / 5));
+    // Nine dials until the pause has grown to 5 s, and at most three for the confirmation.
+    assert!(dials(&scene) <= sentinels * (9 + 3 + 55 / 5));
 }
 
 /// Promotes a replica of the frozen primary, and moves the address to it.

@@ -108,8 +108,8 @@ pub(super) struct Liveness {
     holder: Option<Holder>,
 }
 
-/// A holder whose extension is unanswered. A proxy may accept a dial and never answer it, so the
-/// link dials a few times within the lease, without waiting for earlier dials.
+/// A holder whose extension is unanswered. The link dials a few times within the lease, without
+/// waiting for the backoff, or for an earlier dial that a proxy may never answer.
 #[derive(Clone, Copy)]
 struct Holder {
     ttl: Duration,
@@ -292,7 +292,11 @@ impl Liveness {
         }
         self.dials = self.dials.saturating_add(1);
         self.pause_began = None;
-        let is_due = |holder: &Holder| now - holder.waits_since >= LONG_TIMEOUT.max(holder.ttl / 5);
+        // A late dial may yet succeed, so a second one is worth less than after a refusal.
+        let dials_per_ttl = if has_late_dial { 5 } else { 10 };
+        let is_due = |holder: &Holder| {
+            now - holder.waits_since >= LONG_TIMEOUT.max(holder.ttl / dials_per_ttl)
+        };
         let holder = self.active_holder(now).filter(is_due);
         Some(Ask::Dial(match (self.state, holder) {
             (State::Dialling, _) if self.is_in_use(now) => Priority::Urgent,

@@ -22,7 +22,9 @@ use crate::master::{Diagnosis, Fault};
 use crate::runtime::background;
 use crate::runtime::clock::Clock;
 use crate::runtime::mutex::lock;
-use crate::settings::timing::{CONFIRMED_FOR, DISCOVERY_IDLE, DISCOVERY_SHARED_FOR, LONGEST_DIAL};
+use crate::settings::timing::{
+    CONFIRM_INTERVAL, DISCOVERY_IDLE, DISCOVERY_SHARED_FOR, LONGEST_DIAL,
+};
 
 /// What the nodes of one group are asked.
 #[derive(Clone)]
@@ -197,7 +199,9 @@ impl QueryWorker {
     /// Dials if the budget allows it, and otherwise fails like the last query.
     async fn connect(&mut self, is_needed: bool) -> Result<NodeConnection, Diagnosis> {
         let last_fault = lock(&self.latest).clone().and_then(Result::err);
-        let is_due = self.dialled_at.elapsed() >= CONFIRMED_FOR / 3;
+        // Like a holder's link, wait longer for a dial that may yet succeed.
+        let intervals = if self.pending.is_empty() { 1 } else { 2 };
+        let is_due = self.dialled_at.elapsed() >= CONFIRM_INTERVAL * intervals;
         let priority = match last_fault {
             None => Priority::Urgent,
             Some(_) if is_needed && is_due => Priority::Holder,

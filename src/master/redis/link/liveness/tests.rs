@@ -12,6 +12,7 @@ fn ms(millis: u64) -> Duration {
 struct Link {
     liveness: Liveness,
     now: Instant,
+    has_late_dial: bool,
 }
 
 impl Link {
@@ -25,7 +26,11 @@ impl Link {
             connect: LONG_TIMEOUT,
         };
         let liveness = Liveness::new(now, timeouts, 0.0);
-        let mut link = Self { liveness, now };
+        let mut link = Self {
+            liveness,
+            now,
+            has_late_dial: false,
+        };
         assert_eq!(link.next_ask(&[]), Some((0, Ask::Dial(Priority::Urgent))));
         let events: &[Event] = match state {
             Dialling => &[],
@@ -56,7 +61,7 @@ impl Link {
             for event in events {
                 self.handle(*event);
             }
-            Some((millis, self.liveness.tick(self.now, false)?))
+            Some((millis, self.liveness.tick(self.now, self.has_late_dial)?))
         })
     }
 }
@@ -121,7 +126,9 @@ fn what_each_state_admits() {
     ];
     for (action, need, age, expected) in table {
         let found = STATES.map(|state| {
-            let Link { mut liveness, now } = Link::in_state(state);
+            let Link {
+                mut liveness, now, ..
+            } = Link::in_state(state);
             liveness.oldest_unanswered = Some(now);
             liveness.admit(|| now + ms(age), action, need)
         });
@@ -148,7 +155,9 @@ fn how_long_a_hung_server_is_worth_waiting_for() {
         (1_000, 9_000, 0, 4_300),
         (200, 400, 0, 150),
     ] {
-        let Link { mut liveness, now } = Link::in_state(Silent);
+        let Link {
+            mut liveness, now, ..
+        } = Link::in_state(Silent);
         liveness.handle(now, Measured(ms(round_trip)));
         let gives_up = (0..60_000).find(|&millis| {
             if millis >= needed_from {
@@ -199,15 +208,17 @@ fn only_the_first_connection_that_is_lost_young_is_made_again_at_once() {
 }
 
 #[test]
-fn a_holder_that_needs_the_master_gets_five_dials_in_a_ttl() {
+fn a_holder_that_needs_the_master_gets_five_or_ten_dials_in_a_ttl() {
     let extending = Extending(ms(10_000));
-    for (events, expected) in [
-        (&[extending, Needed][..], 5),
-        (&[extending], 0),
-        (&[Needed], 0),
+    for (events, has_late_dial, expected) in [
+        (&[extending, Needed][..], true, 5),
+        (&[extending, Needed], false, 10),
+        (&[extending], false, 0),
+        (&[Needed], false, 0),
     ] {
         let mut link = Link::in_state(Down);
-        let end = link.now + ms(11_000);
+        link.has_late_dial = has_late_dial;
+        let end = link.now + ms(10_500);
         let mut dials = 0;
         while link.now < end {
             dials += u32::from(link.next_ask(events).unwrap().1 == Ask::Dial(Priority::Holder));
