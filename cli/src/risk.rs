@@ -7,7 +7,7 @@ use crate::output::Output;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Risk {
-    /// A master's scripts may not be atomic.
+    /// A master's scripts may not be atomic, or its `SET NX` ignores other types.
     Atomicity,
     /// A period looks like a month or a year, but does not follow the calendar.
     Calendar,

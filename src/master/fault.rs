@@ -7,6 +7,8 @@ use super::redis::ServerError;
 use crate::runtime::rounded::Rounded;
 use crate::settings::timing::SWITCHOVER_POLL;
 
+const AVOID_READ_LOCKS: &str = "use a plain lock, or Redis or Valkey";
+
 /// Why a master has no vote in a round.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -91,8 +93,8 @@ pub enum Fault {
         /// What failed.
         cause: Arc<str>,
     },
-    /// The server answers, but grants no locks in its present state or role. Found by a health
-    /// check or while connecting; a command that it refuses is [`Rejected`](Self::Rejected).
+    /// The server answers, but grants no locks in its present state or role, or no read locks. Found
+    /// by a health check or while connecting; a command that it refuses is [`Rejected`](Self::Rejected).
     #[error("{cause} ({remedy})")]
     Unusable {
         /// What is wrong, as a rule in the server's own words.
@@ -166,6 +168,15 @@ impl Fault {
         }
     }
 
+    /// The fault of a read lock on a server whose `SET NX` ignores other types.
+    pub(crate) fn no_read_locks() -> Self {
+        Fault::Unusable {
+            cause: "it grants no read locks, because its SET NX would let a writer in beside them"
+                .into(),
+            remedy: AVOID_READ_LOCKS,
+        }
+    }
+
     pub(crate) fn broken(cause: impl Into<Arc<str>>) -> Self {
         Fault::Broken {
             cause: cause.into(),
@@ -196,6 +207,10 @@ impl Fault {
             Fault::Counter { .. }
             | Fault::NoGeneration
             | Fault::NoScripts { .. }
+            | Fault::Unusable {
+                remedy: AVOID_READ_LOCKS,
+                ..
+            }
             | Fault::Untrusted { .. } => true,
             _ => false,
         }

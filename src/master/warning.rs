@@ -10,10 +10,12 @@ pub(crate) type WarningCallback = Arc<dyn Fn(&str, Topic, &str) + Send + Sync>;
 /// What a warning about a master is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Topic {
-    /// The server may not run scripts atomically.
+    /// The server may not run scripts atomically, or its `SET NX` ignores other types.
     Atomicity,
     /// The server can evict locks.
     Eviction,
+    /// The server stores an expired key with a command that it can't load.
+    Expiry,
     /// A restart or a failover can go unnoticed.
     Identity,
     /// The server's ACL has refused a command.

@@ -1,15 +1,19 @@
 //! Servers on which `rename-command` has disabled commands, as hardening guides advise.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use futures::future::join_all;
 use redquorum::{Redlock, Wait};
 
-use crate::support;
-use crate::support::client::{cold, patient};
+use crate::acl::users::{documented, set_user};
+use crate::support::client::{cold, connect, patient};
 use crate::support::fleet::Fleet;
 use crate::support::kind::Kind;
-use crate::support::server::Server;
+use crate::support::server::{DURABLE, Server};
 use crate::support::shards::{DEFAULTS, Shards};
 use crate::support::wait::{LIMIT, LONG_TTL, eventually, finished};
+use crate::support::{self, inspect};
 
 /// A list that many guides repeat.
 const GUIDE: &str = "FLUSHDB FLUSHALL KEYS PEXPIRE DEL CONFIG SHUTDOWN BGREWRITEAOF BGSAVE SAVE SPOP SREM RENAME DEBUG";
@@ -159,4 +163,130 @@ async fn without_connect_a_short_section_still_runs() {
         let section = cold(patient(builder)).lock("a").hold(async |_| 7);
         assert_eq!(section.await.unwrap(), 7, "{renamed}");
     }
+}
+
+/// The manual's setting for a server that has renamed `DEL`.
+const EXPIRES_BY_UNLINK: [&str; 2] = ["--lazyfree-lazy-expire", "yes"];
+
+/// Allows the manual's lines with these numbers, and returns a client under them.
+async fn restricted(server: &Server, lines: &[usize]) -> Redlock {
+    for line in lines {
+        set_user(server, &documented(*line)).await;
+    }
+    let url = format!("redis://redquorum:password@{}", server.addr());
+    // With the quarantine, a client also stores stamps and reads the configuration.
+    let builder = Redlock::builder().masters([url]).key_prefix("lock:");
+    patient(builder).wait(LIMIT).connect().await.unwrap()
+}
+
+/// Releases locks singly and in a batch, and leaves one to expire.
+async fn use_plain_locks(redlock: &Redlock, server: &Server) {
+    for count in [1, 2, 64] {
+        let names = (0..count).map(|name| name.to_string());
+        let guards = redlock.lock_all(names).await.unwrap();
+        guards.release().await.unwrap();
+    }
+    let request = redlock.lock("expires").ttl(Duration::from_millis(500));
+    let _left = request.await.unwrap();
+    eventually("it expires", async || {
+        server.get("lock:expires").await.is_none()
+    })
+    .await;
+}
+
+async fn assert_nothing_was_denied(server: &Server, case: &str) {
+    let denials: Vec<redis::Value> = server.ask("ACL LOG").await;
+    assert_eq!(denials, [], "{case}");
+}
+
+/// The keys that outlast the test, and their values.
+async fn contents(server: &Server) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let url = server.url();
+    let mut contents = Vec::new();
+    let (_, keys): (u64, BTreeSet<Vec<u8>>) = server.ask("SCAN 0 COUNT 10000").await;
+    for key in keys {
+        if inspect::ask::<i64>(&url, redis::cmd("TTL").arg(&key)).await > 3600 {
+            let dump = inspect::ask(&url, redis::cmd("DUMP").arg(&key)).await;
+            contents.push((key, dump));
+        }
+    }
+    contents
+}
+
+#[tokio::test]
+async fn after_every_feature_a_server_restarts_from_its_file_and_its_replica_agrees() {
+    let cases =
+        [GUIDE, "DEL", "EVAL PEXPIRE DEL", "EVALSHA SCRIPT", "DEBUG"].map(async |renamed| {
+            let settings = [DURABLE, &EXPIRES_BY_UNLINK, &without(renamed)].concat();
+            let mut server = Server::start_with(&settings).await;
+            let port = server.addr().port().to_string();
+            let follows = [&settings[..], &["--replicaof", "127.0.0.1", &port]].concat();
+            let mut replica = Server::start_with(&follows).await;
+            let offset = async |server: &Server| {
+                inspect::info(&server.url(), "replication", "master_repl_offset").await
+            };
+            eventually("it replicates", async || {
+                server.ask::<u32>("WAIT 1 100").await == 1
+            })
+            .await;
+
+            // All lines but those for the configuration and for a cluster.
+            let lines = [0, 2, 3, 5, 6, 7];
+            let holder = restricted(&server, &lines).await;
+            use_each_kind(&holder, &restricted(&server, &lines).await, renamed).await;
+            holder.list("").await.unwrap();
+            holder.masters().await;
+            assert_nothing_was_denied(&server, renamed).await;
+
+            // Servers that know this command may be allowed it.
+            let native = server.release_command().await;
+            server
+                .run(&format!("ACL SETUSER redquorum +{native}"))
+                .await;
+            use_plain_locks(&restricted(&server, &[]).await, &server).await;
+            holder.settled().await;
+
+            let written = contents(&server).await;
+            assert!(written.len() > 5, "{renamed}: {written:?}");
+            eventually("it has caught up", async || {
+                offset(&replica).await == offset(&server).await
+            })
+            .await;
+            assert_eq!(contents(&replica).await, written, "{renamed}");
+            let errors = inspect::info(&replica.url(), "stats", "unexpected_error_replies").await;
+            assert_eq!(errors.as_deref(), Some("0"), "{renamed}");
+            server.kill();
+            for server in [&mut replica, &mut server] {
+                server.restart().await;
+                assert_eq!(contents(server).await, written, "{renamed}");
+            }
+        });
+    join_all(cases).await;
+}
+
+#[tokio::test]
+async fn plain_locks_add_nothing_to_the_acl_log_under_the_first_line() {
+    let server = Server::start_with(DURABLE).await;
+    let version = inspect::info(&server.url(), "server", "redis_version").await;
+    let redlock = restricted(&server, &[0]).await;
+    if version.unwrap().starts_with("6.") {
+        // There a client can only try what it may do.
+        server.run("ACL LOG RESET").await;
+    }
+    use_plain_locks(&redlock, &server).await;
+    assert_nothing_was_denied(&server, "").await;
+}
+
+#[tokio::test]
+async fn a_server_that_an_expiry_would_break_has_a_warning_until_its_advice_is_followed() {
+    let settings = [DURABLE, &["--lazyfree-lazy-expire", "no"], &without("DEL")].concat();
+    let server = Server::start_with(&settings).await;
+    let redlock = connect(patient(support::builder().masters([server.url()]))).await;
+    let warnings = redlock.masters().await.warnings();
+    assert!(
+        warnings[0].contains("set lazyfree-lazy-expire yes"),
+        "{warnings:?}"
+    );
+    server.run("CONFIG SET lazyfree-lazy-expire yes").await;
+    assert_eq!(redlock.masters().await.warnings(), [""; 0]);
 }

@@ -33,6 +33,7 @@ mod loss;
 mod membership;
 mod metrics;
 mod once;
+mod other_types;
 mod outage;
 mod parity;
 mod permits;

@@ -36,7 +36,10 @@ impl Imitation {
         replaced: &[("redis_git_sha1", "garnet_version:1.0.0")],
         ..Self::zeros(&["master_replid"])
     };
-    pub const KVROCKS: Self = Self::without(&["run_id", "master_replid", "master_replid2"]);
+    pub const KVROCKS: Self = Self {
+        replaced: &[("redis_build_id", "kvrocks_version:2.14.0")],
+        ..Self::without(&["run_id", "master_replid", "master_replid2"])
+    };
     pub const REDIS_6_0: Self = Self::without(&["server_time_usec"]);
     /// A sharded database of Redis Software, where `DEL` and `MGET` may cross slots, but no script.
     pub const SHARDED: Self = Self {

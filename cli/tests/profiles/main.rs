@@ -146,16 +146,22 @@ async fn status_notices_a_selector_that_leaves_out_the_counters() {
 }
 
 #[tokio::test]
-async fn all_features_work_on_what_is_known_of_dragonfly_and_garnet_with_a_warning() {
+async fn status_names_the_limits_of_what_is_known_of_dragonfly_and_garnet() {
     use support::imitation::Imitation;
-    for (imitation, warning) in [
-        (Imitation::DRAGONFLY_CACHE, "can evict locks"),
-        (Imitation::GARNET, "--lua-transaction-mode"),
+    let read_locks = Feature::Lock(support::kind::Kind::Shared);
+    for (imitation, warning, failing) in [
+        (Imitation::DRAGONFLY_CACHE, "can evict locks", None),
+        (
+            Imitation::GARNET,
+            "--lua-transaction-mode",
+            Some(read_locks),
+        ),
     ] {
         let site = Site::start(Rented::Behind(imitation), "lock:").await;
         let failures = site.failures().await;
         let status = site.status().await;
-        assert!(failures.is_empty(), "{failures:#?}");
+        assert!(failures.keys().eq(&failing), "{failures:#?}");
+        assert!(status.predicts().iter().eq(&failing), "{status:#?}");
         assert!(status.names(warning), "{status:#?}");
         site.host
             .run("redquorum run a -- true")

@@ -1,4 +1,4 @@
 //! Servers that forbid commands.
 
 mod scriptless;
-mod users;
+pub(crate) mod users;

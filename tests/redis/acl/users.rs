@@ -1,19 +1,23 @@
 //! The least that a user must be allowed on the masters: the very line that
 //! docs/permissions.md gives.
 
+use std::time::Instant;
+
+use futures::future::join_all;
 use redquorum::{Builder, Fault, Inspection, LockError, Redlock};
 
 use crate::health::SECOND;
 use crate::quarantine::long_quarantine;
 use crate::support::client::{cold, connect, patient, until_all_vote};
+use crate::support::fleet::Fleet;
 use crate::support::proxy::Proxy;
 use crate::support::server::{DURABLE, Server};
 use crate::support::shards::Shards;
-use crate::support::wait::eventually;
+use crate::support::wait::{LIMIT, eventually};
 use crate::support::{self, inspect};
 
 /// The words of one of the documented lines, after `SETUSER`.
-fn documented(index: usize) -> Vec<&'static str> {
+pub(crate) fn documented(index: usize) -> Vec<&'static str> {
     let mut lines = include_str!("../../../docs/permissions.md")
         .lines()
         .filter_map(|line| line.strip_prefix("ACL SETUSER "));
@@ -21,7 +25,7 @@ fn documented(index: usize) -> Vec<&'static str> {
     line.split(' ').collect()
 }
 
-async fn set_user(server: &Server, rules: &[&str]) {
+pub(crate) async fn set_user(server: &Server, rules: &[&str]) {
     let mut acl = redis::cmd("ACL");
     acl.arg("SETUSER").arg(rules);
     let _: () = inspect::ask(&server.url(), &acl).await;
@@ -40,13 +44,7 @@ fn redlock(server: &Server) -> Redlock {
 
 /// How many commands the server has refused for want of permission.
 async fn denied(server: &Server) -> usize {
-    let entries: Vec<redis::Value> = server.ask("ACL LOG").await;
-    // Only servers that know these optional commands accept them in an ACL line.
-    let is_optional = |entry: &str| entry.contains("\"delex\"") || entry.contains("\"delifeq\"");
-    entries
-        .iter()
-        .filter(|entry| !is_optional(&format!("{entry:?}")))
-        .count()
+    server.ask::<Vec<redis::Value>>("ACL LOG").await.len()
 }
 
 #[tokio::test]
@@ -165,6 +163,12 @@ async fn each_permission_of_the_line_is_needed() {
                     proxy.hold_requests();
                     let _ = redlock.lock("b").try_once().await;
                     proxy.release_held();
+                }
+                "+mget" => {
+                    let names = (0..64).map(|name| name.to_string());
+                    if let Ok(guards) = redlock.lock_all(names).try_once().await {
+                        guards.release().await.unwrap();
+                    }
                 }
                 "+client|kill" => {
                     // Only a connection that finished its handshake is killed later.
@@ -298,7 +302,10 @@ async fn s13_the_second_line_is_what_exempts_a_master_that_syncs_always() {
         let redlock = cold(long_quarantine([url]).key_prefix("lock:"));
         let locked = redlock.lock("a").try_once().await;
         assert_eq!(locked.is_ok(), exempt, "{locked:?}");
-        assert_eq!(denied(&server).await == 0, exempt);
+        // Redis 6 can't be asked what it allows.
+        let version = inspect::info(&server.url(), "server", "redis_version").await;
+        let must_try = !exempt && version.unwrap().starts_with("6.");
+        assert_eq!(denied(&server).await > 0, must_try);
         set_user(&server, &documented(1)).await;
         server.run("ACL LOG RESET").await;
     }
@@ -336,4 +343,33 @@ async fn delex_replaces_scripts() {
     server.run("SET lock:a other").await;
     lock.release().await.unwrap_err();
     assert_eq!(server.ask::<String>("GET lock:a").await, "other");
+}
+
+/// Each process has the lock's queue on one master, and probes that master while it waits.
+#[tokio::test]
+async fn a_waiter_keeps_its_queue_although_the_acl_denies_its_probe() {
+    let fleet = Fleet::start(3).await;
+    for server in fleet.iter() {
+        let mut rules = documented(0);
+        rules.retain(|word| !word.starts_with('~'));
+        rules.extend(["~lock:orders:*", "~{lock:orders:*"]);
+        set_user(server, &rules).await;
+    }
+    let urls = fleet
+        .iter()
+        .map(|server| format!("redis://redquorum:password@{}", server.addr()));
+    let builder = patient(support::builder().masters(urls).key_prefix("lock:"));
+    let (holder, waiter) = (connect(builder.clone()).await, connect(builder).await);
+    let held = holder.lock("orders:7").auto_extend().await.unwrap();
+    let joins = async || {
+        let each = join_all(fleet.iter().map(|server| server.commandstats("zadd"))).await;
+        each.iter().sum::<u64>()
+    };
+    let began = Instant::now();
+    let waiting = tokio::spawn(waiter.lock("orders:7").wait(LIMIT).into_future());
+    eventually("it has polled", async || joins().await >= 4).await;
+    // It joins again once a second, and at once if its master seems to hang.
+    assert!(began.elapsed() > SECOND, "{:?}", began.elapsed());
+    held.release().await.unwrap();
+    drop(waiting.await.unwrap().unwrap());
 }

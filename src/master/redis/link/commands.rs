@@ -30,7 +30,7 @@ impl Link {
         let refusal = match &queue.session {
             _ if queue.has_ended => Some(Fault::unreachable(RUNTIME_ENDED)),
             _ if admission == Admission::Refuse && !must_follow => queue.outage(),
-            Some(session) => session.refusal(action, now),
+            Some(session) => session.refusal(command, now),
             None => None,
         };
         if let Some(fault) = refusal.or_else(|| self.backlog.refusal(action)) {

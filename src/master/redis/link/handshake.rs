@@ -2,7 +2,8 @@
 //!
 //! 1. `HELLO`, with the login.
 //! 2. What the server is and what it can do.
-//! 3. What depends on those replies: the server's stamp, and killing the lost connection (S7).
+//! 3. What depends on those replies: the server's stamp, its compare-and-delete command, and killing
+//!    the lost connection (S7).
 //!
 //! If the server has renamed a command, step 2 is followed by a search for substitutes, and is then
 //! repeated with them.
@@ -20,10 +21,11 @@ use crate::master::redis::server_info::{Info, ServerStatus};
 use crate::master::redis::session::capabilities::Capabilities;
 use crate::master::redis::session::{Cause, ConnectionWarnings, Session, ping};
 use crate::master::redis::wire::connection::Connection;
+use crate::master::redis::wire::native_compare::{DELEX, DELIFEQ, NativeCompare};
 use crate::master::redis::wire::probe;
 use crate::master::redis::wire::protocol::{describe, none_if_refused};
 use crate::master::redis::wire::refusal;
-use crate::master::redis::wire::refused::RefusedCommands;
+use crate::master::redis::wire::refused::{Refusals, RefusedCommands, refusals};
 use crate::master::redis::wire::server_error::ServerError;
 use crate::master::redis::wire::substitutes::Substitutes;
 use crate::master::{ConnectionId, Diagnosis, Fault, Topic};
@@ -31,6 +33,8 @@ use crate::runtime::mutex::lock;
 use crate::settings::timing::{
     CONFIRM_INTERVAL, CONNECT_TIMEOUT, LONGEST_DIAL, URGENT_RECONNECT_DELAY,
 };
+
+const CONFIG_GET: &str = "CONFIG GET save";
 
 /// Finds the master, connects and performs the handshake. A `trial` connection to that server saves
 /// the dial. `None` if the server's budget allows no dial yet.
@@ -142,12 +146,12 @@ async fn start_session(
     };
     let (client_id, info, mut found) = dial.step(introduction).await?;
     let first_trip = began.elapsed();
-    let has_native_compare = found.capabilities.native_compare.is_some();
-    let substitutes = Substitutes::find(&connection, prefix, &found.refused, has_native_compare);
+    let substitutes = Substitutes::find(&connection, prefix, &found.refused);
     connection.substitutes = dial.step(substitutes).await?;
     if !connection.substitutes.is_empty() {
         found = dial.step(explore(link, &connection)).await?;
     }
+    connection.may_read_config = !found.optional.contains_key(CONFIG_GET);
 
     let run_id = info.run_id.clone();
     let lost = link.last_connection();
@@ -157,14 +161,17 @@ async fn start_session(
             ping(&connection),
             admit(link, &connection, info, asked, &address),
             kill_connection(&connection, run_id.as_ref(), lost.as_ref()),
+            native_compare(&connection, prefix, &found),
         )
     };
-    let (second_trip, mut status, ()) = dial.step(admission).await?;
+    let (second_trip, mut status, (), native_compare) = dial.step(admission).await?;
+    found.capabilities.native_compare = native_compare;
     let id = match (run_id.clone(), client_id) {
         (Some(run_id), Some(Value::Int(client_id))) => Some(ConnectionId { run_id, client_id }),
         _ => None,
     };
-    status.disqualified = status.disqualified.or(found.no_release);
+    let no_release = found.no_scripts.filter(|_| native_compare.is_none());
+    status.disqualified = status.disqualified.or(no_release);
     if !found.capabilities.can_wake && status.disqualified.is_none() {
         link.master_info.log.log_no_wake_ups();
     }
@@ -232,25 +239,47 @@ async fn admit(
 /// What a server can do for this connection.
 struct Findings {
     capabilities: Capabilities,
-    /// Set if the server has no way to release a lock.
-    no_release: Option<Fault>,
+    no_scripts: Option<Fault>,
     first_write: FirstWrite,
     refused: RefusedCommands,
+    /// The optional commands that are refused. The manual's ACL allows none of them by default.
+    optional: Refusals,
 }
 
 async fn explore(link: &Link, connection: &Connection) -> RedisResult<Findings> {
     let prefix = &link.master_info.eligibility.key_prefix;
-    let ((capabilities, no_release), first_write, refused) = tokio::try_join!(
-        Capabilities::negotiate(connection, prefix, link.caller.client_name),
+    let optional = refusals(connection, prefix, &[DELIFEQ, DELEX, CONFIG_GET]);
+    let ((capabilities, no_scripts), first_write, refused, optional) = tokio::try_join!(
+        Capabilities::negotiate(connection, link.caller.client_name),
         first_write(link, connection),
         RefusedCommands::find(connection, prefix),
+        async { Ok(optional.await) },
     )?;
     Ok(Findings {
         capabilities,
-        no_release,
+        no_scripts,
         first_write,
         refused,
+        optional,
     })
+}
+
+/// How to release a lock without a script. That must not store a `DEL` on a server that has renamed
+/// it, so such a server releases by a script if it can.
+async fn native_compare(
+    connection: &Connection,
+    prefix: &[u8],
+    found: &Findings,
+) -> RedisResult<Option<NativeCompare>> {
+    let has_substitute = connection.substitutes.replaces("DEL");
+    if has_substitute && found.capabilities.runs_scripts() {
+        return Ok(None);
+    }
+    let native = NativeCompare::find(connection, prefix, &found.optional).await?;
+    if has_substitute || found.refused.is_renamed("DEL") {
+        return Ok(native.and(Some(NativeCompare::Expire)));
+    }
+    Ok(native)
 }
 
 /// What the first write on a connection shows.

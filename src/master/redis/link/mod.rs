@@ -313,7 +313,7 @@ impl Link {
         self.handle(&mut queue, Event::Connected);
         // A reply that is not awaited can't count as a vote, so such a command need not be refused.
         queue.refuse(|queued| {
-            let refusal = session.refusal(queued.command.action, now);
+            let refusal = session.refusal(&queued.command, now);
             refusal.filter(|_| queued.reply.is_awaited())
         });
     }

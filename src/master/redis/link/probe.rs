@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use crate::master::Need;
 use crate::master::redis::link::Link;
 use crate::master::redis::wire::probe;
+use crate::master::redis::wire::server_error::ServerError;
 use crate::runtime::timeout::within;
 use crate::settings::timing::{PROBE_SHARED_FOR, SHORT_TIMEOUT};
 
@@ -39,11 +40,17 @@ impl Link {
         let mut reply = pin!(session.connection.ask(write));
         let limit = self.reply_timeout().max(SHORT_TIMEOUT);
         let reply = within(limit, |context| reply.as_mut().poll(context)).await;
-        match reply {
-            Some(Ok(_)) => self.report_reply(),
-            Some(Err(_)) => {}
-            None => self.report_overdue(Need::Optional),
+        // An ACL may allow only the keys of certain locks.
+        let is_answer = |reply: &_| match reply {
+            Ok(_) => true,
+            Err(error) => ServerError::of(error).is_some_and(ServerError::is_denial),
+        };
+        let is_answered = reply.as_ref().is_some_and(is_answer);
+        if is_answered {
+            self.report_reply();
+        } else if reply.is_none() {
+            self.report_overdue(Need::Optional);
         }
-        matches!(reply, Some(Ok(_)))
+        is_answered
     }
 }

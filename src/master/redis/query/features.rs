@@ -1,23 +1,24 @@
 //! Finds the features that fail on a server which grants plain locks.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ::redis::{Value, cmd, from_redis_value};
+use ::redis::Value;
 
-use crate::format::key;
 use crate::master::redis::session::Session;
 use crate::master::redis::wire::permissions::{
     self, FENCED_LOCKS, LISTING, READ_LOCKS, RequiredCommands,
 };
 use crate::master::redis::wire::probe;
-use crate::master::redis::wire::script::CHECK_PERMISSIONS;
+use crate::master::redis::wire::refused::refusals;
 use crate::master::redis::wire::server_error::ServerError;
 
 /// A warning for each feature that fails, with the ACL rules that it lacks.
 pub(super) async fn check(session: &Session) -> Vec<Arc<str>> {
     let (calls, keys) = if session.capabilities.runs_scripts() {
-        tokio::join!(refused_commands(session), missing_key_rule(session))
+        let prefix = &session.master_info.eligibility.key_prefix;
+        let needed = [FENCED_LOCKS, READ_LOCKS, LISTING].concat();
+        let calls = refusals(&session.connection, prefix, &needed);
+        tokio::join!(calls, missing_key_rule(session))
     } else {
         Default::default()
     };
@@ -54,23 +55,6 @@ pub(super) async fn check(session: &Session) -> Vec<Arc<str>> {
     features
         .filter(|(_, rules)| !rules.trim().is_empty())
         .map(|(failure, rules)| format!("{failure} here: {}", remedy(rules.trim())).into())
-        .collect()
-}
-
-/// The commands that the server does not know or allow. If the script itself fails, other probes
-/// report the cause.
-async fn refused_commands(session: &Session) -> BTreeMap<&'static str, ServerError> {
-    let calls = BTreeSet::from_iter([FENCED_LOCKS, READ_LOCKS, LISTING].concat());
-    let key = key::probe(&session.master_info.eligibility.key_prefix, 0);
-    let script = cmd(CHECK_PERMISSIONS.call(true).0)
-        .arg((&CHECK_PERMISSIONS.text, 1, key, &calls))
-        .take();
-    let reply = session.connection.ask(script).await.ok();
-    let errors: Option<Vec<String>> = reply.and_then(|reply| from_redis_value(reply).ok());
-    let answers = calls.into_iter().zip(errors.unwrap_or_default());
-    answers
-        .map(|(call, error)| (call, ServerError::of_text(&error)))
-        .filter(|(_, error)| error.is_permanent())
         .collect()
 }
 

@@ -1,15 +1,14 @@
 //! Reads how a master's servers are set up, for a health check.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::redis::{RedisResult, Value, cmd, from_redis_value};
+use ::redis::{RedisResult, cmd};
 use tokio::time::timeout;
 
 use crate::master::redis::link::Link;
 use crate::master::redis::route::SlotMap;
-use crate::master::redis::server_info::Info;
+use crate::master::redis::server_info::{Info, expiry_warning};
 use crate::master::redis::session::Session;
 use crate::master::{ClusterSetup, Persistence, Setup};
 
@@ -37,6 +36,11 @@ pub(crate) async fn read(link: &Link, session: &Session) -> RedisResult<(Setup, 
         ..info.setup()
     };
     let mut warnings = info.warnings();
+    warnings.extend(
+        expiry_warning(&session.connection, &info)
+            .await?
+            .map(Arc::from),
+    );
     warnings.extend(group.and_then(|group| group.warning()));
     let is_fixed = session.confirmed_at.is_none();
     let is_only_shard = cluster.is_some_and(|cluster| cluster.shards == 1);
@@ -58,7 +62,7 @@ SINGLE_SHARD_WARNING.into()
 }
 
 /// Finds out whether a server without an append-only file saves a snapshot when it shuts down. That
-/// takes two more round trips, so a failure leaves it unknown, and costs no vote.
+/// takes another round trip, so a failure leaves it unknown, and costs no vote.
 pub(crate) async fn read_snapshots(session: &Session, setup: &mut Setup, limit: Duration) {
     if setup.persistence == Persistence::AtMostSnapshots
         && setup.can_check_acl
@@ -68,14 +72,7 @@ pub(crate) async fn read_snapshots(session: &Session, setup: &mut Setup, limit: 
     }
 }
 
-/// Most ACLs refuse `CONFIG`, and would log that at each health check. So a script asks first
-/// whether it is allowed.
 async fn snapshots(session: &Session) -> RedisResult<Persistence> {
-    let script = "return redis.acl_check_cmd('CONFIG', 'GET', 'save')";
-    let is_allowed = cmd("EVAL").arg(script).arg(0).take();
-    if session.connection.ask_optional(is_allowed).await? != Some(Value::Int(1)) {
-        return Ok(Persistence::AtMostSnapshots);
-    }
     let settings = tokio::try_join!(
         config(session, "save"),
         config(session, "shutdown-on-sigterm")
@@ -98,8 +95,7 @@ async fn read_cluster(session: &Session) -> RedisResult<Option<ClusterSetup>> {
     let map = SlotMap::parse(&session.connection.ask(slots).await?, "");
     let shards = map.shards();
     let fewest_replicas = map.fewest_replicas.unwrap_or_default();
-    // The setting matters only if a shard can fail before the quorum does. Most ACLs refuse
-    // `CONFIG GET`, and log that.
+    // The setting matters only if a shard can fail before the quorum does.
     let needs_all_shards = if shards.saturating_sub(1) / 2 > fewest_replicas {
         config(session, "cluster-require-full-coverage")
             .await?
@@ -125,8 +121,5 @@ async fn requires_replicas(session: &Session, setup: &Setup, least: u64) -> Redi
 }
 
 async fn config(session: &Session, name: &str) -> RedisResult<Option<String>> {
-    let get = cmd("CONFIG").arg("GET").arg(name).take();
-    let config = session.connection.ask_optional(get).await?;
-    let config = config.and_then(|config| from_redis_value::<HashMap<String, String>>(config).ok());
-    Ok(config.and_then(|mut config| config.remove(name)))
+    Ok(session.connection.config(name).await?.remove(name))
 }

@@ -22,6 +22,9 @@ const HIDDEN_PROMOTIONS_WARNING: &str = "its INFO lacks replication ids, so a pr
 const GARNET_WARNING: &str = "Garnet's scripts are not atomic by default, so a lock can get two holders: start it with \
     --lua-transaction-mode, which a client can't check";
 
+const OTHER_TYPES_WARNING: &str = "its SET NX ignores keys of other types, so read locks fail here, and a lock can destroy \
+    a hash or set of the same name: give the locks a key prefix that no other data has";
+
 /// The `maxmemory_policy` that Dragonfly reports when it runs with `--cache_mode`.
 const CACHE_MODE: &str = "eviction";
 
@@ -59,7 +62,12 @@ pub(crate) struct Info {
     pub(super) hides_promotions: bool,
     /// The server is Valkey 9 or later, whose sentinels know `SENTINEL FAILOVER … COORDINATED`.
     pub(super) has_coordinated_failover: bool,
+    /// The server is Valkey 8 or later, where `lazyfree-lazy-expire` is on by default.
+    pub(super) unlinks_by_default: bool,
     pub(super) is_garnet: bool,
+    /// `SET NX` succeeds although a key of another type exists. Kvrocks and Garnet 2 then destroy
+    /// that key, and Garnet 1 keeps both.
+    pub(super) ignores_other_types: bool,
     pub(super) is_sentinel: bool,
     pub(super) is_cluster_node: bool,
     /// How the server persists its data. Without an append-only file this is `AtMostSnapshots`,
@@ -113,7 +121,10 @@ impl Info {
             warnings.push((Topic::Identity, HIDDEN_PROMOTIONS_WARNING.into()));
         }
         if self.is_garnet {
-            warnings.push((Topic::Atomicity, GARNET_WARNING.into()));
+            let both = format!("{GARNET_WARNING}. Also, {OTHER_TYPES_WARNING}");
+            warnings.push((Topic::Atomicity, both.into()));
+        } else if self.ignores_other_types {
+            warnings.push((Topic::Atomicity, OTHER_TYPES_WARNING.into()));
         }
         if self.eviction_policy.as_deref() == Some(CACHE_MODE) {
             let warning = "its cache mode can evict locks: start it without --cache_mode";
@@ -220,6 +231,10 @@ impl Info {
                 .filter(|id| id.bytes().any(|digit| digit != b'0'))
         };
         let mode = fields.get("redis_mode").or(fields.get("server_mode"));
+        let is_garnet = fields.contains_key("garnet_version");
+        let valkey_major = fields
+            .get("valkey_version")
+            .and_then(|version| version.split('.').next()?.parse::<u32>().ok());
         // Every Redis has a replication id. Without one, a proxy has made up the reply.
         let uptime = number("uptime_in_seconds")
             .map(Duration::from_secs)
@@ -238,11 +253,10 @@ impl Info {
             is_promoted: id("master_replid2").is_some(),
             hides_promotions: id("master_replid").is_none()
                 || !fields.contains_key("master_replid2"),
-            has_coordinated_failover: fields
-                .get("valkey_version")
-                .and_then(|version| version.split('.').next()?.parse::<u32>().ok())
-                .is_some_and(|major| major >= 9),
-            is_garnet: fields.contains_key("garnet_version"),
+            has_coordinated_failover: valkey_major >= Some(9),
+            unlinks_by_default: valkey_major >= Some(8),
+            is_garnet,
+            ignores_other_types: is_garnet || fields.contains_key("kvrocks_version"),
             is_sentinel: mode == Some(&"sentinel"),
             is_cluster_node: mode == Some(&"cluster"),
             has_no_repl_backlog: fields.get("repl_backlog_active") == Some(&"0"),

@@ -4,26 +4,28 @@ mod address_checks;
 mod info;
 pub(super) mod log;
 mod pause;
+mod persistence;
 mod stamp;
 mod switchover;
 
-use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use ::redis::{ErrorKind, RedisResult, ServerErrorKind, Value, cmd, from_redis_value};
+use ::redis::{ErrorKind, RedisResult, ServerErrorKind, cmd, from_redis_value};
 
 use self::address_checks::AddressChecks;
 pub(crate) use self::info::Info;
 use self::log::MasterLog;
 use self::pause::StoredPause;
+pub(crate) use self::persistence::expiry_warning;
+use self::persistence::syncs_always;
 use self::stamp::Stamp;
 use crate::core::{History, Moment, Overlaps, Quarantine, Replication, Sighting, Term};
 use crate::master::redis::route::Route;
 use crate::master::redis::wire::connection::Connection;
-use crate::master::{Eligibility, Fault, Persistence};
+use crate::master::{Eligibility, Fault, Persistence, Topic};
 use crate::runtime::mutex::lock;
 use crate::runtime::per_process::Inherited;
 use crate::settings::timing::{CLUSTER_OVERLAPS, ENDPOINT_OVERLAPS, SENTINEL_OVERLAPS};
@@ -57,6 +59,8 @@ pub(crate) struct ServerStatus {
     /// The checks that concern only this connection.
     pub(crate) address_checks: AddressChecks,
     pub(crate) is_cluster_node: bool,
+    /// The server's `SET NX` succeeds although a key of another type exists, such as a read lock.
+    pub(crate) ignores_other_types: bool,
     pub(crate) pause: StoredPause,
     /// The time in the stamp of a server without a usable uptime. The loss of that stamp may be the
     /// only sign of a restart.
@@ -131,7 +135,9 @@ impl MasterInfo {
             self.read_proof(connection, &server),
             pause.begin_or_join(connection, &self.eligibility),
         )?;
-        let warnings = info.warnings_by_topic();
+        let mut warnings = info.warnings_by_topic();
+        let expiry = expiry_warning(connection, &info).await?;
+        warnings.extend(expiry.map(|warning| (Topic::Expiry, warning.into())));
         // The time is read after the answers, so the server is at least as old as they say.
         let mut status =
             self.record_server(info, stamp, pause, address, self.eligibility.clock.now())?;
@@ -281,6 +287,7 @@ impl MasterInfo {
             replicas: info.replicas.into(),
             address_checks: AddressChecks::default(),
             is_cluster_node: info.is_cluster_node,
+            ignores_other_types: info.ignores_other_types,
             pause,
             expected_stamp: stamp.filter(|_| info.uptime.is_none()),
             lacks_stamp: info.is_dated_by_stamp()
@@ -313,26 +320,6 @@ async fn server_time(connection: &Connection) -> RedisResult<Option<Duration>> {
     Ok(time.map(|(secs, micros)| {
         Duration::from_secs(secs).saturating_add(Duration::from_micros(micros))
     }))
-}
-
-/// Whether the append-only file is synced before every reply, even during a rewrite. False if the
-/// settings can't be read.
-async fn syncs_always(connection: &Connection) -> RedisResult<bool> {
-    let mut config = cmd("CONFIG");
-    // One pattern for both settings: before Redis 7, `CONFIG GET` takes only one.
-    config.arg("GET").arg("*appendfsync*");
-    Ok(connection
-        .ask_optional(config)
-        .await?
-        .is_some_and(is_always_synced))
-}
-
-fn is_always_synced(config: Value) -> bool {
-    let Ok(settings) = from_redis_value::<HashMap<String, String>>(config) else {
-        return false;
-    };
-    let is = |name: &str, value: &str| settings.get(name).is_some_and(|set| set == value);
-    is("appendfsync", "always") && is("no-appendfsync-on-rewrite", "no")
 }
 
 #[cfg(test)]
@@ -483,24 +470,5 @@ mod tests {
     #[test]
     fn s13_the_uptime_counts_if_the_stamp_of_a_server_that_keeps_all_is_in_the_future() {
         assert_eq!(ages([(0, master("a", 60), Some(600))]), [59]);
-    }
-
-    #[test]
-    fn s13_the_file_is_synced_always_if_nothing_says_otherwise() {
-        let settings = |pairs: &[(&str, &str)]| {
-            let text = |text: &str| Value::BulkString(text.as_bytes().to_vec());
-            let pairs = pairs.iter().map(|(name, set)| (text(name), text(set)));
-            is_always_synced(Value::Map(pairs.collect()))
-        };
-        let on_rewrite = "no-appendfsync-on-rewrite";
-        assert!(settings(&[(on_rewrite, "no"), ("appendfsync", "always")]));
-        assert!(!settings(&[(on_rewrite, "yes"), ("appendfsync", "always")]));
-        assert!(!settings(&[
-            (on_rewrite, "no"),
-            ("appendfsync", "everysec")
-        ]));
-        assert!(!settings(&[("appendfsync", "always")]));
-        assert!(!settings(&[]));
-        assert!(!is_always_synced(Value::Nil));
     }
 }

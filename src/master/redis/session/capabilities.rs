@@ -31,22 +31,20 @@ pub(crate) struct Capabilities {
 impl Capabilities {
     /// Enables tracking, subscribes to wake-ups and loads the scripts, as far as the server allows.
     /// Takes one round trip, or two if the server refuses `SCRIPT LOAD`. Also returns the fault of
-    /// a server that has no way to release a lock.
+    /// a server that refuses scripts, which applies unless a `native_compare` is found.
     pub(crate) async fn negotiate(
         connection: &Connection,
-        prefix: &[u8],
         client: ClientName,
     ) -> RedisResult<(Self, Option<Fault>)> {
         let tracking = cmd("CLIENT")
             .arg(&["TRACKING", "ON", "OPTIN", "NOLOOP"])
             .take();
-        let (tracking, caching, subscribed, loads_scripts, native_compare) = tokio::try_join!(
+        let (tracking, caching, subscribed, loads_scripts) = tokio::try_join!(
             biased;
             connection.ask_optional(tracking),
             connection.ask_optional(protocol::track_next_read()),
             subscribe(connection, client),
             protocol::load_scripts(connection),
-            NativeCompare::find(connection, prefix),
         )?;
         let has_loaded_scripts = loads_scripts && connection.substitutes.is_empty();
         let refusal = if has_loaded_scripts {
@@ -56,14 +54,13 @@ impl Capabilities {
         };
         let script_refusal = refusal.as_ref().and_then(ServerError::of);
         let capabilities = Self {
-            native_compare,
+            native_compare: None,
             script_refusal,
             has_loaded_scripts,
             tracks_keys: tracking.is_some() && caching.is_some(),
             can_wake: subscribed && script_refusal.is_none(),
         };
-        let fatal = refusal.filter(|_| native_compare.is_none());
-        Ok((capabilities, fatal.as_ref().map(no_release)))
+        Ok((capabilities, refusal.as_ref().map(no_release)))
     }
 
     pub(crate) fn runs_scripts(self) -> bool {

@@ -168,10 +168,17 @@ impl Session {
         confirmed_at.is_some_and(|confirmed_at| now.since(*lock(confirmed_at)) > CONFIRMED_FOR)
     }
 
-    /// The fault that keeps this action from being sent, if any. While the proof of a switchover is
+    /// The fault that keeps this command from being sent, if any. While the proof of a switchover is
     /// expected, only a short quarantine is reported. A request then retries soon, instead of
     /// sleeping or giving up over a quarantine that is about to end.
-    pub(crate) fn refusal(&self, action: Action, now: Moment) -> Option<Fault> {
+    pub(crate) fn refusal(&self, command: &Command, now: Moment) -> Option<Fault> {
+        let action = command.action;
+        if self.status.ignores_other_types
+            && command.token.is_shared()
+            && matches!(action, Action::TakeShared(..) | Action::Restore(_))
+        {
+            return Some(Fault::no_read_locks());
+        }
         let is_proof_imminent = || {
             self.expects_switchover.load(Ordering::Relaxed) && !self.server_term().is_continued()
         };

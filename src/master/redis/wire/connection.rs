@@ -1,9 +1,13 @@
 //! An open connection, over the network or over a simulated stream.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use ::redis::aio::MultiplexedConnection;
-use ::redis::{AsyncConnectionConfig, Client, Cmd, ConnectionInfo, Pipeline, RedisResult, Value};
+use ::redis::{
+    AsyncConnectionConfig, Client, Cmd, ConnectionInfo, Pipeline, RedisResult, Value, cmd,
+    from_redis_value,
+};
 use futures::future::BoxFuture;
 
 use crate::master::redis::wire::login_renewal::LoginRenewal;
@@ -17,6 +21,8 @@ pub(crate) struct Connection {
     inner: MultiplexedConnection,
     /// What this handle sends in place of renamed commands. Later clones inherit it.
     pub(crate) substitutes: Substitutes,
+    /// False if `CONFIG GET` is known to be refused. The server would log each try.
+    pub(crate) may_read_config: bool,
     login_renewal: Arc<LoginRenewal>,
     /// Over TCP, the redis crate owns the task that drives the connection.
     #[cfg(feature = "testing")]
@@ -34,6 +40,7 @@ impl Connection {
                 .get_multiplexed_async_connection_with_config(&config)
                 .await?,
             substitutes: Substitutes::default(),
+            may_read_config: true,
             login_renewal: Arc::default(),
             #[cfg(feature = "testing")]
             _driver: None,
@@ -53,6 +60,7 @@ impl Connection {
         Ok(Self {
             inner,
             substitutes: Substitutes::default(),
+            may_read_config: true,
             login_renewal: Arc::default(),
             _driver: Some(driver.into()),
         })
@@ -125,6 +133,17 @@ impl Connection {
             }
             answer => optional(&command, answer),
         }
+    }
+
+    /// The server's settings whose names match the pattern. Empty if they can't be read.
+    pub(crate) async fn config(&self, pattern: &str) -> RedisResult<HashMap<String, String>> {
+        if !self.may_read_config {
+            return Ok(HashMap::new());
+        }
+        let get = cmd("CONFIG").arg("GET").arg(pattern).take();
+        let settings = self.ask_optional(get).await?;
+        let settings = settings.and_then(|settings| from_redis_value(settings).ok());
+        Ok(settings.unwrap_or_default())
     }
 
     /// Sends a command, and returns the error if the server does not know or allow that command,

@@ -5,10 +5,15 @@ use ::redis::{Cmd, RedisResult, cmd};
 
 use crate::format::key;
 use crate::master::redis::wire::connection::Connection;
+use crate::master::redis::wire::refused::Refusals;
 use crate::master::{Action, Command};
 
 /// How much of its arguments the error for an unknown command quotes.
 const QUOTED_BYTES: usize = 128;
+
+/// Sample calls of the two commands, for [`refusals`](super::refused::refusals).
+pub(crate) const DELIFEQ: &str = "DELIFEQ KEY none";
+pub(crate) const DELEX: &str = "DELEX KEY IFEQ none";
 
 /// A server's compare-and-delete command. Such a server also has `SET … IFEQ`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,33 +22,39 @@ pub(crate) enum NativeCompare {
     DelIfEq,
     /// `DELEX … IFEQ` (Redis 8.4).
     DelEx,
+    /// `SET … IFEQ` with an expiry in the past. The other two are stored and replicated as `DEL`,
+    /// which a server can't load if it has renamed `DEL`.
+    Expire,
 }
 
 impl NativeCompare {
-    /// Detects the command by trying both on a probe key.
-    pub(crate) async fn find(connection: &Connection, prefix: &[u8]) -> RedisResult<Option<Self>> {
+    /// Detects the command by trying both on a probe key, unless they are known to be `refused`.
+    pub(crate) async fn find(
+        connection: &Connection,
+        prefix: &[u8],
+        refused: &Refusals,
+    ) -> RedisResult<Option<Self>> {
         let key = key::probe(prefix, 0);
         // The error for an unknown command quotes the start of the key, and the redis crate closes
         // the connection if an error is not UTF-8. For such a key, first send the bare command.
         let is_quotable = str::from_utf8(&key[..key.len().min(QUOTED_BYTES)]).is_ok();
-        let offers = async |native_compare: Self, name| {
-            if !is_quotable && connection.refusal(cmd(name)).await?.is_some() {
+        let offers = async |native_compare: Self, name, call| -> RedisResult<_> {
+            if refused.contains_key(call)
+                || !is_quotable && connection.refusal(cmd(name)).await?.is_some()
+            {
                 return Ok(None);
             }
-            connection
-                .ask_optional(native_compare.delete(&key, "none"))
-                .await
+            let probe = native_compare.delete(&key, "none");
+            Ok(connection
+                .ask_optional(probe)
+                .await?
+                .and(Some(native_compare)))
         };
-        Ok(
-            match tokio::try_join!(
-                offers(Self::DelIfEq, "DELIFEQ"),
-                offers(Self::DelEx, "DELEX")
-            )? {
-                (Some(_), _) => Some(Self::DelIfEq),
-                (_, Some(_)) => Some(Self::DelEx),
-                _ => None,
-            },
-        )
+        let (delifeq, delex) = tokio::try_join!(
+            offers(Self::DelIfEq, "DELIFEQ", DELIFEQ),
+            offers(Self::DelEx, "DELEX", DELEX)
+        )?;
+        Ok(delifeq.or(delex))
     }
 
     /// The command that deletes the key if its value is `token`.
@@ -51,6 +62,9 @@ impl NativeCompare {
         match self {
             Self::DelEx => cmd("DELEX").arg(key).arg("IFEQ").arg(token).take(),
             Self::DelIfEq => cmd("DELIFEQ").arg(key).arg(token).take(),
+            Self::Expire => cmd("SET")
+                .arg((key, token, "IFEQ", token, "PXAT", 1))
+                .take(),
         }
     }
 

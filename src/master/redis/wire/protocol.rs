@@ -220,10 +220,8 @@ pub(crate) fn parse_reply(command: &Command, answer: RedisResult<Value>) -> Repl
         (Action::Join(..) | Action::JoinSemaphore { .. }, Ok(Value::Nil)) => Ok(Answer::No),
         (Action::Join(..) | Action::JoinSemaphore { .. }, Ok(value)) => parse_advice(&value),
         // These are replies to `SET … IFEQ`, which is used on a server without scripts.
-        (Action::Swap(..), Ok(Value::Okay)) => Ok(Answer::Yes),
-        (Action::Swap(..), Ok(Value::Nil)) => Ok(Answer::No),
-        (Action::Extend { .. } | Action::KeepFor(_), Ok(Value::Okay)) => Ok(Answer::Yes),
-        (Action::Extend { .. } | Action::KeepFor(_), Ok(Value::Nil)) => Ok(Answer::No),
+        (action, Ok(Value::Okay)) if may_be_conditional_set(action) => Ok(Answer::Yes),
+        (action, Ok(Value::Nil)) if may_be_conditional_set(action) => Ok(Answer::No),
         (_, Ok(Value::Int(answer @ 0..=1))) if !never_replies_with_integer(command) => {
             Ok(match answer {
                 0 => Answer::No,
@@ -264,6 +262,17 @@ fn parse_advice(value: &Value) -> Reply {
 /// be an application's data.
 fn mismatched_reply() -> Fault {
     Fault::broken("an answer to another command")
+}
+
+fn may_be_conditional_set(action: Action) -> bool {
+    matches!(
+        action,
+        Action::Swap(..)
+            | Action::Extend { .. }
+            | Action::KeepFor(_)
+            | Action::Release
+            | Action::ReleaseAndWake(_)
+    )
 }
 
 /// Whether the command is sent as a plain `SET` or `GET`.

@@ -1,12 +1,15 @@
-//! Finds out which of the commands that extend and release locks a server refuses. Inside a script,
-//! the server's error does not name the command.
+//! Finds out which commands a server refuses. Inside a script, the server's error does not name the
+//! command.
 
-use ::redis::{RedisResult, Script, cmd};
+use std::collections::BTreeMap;
+
+use ::redis::{RedisResult, Script, cmd, from_redis_value};
 use futures::future::try_join_all;
 
 use super::connection::Connection;
 use super::permissions::{self, remedy_for_scripts};
 use super::probe;
+use super::script::CHECK_PERMISSIONS;
 use super::server_error::ServerError;
 use crate::format::key;
 use crate::master::Fault;
@@ -14,7 +17,30 @@ use crate::master::Fault;
 /// The cause of the fault of a server that would grant a lock, but not keep it.
 pub(crate) const NO_UPKEEP: &str = "locks can't be extended or released";
 
-/// The commands that the server does not know or allow, and that have no substitute.
+/// The sample calls that a server does not know or allow, with its error for each.
+pub(crate) type Refusals = BTreeMap<&'static str, ServerError>;
+
+/// Asks a script about these sample calls. From Redis 7 on, that adds nothing to the `ACL LOG`. If
+/// the script itself fails, the result is empty, and other probes report the cause.
+pub(crate) async fn refusals(
+    connection: &Connection,
+    prefix: &[u8],
+    calls: &[&'static str],
+) -> Refusals {
+    let script = cmd("EVAL")
+        .arg((&CHECK_PERMISSIONS.text, 1, key::probe(prefix, 0), calls))
+        .take();
+    let reply = connection.ask(script).await.ok();
+    let errors: Option<Vec<String>> = reply.and_then(|reply| from_redis_value(reply).ok());
+    let answers = calls.iter().zip(errors.unwrap_or_default());
+    answers
+        .map(|(call, error)| (*call, ServerError::of_text(&error)))
+        .filter(|(_, error)| error.is_permanent())
+        .collect()
+}
+
+/// The commands for extending and releasing locks that the server does not know or allow, and that
+/// have no substitute.
 pub(crate) struct RefusedCommands(Vec<(&'static str, ServerError)>);
 
 impl RefusedCommands {

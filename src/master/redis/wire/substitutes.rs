@@ -13,7 +13,8 @@ use std::collections::BTreeSet;
 use ::redis::{Arg, Cmd, Pipeline, RedisResult, Script, cmd};
 
 use super::connection::Connection;
-use super::refused::RefusedCommands;
+use super::native_compare::NativeCompare;
+use super::refused::{Refusals, RefusedCommands};
 use super::script::SUBSTITUTES;
 use crate::format::key;
 
@@ -35,13 +36,12 @@ impl Substitutes {
         evalsha: false,
     };
 
-    /// Tries the substitutes of the renamed commands, in one round trip. Sends nothing if no command
+    /// Tries the substitutes of the renamed commands, as a rule in one round trip. Sends nothing if no command
     /// is renamed.
     pub(crate) async fn find(
         connection: &Connection,
         prefix: &[u8],
         refused: &RefusedCommands,
-        has_native_compare: bool,
     ) -> RedisResult<Self> {
         let key = key::probe(prefix, 0);
         let replaces = async |renamed: &str, substitute: Cmd| -> RedisResult<bool> {
@@ -54,7 +54,12 @@ impl Substitutes {
             replaces("EVAL", cmd("SCRIPT").arg("LOAD").arg("return 1").take()),
         )?;
         let eval = loads_scripts && !refused.contains("EVALSHA");
-        if refused.contains("EVAL") && !eval && !has_native_compare {
+        if refused.contains("EVAL")
+            && !eval
+            && NativeCompare::find(connection, prefix, &Refusals::new())
+                .await?
+                .is_none()
+        {
             // Every substitute would need `EVAL`.
             return Ok(Self::default());
         }
