@@ -141,6 +141,7 @@ impl WaitProgress {
         refused: LockError,
         status: LockStatus,
     ) -> Result<(), LockError> {
+        let refused = lock(&self.state).outage.classify(refused);
         let min_time_until_quorum = match &refused {
             LockError::NoQuorum { report, needed, .. } => report.min_time_until_quorum(*needed),
             _ => Duration::ZERO,
